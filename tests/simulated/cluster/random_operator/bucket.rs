@@ -283,8 +283,13 @@ impl Operator {
         let (mut first, mut status, mut lack) =
             (newest_point(bucket).number + 2, String::new(), None);
         let (mut seconds, mut backlog_bytes) = (0, 0);
+        // The scrub must find a lost object first, and a node with two shards checks one a second.
+        let has_losses = self.kinds.contains(&super::Kind::LostObject);
+        let segments = bucket.objects().keys().filter(|it| it.starts_with("segments/")).count();
+        let scrub_seconds = if has_losses { segments as u64 } else { 0 };
         // A throttled store also refuses retries and points, so at least half of its rate must be useful.
-        while seconds < HEALING_SECONDS + 2 * backlog_bytes / THROTTLED_BYTES_PER_S {
+        while seconds < HEALING_SECONDS + scrub_seconds + 2 * backlog_bytes / THROTTLED_BYTES_PER_S
+        {
             self.stage.run_for(4_000, 4_000)?;
             seconds += 4;
             backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
