@@ -60,6 +60,25 @@ pub(super) async fn list(
     Ok(groups.collect())
 }
 
+/// Fails unless each partition of the source's offsets topic still has its described leader. No
+/// broker lists the groups of a partition without one, and none reports an error for them.
+pub(super) async fn confirm_coordinators(
+    source: &Source,
+    described: &Described,
+) -> Result<(), String> {
+    // The source has never had a group, or the link's user may not describe the topic.
+    let Some(topic) = described.topics.get(OFFSETS_TOPIC) else { return Ok(()) };
+    let leaders = &topic.as_ref().map_err(|code| refusal(*code))?.leaders;
+    let led = (0..).zip(leaders).filter_map(|(number, leader)| {
+        Some((OFFSETS_TOPIC, number, leader.filter(|it| described.brokers.contains(&it.broker))?))
+    });
+    let (found, failure) = source.offsets(led, admin::offsets::LATEST).await;
+    (found.len() == leaders.len()).then_some(()).ok_or_else(|| {
+        let why = failure.as_deref().unwrap_or("a partition has no leader");
+        format!("the source's {OFFSETS_TOPIC} is not available, so groups may be missing: {why}")
+    })
+}
+
 /// The offsets are read after the states, so those of a group without members are its last.
 async fn read(source: &Source, link: &Link, broker: i32) -> Result<Vec<SourceGroup>, String> {
     let (session, groups) = (source.session()?, list(source, link, broker).await?);

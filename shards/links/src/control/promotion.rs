@@ -143,9 +143,11 @@ async fn finish_copying(
     {
         return Err(format!("topic {}: {why}", mirror.name));
     }
+    groups::confirm_coordinators(source, &described).await?;
     let (groups, failure) =
         groups::copy(broker, source, (link, &described), (set, reports)).await?;
     failure.map_or(Ok(()), Err)?;
+    groups::confirm_coordinators(source, &described).await?;
     if let Some((group, why)) = groups.iter().find_map(|it| Some((&it.group, it.problem.as_ref()?)))
     {
         return Err(format!("the offsets of group {group:.200} are not copied: {why}"));

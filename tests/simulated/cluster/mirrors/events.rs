@@ -237,3 +237,38 @@ fn an_adoption_trusts_neither_an_emptied_topic_nor_one_that_may_have_missed_tomb
         assert!(old.try_promotion("").await.unwrap_err().contains("--accept-loss"));
     });
 }
+
+#[test]
+fn a_promotion_waits_for_a_group_whose_coordinator_is_down() {
+    let pair = Pair::new(1);
+    let survivor = pair.run(async |target, source| {
+        assert_eq!(source.create(1, "spread", 1, 1).await, 0);
+        source.put("spread", "read").await;
+        let survivor = source.leader("spread").await;
+        target.link_order("create", "&topics=spread").await;
+        target.caught_up().await;
+        survivor
+    });
+    let group = pair.run(async move |_, source| {
+        let mut group = "g".to_owned();
+        while source.coordinator(1, &group).await == survivor {
+            group.push('1');
+        }
+        while source.commit(source.coordinator(1, &group).await, &group, 1).await != 0 {}
+        group
+    });
+    let others = || (1..=3).filter(|node| *node != survivor);
+    others().for_each(|node| pair.cluster.crash(node, CrashKind::Kill));
+    pair.run(async |target, _| {
+        let mut waiting = String::new();
+        while !waiting.contains("__consumer_offsets") {
+            target.shard.sleep(Duration::from_millis(200)).await;
+            waiting = target.try_promotion("").await.unwrap().waiting.expect("it waits");
+        }
+    });
+    others().for_each(|node| pair.cluster.restart(node));
+    pair.run(async move |target, _| {
+        target.promote("").await;
+        assert_eq!(target.committed(1, &group).await, Some(1));
+    });
+}
