@@ -130,7 +130,8 @@ impl Operator {
             let same = after.partitions.iter().find(|it| it.directory == old.directory);
             old.replicas.contains(&late) && same.is_some_and(|it| !it.replicas.contains(&late))
         };
-        match before.partitions.iter().find(is_evicted) {
+        // Which two of its three replicas a partition with a spare shows depends on its leader.
+        match before.partitions.iter().filter(|it| it.replicas.len() != 2).find(is_evicted) {
             Some(it) => Err(format!("EVICTED: node {late} resumed late, and has lost {it:?}")),
             None => Ok(()),
         }
