@@ -241,7 +241,12 @@ impl Partition {
             payload: &payload,
         };
         let proposed = self.groups.propose(self.identity.owner.group, proposal);
-        proposed.map(|(index, _)| index).map_err(append_error)
+        let (index, term) = proposed.map_err(append_error)?;
+        if let super::control::Control::LocalStart(offset) = control {
+            let pending = &mut self.pending_deletions.local_start;
+            *pending = (term, offset).max(*pending);
+        }
+        Ok(index)
     }
 
     /// Waits until the entry at `index` is durable on this replica.

@@ -101,6 +101,7 @@ pub struct Partition {
     config: Arc<TopicConfig>,
     /// See [`TopicConfig::is_imported`]. With this copy, a produce makes one test.
     is_imported: bool,
+    pub(crate) pending_deletions: remote::PendingDeletions,
     write_caching: write_caching::WriteCaching,
     log: PartitionLog,
     producers: ProducerStates,
@@ -177,6 +178,7 @@ impl Partition {
             aborted_share: allowances.aborted.share(0),
             groups: groups.clone(),
             is_imported: config.is_imported(),
+            pending_deletions: Default::default(),
             write_caching: Default::default(),
             config,
             next_offset: log.log_end().0,

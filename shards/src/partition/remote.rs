@@ -6,6 +6,7 @@ use backup::format::PartitionState;
 use backup::{Error, PartitionKey, Reader};
 use log::Offset;
 use net::batch::Batch;
+use wal::Term;
 
 use super::control::Control;
 use super::{AppendError, Appended, Partition};
@@ -16,6 +17,16 @@ pub(crate) struct Remote {
     pub key: PartitionKey,
     pub offsets: Range<i64>,
     reader: Option<Reader>,
+}
+
+/// Deletions that are decided but have not taken effect. The disk and the bucket must not both
+/// give up records because the other has them.
+#[derive(Default)]
+pub(crate) struct PendingDeletions {
+    /// The highest local start that was proposed in a term.
+    pub local_start: (Term, i64),
+    /// This restore point may have fewer remote segments than the one before it.
+    pub point: u64,
 }
 
 impl Remote {

@@ -123,7 +123,9 @@ async fn local_start(
     let state = partition
         .in_bucket()
         .filter(|it| it.start <= partition.log_start() && !partition.diverges_from(it));
-    let Some(state) = state.filter(|_| bucket.is_sound()) else { return Ok(None) };
+    let newest = bucket.reader.catalog().map_or(0, |it| it.number());
+    let may_shrink = partition.pending_deletions.point == newest + 1;
+    let Some(state) = state.filter(|_| bucket.is_sound() && !may_shrink) else { return Ok(None) };
     let group = partition.identity().owner.group;
     if state.sealed < wanted.0 {
         bucket.ask_for_seal(group);

@@ -93,6 +93,8 @@ pub(super) struct Job {
     pub group: GroupId,
     key: PartitionKey,
     pub note: Note,
+    /// At the beginning of the upload.
+    local_start: i64,
     /// `backup.enable`, which holds for the whole upload.
     pub is_backed_up: bool,
     /// It changes only when the objects are under way that make it true.
@@ -171,6 +173,7 @@ pub(super) async fn run(
         if let Some((end, epoch)) = upload.in_failed_packs.borrow().get(&job.key).copied() {
             job.cut_back(end, epoch);
         }
+        job.keep_only_copies(catalog);
         job.fault =
             job.fault.or_else(|| Some(format!("an upload has failed: {}", failure.as_ref()?)));
         if catalog.partition(job.key) != Some(&job.state) {
@@ -428,6 +431,7 @@ impl Job {
         Job {
             partition,
             is_backed_up,
+            local_start: log.log_start().0,
             group: log.identity().owner.group,
             log,
             key,
@@ -445,6 +449,25 @@ impl Job {
     fn unreadable(&self, error: &ReadError) -> Failure {
         self.partition.borrow_mut().note_unreadable(error);
         Failure::Local(error.to_string())
+    }
+
+    /// A job may drop remote segments whose records are on the disk. It is undone if local retention
+    /// has relied on them meanwhile. Otherwise local retention waits for the next point.
+    fn keep_only_copies(&mut self, catalog: &Catalog) {
+        let Some(old) = catalog.partition(self.key) else { return };
+        let mut partition = self.partition.borrow_mut();
+        let needed_start = old.start.max(partition.log_start());
+        if self.state.sealed >= old.sealed && self.state.start <= needed_start {
+            return;
+        }
+        let has_moved = partition.remote().is_some_and(|it| it.offsets.end > self.local_start);
+        let pending = &mut partition.pending_deletions;
+        if has_moved || pending.local_start > (self.note.term, self.local_start) {
+            self.state = *old;
+            self.loss.get_or_insert("local retention has overtaken its upload".to_owned());
+        } else {
+            pending.point = catalog.number() + 1;
+        }
     }
 
     /// Gives up the packed records from this offset on.

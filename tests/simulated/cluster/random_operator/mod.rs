@@ -375,3 +375,10 @@ fn a_cluster_survives_its_operator() {
         println!("{:>12} {name}", runs.iter().map(|run| run[place]).sum::<u64>());
     }
 }
+
+/// In this seed, the bucket is unmounted while a slow disk delays the first move of the local start.
+#[test]
+fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
+    let seed = 3_184_551_216;
+    run(seed, 1, kinds::of_seed(seed), None).unwrap_or_else(|what| panic!("{what}"));
+}
