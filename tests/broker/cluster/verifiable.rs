@@ -70,7 +70,13 @@ impl VerifiableProducer {
         self.finish();
         let printed = self.printed.join().unwrap();
         let of = |name: &'static str| printed.iter().filter(move |line| line["name"] == name);
-        let failed: Vec<&Value> = of("producer_send_error").collect();
+        let mut failed: Vec<&Value> = of("producer_send_error").collect();
+        // The tool's shutdown hook can close the producer just as its last send begins.
+        let closed = [
+            "Producer closed while send in progress",
+            "Cannot perform operation after producer has been closed",
+        ];
+        failed.pop_if(|last| closed.iter().any(|it| last["message"] == *it));
         assert!(failed.is_empty(), "{} records failed: {}", failed.len(), failed[0]);
         let read = read_all(&self.address, self.topic);
         for (partition, records) in &read {
