@@ -27,6 +27,8 @@ pub(crate) struct PendingDeletions {
     pub local_start: (Term, i64),
     /// This restore point may have fewer remote segments than the one before it.
     pub point: u64,
+    /// The term of this replica's last upload. `point` does not cover the leaders since then.
+    pub upload_term: Term,
 }
 
 impl Remote {

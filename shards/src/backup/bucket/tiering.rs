@@ -124,7 +124,8 @@ async fn local_start(
         .in_bucket()
         .filter(|it| it.start <= partition.log_start() && !partition.diverges_from(it));
     let newest = bucket.reader.catalog().map_or(0, |it| it.number());
-    let may_shrink = partition.pending_deletions.point == newest + 1;
+    let pending = &partition.pending_deletions;
+    let may_shrink = pending.point == newest + 1 || pending.upload_term != partition.term();
     let Some(state) = state.filter(|_| bucket.is_sound() && !may_shrink) else { return Ok(None) };
     let group = partition.identity().owner.group;
     if state.sealed < wanted.0 {

@@ -454,8 +454,13 @@ impl Job {
     /// A job may drop remote segments whose records are on the disk. It is undone if local retention
     /// has relied on them meanwhile. Otherwise local retention waits for the next point.
     fn keep_only_copies(&mut self, catalog: &Catalog) {
-        let Some(old) = catalog.partition(self.key) else { return };
         let mut partition = self.partition.borrow_mut();
+        let pending = &mut partition.pending_deletions;
+        if std::mem::replace(&mut pending.upload_term, self.note.term) != self.note.term {
+            // The next point may still be the one with the previous leader's upload.
+            pending.point = catalog.number() + 1;
+        }
+        let Some(old) = catalog.partition(self.key) else { return };
         let needed_start = old.start.max(partition.log_start());
         if self.state.sealed >= old.sealed && self.state.start <= needed_start {
             return;

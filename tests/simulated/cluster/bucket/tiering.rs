@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use backup::format::HEADER_BYTES;
-use rt::sim::assert_revealed;
+use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
 use super::{damage, require_whole, Plan, Site};
@@ -163,6 +163,33 @@ fn mutation_local_start_ahead() {
     assert_revealed(mutation, 8, &["STUCK", "LOST"], |seed| {
         outlast_an_outage(seed, Some(mutation))
     });
+}
+
+/// The upload of its predecessor may have dropped remote segments from the point that is being written.
+#[test]
+fn a_new_leader_keeps_its_local_records_until_the_next_point() {
+    let site = with_topics(Plan::new(1, 3, None));
+    let retain = |ms| site.ask(async move |it| it.set(1, TIERED, "local.retention.ms", ms).await);
+    retain("3600000");
+    site.begin_writing();
+    site.wait(5);
+    site.stage.settle().unwrap();
+    site.await_backup().unwrap();
+    site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 1, ..BucketFaults::default() });
+    site.wait(1);
+    site.ask(async |client| {
+        let next = client.leaders(1, TIERED).await[0] % 3 + 1;
+        client.assign(1, TIERED, 0, &[next as i32]).await;
+        while client.leaders(1, TIERED).await[0] != next {
+            client.shard.sleep(super::PAUSE).await;
+        }
+    });
+    retain("500");
+    site.wait(3);
+    assert_eq!(site.ask(async |client| client.listed_offset(TIERED, -4).await), 0);
+    site.heal_bucket();
+    site.await_remote_part(TIERED);
+    site.compare(TIERED).unwrap();
 }
 
 /// The topic that comes back shares the remote segments of the deleted one, whose points leave the history.
