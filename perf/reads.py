@@ -95,6 +95,16 @@ class Turn:
         os.sync()
         return topic
 
+    def cached(self) -> str:
+        """A filled topic that was read once, on a broker that has finished creating its WAL files."""
+        topic = self.filled()
+        written = 0
+        while (now := self.number("io", "write_bytes")) > written + MIB:
+            written = now
+            time.sleep(2)
+        self.read(topic, 1)
+        return topic
+
     def drop_cache(self) -> None:
         if self.kafka:
             for path in Path(self.common.lab.directory).rglob("0*.log"):
@@ -158,12 +168,12 @@ class Common:
 
 def groups(turn: Turn, has_tls: bool = False) -> Results:
     turn.start(1)
-    return turn.read(turn.filled(), 4, has_tls)
+    return turn.read(turn.cached(), 4, has_tls)
 
 
 def tool(turn: Turn) -> Results:
     turn.start(2)
-    topic = turn.filled()
+    topic = turn.cached()
     tools = turn.common.tools
     assert tools.stdout
     records = PARTITIONS * BATCHES * BATCH_RECORDS
