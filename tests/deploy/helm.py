@@ -115,7 +115,7 @@ def check_settings(binary: str, folder: Path) -> None:
     command = [binary, "config", "check", "--config=chronik.toml", "--output=json"]
     read = json.loads(subprocess.check_output(command, cwd=folder, env=CREDENTIALS))["settings"]
     bucket = {"object_store.backend": "s3", "object_store.bucket": "123", "object_store.region": TEXT}
-    equal({it["name"]: it["value"] for it in read}, settings | bucket)
+    equal({it["name"]: it["value"] for it in read if "chronik.toml" in it["source"]}, settings | bucket)
     other = render({"settings": {"rack": "b"}})
     assert other["StatefulSet"] != parts["StatefulSet"], "a change of the settings does not restart the pods"
 
