@@ -39,15 +39,31 @@ fn commands_are_current() {
     );
     let settings = printed(&["config", "reference"]);
     let headings: Vec<&str> = settings.lines().filter_map(section_title).collect();
-    describe_command(&mut page, &[], &headings);
+    let mut shared = items(&printed(&["topic", "--help"]));
+    shared.retain(|it| it.trim_start().starts_with('-') && !it.contains("--help"));
+    assert!(shared.concat().contains("--bootstrap-server"), "shared options are not found");
+    write!(page, "\n## Client options\n\n```text\n{}```\n", shared.concat()).unwrap();
+    describe_command(&mut page, &[], &headings, &shared);
     assert!(page.contains("\n### chronik-server topic create\n"), "subcommands are not found");
     assert_current("commands.md", &page);
 }
 
-/// Appends a command's help, without the flags below the `headings` of settings, and then the help
-/// of its subcommands.
-fn describe_command(page: &mut String, words: &[&str], headings: &[&str]) {
+/// The lines of a help text, each with the more deeply indented and empty lines that continue it.
+fn items(help: &str) -> Vec<String> {
+    let lines: Vec<_> = help.split_inclusive('\n').collect();
+    let items = lines.chunk_by(|_, next| next.starts_with("        ") || next.trim().is_empty());
+    items.map(<[_]>::concat).collect()
+}
+
+/// Appends a command's help, without the `shared` options and the flags below the `headings` of
+/// settings, and then the help of its subcommands.
+fn describe_command(page: &mut String, words: &[&str], headings: &[&str], shared: &[String]) {
     let help = printed(&[words, &["--help"]].concat());
+    let is_shared =
+        |item: &String| shared.iter().any(|it| it.split_whitespace().eq(item.split_whitespace()));
+    let (common, own): (Vec<_>, Vec<_>) = items(&help).into_iter().partition(is_shared);
+    let is_client = common.len() == shared.len();
+    let help = if is_client { own.concat() } else { help };
     let (mut kept, mut subcommands, mut heading) = (String::new(), Vec::new(), "");
     let mut has_settings = false;
     for line in help.lines().map(str::trim_end) {
@@ -67,8 +83,11 @@ fn describe_command(page: &mut String, words: &[&str], headings: &[&str]) {
     if has_settings {
         page.push_str("\nThis command also accepts [settings](settings.md) as flags.\n");
     }
+    if is_client {
+        page.push_str("\nThe [client options](#client-options) also apply.\n");
+    }
     for name in subcommands {
-        describe_command(page, &[words, &[name]].concat(), headings);
+        describe_command(page, &[words, &[name]].concat(), headings, shared);
     }
 }
 
