@@ -283,6 +283,7 @@ fn what_is_counted_is_about_what_it_takes() {
         let (broker, mut wire) = start(&[
             "--cache-memory-bytes",
             "16MiB",
+            "--group-initial-rebalance-delay-ms=0",
             "--acls-enabled=true",
             "--super-users",
             "User:ANONYMOUS",
