@@ -26,6 +26,7 @@ import os
 import re
 import resource
 import select
+import signal
 import socket
 import statistics
 import subprocess
@@ -346,6 +347,7 @@ def isolate() -> None:
         # With bbr, loopback is a third slower.
         setup = 'ip link set lo up && echo reno >/proc/sys/net/ipv4/tcp_congestion_control && READS_HAS_NAMESPACE=1 exec "$@"'
         os.execvp("unshare", ["unshare", "--net", "--mount", "sh", "-c", setup, "sh", sys.executable, *sys.argv])
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 

@@ -16,7 +16,6 @@ import contextlib
 import json
 import os
 import select
-import signal
 import subprocess
 import sys
 import time
@@ -169,7 +168,6 @@ def main() -> None:
     if not os.access(THROTTLE, os.W_OK) or ":blkio:/\n" not in Path("/proc/self/cgroup").read_text():
         parser.error(f"run this as root, in the root group of {THROTTLE} (cgroup v1)")
     isolate()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     for row in rows:
         turns = [{name: turn(options, ROWS[row], subjects, name) for name in subjects} for _ in range(options.turns)]
         for name in subjects:
