@@ -154,6 +154,14 @@ pub enum StorageMutation {
     ServeTiered,
     /// With write caching, acks=all is acknowledged when only the leader has the batch.
     SkipReceipts,
+    /// The write-ahead log recycles a file that segments still need.
+    RecycleKept,
+    /// The link to a kept file is deleted before the filled hole is durable.
+    ReleaseBeforeSync,
+    /// A checkpoint relies on a table of holes that is not durable.
+    TableNotSynced,
+    /// Readers get the zeros of a hole.
+    ServeHoles,
 }
 
 impl StorageMutation {

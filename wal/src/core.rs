@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{Dir, Gate, Instant, Mutation, Notify, Shard};
+use rt::{Dir, Gate, Instant, Mutation, Notify, Semaphore, Shard};
 
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
@@ -103,6 +103,10 @@ pub(crate) struct Core {
     /// The background tasks hold it.
     pub tasks: Gate,
     pub last_written: Cell<Instant>,
+    /// Held while a file is being kept.
+    pub keeping: Semaphore,
+    /// See [`crate::Wal::byte_microseconds`].
+    pub byte_microseconds: Cell<u64>,
     pub read_window: rt::ReadWindow,
     /// The last entry of each replica that was found damaged by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
@@ -197,6 +201,8 @@ impl Core {
             end_bell: Notify::new(),
             change: Notify::new(),
             tasks: Gate::new(),
+            keeping: Semaphore::new(1),
+            byte_microseconds: Cell::new(0),
             last_written: Cell::new(Instant::ZERO),
         }
     }

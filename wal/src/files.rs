@@ -16,6 +16,7 @@ use crate::options::Flush;
 use crate::types::FileSequence;
 
 const LOG_SUFFIX: &str = ".wal";
+const KEPT_SUFFIX: &str = ".kept.wal";
 const SPARE_SUFFIX: &str = ".spare";
 const UNFINISHED_SUFFIX: &str = ".tmp";
 const DAMAGED_SUFFIX: &str = ".damaged";
@@ -63,9 +64,18 @@ pub(crate) fn log_name(sequence: FileSequence) -> String {
     format!("{:020}{LOG_SUFFIX}", sequence.0)
 }
 
+pub(crate) fn kept_name(sequence: FileSequence) -> String {
+    format!("{:020}{KEPT_SUFFIX}", sequence.0)
+}
+
+/// Such a file must never become a spare; see `keep.rs`.
+pub(crate) fn is_kept(name: &str) -> bool {
+    name.ends_with(KEPT_SUFFIX)
+}
+
 /// The sequence number in a name. Only for messages about a file whose header is unreadable.
 pub(crate) fn named_sequence(name: &str) -> Option<FileSequence> {
-    name.strip_suffix(LOG_SUFFIX)?.parse().ok().map(FileSequence)
+    name.strip_suffix(KEPT_SUFFIX).or(name.strip_suffix(LOG_SUFFIX))?.parse().ok().map(FileSequence)
 }
 
 pub(crate) fn spare_name(shard: &Shard) -> String {
@@ -86,11 +96,23 @@ pub(crate) struct LogFile {
     pub readers: Gate,
     /// Damage was found in it, so it is renamed and kept instead of being recycled.
     pub damaged: bool,
+    /// The spare that takes the place of a kept file when that is retired.
+    pub replacement: Option<String>,
+    /// See [`crate::KeptFile::id`].
+    pub kept_id: Option<u64>,
 }
 
 impl LogFile {
     pub fn new(name: String, header: FileHeader, file: File) -> LogFile {
-        LogFile { name, header, file, readers: Gate::new(), damaged: false }
+        LogFile {
+            name,
+            header,
+            file,
+            readers: Gate::new(),
+            damaged: false,
+            replacement: None,
+            kept_id: None,
+        }
     }
 }
 
@@ -123,10 +145,27 @@ pub(crate) async fn make_spare(
     bytes: u64,
     pace: impl Fn(u64) -> Pace,
 ) -> io::Result<Option<String>> {
+    new_spare(shard, dir, async |name| fill(shard, dir, name, bytes, pace).await).await
+}
+
+/// The same without writing. Each frame of its first use costs the file system a journal commit.
+pub(crate) async fn allocate_spare(shard: &Shard, dir: &Dir, bytes: u64) -> io::Result<String> {
+    let made = new_spare(shard, dir, async |name| {
+        let file = dir.create_file(name, FileOptions::READ_WRITE_DIRECT).await?;
+        file.allocate(bytes).await?;
+        file.sync().await.map(|()| true)
+    });
+    Ok(made.await?.expect("nothing stops an allocation"))
+}
+
+async fn new_spare(
+    shard: &Shard,
+    dir: &Dir,
+    create: impl AsyncFnOnce(&str) -> io::Result<bool>,
+) -> io::Result<Option<String>> {
     let name = spare_name(shard);
     let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
-    let filled = fill(shard, dir, &unfinished, bytes, pace).await;
-    match filled {
+    match create(&unfinished).await {
         Ok(true) => {
             dir.rename(&unfinished, &name).await?;
             Ok(Some(name))

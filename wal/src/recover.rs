@@ -180,7 +180,7 @@ async fn tidy(
     // missing.
     for file in found.files.drain(target.keep..).rev() {
         let begins = alone && file.length == options.first_file_bytes;
-        if whole(&file) || begins {
+        if (whole(&file) || begins) && !files::is_kept(&file.name) {
             let spare = files::spare_name(shard);
             dir.rename(&file.name, &spare).await?;
             found.spares.push((spare, file.length));
@@ -353,11 +353,13 @@ fn build(
     });
     let (identity, current) = (file.header.identity, file.header.sequence);
     let mut log_files = BTreeMap::new();
+    let mut spares = found.spares.into_iter().map(|(name, _)| name);
     for (place, old) in found.files.into_iter().enumerate() {
         if old.header.sequence < current {
             let damaged = replayed.verdict.damaged_files.contains(&place);
             let header = old.header;
-            let old = LogFile { damaged, ..LogFile::new(old.name, header, old.file) };
+            let replacement = files::is_kept(&old.name).then(|| spares.next()).flatten();
+            let old = LogFile { damaged, replacement, ..LogFile::new(old.name, header, old.file) };
             log_files.insert(header.sequence, old);
         }
     }
@@ -371,7 +373,7 @@ fn build(
         gather,
         files_bytes: log_files.values().map(|file| file.header.file_bytes).sum(),
         files: log_files,
-        spares: found.spares.into_iter().map(|(name, _)| name).collect(),
+        spares: spares.collect(),
         moved: BTreeMap::new(),
         current,
         durable: replayed.verdict.last,

@@ -30,7 +30,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{File, Mutation, Shard};
+use rt::{File, Mutation, Shard, StorageMutation};
 
 use crate::core::{Core, State, RESERVED_FILES};
 use crate::error::{DiskError, WalError};
@@ -331,14 +331,22 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
         assert!(relocated || skipped || file.damaged, "a file with live records stays");
     }
     file.readers.close().await;
-    let (name, fate) = {
+    drop(file);
+    let (name, fate, replacement) = {
         let mut state = core.state_mut();
+        // Its last reader may have kept it.
+        let file = state.files[&sequence].clone();
         state.remove_file(sequence);
         state.stats.recycled_files += 1;
         state.allowance_bytes = state.allowance_bytes.min(allowance(&state, &core.options));
-        (file.name.clone(), fate(&state, &core.options, &file))
+        let fate = fate(core, &state, &file);
+        (file.name, fate, file.replacement.map(|name| (name, fits_spare(&state, &core.options))))
     };
-    drop(file);
+    match replacement {
+        Some((name, true)) => core.state_mut().spares.push_back(name),
+        Some((name, false)) => core.dir.unlink(&name).await?,
+        None => {}
+    }
     let spare = dispose(core, &name, fate).await?;
     core.state_mut().spares.extend(spare);
     core.has_gained_room();
@@ -353,10 +361,16 @@ enum Fate {
     Remove,
 }
 
-fn fate(state: &State, options: &WalOptions, file: &LogFile) -> Fate {
-    let bytes = file.header.file_bytes;
-    let fits = state.total_bytes(options) + bytes <= state.budget_bytes(options);
-    match (file.damaged, bytes == options.file_bytes && fits) {
+fn fits_spare(state: &State, options: &WalOptions) -> bool {
+    state.total_bytes(options) + options.file_bytes <= state.budget_bytes(options)
+}
+
+fn fate(core: &Core, state: &State, file: &LogFile) -> Fate {
+    let fits =
+        file.header.file_bytes == core.options.file_bytes && fits_spare(state, &core.options);
+    let is_kept =
+        files::is_kept(&file.name) && !core.shard.has_mutation(StorageMutation::RecycleKept);
+    match (file.damaged, fits && !is_kept) {
         (true, _) => Fate::PutAside,
         (false, true) => Fate::Spare,
         (false, false) => Fate::Remove,

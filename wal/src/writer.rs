@@ -136,6 +136,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, Wa
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
             core.read_window.note_write(&file.file, took);
+            core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
             Ok(pause_after(&core.state(), &core.options, bytes, took))
         }
         Err(error) => {

@@ -31,6 +31,10 @@ fn wait(folder: &Path, depth: u32) -> io::Result<()> {
     let Some(entries) = unless_forbidden(fs::read_dir(folder))? else { return Ok(()) };
     for entry in entries {
         let path = entry?.path();
+        // There can be very many hard links to a kept WAL file, and nothing writes through them.
+        if path.extension().is_some_and(|it| it == "kept") {
+            continue;
+        }
         // Links are followed, because an operator may have moved a folder to another disk.
         let Some(kind) = unless_forbidden(fs::metadata(&path))? else { continue };
         if kind.is_dir() && depth > 0 {

@@ -4,6 +4,7 @@
 mod common;
 mod damage;
 mod disk_faults;
+mod kept;
 mod pacing;
 mod records;
 
