@@ -14,6 +14,7 @@ use super::activity::Activity;
 use super::partition::PartitionInner;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
+use crate::flush::keeping::Keeping;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use crate::store::files::Files;
@@ -78,6 +79,7 @@ pub struct LogContext {
     pub(super) round: Semaphore,
     /// How fast the current round writes.
     pub(super) round_pace: RoundPace,
+    pub(super) keeping: Cell<Option<Keeping>>,
     /// Segment writes in flight.
     pub(super) writes: Semaphore,
     pub(super) disk_budget: DiskBudget,
@@ -154,6 +156,7 @@ impl LogContext {
             bell: Notify::new(),
             round: Semaphore::new(1),
             round_pace: RoundPace::default(),
+            keeping: Cell::default(),
             writes,
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),
@@ -178,6 +181,11 @@ impl LogContext {
     /// The place in the list of [`Self::on_disks`] of the folder that has a partition. `None` if it has no files yet.
     pub async fn disk_of(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
         Ok(self.files.disks.find(identity).await?.map(|home| home.disk))
+    }
+
+    /// The free space of the fullest disk; 0 if it is unknown.
+    pub async fn available_bytes(&self) -> u64 {
+        self.files.available_bytes().await
     }
 
     /// The broker is stopping: writes that wait for disk space fail.

@@ -2,6 +2,7 @@
 //! the other files of each segment. Changes nothing.
 
 use std::io;
+use std::rc::Rc;
 
 use net::batch::HEADER_BYTES;
 use rt::Dir;
@@ -15,7 +16,9 @@ use crate::segment::batch::{BatchFault, BatchHead};
 use crate::segment::index::{IndexBlock, INDEX_BLOCK_BYTES};
 use crate::segment::map::SegmentMap;
 use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
+use crate::store::holes::Holes;
 use crate::store::reader::SegmentReader;
+use crate::store::spans::{KeptStats, Usage};
 
 const READ_BYTES: usize = 1 << 20;
 
@@ -111,6 +114,24 @@ pub async fn inspect_state_files(
         reports.push(StateReport { name: entry.name, file_bytes, chunks, end, stop });
     }
     Ok(reports)
+}
+
+/// Adds up what segments have in kept WAL files.
+#[derive(Default)]
+pub struct KeptSurvey {
+    usage: Rc<Usage>,
+    holes: Vec<Rc<Holes>>,
+}
+
+impl KeptSurvey {
+    pub async fn add(&mut self, dir: &Dir, base_offset: Offset) -> io::Result<()> {
+        self.holes.extend(Holes::load(dir, base_offset, &self.usage).await?);
+        Ok(())
+    }
+
+    pub fn stats(&self) -> KeptStats {
+        self.usage.stats()
+    }
 }
 
 /// The segments in a partition's folder, oldest first.

@@ -45,12 +45,14 @@ pub use compaction::{
 pub use compat::{EmptyEntry, Foreign};
 pub use context::{LogContext, LogStats};
 pub use epochs::{EpochList, EpochStart};
+pub use flush::keeping::Keeping;
 pub use flush::segment_flush::{
     CheckpointSink, FlushError, FlushedCheckpoint, Flusher, ProducerChanges, RoundReport,
 };
 pub use flush::staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use inspect::{
-    inspect_list, inspect_segment, inspect_state_files, BatchReport, SegmentReport, StateReport,
+    inspect_list, inspect_segment, inspect_state_files, BatchReport, KeptSurvey, SegmentReport,
+    StateReport,
 };
 pub use partition::{OpenError, OpenedLog, PartitionLog};
 pub use read::entries::{EntriesError, EntryContent, StoredEntry};
@@ -66,6 +68,7 @@ pub use segment::index::{
 pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
 pub use store::slabs::CacheBudget;
+pub use store::spans::KeptStats;
 pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};
 pub use types::{
     CommittedBatch, DirectoryMove, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset,

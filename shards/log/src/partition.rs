@@ -102,11 +102,13 @@ pub(super) struct PartitionInner {
     pub files_turn: Semaphore,
     /// Held by readers, so that compaction replaces no segment under them.
     pub readers: Semaphore,
-    /// Held by compaction and by writes of staged batches. A move to another directory takes all permits.
+    /// Held by compaction and the filling of holes, and by writes of staged batches. A move to another directory takes all permits.
     pub compacting: Semaphore,
     pub staging: Semaphore,
     /// An earlier process may have left the folders of such a move.
     pub may_have_moved: Cell<bool>,
+    /// False if its directory cannot have hard links to the WAL's files.
+    pub can_link: Cell<bool>,
     /// A durable checkpoint says that the segments below this offset are closed.
     pub settled: Cell<Offset>,
     /// The results of the syncs of its files.
@@ -218,6 +220,7 @@ impl PartitionLog {
             compacting: Semaphore::new(READERS_MAX),
             staging: Semaphore::new(READERS_MAX),
             may_have_moved: Cell::new(true),
+            can_link: Cell::new(true),
             state: RefCell::new(state),
             config: RefCell::new(config),
             removed: Cell::new(false),

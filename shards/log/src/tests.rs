@@ -20,6 +20,7 @@ mod damage;
 mod entries;
 mod golden;
 mod inspect;
+mod kept;
 mod power;
 mod record_times;
 mod round_pace;
@@ -43,9 +44,13 @@ pub(super) struct Durable {
     pub forgotten: Cell<u64>,
 }
 
-pub(super) struct FakeWal(pub Rc<Durable>);
+pub(super) struct FakeWal(pub Rc<Durable>, Shard);
 
 impl EntryReader for FakeWal {
+    fn keep(&self, location: Location) -> Local<'_, std::io::Result<Option<wal::KeptFile>>> {
+        Box::pin(kept::write_file(self, location.file))
+    }
+
     fn read(
         &self,
         owner: Owner,
@@ -53,7 +58,7 @@ impl EntryReader for FakeWal {
         location: Location,
     ) -> Local<'static, Result<Bytes, String>> {
         let durable = &self.0;
-        assert_eq!(location.position, index.0, "the location of this very entry");
+        assert_eq!(location, self::location(owner, index, location.length));
         durable.wal_reads.set(durable.wal_reads.get() + 1);
         let checkpoint = durable.checkpoints.borrow().get(&owner).map(|c| c.index);
         if checkpoint.is_some_and(|flushed| index <= flushed) {
@@ -74,7 +79,7 @@ impl EntryReader for FakeWal {
         index: Index,
         location: Location,
     ) -> Local<'static, Result<(u32, Bytes), String>> {
-        assert_eq!(location.position, index.0, "the location of this very entry");
+        assert_eq!(location, self::location(owner, index, location.length));
         let durable = &self.0;
         let checkpoint = durable.checkpoints.borrow().get(&owner).map(|c| c.index);
         if checkpoint.is_some_and(|flushed| index <= flushed) {
@@ -196,7 +201,7 @@ impl Bench {
         options: LogOptions,
     ) -> Bench {
         let topics = shard.create_dir(folder).await.expect("the folder of topics");
-        let wal = Rc::new(FakeWal(Rc::clone(&durable)));
+        let wal = Rc::new(FakeWal(Rc::clone(&durable), shard.clone()));
         let reader: Rc<dyn EntryReader> = wal.clone();
         let context = LogContext::new(shard, topics, reader, options);
         let flusher = Flusher::new(&context, wal);
@@ -225,8 +230,11 @@ impl Bench {
         let owner = identity.owner;
         let entries = self.durable.entries.borrow().get(&owner).cloned().unwrap_or_default();
         let above = checkpoint.as_ref().map_or(FIRST, |checkpoint| checkpoint.index);
-        let staged: Vec<StagedEntry> =
-            entries.iter().filter(|entry| index_of(entry) > above).filter_map(staged_of).collect();
+        let staged: Vec<StagedEntry> = entries
+            .iter()
+            .filter(|entry| index_of(entry) > above)
+            .filter_map(|it| staged_of(owner, it))
+            .collect();
         let context = &self.context;
         let (log, flushed) = match &checkpoint {
             None => {
@@ -244,7 +252,7 @@ impl Bench {
         };
         log.verify_staged(&staged).await.expect("every pointer leads to its batch");
         let replayed = entries.iter().filter(|entry| index_of(entry) > flushed).cloned();
-        log.commit(replayed.map(in_wal).collect::<Vec<_>>());
+        log.commit(replayed.map(|it| in_wal(owner, it)).collect::<Vec<_>>());
         check_epochs(&log, &entries);
         Ok(Partition { log, durable: Rc::clone(&self.durable), owner })
     }
@@ -274,22 +282,24 @@ pub(super) fn index_of(entry: &LogEntry) -> Index {
 }
 
 /// What recovery tells of an entry whose batch is staged.
-fn staged_of(entry: &LogEntry) -> Option<StagedEntry> {
+fn staged_of(owner: Owner, entry: &LogEntry) -> Option<StagedEntry> {
     let LogEntry::Batch(batch) = entry else { return None };
     let CommittedBatch { index, base_offset, length, .. } = *batch;
-    let location = location(index, length);
+    let location = location(owner, index, length);
     batch.staged.map(|at| StagedEntry { index, base_offset, length, at, location })
 }
 
-fn location(index: Index, length: u32) -> Location {
-    Location { file: FileSequence(1), position: index.0, length }
+/// Four entries share a file.
+fn location(owner: Owner, index: Index, length: u32) -> Location {
+    let file = FileSequence(owner.group.0 << 32 | (index.0 / 4));
+    Location { file, position: 7 + index.0 % 4 * 32_000, length }
 }
 
 /// The entry as recovery gives it: without its bytes.
-fn in_wal(entry: LogEntry) -> LogEntry {
+fn in_wal(owner: Owner, entry: LogEntry) -> LogEntry {
     match entry {
         LogEntry::Batch(batch) => {
-            let payload = Payload::Wal(location(batch.index, batch.length));
+            let payload = Payload::Wal(location(owner, batch.index, batch.length));
             LogEntry::Batch(CommittedBatch { payload, ..batch })
         }
         empty => empty,
@@ -330,8 +340,10 @@ impl Partition {
         let payload: Vec<u8> = (0..payload_bytes as u64).map(|at| (at * 31 + salt) as u8).collect();
         let bytes = batch(base.0, records, term.0 as i32, timestamp, &payload);
         let (length, crc) = (bytes.len() as u32, crc_of(&bytes));
-        let payload =
-            Payload::Memory { bytes: bytes.clone(), location: Some(location(index, length)) };
+        let payload = Payload::Memory {
+            bytes: bytes.clone(),
+            location: Some(location(self.owner, index, length)),
+        };
         self.add(LogEntry::Batch(CommittedBatch {
             index,
             term,
@@ -402,7 +414,7 @@ impl Partition {
                     assert!(kept == bytes, "the batch in memory");
                 }
             }
-            let place = Some(location(next.index, next.length));
+            let place = Some(location(self.owner, next.index, next.length));
             self.add(LogEntry::Batch(CommittedBatch {
                 index: next.index,
                 term,

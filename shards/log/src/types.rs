@@ -216,6 +216,11 @@ pub trait EntryReader {
         index: Index,
         location: Location,
     ) -> Local<'static, Result<Bytes, String>>;
+
+    /// See [`wal::Wal::keep`]. By default no file can be kept.
+    fn keep(&self, _location: Location) -> Local<'_, std::io::Result<Option<wal::KeptFile>>> {
+        Box::pin(async { Ok(None) })
+    }
 }
 
 /// Finds a record in a batch, which may require decompression.

@@ -143,6 +143,7 @@ async fn finish(
     let offsets = segment.base_offset..segment.next_offset;
     {
         let _alone = log.readers.acquire(READERS_MAX).await;
+        log.context.files.remove_holes(&log.identity, offsets.start).await?;
         rename(dir, next.swaps, offsets.start).await?;
         log.context.files.forget_segment(&log.identity, offsets.start);
         log.rebuilt.borrow_mut().retain(|base| !offsets.contains(base));
@@ -206,6 +207,9 @@ pub(crate) async fn recover(
         Some(Ok((compacted, base))) => {
             // A process that was killed may not have synced its decision.
             dir.sync().await?;
+            if dir.exists(&temporary_name(compacted.swaps, FileKind::Segment)).await? {
+                context.files.remove_holes(identity, base).await?;
+            }
             rename(&dir, compacted.swaps, base).await?;
             let map = existing(dir.read(&file_name(base, FileKind::Map)).await)?;
             let map = map.and_then(|map| SegmentMap::decode(&map, Some(identity)).ok());

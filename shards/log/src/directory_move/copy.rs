@@ -16,6 +16,8 @@ use rt::{Dir, DirEntry, File, FileOptions};
 use crate::checkpoint::BLOCK;
 use crate::partition::PartitionLog;
 use crate::store::files::{existing, file_name, parse_name, FileKind};
+use crate::store::holes::parse_holes_name;
+use crate::store::reader::SegmentReader;
 use crate::successor::CopyLimits;
 use crate::types::Offset;
 
@@ -97,7 +99,7 @@ impl<'a> Copier<'a> {
     /// Makes the copy equal to the source, and durable. Nothing may write to the source meanwhile.
     pub async fn copy_rest(&mut self) -> io::Result<()> {
         self.is_throttled = false;
-        let files = self.source.list().await?;
+        let files = self.source_files().await?;
         for DirEntry { name, len, .. } in &files {
             match parse_name(name) {
                 Some((base, _)) if self.complete.contains(&base) => {}
@@ -115,11 +117,18 @@ impl<'a> Copier<'a> {
         }
         self.target.sync().await?;
         let is_data = |it: &DirEntry| !matches!(parse_name(&it.name), Some((_, FileKind::Index)));
-        let (files, copies) = (self.source.list().await?, self.target.list().await?);
+        let (files, copies) = (self.source_files().await?, self.target.list().await?);
         match files.into_iter().filter(is_data).eq(copies.into_iter().filter(is_data)) {
             true => Ok(()),
             false => Err(io::Error::other("the copy has other files or lengths than its source")),
         }
+    }
+
+    /// The directories of holes are left out, because the copies of their segments have none.
+    async fn source_files(&self) -> io::Result<Vec<DirEntry>> {
+        let mut files = self.source.list().await?;
+        files.retain(|it| parse_holes_name(&it.name).is_none());
+        Ok(files)
     }
 
     /// An index that cannot be copied is left out, and rebuilt when it is needed.
@@ -138,6 +147,11 @@ impl<'a> Copier<'a> {
     /// Copies these bytes of a file, the first of which begins a block, and ends the copy with them.
     async fn copy(&self, name: &str, bytes: Range<u64>) -> io::Result<()> {
         let from = self.source.open_file(name, FileOptions::READ_DIRECT).await?;
+        let files = &self.log.inner.context.files;
+        let from = files.reader_of(from).with_holes(match parse_name(name) {
+            Some((base, FileKind::Segment)) => files.holes(self.log.identity(), base).await?,
+            _ => None,
+        });
         let options = FileOptions::READ_WRITE_DIRECT;
         let to = match existing(self.target.open_file(name, options).await)? {
             Some(file) => file,
@@ -158,7 +172,7 @@ impl<'a> Copier<'a> {
 
     async fn copy_step(
         &self,
-        from: &File,
+        from: &SegmentReader,
         to: &File,
         position: u64,
         length: usize,
@@ -169,7 +183,7 @@ impl<'a> Copier<'a> {
             let what = "the target directory has no space besides disk_reserve_bytes";
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));
         }
-        let bytes = context.files.reader_of(from.clone()).read(position, length).await?;
+        let bytes = from.read_whole(position, length).await?;
         let padded_bytes = length.next_multiple_of(BLOCK as usize);
         let mut buffer = context.shard.buffer(padded_bytes);
         buffer.extend_from_slice(&bytes);

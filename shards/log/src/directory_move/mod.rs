@@ -119,6 +119,7 @@ impl PartitionLog {
         if home.partition.list().await?.iter().any(|it| it.name != identity.replica_folder()) {
             return Ok(false);
         }
+        inner.can_link.set(true);
         copier.copy_rest().await?;
         self.check_wanted(disk)?;
         match context.files.disks.switch(identity, &home).await? {

@@ -53,6 +53,21 @@ pub(super) struct Piece {
     pub bytes: Range<usize>,
 }
 
+impl Run {
+    /// Its part within these positions.
+    pub fn slice(&self, Range { start: position, end }: Range<u64>) -> Run {
+        let mut pieces = Vec::new();
+        let mut start = self.position;
+        for Piece { batch, bytes } in &self.pieces {
+            let in_batch = |at: u64| bytes.end.min(bytes.start + at.saturating_sub(start) as usize);
+            let part = in_batch(position)..in_batch(end);
+            pieces.extend((!part.is_empty()).then_some(Piece { batch: *batch, bytes: part }));
+            start += bytes.len() as u64;
+        }
+        Run { position, end, pieces }
+    }
+}
+
 impl SegmentWrite {
     /// The parts to write: everything from `from` to `to`, except for the whole blocks of staged
     /// batches.

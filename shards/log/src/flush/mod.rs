@@ -1,7 +1,9 @@
 //! How batches reach their segments: in flush rounds, or staged before they are committed.
 
 pub(crate) mod crowding;
+pub(crate) mod filling;
 pub(crate) mod flush_plan;
+pub(crate) mod keeping;
 pub(crate) mod round_pace;
 pub(crate) mod segment_flush;
 pub(crate) mod segment_writes;

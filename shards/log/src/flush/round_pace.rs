@@ -27,6 +27,8 @@ const PIECE_MIN_BYTES: u64 = 128 << 10;
 const EARLY_BYTES: u64 = 8 << 20;
 /// An early round also needs this average for each dirty partition, because each partition costs a sync.
 const EARLY_PARTITION_BYTES: u64 = 256 << 10;
+/// The same for a round that keeps WAL files, whose only cost is its syncs.
+const KEEPING_PARTITION_BYTES: u64 = 2 << 20;
 /// The longest pause after such a write: a round notices after this time that it must hurry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// The bytes of writing that a committed byte earns.
@@ -75,8 +77,13 @@ impl RoundPace {
 impl LogContext {
     /// Whether the dirty bytes or the number of waiting batches make a round due.
     pub(crate) fn has_enough_for_round(&self, dirty: &DirtyList) -> bool {
-        let early = EARLY_BYTES.max(dirty.partitions.len() as u64 * EARLY_PARTITION_BYTES);
-        dirty.bytes >= self.options.dirty_bytes.min(early) || self.crowding.needs_round()
+        let partitions = dirty.partitions.len() as u64;
+        let usual = self.options.dirty_bytes;
+        let enough = match self.keeping.get() {
+            Some(it) => usual.max(it.round_max_bytes.min(partitions * KEEPING_PARTITION_BYTES)),
+            None => usual.min(EARLY_BYTES.max(partitions * EARLY_PARTITION_BYTES)),
+        };
+        dirty.bytes >= enough || self.crowding.needs_round()
     }
 
     /// The maximum size of the next write of the round.

@@ -417,7 +417,7 @@ impl Flusher {
     }
 
     /// Removes the files that the checkpoint, which is durable, names no more.
-    async fn remove_obsolete(&self, partition: &PartitionInner) -> io::Result<()> {
+    async fn remove_obsolete(&self, partition: &PartitionInner) -> Result<(), FlushError> {
         let (segments, states) = {
             let mut state = partition.state.borrow_mut();
             (std::mem::take(&mut state.obsolete), std::mem::take(&mut state.obsolete_state))
@@ -427,8 +427,12 @@ impl Flusher {
         }
         let (files, identity) = (&self.context.files, &partition.identity);
         let _turn = partition.files_turn.acquire(1).await;
-        for base in segments {
-            files.remove_segment(identity, base).await?;
+        for (at, base) in segments.iter().enumerate() {
+            let removed = files.remove_segment(identity, *base).await;
+            if self.unless_lacking(removed.map_err(FlushError::from))?.is_none() {
+                partition.state.borrow_mut().obsolete.extend(&segments[at..]);
+                break;
+            }
         }
         for number in states {
             files.remove_state(identity, number).await?;

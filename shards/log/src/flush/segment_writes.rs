@@ -9,9 +9,10 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{File, Mutation};
+use rt::{File, Mutation, StorageMutation};
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
+use super::keeping::{self, Hole};
 use super::segment_flush::{CheckpointSink, FlushError};
 use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
@@ -33,6 +34,8 @@ pub(super) struct Written {
     bytes: u64,
     /// By segment and kind; one handle of each.
     files: BTreeMap<(Offset, FileKind), File>,
+    /// The first hole of each segment. Its handles also serve the later ones.
+    holes: BTreeMap<Offset, Hole>,
     maps: BTreeMap<Offset, SegmentMap>,
     applied: Applied,
     since: Since,
@@ -61,21 +64,21 @@ pub(super) async fn write_partition(
     }
     let since = partition.syncs.now();
     let mut progress = Progress::new(&partition.state.borrow());
-    let (mut bytes, mut files) = (0, BTreeMap::new());
+    let (mut bytes, mut files, mut holes) = (0, BTreeMap::new(), BTreeMap::new());
     loop {
         let writes = plan_step(partition, &mut progress);
         if writes.is_empty() {
             break;
         }
         for write in writes {
-            bytes += write_segment(partition, &write, &mut files).await?;
+            bytes += write_segment(partition, &write, &mut files, &mut holes).await?;
         }
     }
     if files.is_empty() {
         return Ok(None);
     }
     let (maps, applied) = progress.end();
-    Ok(Some(Written { bytes, files, maps, applied, since }))
+    Ok(Some(Written { bytes, files, holes, maps, applied, since }))
 }
 
 /// The next writes of a round; none at its end.
@@ -134,6 +137,7 @@ async fn write_segment(
     partition: &PartitionInner,
     segment: &SegmentWrite,
     written: &mut BTreeMap<(Offset, FileKind), File>,
+    holes: &mut BTreeMap<Offset, Hole>,
 ) -> Result<u64, FlushError> {
     let files = &partition.context.files;
     let (identity, base) = (&partition.identity, segment.base_offset);
@@ -148,10 +152,23 @@ async fn write_segment(
             files.keep_written(identity, at.segment, at.position.0, bytes.clone());
         }
     }
+    keeping::cut(partition, base, segment.from.0).await?;
     let mut bytes = 0;
     for run in segment.runs() {
-        write_run(partition, segment, &run, &file).await?;
-        bytes += run.end - run.position;
+        let copied = match keeping::leave_hole(partition, segment, &run, &file).await? {
+            None => vec![run],
+            Some(hole) => {
+                let Range { start, end } = hole.positions;
+                holes.entry(base).or_insert(hole);
+                write_run(partition, segment, &in_memory(segment, run.slice(start..end)), None)
+                    .await?;
+                vec![run.slice(run.position..start), run.slice(end..run.end)]
+            }
+        };
+        for run in copied {
+            write_run(partition, segment, &run, Some(&file)).await?;
+            bytes += run.end - run.position;
+        }
     }
     if segment.closed {
         let _turn = partition.files_turn.acquire(1).await;
@@ -166,12 +183,21 @@ async fn write_segment(
     Ok(bytes)
 }
 
-/// Copies pieces of batches into aligned buffers and writes those, one after the other.
+/// The last blocks of a run, which need no read of the WAL.
+fn in_memory(segment: &SegmentWrite, run: Run) -> Run {
+    let is_there =
+        |it: &&Piece| matches!(segment.batches[it.batch].payload, Payload::Memory { .. });
+    let bytes: usize = run.pieces.iter().rev().take_while(is_there).map(|it| it.bytes.len()).sum();
+    run.slice((run.end - bytes as u64).next_multiple_of(BLOCK)..run.end)
+}
+
+/// Copies pieces of batches into aligned buffers and writes those, one after the other. Without a
+/// file, only the cache gets them.
 async fn write_run(
     partition: &PartitionInner,
     segment: &SegmentWrite,
     run: &Run,
-    file: &File,
+    file: Option<&File>,
 ) -> Result<(), FlushError> {
     let context = &partition.context;
     let end = run.end.next_multiple_of(BLOCK);
@@ -199,9 +225,12 @@ async fn write_run(
         assert!(buf.len() == length || segment.closed, "a whole block of batches");
         let unpadded = buf.len();
         buf.resize_zeroed(length);
-        let written = context.write_for_round(file, buf, position).await?.freeze();
+        match file {
+            Some(file) => buf = context.write_for_round(file, buf, position).await?,
+            None => context.shard.yield_now().await,
+        }
         // These batches are committed, so a repeated round writes the same bytes.
-        let bytes = written.slice(..unpadded);
+        let bytes = buf.freeze().slice(..unpadded);
         context.files.keep_written(&partition.identity, segment.base_offset, position, bytes);
         position += length as u64;
     }
@@ -323,6 +352,12 @@ pub(super) async fn sync_partition(
     let unsynced = partition.context.shard.broken(Mutation::CheckpointBeforeSync);
     for file in written.files.values().filter(|_| !unsynced) {
         partition.syncs.sync(file, written.since).await?;
+    }
+    for Hole { table, dir, .. } in written.holes.values() {
+        if !partition.context.shard.has_mutation(StorageMutation::TableNotSynced) {
+            partition.syncs.sync(table, written.since).await?;
+        }
+        dir.sync().await?;
     }
     for (base_offset, map) in &written.maps {
         // The replacement syncs the folder, including earlier names.

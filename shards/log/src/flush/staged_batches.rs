@@ -362,7 +362,7 @@ pub(crate) async fn read_blocks(
     let from = layout.start + head.end as u64;
     let room = (blocks.end - from) as usize;
     let read = || async {
-        let file = context.files.reader(identity, at.segment).await?;
+        let file = context.files.reader_of(context.files.segment(identity, at.segment).await?);
         file.read(from, room).await
     };
     let middle = retry_transient(&context.shard, read).await?;

@@ -17,7 +17,8 @@ use super::term_of;
 use crate::context::LogContext;
 use crate::epochs::EpochList;
 use crate::segment::map::{ClosedFacts, SegmentMap};
-use crate::store::files::{file_name, FileKind};
+use crate::store::files::{existing, file_name, FileKind};
+use crate::store::holes::holes_name;
 use crate::store::reader::SegmentReader;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
@@ -86,6 +87,14 @@ impl FoundSegment {
         let (dir, base) = (context.files.make_dir(identity).await?, self.offsets.start);
         let kinds = [FileKind::Segment, FileKind::Map];
         let mut contents = Contents::default();
+        if self.file_bytes.is_some() {
+            context.salvage_holes(identity, base).await?;
+        }
+        if let Some(aside) = aside.filter(|_| !self.is_whole()) {
+            existing(dir.rename_into(&holes_name(base), aside, &holes_name(base)).await)?;
+            aside.sync().await?;
+        }
+        context.files.remove_holes(identity, base).await?;
         if self.is_whole() {
             let stretch = &self.stretches[0];
             contents.add(stretch, 0);

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use rt::{Buf, Notify, Shard, BLOCK_BYTES};
 
 use super::files::{FileKey, Files};
-use super::reader::{span_bytes, SegmentReader};
+use super::reader::{buffer_bytes, SegmentReader};
 use super::slabs::{CacheBudget, Queue, Slab, Slabs};
 use crate::types::{Offset, PartitionIdentity};
 
@@ -218,7 +218,7 @@ impl Cache {
         let next = self.chunks.borrow().range((key, start)..(key, end)).next().map(|it| it.0 .1);
         let end = next.unwrap_or(end);
         let length = (end - start) as usize;
-        let (buf, slab) = self.allocate(Queue::Probation, span_bytes(start, length));
+        let (buf, slab) = self.allocate(Queue::Probation, buffer_bytes(start, length));
         self.loaded_bytes.update(|bytes| bytes + buf.capacity() as u64);
         let chunk = self.insert(key, start..end, slab);
         if is_ahead {

@@ -5,18 +5,20 @@
 //! a path, without a file descriptor, so all folders are kept.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use rt::{Dir, DirEntry, File, FileOptions, Mapped, ReadWindow, Semaphore, Shard, StorageMutation};
+use rt::{Dir, DirEntry, File, FileOptions, Mapped, Semaphore, Shard, StorageMutation};
 use wal::{Owner, ReplicaId};
 
 use super::cache::Cache;
 use super::disks::{Disks, Home};
-use super::reader::SegmentReader;
+use super::holes::Holes;
+use super::reader::{ReadLimits, SegmentReader};
 use super::slabs::CacheBudget;
+use super::spans::Usage;
 use crate::types::{DirectoryMove, Offset, PartitionIdentity};
 
 /// The number of new folders that are synced concurrently.
@@ -73,7 +75,7 @@ pub fn parse_state_name(name: &str) -> Option<u64> {
 
 /// Names the folder of one replica of the shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct FolderKey {
+pub(super) struct FolderKey {
     topic: [u8; 16],
     partition: i32,
     replica: ReplicaId,
@@ -81,7 +83,7 @@ struct FolderKey {
 }
 
 impl FolderKey {
-    fn new(identity: &PartitionIdentity) -> Self {
+    pub fn new(identity: &PartitionIdentity) -> Self {
         let PartitionIdentity { topic, partition, owner, generation } = *identity;
         FolderKey { topic, partition, replica: owner.replica, generation }
     }
@@ -108,12 +110,12 @@ pub(super) struct FileKey {
 }
 
 impl FileKey {
-    fn new(identity: &PartitionIdentity, base: Offset) -> Self {
+    pub fn new(identity: &PartitionIdentity, base: Offset) -> Self {
         FileKey { folder: FolderKey::new(identity), base: base.0 }
     }
 
     /// All files in these folders.
-    fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
+    pub fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
         FileKey { folder: *folders.start(), base: i64::MIN }..=FileKey {
             folder: *folders.end(),
             base: i64::MAX,
@@ -189,13 +191,17 @@ pub(crate) struct Folder {
 
 /// The open handles of one shard.
 pub(crate) struct Files {
-    shard: Shard,
+    pub(super) shard: Shard,
     pub disks: Disks,
     pub cache: Cache,
-    window: Rc<ReadWindow>,
+    limits: Rc<ReadLimits>,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
-    folders: RefCell<BTreeMap<FolderKey, Folder>>,
+    pub(super) folders: RefCell<BTreeMap<FolderKey, Folder>>,
+    /// The folders whose holes are known, and those holes.
+    pub(super) listed: RefCell<BTreeSet<FolderKey>>,
+    pub(super) holes: RefCell<BTreeMap<FileKey, Rc<Holes>>>,
+    pub usage: Rc<Usage>,
     /// Held while folders are made or removed.
     pub folders_turn: Semaphore,
     /// The requested moves to other data directories.
@@ -215,10 +221,13 @@ impl Files {
             shard: shard.clone(),
             disks: Disks::new(shard, roots),
             cache: Cache::new(shard, budget),
-            window: Rc::new(ReadWindow::of(shard)),
+            limits: Rc::new(ReadLimits::new(shard)),
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
             folders: RefCell::default(),
+            listed: RefCell::default(),
+            holes: RefCell::default(),
+            usage: Rc::default(),
             folders_turn: Semaphore::new(1),
             moves: RefCell::default(),
             opened: Cell::new(0),
@@ -311,10 +320,10 @@ impl Files {
 
     /// The replica's files; none if it has no folder.
     pub async fn list(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
-        match existing(self.dir(identity).await)? {
-            Some(dir) => dir.list().await,
-            None => Ok(Vec::new()),
-        }
+        let Some(dir) = existing(self.dir(identity).await)? else { return Ok(Vec::new()) };
+        let entries = dir.list().await?;
+        self.find_holes(identity, &dir, &entries).await?;
+        Ok(entries)
     }
 
     /// The files in all folders of the replica, whatever their generation.
@@ -352,6 +361,7 @@ impl Files {
                 partition.remove_subdir_all(&folder.name).await?;
             }
         }
+        self.forget(&FolderKey::older(identity));
         partition.sync().await
     }
 
@@ -360,12 +370,14 @@ impl Files {
         identity: &PartitionIdentity,
         base: Offset,
     ) -> io::Result<SegmentReader> {
-        Ok(self.reader_of(self.segment(identity, base).await?))
+        let holes = self.holes(identity, base).await?;
+        let holes = holes.filter(|_| !self.shard.has_mutation(StorageMutation::ServeHoles));
+        Ok(self.reader_of(self.segment(identity, base).await?).with_holes(holes))
     }
 
-    /// For the source and the target of a move between data directories.
+    /// For bytes that are in no hole.
     pub fn reader_of(&self, file: File) -> SegmentReader {
-        SegmentReader::new(&self.shard, &self.window, file)
+        SegmentReader::new(&self.limits, file)
     }
 
     /// A segment file, opened for direct writes.
@@ -481,6 +493,7 @@ impl Files {
         identity: &PartitionIdentity,
         base: Offset,
     ) -> io::Result<()> {
+        self.remove_holes(identity, base).await?;
         self.forget_segment(identity, base);
         // The disk may have been full when the folder was to be made.
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(()) };
@@ -511,6 +524,8 @@ impl Files {
         for folder in own {
             partition.remove_subdir_all(&folder.name).await?;
         }
+        // A reader may have opened its files again meanwhile.
+        self.forget(&FolderKey::range(identity));
         if !others.is_empty() {
             return partition.sync().await;
         }
@@ -523,6 +538,11 @@ impl Files {
         self.files.borrow_mut().remove_folders(removed);
         self.indexes.borrow_mut().remove_folders(removed);
         self.cache.forget(FileKey::range(removed));
+        self.holes.borrow_mut().retain(|key, _| !removed.contains(&key.folder));
+        let mut listed = self.listed.borrow_mut();
+        while let Some(key) = listed.range(removed.clone()).next().copied() {
+            listed.remove(&key);
+        }
         let mut folders = self.folders.borrow_mut();
         let known: Vec<_> = folders.range(removed.clone()).map(|(key, _)| *key).collect();
         for key in known {

@@ -7,6 +7,8 @@
 pub(crate) mod cache;
 pub(crate) mod disks;
 pub(crate) mod files;
+pub(crate) mod holes;
 pub(crate) mod reader;
 pub(crate) mod slabs;
+pub(crate) mod spans;
 mod switch;

@@ -1,59 +1,201 @@
 //! Reads a segment's bytes from the disk, for the broker and for `inspect` and `repair`.
 //!
-//! It never looks at the cache. Belongs to one shard.
+//! It takes the bytes of holes from their kept files, and never looks at the cache. Belongs to one shard.
 
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{Buf, Dir, File, FileOptions, ReadWindow, Shard, BLOCK_BYTES};
+use rt::{Buf, Dir, File, FileOptions, ReadWindow, Semaphore, Shard, BLOCK_BYTES};
 
-use super::files::{file_name, FileKind};
+use super::files::{existing, file_name, FileKind};
+use super::holes::{Holes, TABLE};
+use super::spans::Span;
 use crate::types::Offset;
+
+/// Extents with at most this gap between them share a read.
+const GAP_MAX_BYTES: u64 = BLOCK_BYTES as u64;
+/// The kept files and tables that the readers of a shard have open at once.
+const OPEN_MAX: u64 = 8;
+
+/// What the readers of a shard share.
+pub(super) struct ReadLimits {
+    shard: Shard,
+    window: ReadWindow,
+    open: Semaphore,
+}
+
+impl ReadLimits {
+    pub fn new(shard: &Shard) -> ReadLimits {
+        ReadLimits {
+            shard: shard.clone(),
+            window: ReadWindow::of(shard),
+            open: Semaphore::new(OPEN_MAX),
+        }
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct SegmentReader {
     file: File,
+    holes: Option<Rc<Holes>>,
     /// None if no broker runs whose writes the reads could delay.
-    window: Option<(Shard, Rc<ReadWindow>)>,
+    limits: Option<Rc<ReadLimits>>,
 }
 
 impl SegmentReader {
-    pub(super) fn new(shard: &Shard, window: &Rc<ReadWindow>, file: File) -> SegmentReader {
-        SegmentReader { file, window: Some((shard.clone(), window.clone())) }
+    pub(super) fn new(limits: &Rc<ReadLimits>, file: File) -> SegmentReader {
+        SegmentReader { file, holes: None, limits: Some(limits.clone()) }
+    }
+
+    pub fn with_holes(self, holes: Option<Rc<Holes>>) -> SegmentReader {
+        SegmentReader { holes, ..self }
     }
 
     /// Opens a segment of a stopped broker.
     pub async fn open(dir: &Dir, base: Offset) -> io::Result<SegmentReader> {
         let file = dir.open_file(&file_name(base, FileKind::Segment), FileOptions::READ).await?;
-        Ok(SegmentReader { file, window: None })
+        Ok(SegmentReader {
+            file,
+            holes: Holes::load(dir, base, &Rc::default()).await?,
+            limits: None,
+        })
     }
 
     pub async fn size(&self) -> io::Result<u64> {
         self.file.size().await
     }
 
-    /// Returns fewer bytes only at the end of the file.
+    /// Returns fewer bytes only at the end of the file. The caller must verify the batches: a
+    /// damaged span reads as the segment file's own bytes, like any other corruption.
     pub async fn read(&self, position: u64, length: usize) -> io::Result<Bytes> {
         self.read_into(None, position, length).await
     }
 
-    /// The same. `buf` has the capacity of [`span_bytes`].
+    /// The same for a caller that verifies nothing, so a damaged span is an error. No span may be
+    /// released meanwhile.
+    pub async fn read_whole(&self, position: u64, length: usize) -> io::Result<Bytes> {
+        let (bytes, is_whole) = self.assemble(None, position, length).await?;
+        is_whole.then_some(bytes).ok_or_else(|| {
+            let path = self.file.path().display();
+            let what = format!("a kept file of {path} or its table is missing or damaged");
+            io::Error::new(io::ErrorKind::NotFound, what)
+        })
+    }
+
+    /// As [`Self::read`]. `buf` has the capacity of [`buffer_bytes`].
     pub(super) async fn read_into(
         &self,
         buf: Option<Buf>,
         position: u64,
         length: usize,
     ) -> io::Result<Bytes> {
-        let Some((shard, window)) = &self.window else {
-            return self.file.read_at(position, length).await;
+        Ok(self.assemble(buf, position, length).await?.0)
+    }
+
+    /// Also returns whether all spans could be read.
+    async fn assemble(
+        &self,
+        buf: Option<Buf>,
+        position: u64,
+        length: usize,
+    ) -> io::Result<(Bytes, bool)> {
+        let wanted = position..position + length as u64;
+        let found = self.holes.as_ref().map(|holes| (&holes.dir, holes.within(&wanted)));
+        let Some((dir, spans)) = found.filter(|(_, spans)| !spans.is_empty()) else {
+            return Ok((self.read_file(&self.file, buf, wanted).await?, true));
         };
-        let buf = buf.unwrap_or_else(|| shard.buffer(span_bytes(position, length)));
-        window.read(&self.file, buf, position, length).await
+        let end = wanted.end.min(self.size().await?).max(position);
+        let mut kept = Vec::new();
+        let mut is_whole = true;
+        for span in spans {
+            let read = Box::pin(self.read_span(dir, &span, position..end, &mut kept));
+            is_whole &= existing(read.await)? == Some(true);
+        }
+        // The segment is read last, because it has the bytes of a span that has just been released.
+        let mut parts = Vec::new();
+        let mut at = position;
+        for (start, bytes) in kept.into_iter().chain([(end, Bytes::new())]) {
+            if at < start {
+                parts.push(self.read_file(&self.file, None, at..start).await?);
+            }
+            at = start + bytes.len() as u64;
+            parts.push(bytes);
+        }
+        if parts.iter().map(Bytes::len).sum::<usize>() as u64 != end - position {
+            let path = self.file.path().display();
+            return Err(io::Error::other(format!("the holes of {path} do not fit it")));
+        }
+        let Some(mut buf) = buf else { return Ok((parts.concat().into(), is_whole)) };
+        parts.iter().for_each(|part| buf.extend_from_slice(part));
+        Ok((buf.freeze(), is_whole))
+    }
+
+    /// Adds the wanted bytes of a span to `kept`, with their positions. False if some are missing.
+    async fn read_span(
+        &self,
+        dir: &Dir,
+        span: &Span,
+        wanted: Range<u64>,
+        kept: &mut Vec<(u64, Bytes)>,
+    ) -> io::Result<bool> {
+        let _open = match &self.limits {
+            Some(limits) => Some(limits.open.acquire(1).await),
+            None => None,
+        };
+        let options = FileOptions { direct: self.limits.is_some(), ..FileOptions::READ };
+        let table = dir.open_file(TABLE, options).await?;
+        let record = table.read_at(span.record_position.into(), span.record_bytes()).await?;
+        drop(table);
+        let Some(extents) = span.decode(&record) else { return Ok(false) };
+        // Each piece has its position in the segment, and its range in the file.
+        let mut pieces: Vec<(u64, Range<u64>)> = Vec::new();
+        let mut start = span.positions.start;
+        for extent in extents {
+            let end = start + u64::from(extent.length);
+            let (from, to) = (start.max(wanted.start), end.min(wanted.end));
+            let in_file = |at| u64::from(extent.position) + (at - start);
+            pieces.extend((from < to).then(|| (from, in_file(from)..in_file(to))));
+            start = end;
+        }
+        let file = dir.open_file(&span.name(), options).await?;
+        let near = pieces.chunk_by(|(_, left), (_, right)| {
+            (left.end..=left.end + GAP_MAX_BYTES).contains(&right.start)
+        });
+        let near: Vec<_> = near.collect();
+        let reads = near
+            .iter()
+            .map(|it| self.read_file(&file, None, it[0].1.start..it[it.len() - 1].1.end));
+        for (pieces, bytes) in near.iter().zip(rt::join_all(reads).await) {
+            let bytes = bytes?;
+            let index = |at| (at - pieces[0].1.start) as usize;
+            for (position, range) in *pieces {
+                let Some(piece) = bytes.get(index(range.start)..index(range.end)) else {
+                    return Ok(false);
+                };
+                kept.push((*position, bytes.slice_ref(piece)));
+            }
+        }
+        Ok(true)
+    }
+
+    async fn read_file(
+        &self,
+        file: &File,
+        buf: Option<Buf>,
+        range: Range<u64>,
+    ) -> io::Result<Bytes> {
+        let (position, length) = (range.start, (range.end - range.start) as usize);
+        let Some(ReadLimits { shard, window, .. }) = self.limits.as_deref() else {
+            return file.read_at(position, length).await;
+        };
+        let buf = buf.unwrap_or_else(|| shard.buffer(buffer_bytes(position, length)));
+        window.read(file, buf, position, length).await
     }
 }
 
 /// The length of a read together with the bytes before it in its first block.
-pub(super) fn span_bytes(position: u64, length: usize) -> usize {
+pub(super) fn buffer_bytes(position: u64, length: usize) -> usize {
     (position % BLOCK_BYTES as u64) as usize + length
 }

@@ -57,7 +57,10 @@ impl Model {
             length,
             max_timestamp: 1,
             crc: crc_of(&bytes),
-            payload: Payload::Memory { bytes, location: Some(location(index, length)) },
+            payload: Payload::Memory {
+                bytes,
+                location: Some(location(self.partition.owner, index, length)),
+            },
             staged,
         }));
     }
@@ -173,7 +176,7 @@ async fn read_all(log: &PartitionLog, max_bytes: u64) -> Result<Vec<u8>, ReadErr
 fn run(seed: u64, mutation: Option<StorageMutation>) {
     let world = World::new(seed, WorldOptions::default());
     mutation.inspect(|it| world.add_mutation(*it));
-    let node = world.add_node("node", 1, |shard| async move {
+    let node = world.add_node("node", 1, move |shard| async move {
         let mut dice = Dice(shard.random());
         shard.common(|| CacheBudget::new([200 << 10, 64 << 20][dice.below(2) as usize]));
         let cache_bytes = dice.below(30_000);
@@ -184,10 +187,15 @@ fn run(seed: u64, mutation: Option<StorageMutation>) {
         let mut model = Model { bench, partition, dice, value_bytes };
         for _ in 0..50 {
             let log = model.partition.log.clone();
+            let (context, logs) = (model.bench.context.clone(), [log.clone()]);
+            context.set_keeping((seed % 2 == 1).then(Keeping::default));
+            let is_urgent = shard.random().is_multiple_of(4);
+            let filling = shard.spawn(async move { context.fill_oldest(&logs, is_urgent).await });
             // It may fail, but must leave nothing behind.
             let _reader = shard.spawn(async move { read_all(&log, 20_000).await });
             model.step().await;
             model.check().await;
+            filling.await;
         }
     });
     assert!(world.run_until(|it| !it.is_running(node), std::time::Duration::from_secs(3600)));

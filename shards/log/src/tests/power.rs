@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rt::sim::{for_seeds, CrashKind, World, WorldOptions};
-use rt::Mutation;
+use rt::{Mutation, StorageMutation};
 
 use super::*;
 
@@ -23,7 +23,13 @@ impl Dice {
 /// Each partition's log start, which its own control entries would bring back.
 type Starts = Rc<RefCell<BTreeMap<i32, Offset>>>;
 
-async fn broker(shard: Shard, durable: Rc<Durable>, starts: Starts, lives: Rc<Cell<u64>>) {
+async fn broker(
+    shard: Shard,
+    durable: Rc<Durable>,
+    starts: Starts,
+    lives: Rc<Cell<u64>>,
+    keeps: bool,
+) {
     let life = lives.get();
     lives.set(life + 1);
     let mut dice = Dice(shard.random());
@@ -51,6 +57,10 @@ async fn broker(shard: Shard, durable: Rc<Durable>, starts: Starts, lives: Rc<Ce
         let sealed = (partition.log.entries_start().next(), partition.log.flushed());
         partition.check_entries(sealed.0, sealed.1, 50_000).await.expect("so are its entries");
         partitions.push(partition);
+    }
+    if keeps {
+        let logs = partitions.iter().map(|it| it.log.clone()).collect();
+        shard.spawn(kept::keep_and_fill(bench.context.clone(), logs)).detach();
     }
     let flusher = bench.flusher.clone();
     shard.spawn(async move { flusher.run().await.expect("no fault is injected") }).detach();
@@ -130,17 +140,18 @@ fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
 }
 
 /// Answers how many batches were staged.
-fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
+fn power_cuts(seed: u64, mutate: impl Fn(&World)) -> u64 {
     let world = World::new(seed, WorldOptions::default());
-    if let Some(mutation) = mutation {
-        world.set_mutation(mutation, true);
-    }
+    mutate(&world);
+    let keeps = seed % 2 == 1;
     let mut dice = Dice(seed ^ 0x5eed);
     let durable: Rc<Durable> = Rc::default();
     let (starts, lives): (Starts, _) = (Rc::default(), Rc::new(Cell::new(0)));
     let main = {
         let (durable, starts, lives) = (Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives));
-        move |shard| broker(shard, Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives))
+        move |shard| {
+            broker(shard, Rc::clone(&durable), Rc::clone(&starts), Rc::clone(&lives), keeps)
+        }
     };
     let node = world.add_node("broker", 1, main);
     let roomy = world.disk(node).space().total_bytes;
@@ -154,16 +165,19 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
             limit = Duration::from_millis(60);
         }
         let kind = if dice.below(3) == 0 { CrashKind::Kill } else { CrashKind::PowerCut };
-        let operation = world.disk(node).operations() + 1 + dice.below(300);
+        let operation =
+            world.disk(node).operations() + 1 + dice.below(if keeps { 600 } else { 300 });
         world.crash_at_disk_operation(node, operation, kind);
         if !world.run_until(|w| !w.is_running(node), limit) {
             world.crash(node, kind);
         }
-        check_sealed(&world, node, &durable);
+        if !keeps {
+            check_sealed(&world, node, &durable);
+        }
         world.disk(node).set_capacity(roomy);
         world.restart(node);
     }
-    world.run_for(Duration::from_millis(300));
+    world.run_for(Duration::from_millis(if keeps { 50 } else { 300 }));
     assert!(world.is_running(node));
     assert_eq!(lives.get(), 13);
     // Nothing stands in the way of a round, though it may have to wait until all is read again.
@@ -177,7 +191,7 @@ fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
 fn what_a_checkpoint_seals_survives_power_cuts() {
     let seeds = std::env::var("CHRONIK_LOG_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
     let test = "-p chronik-log what_a_checkpoint_seals";
-    let staged = for_seeds(test, seeds.unwrap_or(14), |seed| power_cuts(seed, None));
+    let staged = for_seeds(test, seeds.unwrap_or(14), |seed| power_cuts(seed, |_| {}));
     let staged: u64 = staged.into_iter().sum();
     println!("{staged} batches staged");
     if std::env::var_os("CHRONIK_SEED").is_none() {
@@ -225,7 +239,19 @@ fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
 fn pointers_before_their_batches_are_revealed() {
     let mutation = Mutation::PointerBeforePayload;
     rt::sim::assert_revealed(mutation, 15, &["its checksum is wrong"], |seed| {
-        power_cuts(seed, Some(mutation));
+        power_cuts(2 * seed, |world| world.set_mutation(mutation, true));
         Ok(())
     });
+}
+
+#[test]
+fn holes_without_their_bytes_are_revealed() {
+    use StorageMutation::*;
+    for mutation in [ReleaseBeforeSync, TableNotSynced, ServeHoles] {
+        let signs = ["Damaged", "what a checkpoint names is there"];
+        rt::sim::assert_revealed(mutation, 30, &signs, |seed| {
+            power_cuts(2 * seed + 1, |world| world.add_mutation(mutation));
+            Ok(())
+        });
+    }
 }

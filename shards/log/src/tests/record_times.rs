@@ -66,7 +66,10 @@ fn store(partition: &Partition, times: &[i64], max_timestamp: i64) {
         length,
         max_timestamp,
         crc: header.crc,
-        payload: Payload::Memory { bytes, location: Some(location(index, length)) },
+        payload: Payload::Memory {
+            bytes,
+            location: Some(location(partition.owner, index, length)),
+        },
         staged: None,
     }));
 }

@@ -1,0 +1,194 @@
+//! Fills the holes of segments from their kept WAL files, the oldest files first.
+//!
+//! A span's link is deleted only after its blocks are durable in the segment. Until then readers
+//! use the link, so a torn write harms nobody. Belongs to one shard, which runs one step at a time.
+
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rt::{File, StorageMutation};
+use wal::read_errors::is_corruption;
+
+use crate::checkpoint::BLOCK;
+use crate::context::LogContext;
+use crate::partition::{PartitionInner, PartitionLog};
+use crate::store::holes::Holes;
+use crate::store::spans::Span;
+use crate::syncs::is_full;
+use crate::types::{Offset, PartitionIdentity};
+
+const PIECE_BYTES: u64 = 512 << 10;
+/// Several files in a step share its syncs, but none is freed before it ends.
+const FILES_PER_STEP: usize = 4;
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+impl LogContext {
+    /// Fills the holes that these logs have in their oldest kept files. Returns whether it has
+    /// filled any. Unless it is urgent, it pauses half of the time, and ends when keeping resumes.
+    pub async fn fill_oldest(&self, logs: &[PartitionLog], is_urgent: bool) -> bool {
+        let mut due = Vec::new();
+        for log in logs.iter().map(|it| &it.inner).filter(|it| it.compacting.available() > 0) {
+            for holes in self.files.all_holes(&log.identity) {
+                let first = holes.first().filter(|it| it.positions.end <= log.written(holes.base));
+                let first = first.filter(|_| holes.retry_at.get() <= self.shard.now());
+                due.extend(first.map(|it| (it.file_id, log, holes)));
+            }
+        }
+        let Some(oldest) = due.iter().map(|it| it.0).min() else { return false };
+        let newest =
+            self.files.usage.id_after(oldest, if is_urgent { 0 } else { FILES_PER_STEP - 1 });
+        let mut has_filled = false;
+        for (_, log, holes) in due.into_iter().filter(|it| it.0 <= newest) {
+            if self.closing.get() || (!is_urgent && self.keeping.get().is_some()) {
+                break;
+            }
+            match log.fill(&holes, newest, is_urgent).await {
+                Ok(is_done) => has_filled |= is_done,
+                Err(_) if log.written(holes.base) == 0 => {}
+                Err(error) => {
+                    tracing::warn!("records stay in kept WAL files for now: {error}");
+                    if is_full(&error) {
+                        // Only finishing the oldest file frees space, so no other may go first.
+                        self.shard.sleep(RETRY_PAUSE).await;
+                        return false;
+                    }
+                    holes.retry_at.set(self.shard.now() + RETRY_PAUSE);
+                }
+            }
+        }
+        has_filled
+    }
+
+    /// Writes whole blocks, except for a first or last one that a released span has made durable.
+    async fn write_blocks(
+        &self,
+        holes: &Holes,
+        file: &File,
+        position: u64,
+        bytes: &[u8],
+    ) -> io::Result<()> {
+        let (own, block) = (self.files.reader_of(file.clone()), BLOCK as usize);
+        // Equal bytes alone could be those of a write whose sync has failed.
+        let is_durable = async |at: usize| {
+            let start = position + at as u64;
+            !holes.covers(start..start + BLOCK)
+                && own.read(start, block).await.is_ok_and(|it| it == bytes[at..at + block])
+        };
+        let mut new = 0..bytes.len();
+        if is_durable(0).await {
+            new.start = block;
+        }
+        if is_durable(new.end - block).await {
+            new.end -= block;
+        }
+        if !new.is_empty() {
+            let mut buf = self.shard.buffer(new.len());
+            buf.extend_from_slice(&bytes[new.clone()]);
+            self.disk_budget.write(file, buf, position + new.start as u64, false).await?;
+        }
+        Ok(())
+    }
+
+    /// For a repair: durably copies all blocks of a segment's holes that can be read.
+    pub(crate) async fn salvage_holes(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+    ) -> io::Result<()> {
+        let Some(holes) = self.files.holes(identity, base).await? else { return Ok(()) };
+        let file = self.files.segment(identity, base).await?;
+        let reader = self.files.reader(identity, base).await?;
+        let mut left = pieces(&holes.spans(0, |_| true));
+        while let Some(Range { start, end }) = left.pop() {
+            match reader.read(start, (end - start) as usize).await {
+                Ok(bytes) if bytes.is_empty() => {}
+                Ok(bytes) => {
+                    let mut bytes = bytes.to_vec();
+                    bytes.resize(bytes.len().next_multiple_of(BLOCK as usize), 0);
+                    self.write_blocks(&holes, &file, start, &bytes).await?;
+                }
+                Err(error) if !is_corruption(&self.shard, &error) => return Err(error),
+                Err(_) if end - start == BLOCK => {}
+                Err(_) => {
+                    left.extend((start..end).step_by(BLOCK as usize).map(|at| at..at + BLOCK))
+                }
+            }
+        }
+        file.sync().await
+    }
+}
+
+impl PartitionInner {
+    /// The end of what rounds have finished writing to a segment; 0 if the log no longer has it.
+    fn written(&self, base: Offset) -> u64 {
+        let mut state = self.state.borrow_mut();
+        match &state.active {
+            _ if self.removed.get() => 0,
+            Some(active) if active.base_offset == base => active.written.0,
+            _ => state.closed_segment(base).map_or(0, |it| it.length),
+        }
+    }
+
+    /// False if the segment is being moved, or has been replaced.
+    async fn fill(&self, holes: &Rc<Holes>, newest_id: u64, is_urgent: bool) -> io::Result<bool> {
+        let PartitionInner { context, identity, .. } = self;
+        let LogContext { files, shard, .. } = &**context;
+        let Some(_no_move) = self.compacting.try_acquire(1) else { return Ok(false) };
+        let is_current = || files.are_current(identity, holes) && !self.removed.get();
+        let file = {
+            // Compaction must not give the name to another file meanwhile.
+            let _turn = self.files_turn.acquire(1).await;
+            if !is_current() {
+                return Ok(false);
+            }
+            files.segment(identity, holes.base).await?
+        };
+        let written = self.written(holes.base);
+        let spans = holes.spans(0, |it| it.file_id <= newest_id && it.positions.end <= written);
+        let reader = files.reader_of(file.clone()).with_holes(Some(holes.clone()));
+        let since = self.syncs.now();
+        for Range { start, end } in pieces(&spans) {
+            let (began, length) = (shard.now(), (end - start) as usize);
+            let bytes = reader.read_whole(start, length).await?;
+            if bytes.len() < length {
+                return Err(io::Error::other(format!("{} is truncated", file.path().display())));
+            }
+            if !is_current() || context.closing.get() {
+                return Ok(false);
+            }
+            context.write_blocks(holes, &file, start, &bytes).await?;
+            if !is_urgent {
+                shard.sleep(shard.now().saturating_since(began)).await;
+            }
+        }
+        if !shard.has_mutation(StorageMutation::ReleaseBeforeSync) {
+            match self.syncs.sync(&file, since).await {
+                Err(error) if !is_full(&error) => {
+                    context.fail(error);
+                    return Ok(false);
+                }
+                synced => synced?,
+            }
+        }
+        let _turn = self.files_turn.acquire(1).await;
+        if !is_current() {
+            return Ok(false);
+        }
+        files.release(identity, holes, &spans).await.map(|()| true)
+    }
+}
+
+/// The blocks that these spans touch.
+fn pieces(spans: &[Span]) -> Vec<Range<u64>> {
+    let mut pieces = Vec::new();
+    for run in spans.chunk_by(|left, right| left.positions.end == right.positions.start) {
+        let start = run[0].positions.start / BLOCK * BLOCK;
+        let end = run[run.len() - 1].positions.end.next_multiple_of(BLOCK);
+        pieces.extend(
+            (start..end).step_by(PIECE_BYTES as usize).map(|at| at..end.min(at + PIECE_BYTES)),
+        );
+    }
+    pieces
+}

@@ -1,0 +1,139 @@
+//! Segments with holes. `power.rs` and `cache_model.rs` also keep files in half of their seeds.
+
+use std::io;
+use std::time::Duration;
+
+use super::*;
+use crate::repair::LogSurvey;
+use crate::store::holes::holes_name;
+
+/// Gives the fake WAL a real file. Every seventh one has been recycled.
+pub(super) async fn write_file(
+    FakeWal(durable, shard): &FakeWal,
+    file: FileSequence,
+) -> io::Result<Option<wal::KeptFile>> {
+    if file.0.is_multiple_of(7) {
+        return Ok(None);
+    }
+    let mut content = Vec::new();
+    for (owner, entries) in durable.entries.borrow().iter() {
+        let first = entries.partition_point(|it| location(*owner, index_of(it), 0).file < file);
+        for entry in entries[first..].iter().take(4) {
+            let LogEntry::Batch(batch) = entry else { continue };
+            let at = location(*owner, batch.index, batch.length);
+            if at.file == file {
+                content.resize(at.position as usize, 0);
+                content.extend_from_slice(&bytes_of(batch));
+            }
+        }
+    }
+    let id = u64::from(file.0 as u32);
+    let (dir, name) =
+        (shard.create_dir("/data/wal").await?, format!("{}-{}", file.0 >> 32, id % 16));
+    dir.replace(&name, &content).await?;
+    Ok(Some(wal::KeptFile { dir, name, id, bytes: content.len() as u64 }))
+}
+
+/// Switches keeping on and off at random, and fills holes meanwhile.
+pub(super) async fn keep_and_fill(context: Rc<LogContext>, logs: Vec<PartitionLog>) {
+    let shard = &context.shard;
+    loop {
+        context.set_keeping((!shard.random().is_multiple_of(5)).then(Keeping::default));
+        shard.sleep(Duration::from_millis(shard.random() % 20)).await;
+        context.fill_oldest(&logs, !shard.random().is_multiple_of(3)).await;
+    }
+}
+
+async fn with_holes(shard: &Shard) -> (Bench, Partition) {
+    let options = LogOptions { cache_bytes: 0, ..LogOptions::default() };
+    let bench = Bench::start(shard.clone(), Rc::default(), options).await;
+    bench.context.set_keeping(Some(Keeping::default()));
+    let partition = bench.open(0, small_segments()).await;
+    for _ in 0..40 {
+        partition.batch(1, 3_000, 1);
+    }
+    let copied = bench.flusher.round().await.unwrap().bytes;
+    assert!(copied < 50_000 && copied + bench.context.kept().live_bytes > 118_000, "{copied}");
+    (bench, partition)
+}
+
+#[test]
+fn filling_and_retention_leave_ordinary_segments() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, partition) = with_holes(&shard).await;
+        partition.check_from(Offset(0), 10_000).await.unwrap();
+        let before = bench.context.kept().live_bytes;
+        partition.log.set_log_start(Offset(13));
+        bench.flusher.round().await.unwrap();
+        assert!(bench.context.kept().live_bytes < before);
+        let logs = [partition.log.clone()];
+        assert!(!bench.context.fill_oldest(&logs, false).await, "the disk is still saturated");
+        while bench.context.fill_oldest(&logs, true).await {
+            partition.check_from(Offset(13), 10_000).await.unwrap();
+        }
+        assert_eq!(bench.context.kept(), KeptStats::default());
+        assert!(bench.context.files.list(&identity(0)).await.unwrap().iter().all(|it| !it.is_dir));
+    });
+}
+
+#[test]
+fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
+    for loses_table in [false, true] {
+        rt::sim::run(1, move |shard| async move {
+            let (Bench { context, durable, .. }, partition) = with_holes(&shard).await;
+            let holes = context.files.holes(&identity(0), Offset(13)).await.unwrap().unwrap();
+            let mut lost = holes.spans(0, |_| true);
+            if !loses_table {
+                lost = vec![lost.remove(1)];
+            }
+            let name = if loses_table { "table".to_owned() } else { lost[0].name() };
+            holes.dir.unlink(&name).await.unwrap();
+            while context.fill_oldest(std::slice::from_ref(&partition.log), true).await {}
+            let read = partition.check_from(Offset(0), 10_000).await;
+            assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
+
+            let checkpoint = durable.checkpoints.borrow()[&identity(0).owner].bytes.clone();
+            let stopped =
+                async || Bench::start(shard.clone(), durable.clone(), LogOptions::default()).await;
+            let survey = async || {
+                LogSurvey::take(&stopped().await.context, &identity(0), &checkpoint).await.unwrap()
+            };
+            let found = survey().await;
+            let offsets = |it: &crate::store::spans::Span| {
+                13 + it.positions.start as i64 / 3_061..=13 + (it.positions.end as i64 - 1) / 3_061
+            };
+            let mut expected: Vec<i64> = lost.iter().flat_map(offsets).collect();
+            expected.dedup();
+            assert_eq!(
+                Vec::from_iter(found.lost().iter().flat_map(|it| it.start.0..it.end.0)),
+                expected
+            );
+            let aside = shard.create_dir("/data/damaged").await.unwrap();
+            found.repair(Some(&aside), false, |_| |_, _| unreachable!()).await.unwrap();
+            assert!(aside.exists(&holes_name(Offset(13))).await.unwrap());
+            assert_eq!(survey().await.faults(), [""; 0]);
+            let repaired = stopped().await.open(0, small_segments()).await;
+            repaired.check_from(Offset(expected.last().unwrap() + 1), 10_000).await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
+    let world = rt::sim::World::new(1, Default::default());
+    let node = world.add_node("node", 1, |shard| async move {
+        let (Bench { context, .. }, partition) = with_holes(&shard).await;
+        let data = shard.create_dir("/data").await.unwrap();
+        let ballast =
+            data.create_file("ballast", rt::FileOptions::READ_WRITE_DIRECT).await.unwrap();
+        ballast.allocate(context.available_bytes().await).await.unwrap();
+        let holes = context.files.all_holes(&identity(0)).remove(0);
+        let (logs, oldest) = ([partition.log], holes.first());
+        assert!(!context.fill_oldest(&logs, true).await);
+        ballast.set_len(0).await.unwrap();
+        assert!(context.fill_oldest(&logs, true).await);
+        assert_ne!(holes.first(), oldest);
+    });
+    world.disk(node).set_capacity(2 << 20);
+    assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+}
