@@ -20,6 +20,7 @@ mod hostile;
 mod hosts;
 mod http;
 mod kept;
+mod kept_files;
 mod kill;
 mod load;
 mod manual;

@@ -22,7 +22,7 @@ const RECORDS: i64 = 12;
 const LEFT_BYTES: u64 = 2_600_000;
 
 /// The files below a folder whose names end so.
-fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
+pub fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         match entry.path() {

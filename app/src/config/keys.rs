@@ -630,6 +630,7 @@ const BROKER: &[Key] = &[
          is 512 MiB per shard, capped at 5% of the disk and 25% of its free space.",
         |config, value| config.wal_budget_bytes = value.number(),
     ),
+    kafka(Section::Durability, "wal_keep_files"),
     key(
         Section::Durability,
         "staged_min_bytes",

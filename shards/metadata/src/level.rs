@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 8] = [
+const ENABLED: [&str; 9] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -22,6 +22,7 @@ const ENABLED: [&str; 8] = [
      Restore points pause transaction commits for a shorter time.",
     "Clients can use share groups and streams groups.",
     "Links can copy topics and committed offsets from other clusters.",
+    "A node with a saturated disk can keep WAL files as data, and copy their records to segments later.",
 ];
 
 /// The level from which on the cluster heals.
@@ -44,6 +45,9 @@ pub const QUEUES_LEVEL: u16 = 7;
 
 /// The level from which on the metadata has links. An older node would let clients write to a mirror.
 pub const LINKS_LEVEL: u16 = 8;
+
+/// The level from which on segments may have holes. An older node would take them for corruption.
+pub const KEPT_FILES_LEVEL: u16 = 9;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

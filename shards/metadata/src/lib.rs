@@ -42,8 +42,8 @@ pub use image::{
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
-    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, LINKS_LEVEL, OWNERSHIP_LEVEL,
-    QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
+    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL, LINKS_LEVEL,
+    OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use restore::{Restore, RestoreStep, RestoredTopic};

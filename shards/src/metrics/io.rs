@@ -103,6 +103,11 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     gauge("chronik_cache_limit_bytes", help, context.cache_limit_bytes());
     let help = "Record batch bytes in the WAL that are not yet flushed to segments.";
     gauge("chronik_dirty_bytes", help, stats.dirty_bytes);
+    let help =
+        "Size of the WAL files that are kept because segments have holes that point into them.";
+    gauge("chronik_kept_wal_bytes", help, context.kept().file_bytes);
+    let help = "Bytes in kept WAL files that no segment needs.";
+    gauge("chronik_kept_wal_dead_bytes", help, context.kept().dead_bytes());
     let (failed, waiting) = broker.stats().blocked_compactions();
     let help = "Partitions whose latest log compaction pass failed.";
     gauge("chronik_compaction_failed_partitions", help, failed as u64);

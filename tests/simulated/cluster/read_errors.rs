@@ -21,6 +21,8 @@ enum Reader {
     ConsumerWithoutRefill,
     Follower,
     Scrub,
+    /// The scrub, with the records in a kept WAL file.
+    ScrubOfKept,
 }
 
 /// Node 1 leads a partition whose records are in a segment and in no cache. Node 3 has missed them if
@@ -31,6 +33,11 @@ fn cluster(seed: u64, reader: Reader) -> Cluster {
         &[Duration::ZERO; 3],
         match reader {
             Reader::Scrub => |options| options.cache_bytes = 0,
+            Reader::ScrubOfKept => |options| {
+                options.cache_bytes = 0;
+                options.settings =
+                    options.settings.clone().with("wal.keep.files", "always").unwrap();
+            },
             Reader::ConsumerWithoutRefill => {
                 |options| (options.cache_bytes, options.healing.refill_replicas) = (0, false)
             }
@@ -101,7 +108,7 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
             }
         }
         Reader::Follower => cluster.revive(3),
-        Reader::Scrub => cluster.world.run_for(60 * SECOND),
+        Reader::Scrub | Reader::ScrubOfKept => cluster.world.run_for(60 * SECOND),
     }
     cluster.world.run_for(20 * SECOND);
     match (refills(&cluster), [1, 2, 3].map(|node| records_at(&cluster, node))) {
@@ -159,4 +166,17 @@ fn a_shortage_of_memory_or_files_is_not_corruption() {
     }
     cluster.world.run_for(10 * SECOND);
     assert_eq!((refills(&cluster), records_at(&cluster, 1)), (0, RECORDS));
+}
+
+#[test]
+fn a_replica_with_a_lost_kept_file_or_table_is_re_replicated() {
+    for_seeds(4, |seed| {
+        let cluster = cluster(seed, Reader::ScrubOfKept);
+        let suffix = [".kept", "/table"][seed as usize % 2];
+        let mut files = cluster.disk(1).files().into_iter();
+        let file = files.find(|it| it.to_string_lossy().ends_with(suffix)).expect("a hole");
+        assert!(cluster.disk(1).remove_file(file));
+        cluster.world.run_for(60 * SECOND);
+        assert_eq!((refills(&cluster), records_at(&cluster, 1)), (1, RECORDS));
+    });
 }

@@ -236,7 +236,11 @@ impl Stage {
         let random = |below: u64| world.random() % below;
         let flush = if random(2) == 0 { FlushMode::Dsync } else { FlushMode::Fdatasync };
         let cache_bytes = if random(3) == 0 { 512 << 10 } else { 64 << 20 };
-        let options = Arc::new(self::options(flush, cache_bytes));
+        let mut options = self::options(flush, cache_bytes);
+        if seed % 2 == 1 {
+            options.settings = options.settings.with("wal.keep.files", "always").unwrap();
+        }
+        let options = Arc::new(options);
         let (history, stop) = (Shared::default(), Rc::new(Cell::new(false)));
         history.borrow_mut().mutated = mutation.is_some();
         let (lives, switch) = (history.clone(), stop.clone());

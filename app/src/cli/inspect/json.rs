@@ -18,6 +18,7 @@ const DETAILS_MAX: usize = 200_000;
 pub struct Json {
     node: Value,
     metadata: Value,
+    kept: Value,
     wal: Option<Vec<Wal>>,
     segments: Option<Vec<Value>>,
     state_files: Option<Vec<Value>>,
@@ -45,6 +46,9 @@ impl View for Json {
             Finding::Wal(shard) => {
                 let log = Wal { shard, is_damaged: false, lines: Vec::new() };
                 self.wal.get_or_insert_default().push(log);
+            }
+            Finding::Kept(kept) => {
+                self.kept = json!({ "bytes": kept.file_bytes, "dead_bytes": kept.dead_bytes() });
             }
             Finding::WalLine(line) => self.add_line(line),
             Finding::Batch(found) => {
@@ -85,6 +89,7 @@ impl View for Json {
             ("wal", self.wal.take().map(|all| all.into_iter().map(log).collect::<Value>()).into()),
             ("segments", self.segments.take().into()),
             ("state_files", self.state_files.take().into()),
+            ("kept_wal", self.kept.take()),
             ("omitted_details", omitted.into()),
         ];
         print_json(&fields.into_iter().collect());

@@ -107,6 +107,8 @@ enum Finding<'a> {
     WalLine(&'a str),
     /// The segments of one of several data folders begin.
     Folder(&'a Path),
+    /// It follows all segments.
+    Kept(shards::log::KeptStats),
     SegmentBegins(&'a Replica, Offset),
     Batch(&'a BatchReport),
     /// It follows its batches.

@@ -5,7 +5,8 @@
 use bytes::Bytes;
 use rt::{Dir, Shard, ShardId};
 use shards::log::{
-    inspect_list, inspect_segment, inspect_state_files, LogCheckpoint, PartitionIdentity,
+    inspect_list, inspect_segment, inspect_state_files, KeptSurvey, LogCheckpoint,
+    PartitionIdentity,
 };
 use wal::folders::Folders;
 use wal::layout::Layout;
@@ -35,7 +36,8 @@ pub async fn read(
         }
     }
     let all_bytes = listed.iter().flat_map(|(.., places)| places).map(|it| it.bytes).sum();
-    let mut reader = Reader { checkpoints, with_batches, view, all_bytes, done_bytes: 0 };
+    let kept = KeptSurvey::default();
+    let mut reader = Reader { checkpoints, kept, with_batches, view, all_bytes, done_bytes: 0 };
     let mut any = false;
     for (data, topics, places) in listed {
         if all.all().len() > 1 {
@@ -46,6 +48,7 @@ pub async fn read(
             any |= reader.read(&Replica { dir, topic, partition, name }).await?;
         }
     }
+    reader.view.add(Finding::Kept(reader.kept.stats()));
     if !any {
         reader.view.add(Finding::Nothing);
     }
@@ -79,6 +82,7 @@ async fn list(topics: &Dir) -> Result<Vec<Place>, Failure> {
 
 struct Reader<'a> {
     checkpoints: Checkpoints,
+    kept: KeptSurvey,
     with_batches: bool,
     view: &'a mut dyn View,
     all_bytes: u64,
@@ -109,6 +113,7 @@ impl Reader<'_> {
                 }
             });
             let report = report.await.map_err(failed)?;
+            self.kept.add(dir, *base).await.map_err(failed)?;
             self.done_bytes += report.file_bytes;
             self.view.add(Finding::Segment(replica, &report));
         }

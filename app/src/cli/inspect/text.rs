@@ -43,6 +43,14 @@ fn describe(finding: Finding<'_>) -> String {
         Finding::WalLine(line) => format!("  {line}\n"),
         Finding::Folder(path) => format!("data folder {}\n", path.display()),
         Finding::SegmentBegins(replica, base) => format!("{} segment {base}\n", place(replica)),
+        Finding::Kept(kept) if kept.links == 0 => String::new(),
+        Finding::Kept(kept) => {
+            format!(
+                "kept WAL files: {} bytes, of which {} are dead\n",
+                kept.file_bytes,
+                kept.dead_bytes()
+            )
+        }
         Finding::Batch(batch) => format!("  {}\n", describe_batch(batch)),
         Finding::Segment(_, report) => describe_segment(report),
         Finding::StateFile(replica, file) => {

@@ -164,6 +164,7 @@ impl Broker {
             self.coordinators().set_config(groups_config(&config));
             self.inner.config.replace(Rc::new(config));
         }
+        self.partition_table().storage().keeper.configure(&self.options().settings, &image);
         self.inner.image.replace(image.clone());
         if old.format_level() != image.format_level() {
             self.use_format_level(image.format_level());

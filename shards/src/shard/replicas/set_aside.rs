@@ -139,8 +139,15 @@ pub(crate) async fn move_away(data: &Dir, home: &Dir, names: [&str; 3]) -> io::R
 
 async fn link_all(from: &Dir, to: &Dir) -> io::Result<()> {
     use io::ErrorKind::{AlreadyExists, NotFound};
-    for file in from.list().await?.into_iter().filter(|it| !it.is_dir) {
-        match from.link_into(&file.name, to, &file.name).await {
+    for rt::DirEntry { name, is_dir, .. } in from.list().await? {
+        let link = async {
+            if !is_dir {
+                return from.link_into(&name, to, &name).await;
+            }
+            // A segment's holes.
+            Box::pin(link_all(&from.open_subdir(&name).await?, &to.make_subdir(&name).await?)).await
+        };
+        match link.await {
             // An earlier attempt has linked it, or the last flush round has renamed it.
             Err(error) if matches!(error.kind(), AlreadyExists | NotFound) => {}
             linked => linked?,

@@ -25,6 +25,7 @@ use rt::{Dir, Shard};
 use wal::ages::{Ages, RAISE_EVERY};
 use wal::{GroupId, Index, Location, Owner, Pressure, Wal};
 
+use super::keeping::Keeper;
 use crate::config::Options;
 use crate::partition::log_archive::changes;
 use crate::partition::producers::PIECE_MIN_BYTES;
@@ -58,6 +59,7 @@ pub struct Storage {
     ages: Option<Rc<Ages>>,
     context: Rc<LogContext>,
     flusher: Flusher,
+    pub(crate) keeper: Rc<Keeper>,
     partitions: Partitions,
 }
 
@@ -79,26 +81,29 @@ impl Storage {
         let reader = Rc::new(FromWal { wal: wal.clone() });
         let shares = u64::from(shard.count());
         let logged_max_bytes = raft::payload_max_bytes(wal.body_max_bytes()) as u32;
-        let options = LogOptions {
+        let limits = LogOptions {
             cache_bytes: options.cache_bytes / shares,
             dirty_bytes: dirty_bytes(options, shares),
             staged_min_bytes: options.staged_min_bytes.min(logged_max_bytes),
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
         };
-        let context = LogContext::on_disks(shard.clone(), topics, reader, options);
+        let context = LogContext::on_disks(shard.clone(), topics, reader, limits);
         let partitions = Partitions::default();
         let sink = Sink { groups: groups.clone(), partitions: partitions.clone() };
         let flusher = Flusher::new(&context, Rc::new(sink));
         shard.spawn(run(flusher.clone(), wal.clone())).detach();
-        shard.spawn(watch(shard.clone(), wal.clone(), flusher.clone(), context.clone())).detach();
+        let keeper = Keeper::new(shard, &context, &partitions, options);
+        let watching =
+            watch(shard.clone(), wal.clone(), flusher.clone(), context.clone(), keeper.clone());
+        shard.spawn(watching).detach();
         shard.spawn(hold_back(context.clone(), wal.clone())).detach();
         let ages = (shard.id().0 == 0 && !more.is_empty())
             .then(|| Rc::new(Ages::of([data].into_iter().chain(&more).cloned().collect())));
         if let Some(ages) = &ages {
             shard.spawn(grow_older(shard.clone(), ages.clone())).detach();
         }
-        Ok(Storage { more: more.into(), ages, context, flusher, partitions })
+        Ok(Storage { more: more.into(), ages, context, flusher, keeper, partitions })
     }
 
     /// Removes the folders of topics that `image` does not have: a crash prevented their deletion.
@@ -169,11 +174,18 @@ async fn run(flusher: Flusher, wal: Wal) {
 
 /// Starts a flush round when the write-ahead log is short of space: at once when it begins a file
 /// or refuses data, and repeatedly while that lasts. If rounds cannot free space any more, the log
-/// is informed. It also trims the cache, which then needs no timer of its own.
-async fn watch(shard: Shard, wal: Wal, flusher: Flusher, context: Rc<LogContext>) {
+/// is informed. The cache and the keeper share its timer.
+async fn watch(
+    shard: Shard,
+    wal: Wal,
+    flusher: Flusher,
+    context: Rc<LogContext>,
+    keeper: Rc<Keeper>,
+) {
     let mut idle_since = None;
     loop {
         rt::either(wal.pressure_may_rise(), shard.sleep(PRESSURE_CHECK)).await;
+        keeper.tick(&wal);
         let pressure = wal.pressure();
         if pressure != Pressure::None {
             flusher.wal_pressure();
@@ -209,6 +221,10 @@ struct FromWal {
 }
 
 impl EntryReader for FromWal {
+    fn keep(&self, location: Location) -> Local<'_, std::io::Result<Option<wal::KeptFile>>> {
+        Box::pin(self.wal.keep(location))
+    }
+
     fn read(
         &self,
         owner: Owner,

@@ -49,7 +49,7 @@ fn inspect(site: &Site, folder: &str) {
     let found = site.json(&format!("inspect --batches --records {folder}"), 0);
     let (metadata, segment) = (&found["metadata"], &found["segments"][0]);
     for (object, fields) in [
-        (&found, "node metadata wal segments state_files omitted_details"),
+        (&found, "node metadata wal segments state_files kept_wal omitted_details"),
         (&found["node"], "node_id node_uuid cluster_uuid founded format_level generation shards damage"),
         (metadata, "snapshot index commands damage version cluster_id feature_level brokers configured topics"),
         (&metadata["brokers"][0], "id uuid endpoints"),

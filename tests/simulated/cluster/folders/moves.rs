@@ -31,10 +31,12 @@ fn node(seed: u64) -> Cluster {
     });
     cluster.world.disk_at(cluster.node(1), DIRECTORIES[1]);
     cluster.await_starts(1);
-    cluster.client(|client| async move {
+    cluster.client(move |client| async move {
         assert_eq!(client.create(1, "spread", 1, 1).await, 0);
         client.set(1, "spread", "retention.ms", "-1").await;
         client.set(1, "spread", "segment.bytes", "1048576").await;
+        let keeps = ["auto", "always"][seed as usize % 2];
+        assert_eq!(client.alter(1, (4, ""), "wal.keep.files", keeps).await, 0);
         write(&client, 30).await;
     });
     cluster.stop(1);

@@ -51,7 +51,8 @@ impl Operator {
 
     fn corrupt_replica(&self, kind: Kind, partition: &Placed, node: usize) {
         let mut files = self.files_of(node);
-        files.retain(|file| partition.has_file(file));
+        // A kept WAL file also has the records of other partitions.
+        files.retain(|file| partition.has_file(file) && file.extension() != Some("kept".as_ref()));
         let is_segment = |file: &PathBuf| file.extension().is_some_and(|it| it == "log");
         let active = files.iter().rfind(|file| is_segment(file)).cloned();
         if self.stage.below(0, 2) > 0 {
@@ -60,7 +61,9 @@ impl Operator {
         let Some(file) = self.pick(&files) else { return };
         let disk = self.disk_of(node, &file);
         let bytes = disk.salvage_file(&file).unwrap_or_default();
-        let closed = (is_segment(&file) && Some(&file) != active.as_ref()).then_some(&bytes[..]);
+        let has_holes = disk.file_len(file.with_extension("holes").join("table")).is_some();
+        let closed = (is_segment(&file) && !has_holes && Some(&file) != active.as_ref())
+            .then_some(&bytes[..]);
         if used_length(&bytes) == 0 || !self.can_corrupt(partition, node, closed) {
             return;
         }

@@ -66,7 +66,9 @@ impl Ledger {
         self.deletions.set(self.deletions.get() + u64::from(!batches.is_empty()));
         // Logs have no gaps, so the last batch has the fewest copies.
         for (partition, batch) in [batches.first(), batches.last()].into_iter().flatten() {
-            let has = |node: &usize| ["log", "wal"].iter().any(|it| holds(world, *node, it, batch));
+            let has = |node: &usize| {
+                ["log", "kept", "wal"].iter().any(|it| holds(world, *node, it, batch))
+            };
             let holders: Vec<usize> = (1..=self.nodes).filter(has).collect();
             let is_destroyed = |node: &usize| {
                 self.recovering == Some(*node)

@@ -88,6 +88,7 @@ struct Settings {
     bucket: Option<Bucket>,
     has_link: bool,
     has_registry: bool,
+    keeps_files: bool,
 }
 
 impl Settings {
@@ -107,6 +108,7 @@ impl Settings {
             alone: None,
             bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
             has_link: kinds.contains(&Kind::Link) && nodes >= 3,
+            keeps_files: seed % 2 == 1,
             has_registry: kinds.contains(&Kind::Schemas),
         }
     }
@@ -142,6 +144,10 @@ impl Settings {
         }
         for key in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
             options.settings = options.settings.with(key, "700").expect("a known setting");
+        }
+        if self.keeps_files {
+            options.settings =
+                options.settings.with("wal.keep.files", "always").expect("a known setting");
         }
         if self.has_one_rack {
             options.settings =

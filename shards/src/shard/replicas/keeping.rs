@@ -1,0 +1,169 @@
+//! Decides when a shard keeps WAL files instead of copying their batches, and when it fills the holes.
+//!
+//! The disk counts as saturated while many bytes wait for it in the frames of all shards. A single
+//! producer that waits for each fsync does not reach that, and would gain nothing. One per shard.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::Arc;
+use std::time::Duration;
+
+use log::{Keeping, LogContext};
+use metadata::{Image, KEPT_FILES_LEVEL};
+use rt::{Instant, Shard};
+use wal::Wal;
+
+use super::storage::Partitions;
+use crate::config::{broker, BrokerView, Options, Settings};
+
+/// The average over [`SAMPLE`] from which on the disk is saturated.
+const SATURATED_BYTES: u64 = 192 << 10;
+const SAMPLE: Duration = Duration::from_secs(1);
+const BATCH_MIN_BYTES: u64 = 4 << 10;
+const LINK_MIN_BYTES: u64 = 32 << 10;
+/// Each link takes memory, and time at a start.
+const LINKS_MAX: u64 = 200_000;
+/// Deleted records stay on the disk for as long as their file is kept.
+const AGE_MAX_MS: i64 = 24 * 3600 * 1000;
+
+/// The values of `wal.keep.files`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Never,
+    Auto,
+    Always,
+}
+
+/// [`Wal::byte_microseconds`] of all shards.
+#[derive(Clone, Default)]
+struct Load(Arc<AtomicU64>);
+
+pub(crate) struct Keeper {
+    shard: Shard,
+    context: Rc<LogContext>,
+    partitions: Partitions,
+    /// This shard's part of the WAL's budget.
+    budget_bytes: u64,
+    reserve_bytes: u64,
+    /// The free space before the last step of filling, if that was below the reserve.
+    free_before: Cell<u64>,
+    mode: Cell<Mode>,
+    load: Load,
+    /// What this shard has added to the load.
+    reported: Cell<u64>,
+    /// The time and the load at the beginning of the current sample.
+    sample: Cell<(Instant, u64)>,
+    is_saturated: Cell<bool>,
+    /// The limits have been checked, and allow further kept files.
+    has_room: Cell<bool>,
+    is_working: Cell<bool>,
+}
+
+impl Keeper {
+    pub fn new(
+        shard: &Shard,
+        context: &Rc<LogContext>,
+        partitions: &Partitions,
+        options: &Options,
+    ) -> Rc<Keeper> {
+        Rc::new(Keeper {
+            shard: shard.clone(),
+            context: context.clone(),
+            partitions: partitions.clone(),
+            budget_bytes: options.wal_budget_bytes / u64::from(shard.count()),
+            reserve_bytes: options.disk_reserve_bytes,
+            free_before: Cell::new(0),
+            mode: Cell::new(Mode::Never),
+            load: shard.common(Load::default),
+            reported: Cell::new(0),
+            sample: Cell::new((shard.now(), 0)),
+            is_saturated: Cell::new(false),
+            has_room: Cell::new(false),
+            is_working: Cell::new(false),
+        })
+    }
+
+    pub fn configure(&self, settings: &Settings, image: &Image) {
+        let definition = broker::definition("wal.keep.files").expect("the table has it");
+        self.mode.set(match BrokerView::new(settings, image).value(definition) {
+            _ if image.format_level() < KEPT_FILES_LEVEL => Mode::Never,
+            Some("auto") => Mode::Auto,
+            Some("always") => Mode::Always,
+            _ => Mode::Never,
+        });
+    }
+
+    /// To be called a few times a second.
+    pub fn tick(self: &Rc<Self>, wal: &Wal) {
+        self.measure(wal.byte_microseconds());
+        let is_needed = self.wanted().is_some() || self.context.kept().links > 0;
+        self.has_room.set(self.has_room.get() && is_needed);
+        self.apply();
+        if is_needed && !self.is_working.replace(true) {
+            self.shard.spawn(self.clone().work()).detach();
+        }
+    }
+
+    fn measure(&self, own: u64) {
+        self.load.0.fetch_add(own.wrapping_sub(self.reported.replace(own)), Relaxed);
+        let (now, load) = (self.shard.now(), self.load.0.load(Relaxed));
+        let (began, before) = self.sample.get();
+        let elapsed = now.saturating_since(began);
+        if elapsed >= SAMPLE {
+            let waiting_bytes = load.wrapping_sub(before) / elapsed.as_micros() as u64;
+            // Keeping itself shortens the frames.
+            let least = SATURATED_BYTES >> u32::from(self.is_saturated.get());
+            self.is_saturated.set(waiting_bytes >= least);
+            self.sample.set((now, load));
+        }
+    }
+
+    fn wanted(&self) -> Option<Keeping> {
+        match self.mode.get() {
+            Mode::Never => None,
+            Mode::Auto => self.is_saturated.get().then_some(Keeping {
+                batch_min_bytes: BATCH_MIN_BYTES,
+                link_min_bytes: LINK_MIN_BYTES,
+                round_max_bytes: self.budget_bytes / 4,
+            }),
+            Mode::Always => Some(Keeping::default()),
+        }
+    }
+
+    fn apply(&self) {
+        self.context.set_keeping(self.wanted().filter(|_| self.has_room.get()));
+    }
+
+    /// Checks the limits, and fills holes while they are exceeded or the disk has time.
+    async fn work(self: Rc<Self>) {
+        loop {
+            let free_bytes = self.context.available_bytes().await;
+            let kept = self.context.kept();
+            // One offline replica can keep every file, so filling must fit without freeing any.
+            // The budget is for the replacements of the WAL's files.
+            let needed_bytes =
+                (kept.live_bytes + self.budget_bytes) * u64::from(self.shard.count());
+            let has_room = free_bytes.saturating_sub(self.reserve_bytes) >= needed_bytes
+                && kept.dead_bytes() <= kept.live_bytes + self.budget_bytes / 2
+                && kept.links <= LINKS_MAX
+                && kept.oldest_ms.is_none_or(|ms| self.shard.wall_ms() - ms <= AGE_MAX_MS);
+            self.has_room.set(has_room);
+            self.apply();
+            if kept.links == 0 || (has_room && self.wanted().is_some()) {
+                break;
+            }
+            if free_bytes < self.free_before.get() {
+                // The last step has used the reserve without returning it.
+                break;
+            }
+            self.free_before.set(if free_bytes < self.reserve_bytes { free_bytes } else { 0 });
+            let logs: Vec<_> =
+                self.partitions.borrow().values().map(|it| it.borrow().log().clone()).collect();
+            if !self.context.fill_oldest(&logs, !has_room).await {
+                break;
+            }
+        }
+        self.is_working.set(false);
+    }
+}

@@ -1,0 +1,50 @@
+//! Records in kept WAL files survive what operators do to a node, and reach their segments later.
+
+use crate::budgets::{fetch_from, metric, produce_to, start};
+use crate::repair::files;
+use crate::support::wire::Wire;
+use crate::support::{eventually, run, Broker};
+
+const BATCHES: usize = 500;
+const BATCH_BYTES: usize = 50_000;
+const PARTITIONS: i32 = 4;
+
+fn assert_whole(broker: &Broker) {
+    let mut wire = Wire::connect(broker.port());
+    eventually("all lead", || !fetch_from(&mut wire, PARTITIONS, 1 << 17, 1 << 20).contains(&0));
+    for partition in 0..PARTITIONS {
+        let mut offset = 0;
+        while offset < BATCHES {
+            let request = requests::fetch("orders", partition, offset as i64, 1 << 20);
+            let found = wire.request(11, &request).responses.remove(0).partitions.remove(0);
+            let records = found.records.unwrap_or_default();
+            assert!(records.starts_with(&offset.to_be_bytes()), "{offset}: {}", found.error_code);
+            offset += records.len() / BATCH_BYTES;
+        }
+    }
+}
+
+#[test]
+fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
+    let flags = ["--wal-keep-files", "always", "--wal-budget-bytes", "64MiB"];
+    let (mut broker, mut wire) = start(&flags, PARTITIONS);
+    (0..BATCHES).for_each(|_| produce_to(&mut wire, PARTITIONS, BATCH_BYTES));
+    assert!(metric(&broker, "chronik_kept_wal_bytes") > 50e6);
+    assert!(metric(&broker, "chronik_flush_bytes_total") < 30e6);
+    broker.kill();
+    let data = broker.data_dir();
+    let inspected =
+        run(&["inspect", "segments", "--output", "json", "--data-dir", data.to_str().unwrap()]);
+    let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
+    assert!(found["kept_wal"]["bytes"].as_f64() > Some(50e6), "{found}");
+    assert!(found["segments"].as_array().unwrap().iter().all(|it| it["whole"] == true), "{found}");
+    broker.restart_with(&[&flags[..], &["--shards", "3"]].concat());
+    assert_whole(&broker);
+    let set = run(&["broker", "config", "set", "wal.keep.files=never", "-b", &broker.address()]);
+    assert!(set.status.success(), "{set:?}");
+    eventually("the holes are filled", || metric(&broker, "chronik_kept_wal_bytes") == 0.0);
+    broker.kill();
+    assert_eq!(files(&data, ".kept").len(), 0);
+    broker.restart();
+    assert_whole(&broker);
+}
