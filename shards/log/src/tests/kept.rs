@@ -3,6 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use rt::sim::{CrashKind, World};
+use rt::StorageMutation;
+
 use super::*;
 use crate::repair::LogSurvey;
 use crate::store::holes::holes_name;
@@ -120,7 +123,7 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
 
 #[test]
 fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
-    let world = rt::sim::World::new(1, Default::default());
+    let world = World::new(1, Default::default());
     let node = world.add_node("node", 1, |shard| async move {
         let (Bench { context, .. }, partition) = with_holes(&shard).await;
         let data = shard.create_dir("/data").await.unwrap();
@@ -136,4 +139,62 @@ fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
     });
     world.disk(node).set_capacity(2 << 20);
     assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+}
+
+/// Each start continues to keep and fill the same batches, and first checks them.
+async fn keep_then_fill(shard: Shard, durable: Rc<Durable>) {
+    let options = LogOptions { cache_bytes: 0, ..LogOptions::default() };
+    let bench = Bench::start(shard, durable, options).await;
+    bench.context.set_keeping(Some(Keeping::default()));
+    let partition = bench.open(0, small_segments()).await;
+    while partition.log.log_end() < Offset(16) {
+        partition.batch(1, 3_000, 1);
+    }
+    partition.check_from(Offset(0), 50_000).await.unwrap();
+    bench.flusher.round().await.unwrap();
+    while bench.context.fill_oldest(std::slice::from_ref(&partition.log), true).await {}
+    partition.check_from(Offset(0), 50_000).await.unwrap();
+    assert_eq!(bench.context.kept().links, 0, "a hole cannot be filled");
+}
+
+fn crash_at_every_step(seed: u64, mutation: Option<StorageMutation>) {
+    let run = |step: u64| {
+        let world = World::new(seed << 32 | step, Default::default());
+        mutation.inspect(|it| world.add_mutation(*it));
+        let durable = Rc::<Durable>::default();
+        let node = world.add_node("node", 1, move |shard| keep_then_fill(shard, durable.clone()));
+        let finish =
+            || assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+        let kind = if seed % 4 == 3 { CrashKind::Kill } else { CrashKind::PowerCut };
+        world.crash_at_disk_operation(node, step, kind);
+        finish();
+        let steps = world.disk(node).operations();
+        world.restart(node);
+        finish();
+        steps
+    };
+    let steps = run(u64::MAX);
+    assert!(steps > 50, "{steps}");
+    for step in (1..steps).rev() {
+        run(step);
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_keeping_and_filling_loses_nothing() {
+    rt::sim::for_seeds("-p chronik-log a_crash_at_any_step_of_keeping", 4, |seed| {
+        crash_at_every_step(seed, None)
+    });
+}
+
+#[test]
+fn holes_without_their_bytes_are_revealed() {
+    use StorageMutation::*;
+    for mutation in [ReleaseBeforeSync, TableNotSynced, ServeHoles] {
+        let signs = ["Damaged", "what a checkpoint names is there", "cannot be filled"];
+        rt::sim::assert_revealed(mutation, 8, &signs, |seed| {
+            crash_at_every_step(4 * seed, Some(mutation));
+            Ok(())
+        });
+    }
 }

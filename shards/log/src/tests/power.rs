@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rt::sim::{for_seeds, CrashKind, World, WorldOptions};
-use rt::{Mutation, StorageMutation};
+use rt::Mutation;
 
 use super::*;
 
@@ -140,9 +140,11 @@ fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
 }
 
 /// Answers how many batches were staged.
-fn power_cuts(seed: u64, mutate: impl Fn(&World)) -> u64 {
+fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
     let world = World::new(seed, WorldOptions::default());
-    mutate(&world);
+    if let Some(mutation) = mutation {
+        world.set_mutation(mutation, true);
+    }
     let keeps = seed % 2 == 1;
     let mut dice = Dice(seed ^ 0x5eed);
     let durable: Rc<Durable> = Rc::default();
@@ -165,8 +167,7 @@ fn power_cuts(seed: u64, mutate: impl Fn(&World)) -> u64 {
             limit = Duration::from_millis(60);
         }
         let kind = if dice.below(3) == 0 { CrashKind::Kill } else { CrashKind::PowerCut };
-        let operation =
-            world.disk(node).operations() + 1 + dice.below(if keeps { 600 } else { 300 });
+        let operation = world.disk(node).operations() + 1 + dice.below(300);
         world.crash_at_disk_operation(node, operation, kind);
         if !world.run_until(|w| !w.is_running(node), limit) {
             world.crash(node, kind);
@@ -191,7 +192,7 @@ fn power_cuts(seed: u64, mutate: impl Fn(&World)) -> u64 {
 fn what_a_checkpoint_seals_survives_power_cuts() {
     let seeds = std::env::var("CHRONIK_LOG_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
     let test = "-p chronik-log what_a_checkpoint_seals";
-    let staged = for_seeds(test, seeds.unwrap_or(14), |seed| power_cuts(seed, |_| {}));
+    let staged = for_seeds(test, seeds.unwrap_or(14), |seed| power_cuts(seed, None));
     let staged: u64 = staged.into_iter().sum();
     println!("{staged} batches staged");
     if std::env::var_os("CHRONIK_SEED").is_none() {
@@ -239,19 +240,7 @@ fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
 fn pointers_before_their_batches_are_revealed() {
     let mutation = Mutation::PointerBeforePayload;
     rt::sim::assert_revealed(mutation, 15, &["its checksum is wrong"], |seed| {
-        power_cuts(2 * seed, |world| world.set_mutation(mutation, true));
+        power_cuts(2 * seed, Some(mutation));
         Ok(())
     });
-}
-
-#[test]
-fn holes_without_their_bytes_are_revealed() {
-    use StorageMutation::*;
-    for mutation in [ReleaseBeforeSync, TableNotSynced, ServeHoles] {
-        let signs = ["Damaged", "what a checkpoint names is there"];
-        rt::sim::assert_revealed(mutation, 30, &signs, |seed| {
-            power_cuts(2 * seed + 1, |world| world.add_mutation(mutation));
-            Ok(())
-        });
-    }
 }
