@@ -208,7 +208,7 @@ impl Mock {
         mock.0.set_read_timeout(Some(PATIENCE)).unwrap();
         let head = [&b"CHRONODE"[..], &(hello.len() as u32).to_le_bytes()].concat();
         // A node that has just started may reset the connection.
-        match mock.exchange(&head, &hello, 9).map_err(|_| None)?[2..4] {
+        match mock.exchange(&head, &hello, 8).map_err(|_| None)?[2..4] {
             [0, 0] => Ok(mock),
             [low, high] => Err(Some(u16::from_le_bytes([low, high]))),
             _ => unreachable!(),
