@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -15,16 +15,18 @@ use crate::support::{command_of, eventually, ports, Broker, PATIENCE};
 /// The connections of the admin port with 1,024 open files.
 const MAX: usize = 128;
 const BEYOND_GRACE: Duration = Duration::from_millis(1100);
+/// The time that a node lets a read wait for its turn.
+const TURN_PATIENCE: Duration = Duration::from_secs(10);
 const CONSUME: &str = "GET /api/v1/topics/t/records?cursor=0:0&wait_ms=10000 HTTP/1.1\r\n\r\n";
 
-/// A connection that is kept alive.
-struct Client(BufReader<TcpStream>);
+/// A connection that is kept alive, and when it was opened.
+struct Client(BufReader<TcpStream>, Instant);
 
 impl Client {
     fn connect(port: u16) -> Client {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        Client(BufReader::new(stream))
+        Client(BufReader::new(stream), Instant::now())
     }
 
     fn send(mut self, text: &str) -> Client {
@@ -42,10 +44,11 @@ impl Client {
         text
     }
 
-    /// On a slow machine, the wait may have ended before the record was written.
+    /// On a slow machine, the wait may have ended before the record was written or read.
     fn expect_record(mut self, request: &str) {
         let mut response = self.response();
-        if response.contains(r#""records":[]"#) {
+        let has_timed_out = response.contains("BUSY") && self.1.elapsed() >= TURN_PATIENCE;
+        if has_timed_out || response.contains(r#""records":[]"#) {
             response = self.send(request).response();
         }
         assert!(response.starts_with("HTTP/1.1 200") && response.contains("news"), "{response:?}");
