@@ -61,6 +61,17 @@ impl LogContext {
         has_filled
     }
 
+    /// False if the disk has failed a write, which stops the broker.
+    fn survives(&self, written: io::Result<()>) -> io::Result<bool> {
+        match written {
+            Err(error) if is_corruption(&self.shard, &error) => {
+                self.fail(error);
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+
     /// Writes whole blocks, except for a first or last one that a released span has made durable.
     async fn write_blocks(
         &self,
@@ -131,7 +142,7 @@ impl PartitionInner {
         }
     }
 
-    /// False if the segment is being moved, or has been replaced.
+    /// False if the segment is being moved or has been replaced, or the broker must stop.
     async fn fill(&self, holes: &Rc<Holes>, newest_id: u64, is_urgent: bool) -> io::Result<bool> {
         let PartitionInner { context, identity, .. } = self;
         let LogContext { files, shard, .. } = &**context;
@@ -158,7 +169,9 @@ impl PartitionInner {
             if !is_current() || context.closing.get() {
                 return Ok(false);
             }
-            context.write_blocks(holes, &file, start, &bytes).await?;
+            if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
+                return Ok(false);
+            }
             if !is_urgent {
                 shard.sleep(shard.now().saturating_since(began)).await;
             }
@@ -176,7 +189,7 @@ impl PartitionInner {
         if !is_current() {
             return Ok(false);
         }
-        files.release(identity, holes, &spans).await.map(|()| true)
+        context.survives(files.release(identity, holes, &spans).await)
     }
 }
 

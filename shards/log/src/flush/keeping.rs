@@ -1,12 +1,14 @@
 //! Lets a flush round leave holes in segments, whose bytes stay in kept WAL files.
 //!
 //! A hole has whole blocks. The round makes its spans durable before the checkpoint, as it would
-//! its bytes. If anything prevents a hole, the round copies the bytes. Belongs to one shard.
+//! its bytes. If anything but a failed disk prevents a hole, the round copies the bytes.
+//! Belongs to one shard.
 
 use std::io;
 use std::ops::Range;
 
 use rt::{Dir, File};
+use wal::read_errors::is_corruption;
 use wal::{KeptFile, Location};
 
 use super::flush_plan::{Piece, Run, SegmentWrite};
@@ -72,10 +74,15 @@ pub(super) async fn leave_hole(
         Ok(hole) => return Ok(hole),
         Err(error) => error,
     };
-    use io::ErrorKind::{CrossesDevices, PermissionDenied, Unsupported};
-    partition
-        .can_link
-        .set(!matches!(error.kind(), CrossesDevices | PermissionDenied | Unsupported));
+    use io::ErrorKind::{
+        AlreadyExists, CrossesDevices, PermissionDenied, TooManyLinks, Unsupported,
+    };
+    match error.kind() {
+        CrossesDevices | PermissionDenied | Unsupported => partition.can_link.set(false),
+        AlreadyExists | TooManyLinks => {}
+        _ if is_corruption(&partition.context.shard, &error) => return Err(error),
+        _ => {}
+    }
     tracing::debug!("batches are copied instead of being kept in the WAL's files: {error}");
     cut(partition, segment.base_offset, run.position).await.map(|()| None)
 }

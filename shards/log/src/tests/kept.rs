@@ -1,9 +1,10 @@
 //! Segments with holes. `power.rs` and `cache_model.rs` also keep files in half of their seeds.
 
+use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, World};
+use rt::sim::{CrashKind, DiskFaults, World};
 use rt::StorageMutation;
 
 use super::*;
@@ -139,6 +140,43 @@ fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
     });
     world.disk(node).set_capacity(2 << 20);
     assert!(world.run_until(|it| !it.is_running(node), Duration::from_secs(60)));
+}
+
+#[test]
+fn every_failed_write_or_sync_of_keeping_and_filling_stops_the_broker() {
+    let is_met = |step: u64, fault: DiskFaults| {
+        let world = World::new(1, Default::default());
+        let (has_begun, stops) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(true)));
+        let flags = (has_begun.clone(), stops.clone());
+        let node = world.add_node("node", 1, move |shard| {
+            let (has_begun, stops) = flags.clone();
+            async move {
+                let bench = Bench::start(shard, Rc::default(), LogOptions::default()).await;
+                bench.context.set_keeping(Some(Keeping::default()));
+                let partition = bench.open(0, small_segments()).await;
+                for _ in 0..8 {
+                    partition.batch(1, 3_000, 1);
+                }
+                has_begun.set(true);
+                if bench.flusher.round().await.is_ok() {
+                    let logs = [partition.log];
+                    while bench.context.fill_oldest(&logs, true).await {}
+                    stops.set(bench.context.take_fault().is_some());
+                }
+            }
+        });
+        let (disk, limit) = (world.disk(node), Duration::from_secs(60));
+        world.run_until(|_| has_begun.get() && disk.operations() >= step, limit);
+        disk.set_faults(fault);
+        assert!(world.run_until(|it| !it.is_running(node), limit));
+        let is_met = disk.faults().fail_next_write.or(disk.faults().fail_next_sync).is_none();
+        assert_eq!(stops.get(), is_met, "after {step} operations");
+        is_met
+    };
+    for (fail_next_write, fail_next_sync) in [(Some(5), None), (None, Some(5))] {
+        let fault = || DiskFaults { fail_next_write, fail_next_sync, ..DiskFaults::default() };
+        assert!((0..).take_while(|step| is_met(*step, fault())).count() > 20);
+    }
 }
 
 /// Each start continues to keep and fill the same batches, and first checks them.
