@@ -288,6 +288,11 @@ impl Controller {
         self.inner.borrow().current
     }
 
+    /// Whether the image of every shard includes an entry of this term, and so all earlier ones. A hanging disk delays that.
+    pub(crate) fn has_published(&self, term: Term) -> bool {
+        self.is_current() && self.inner.borrow().published.1 == term
+    }
+
     /// Publishes images and writes snapshots, as long as the shard runs.
     ///
     /// `install` returns when every shard has the image. `checkpointed` gets the version of the

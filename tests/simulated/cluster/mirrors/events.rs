@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use rt::sim::CrashKind;
+use rt::sim::{CrashKind, DiskState};
 
-use super::{problem, Pair};
+use super::{problem, start_other, with_sources, Pair, OTHER};
 use crate::cluster::client::ClusterClient;
+use crate::cluster::ground::Cluster;
 use crate::cluster::transactional::{Producer, INPUT};
 
 async fn values(client: &ClusterClient, topic: &str, from: i64) -> Vec<String> {
@@ -271,4 +272,33 @@ fn a_promotion_waits_for_a_group_whose_coordinator_is_down() {
         target.promote("").await;
         assert_eq!(target.committed(1, &group).await, Some(1));
     });
+}
+
+/// The next controller cannot open a new topic, so its shards have the metadata from before the link.
+#[test]
+fn a_controller_with_old_metadata_does_not_deny_a_link() {
+    let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], |options| {
+        *options = with_sources(options.clone(), vec![OTHER.into()]);
+        options.more_data_dirs.push("/second/data".into());
+    });
+    let disks = [1, 2, 3].map(|node| cluster.world.disk_at(cluster.node(node), "/second"));
+    cluster.await_starts(1);
+    start_other(&cluster, 3);
+    let first = cluster.ask(async |client| {
+        client.acquainted(3).await;
+        client.voters(1, 3).await;
+        client.quorum(1).await[0].leader_id.0 as usize
+    });
+    let others = (1..=3).filter(|node| *node != first);
+    others.for_each(|node| disks[node - 1].set_state(DiskState::Hangs));
+    cluster.ask(async move |client| {
+        client.create(first, "new", 4, 3).await;
+        client.link_order("create", "").await;
+    });
+    cluster.crash(first, CrashKind::Kill);
+    let status = cluster.job(async |client| client.link("status", "").await);
+    cluster.world.run_for(Duration::from_secs(10));
+    disks.iter().for_each(|disk| disk.set_state(DiskState::Working));
+    let (code, body) = status.finish(&cluster.world, Duration::from_secs(60));
+    assert_eq!(code, 200, "{body}");
 }
