@@ -42,7 +42,8 @@ pub(super) struct Placed {
 
 impl Placed {
     pub fn has_file(&self, file: &Path) -> bool {
-        file.ancestors().nth(2).is_some_and(|it| it.ends_with(&self.directory))
+        // The files of a segment's holes are one level deeper.
+        file.ancestors().skip(2).take(2).any(|it| it.ends_with(&self.directory))
     }
 }
 

@@ -62,6 +62,9 @@ impl Operator {
         let disk = self.disk_of(node, &file);
         let bytes = disk.salvage_file(&file).unwrap_or_default();
         let has_holes = disk.file_len(file.with_extension("holes").join("table")).is_some();
+        if has_holes && kind == Kind::FlippedBit && self.flip_kept(partition, node).is_some() {
+            return self.restart_at_times(node);
+        }
         let closed = (is_segment(&file) && !has_holes && Some(&file) != active.as_ref())
             .then_some(&bytes[..]);
         if used_length(&bytes) == 0 || !self.can_corrupt(partition, node, closed) {
@@ -78,8 +81,42 @@ impl Operator {
         }
         self.note(format!("{kind:?} on node {node} at {position} of {file:?}"));
         self.ledger.borrow_mut().flaws.push(Flaw { node, file, position, flipped });
-        // A restart empties the cache, makes the scrubber start over, and makes the node forget that
-        // it has just re-replicated the partition after a loss.
+        self.restart_at_times(node);
+    }
+
+    /// Flips a bit of a partition's own bytes in a kept file that the WAL has retired.
+    fn flip_kept(&self, partition: &Placed, node: usize) -> Option<()> {
+        let read = |file: &PathBuf| self.disk_of(node, file).salvage_file(file);
+        let (mut links, in_wal): (Vec<_>, Vec<_>) = (self.files_of(node).into_iter())
+            .filter(|file| file.extension() == Some("kept".as_ref()))
+            .partition(|file| file.parent().and_then(Path::extension) == Some("holes".as_ref()));
+        let in_wal: Vec<_> = in_wal.iter().map(read).collect();
+        links.retain(|link| partition.has_file(link) && !in_wal.contains(&read(link)));
+        let link = self.pick(&links).filter(|_| self.can_corrupt(partition, node, None))?;
+        // The name gives the span's start and its record in the table, which begins with an extent.
+        let name = link.file_stem()?.to_str()?;
+        let field = |at: usize| name.split('-').nth(at)?.parse::<u64>().ok();
+        let table = read(&link.with_file_name("table"))?;
+        let mut extent = wal::Fields::new(table.get(field(3)? as usize..)?);
+        let (start, length) = (u64::from(extent.u32().ok()?), u64::from(extent.u32().ok()?));
+        let skipped = self.stage.below(0, length.checked_sub(1)?);
+        let mask = 1 << self.stage.below(0, 7);
+        let byte = read(&link)?.get((start + skipped) as usize)? ^ mask;
+        // Filling copies the flaw to the segment, where a zero would look like the hole.
+        let segment = link.parent().filter(|_| byte != 0)?.with_extension("log");
+        self.disk_of(node, &link).flip_bits(&link, start + skipped, mask);
+        self.note(format!("FlippedBit on node {node} at {} of {link:?}", start + skipped));
+        let mut ledger = self.ledger.borrow_mut();
+        ledger.kept_flaws += 1;
+        for (file, start) in [(segment, field(0)?), (link.clone(), start)] {
+            ledger.flaws.push(Flaw { node, file, position: start + skipped, flipped: Some(byte) });
+        }
+        Some(())
+    }
+
+    /// A restart empties the cache, makes the scrubber start over, and makes the node forget that
+    /// it has just re-replicated the partition after a loss.
+    fn restart_at_times(&self, node: usize) {
         if self.ledger.borrow().losses > 0 || self.stage.below(0, 1) == 0 {
             self.stage.cluster.crash(node, self.stage.kind());
             self.stage.cluster.restart(node);

@@ -26,6 +26,8 @@ const CRC_AT: usize = 17;
 pub(super) struct Ledger {
     nodes: usize,
     pub flaws: Vec<Flaw>,
+    /// The flipped bits in kept WAL files. Each has two entries in `flaws`.
+    pub kept_flaws: u64,
     /// The node that has lost its state, until the cluster has made up for that.
     pub recovering: Option<usize>,
     /// The lowest replication factor that each partition was ever given.

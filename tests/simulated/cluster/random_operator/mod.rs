@@ -331,9 +331,10 @@ impl Operator {
 }
 
 /// What [`run`] counts.
-const COUNTS: [&str; 6] = [
+const COUNTS: [&str; 7] = [
     "actions and faults",
     "corruptions",
+    "of them in kept WAL files",
     "losses",
     "checked deletions",
     "promotions",
@@ -345,7 +346,7 @@ fn run(
     nodes: usize,
     kinds: Vec<Kind>,
     mutation: Option<Mutation>,
-) -> Result<[u64; 6], String> {
+) -> Result<[u64; 7], String> {
     let lines = Lines::default();
     let outcome = heard(&lines, || {
         let mut operator = Operator::new(seed, nodes, kinds, mutation);
@@ -353,7 +354,8 @@ fn run(
         let time = operator.stage.cluster.world.now() - rt::Instant::ZERO;
         Ok([
             events,
-            ledger.flaws.len() as u64,
+            ledger.flaws.len() as u64 - ledger.kept_flaws,
+            ledger.kept_flaws,
             ledger.losses,
             ledger.deletions.get(),
             promotions,
