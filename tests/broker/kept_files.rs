@@ -6,15 +6,16 @@ use crate::support::wire::Wire;
 use crate::support::{eventually, run, Broker};
 
 const BATCHES: usize = 500;
-const BATCH_BYTES: usize = 50_000;
-const PARTITIONS: i32 = 4;
+pub const BATCH_BYTES: usize = 50_000;
+pub const PARTITIONS: i32 = 4;
 
-fn assert_whole(broker: &Broker) {
+/// Each partition of `orders` must serve so many batches.
+pub fn assert_whole(broker: &Broker, batches: usize) {
     let mut wire = Wire::connect(broker.port());
     eventually("all lead", || !fetch_from(&mut wire, PARTITIONS, 1 << 17, 1 << 20).contains(&0));
     for partition in 0..PARTITIONS {
         let mut offset = 0;
-        while offset < BATCHES {
+        while offset < batches {
             let request = requests::fetch("orders", partition, offset as i64, 1 << 20);
             let found = wire.request(11, &request).responses.remove(0).partitions.remove(0);
             let records = found.records.unwrap_or_default();
@@ -39,12 +40,12 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     assert!(found["kept_wal"]["bytes"].as_f64() > Some(50e6), "{found}");
     assert!(found["segments"].as_array().unwrap().iter().all(|it| it["whole"] == true), "{found}");
     broker.restart_with(&[&flags[..], &["--shards", "3"]].concat());
-    assert_whole(&broker);
+    assert_whole(&broker, BATCHES);
     let set = run(&["broker", "config", "set", "wal.keep.files=never", "-b", &broker.address()]);
     assert!(set.status.success(), "{set:?}");
     eventually("the holes are filled", || metric(&broker, "chronik_kept_wal_bytes") == 0.0);
     broker.kill();
     assert_eq!(files(&data, ".kept").len(), 0);
     broker.restart();
-    assert_whole(&broker);
+    assert_whole(&broker, BATCHES);
 }

@@ -13,9 +13,13 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::budgets::{metric, produce_to};
 use crate::disks::Topic;
+use crate::kept::create_topic;
+use crate::kept_files::{assert_whole, BATCH_BYTES, PARTITIONS};
 use crate::load::Load;
 use crate::support::device::Device;
+use crate::support::wire::Wire;
 use crate::support::{chronik, eventually, Broker};
 
 const DEVICE_BYTES: usize = 2 << 30;
@@ -99,6 +103,42 @@ fn what_was_acknowledged_survives_lost_power() {
             load.wait_for_acknowledged(300);
             load.finish().assert_sound();
             first.check(&broker);
+        }
+    }
+}
+
+/// The records exceed the WAL's budget, so the links are the only names of the oldest files.
+#[test]
+#[ignore = "needs root and devices of its own: run tests/disks.sh"]
+fn kept_files_survive_lost_power_while_holes_are_made_and_filled() {
+    let keeping = |mode| {
+        flags(&["--wal-budget-bytes=64MiB", "--disk-reserve-bytes=64MiB", "--wal-keep-files", mode])
+    };
+    let kept_bytes = |broker: &Broker| metric(broker, "chronik_kept_wal_bytes");
+    for mut device in FILE_SYSTEMS.into_iter().map(device) {
+        let mut broker = Broker::start_in(&device.disk(), &keeping("always"));
+        let mut cut = |broker: &mut Broker, seed: usize, batches: usize| {
+            device.cut_power();
+            broker.kill();
+            device.restore_power(seed as u64);
+            broker.restart_with(&keeping("always"));
+            assert_whole(broker, batches);
+        };
+        assert_eq!(create_topic(&mut Wire::connect(broker.port()), "orders", PARTITIONS), 0);
+        let mut batches = 0;
+        for more in (80..130).step_by(7) {
+            let mut wire = Wire::connect(broker.port());
+            (0..more).for_each(|_| produce_to(&mut wire, PARTITIONS, BATCH_BYTES));
+            batches += more;
+            cut(&mut broker, more, batches);
+        }
+        let most = kept_bytes(&broker);
+        assert!(most > 100e6, "{most} bytes are kept");
+        for fifths in (0..5).rev() {
+            broker.kill();
+            broker.restart_with(&keeping("never"));
+            eventually("holes are filled", || kept_bytes(&broker) <= most * fifths as f64 / 5.0);
+            cut(&mut broker, fifths, batches);
         }
     }
 }
