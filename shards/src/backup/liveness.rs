@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use backup::{heartbeat, Catalog};
+use metadata::META_GROUP;
 
 use super::order::Refusal;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::Bucket;
-use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
 /// The limits of the time without a sign of life. It is 1.25 intervals.
@@ -31,7 +31,9 @@ pub(super) async fn show(broker: Broker) {
         let owns =
             view.ownership == Ownership::Own && view.catalog.is_some_and(|it| it.number() > 0);
         let is_due = shard.now() >= last.map_or(view.since, |last| view.since.max(last)) + beat;
-        if is_due && owns && decides(&broker) {
+        // A controller whose shards still wait for the metadata is alive too.
+        let leads = broker.groups().status(META_GROUP).is_some_and(|it| it.is_leader);
+        if is_due && owns && leads && broker.controller().is_current() {
             last = Some(shard.now());
             // Each one runs by itself, so that a request without a response does not delay the next.
             let (store, own) = (bucket.store().clone(), shard.clone());
