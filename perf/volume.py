@@ -1,4 +1,4 @@
-"""A loop device with a journalled file system and capped writes, like a cloud volume."""
+"""A loop device with a journalled file system and capped I/O, like a cloud volume."""
 
 import contextlib
 import os
@@ -6,7 +6,6 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-SIZE_BYTES = 10 << 30
 # Only the root group of cgroup v1 also throttles writeback and the journal.
 THROTTLE = Path("/sys/fs/cgroup/blkio")
 FORMAT = {"xfs": "mkfs.xfs -qK", "ext4": "mkfs.ext4 -q -j -E nodiscard,lazy_itable_init=0,lazy_journal_init=0"}
@@ -17,9 +16,9 @@ DIRTY_MAX_BYTES = 128 << 20
 class Volume:
     """Is mounted at `path` until the stack closes."""
 
-    def __init__(self, path: Path, file_system: str, stack: contextlib.ExitStack) -> None:
+    def __init__(self, path: Path, file_system: str, stack: contextlib.ExitStack, gibibytes: int = 10) -> None:
         with tempfile.NamedTemporaryFile(dir=path.parent) as image:
-            os.posix_fallocate(image.fileno(), 0, SIZE_BYTES)
+            os.posix_fallocate(image.fileno(), 0, gibibytes << 30)
             device = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", image.name], text=True).strip()
         try:
             subprocess.check_call([*FORMAT[file_system].split(), device])
@@ -32,9 +31,10 @@ class Volume:
         stack.callback(self.cap, 0, 0)
 
     def cap(self, megabytes: int, operations: int) -> None:
-        """Both are per second, and 0 is no limit."""
-        (THROTTLE / "blkio.throttle.write_bps_device").write_text(f"{self.number} {megabytes << 20}")
-        (THROTTLE / "blkio.throttle.write_iops_device").write_text(f"{self.number} {operations}")
+        """Both are per second, and 0 is no limit. Reads and writes count separately."""
+        for kind in "read", "write":
+            (THROTTLE / f"blkio.throttle.{kind}_bps_device").write_text(f"{self.number} {megabytes << 20}")
+            (THROTTLE / f"blkio.throttle.{kind}_iops_device").write_text(f"{self.number} {operations}")
         is_capped = bool(megabytes or operations)
         writeback = Path("/sys/class/bdi", self.number)
         (writeback / "strict_limit").write_text(str(int(is_capped)))

@@ -1,4 +1,4 @@
-"""A minimal Kafka client for reads.py and writes.py. It never looks at records, so the broker is the limit."""
+"""A minimal Kafka client for the scripts beside it. It never looks at records, so the broker is the limit."""
 
 import functools
 import random

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Measures producers with acks=all. Each node has its own volume with capped writes.
+"""Measures producers with acks=all. Each node has its own capped volume.
 
 one    one producer with batches of 16 KB, five in flight
 many   16 such producers and partitions
 wide   500 producers and partitions, one batch in flight for each
 slow   1,000 partitions get 5,000 records of 1 KB a second
 
+The last subject may be kafka=KAFKA_LIB.
 Retention keeps about 2 GiB. Each turn has new brokers and volumes, and Kafka first warms up without the caps.
 Needs root, Linux 6.2, the blkio controller of cgroup v1, and 10 GiB in TMPDIR for each node.
 """
@@ -13,12 +14,14 @@ Needs root, Linux 6.2, the blkio controller of cgroup v1, and 10 GiB in TMPDIR f
 import argparse
 import collections
 import contextlib
+import functools
 import json
 import os
 import select
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -92,7 +95,7 @@ class Load:
         return delays
 
 
-def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> int:
+def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> subprocess.Popen[bytes]:
     voters = ",".join(f"{number}@127.0.0.1:{port + 1}" for number, port in enumerate(ports, 1))
     settings = f"""process.roles=broker,controller node.id={node} controller.quorum.voters={voters} controller.listener.names=CONTROLLER
         listeners=PLAINTEXT://127.0.0.1:{ports[node - 1]},CONTROLLER://127.0.0.1:{ports[node - 1] + 1} log.dirs={lab.directory}/{node}/data
@@ -101,16 +104,16 @@ def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> int:
     properties.write_text("\n".join(settings.split()))
     java = ["java", "-Xms1G", "-Xmx1G", "-cp", f"{lib}/*"]
     subprocess.check_output([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties], stderr=subprocess.STDOUT)
-    return lab.start([*java, "kafka.Kafka", str(properties)]).pid
+    return lab.start([*java, "kafka.Kafka", str(properties)])
 
 
-def start_chronik(lab: Lab, flags: str, node: int, ports: list[int]) -> int:
+def start_chronik(lab: Lab, flags: str, node: int, ports: list[int]) -> subprocess.Popen[bytes]:
     peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(ports, 1))
     flags += f" --peers {peers}" if len(ports) > 1 else f" --kafka-port {PORT} --advertised-addr 127.0.0.1"
-    return lab.broker(f"--data-dir {lab.directory}/{node}/data --node-id {node} --log-retention-check-interval-ms 1000 {flags}").pid
+    return lab.broker(f"--data-dir {lab.directory}/{node}/data --node-id {node} --log-retention-check-interval-ms 1000 {flags}")
 
 
-def turn(options: argparse.Namespace, row: Row, subjects: dict[str, str], name: str) -> Results:
+def turn(row: Row, options: argparse.Namespace, subjects: dict[str, str], name: str) -> Results:
     is_kafka = name == "kafka"
     # The first binary also creates Kafka's topic.
     binary, _, flags = (next(iter(subjects.values())) if is_kafka else subjects[name]).partition(" ")
@@ -120,7 +123,7 @@ def turn(options: argparse.Namespace, row: Row, subjects: dict[str, str], name: 
         lab = Lab(binary, stack)
         volumes = [Volume(Path(lab.directory, str(node)), options.file_system, stack) for node in nodes]
         start, settings = (start_kafka, subjects[name]) if is_kafka else (start_chronik, f"--shards {options.shards} {flags}")
-        pids = [start(lab, settings, node, ports) for node in nodes]
+        pids = [start(lab, settings, node, ports).pid for node in nodes]
         for port in ports:
             lab.command(port, "topic list")
         sizes = " ".join(f"--config {it}.bytes={RETAINED_BYTES // row.partitions * 2 // 3}" for it in ("retention", "segment"))
@@ -149,31 +152,33 @@ def turn(options: argparse.Namespace, row: Row, subjects: dict[str, str], name: 
     }
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main(usage: str, known: Mapping[str, Callable[[argparse.Namespace, dict[str, str], str], Results]], **counts: int) -> None:
+    """`counts` are further flags with their defaults."""
+    counts.update(shards=1, turns=3)
+    parser = argparse.ArgumentParser(description=usage, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", metavar="ROW,ROW…")
-    parser.add_argument("subjects", nargs="+", metavar="SUBJECT", help="NAME=BINARY or 'NAME=BINARY FLAG…', and last kafka=KAFKA_LIB")
+    parser.add_argument("subjects", nargs="+", metavar="SUBJECT", help="NAME=BINARY or 'NAME=BINARY FLAG…'")
     parser.add_argument("--file-system", choices=FORMAT, default="xfs")
     for flag, default in ("megabytes", 100), ("iops", 3000):
         parser.add_argument(f"--{flag}", type=int, default=default, help=f"the cap per second, or 0 for none (default: {default})")
-    for flag, default in ("nodes", 1), ("shards", 1), ("seconds", 60), ("turns", 3):
+    for flag, default in counts.items():
         parser.add_argument(f"--{flag}", type=int, default=default, help=f"default: {default}")
     options = parser.parse_args()
     rows = options.rows.split(",")
     subjects = {name: value for name, _, value in (it.partition("=") for it in options.subjects)}
-    if not (set(rows) <= ROWS.keys() and all(subjects.values())) or next(iter(subjects)) == "kafka":
-        parser.error(f"expected rows from {', '.join(ROWS)}, and then NAME=BINARY")
-    if min(options.nodes, options.shards, options.seconds, options.turns) < 1 or min(options.megabytes, options.iops) < 0:
+    if not (set(rows) <= known.keys() and all(subjects.values())) or next(iter(subjects)) == "kafka":
+        parser.error(f"expected rows from {', '.join(known)}, and then NAME=BINARY")
+    if min(getattr(options, it) for it in counts) < 1 or min(options.megabytes, options.iops) < 0:
         parser.error("the caps must be at least 0, and the other numbers at least 1")
     if not os.access(THROTTLE, os.W_OK) or ":blkio:/\n" not in Path("/proc/self/cgroup").read_text():
         parser.error(f"run this as root, in the root group of {THROTTLE} (cgroup v1)")
     isolate()
     for row in rows:
-        turns = [{name: turn(options, ROWS[row], subjects, name) for name in subjects} for _ in range(options.turns)]
+        turns = [{name: known[row](options, subjects, name) for name in subjects} for _ in range(options.turns)]
         for name in subjects:
             for result in turns[0][name]:
                 print(f"{row}, {name}, {result}: {summary([it[name][result] for it in turns], 2)}", flush=True)
 
 
 if __name__ == "__main__":
-    main()
+    main(__doc__, {name: functools.partial(turn, row) for name, row in ROWS.items()}, nodes=1, seconds=60)
