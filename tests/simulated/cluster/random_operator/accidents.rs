@@ -104,6 +104,7 @@ impl Operator {
         cluster.crash(node, CrashKind::Kill);
         let second = || cluster.world.disk_at(cluster.node(node), SECOND_DISK);
         let first = (!is_second).then(|| cluster.wipe(node));
+        self.ledger.borrow_mut().unmounted = (!is_second).then_some(node);
         is_second.then(|| second().set_mounted(false));
         cluster.restart(node);
         self.stage.run_for(500, 6_000)?;
@@ -112,6 +113,7 @@ impl Operator {
             Some(image) => cluster.replace_disk(node, &image),
             None => second().set_mounted(true),
         }
+        self.ledger.borrow_mut().unmounted = None;
         // The operator knows better than the advice of a node that lacks a disk.
         cluster.forget_refusals_of(node);
         cluster.restart(node);

@@ -30,6 +30,8 @@ pub(super) struct Ledger {
     pub kept_flaws: u64,
     /// The node that has lost its state, until the cluster has made up for that.
     pub recovering: Option<usize>,
+    /// The node whose only disk is not mounted, so that the check cannot see its copies.
+    pub unmounted: Option<usize>,
     /// The lowest replication factor that each partition was ever given.
     pub replicas_min: [usize; PARTITIONS],
     pub losses: u64,
@@ -73,7 +75,7 @@ impl Ledger {
             };
             let holders: Vec<usize> = (1..=self.nodes).filter(has).collect();
             let is_destroyed = |node: &usize| {
-                self.recovering == Some(*node)
+                [self.recovering, self.unmounted].contains(&Some(*node))
                     || self.flaws.iter().any(|it| it.node == *node && it.is_present(world))
             };
             let others = (1..=self.nodes).filter(|it| *it != remover && !holders.contains(it));
