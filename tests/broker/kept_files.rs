@@ -9,7 +9,7 @@ const BATCHES: usize = 500;
 pub const BATCH_BYTES: usize = 50_000;
 pub const PARTITIONS: i32 = 4;
 
-/// Each partition of `orders` must serve so many batches.
+/// Asserts that each partition of `orders` returns at least the given number of batches.
 pub fn assert_whole(broker: &Broker, batches: usize) {
     let mut wire = Wire::connect(broker.port());
     eventually("all lead", || !fetch_from(&mut wire, PARTITIONS, 1 << 17, 1 << 20).contains(&0));
