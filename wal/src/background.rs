@@ -70,8 +70,7 @@ fn next(core: &Core) -> Next {
     if state.stop != Stop::Running {
         return Next::Wait;
     }
-    let total = state.total_bytes(&core.options);
-    let room = total + core.options.file_bytes <= state.budget_bytes(&core.options);
+    let room = crate::recycle::fits_spare(&state, &core.options);
     if newest == state.gather.file() && (!state.spares.is_empty() || room) {
         return Next::Prepare(newest.next());
     }
@@ -84,7 +83,12 @@ fn next(core: &Core) -> Next {
 }
 
 async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskError> {
-    let spare = core.state_mut().spares.pop_front();
+    let spare = {
+        // Written spares are saved for short frames, which suffer most from journal commits.
+        let spares = &mut core.state_mut().spares;
+        let best = spares.iter().position(|it| files::is_unwritten(it) == core.is_keeping());
+        spares.remove(best.unwrap_or(0))
+    };
     let spare = match spare {
         Some(spare) => spare,
         None => match make_spare(core, Core::preparing).await? {
@@ -165,11 +169,11 @@ async fn make_spare(
     goes_on: impl Fn(&Core) -> bool,
 ) -> Result<Option<String>, DiskError> {
     let bytes = core.options.file_bytes;
-    let last = Cell::new(core.state().gather.newest());
+    let last = Cell::new((core.state().gather.newest(), core.frame_budget.frames()));
     let pace = |left| {
         let is_next = matches!(next(core), Next::Prepare(_));
         let state = core.state();
-        let newest = state.gather.newest();
+        let newest = (state.gather.newest(), core.frame_budget.frames());
         let is_calm = last.replace(newest) == newest;
         let lag_bytes = state.gather.fill_lag(left, bytes);
         if !goes_on(core) {
@@ -184,7 +188,10 @@ async fn make_spare(
             Pace::Slow
         }
     };
-    let made = files::make_spare(&core.shard, &core.dir, bytes, pace).await?;
+    let made = match core.is_keeping() {
+        true => Some(files::allocate_spare(&core.shard, &core.dir, bytes).await?),
+        false => files::make_spare(&core.shard, &core.dir, bytes, pace).await?,
+    };
     if made.is_some() && std::mem::take(&mut core.state_mut().disk_full) {
         tracing::info!(shard = core.shard.id().0, "there is space for further log files again");
         core.has_gained_room();

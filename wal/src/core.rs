@@ -105,9 +105,12 @@ pub(crate) struct Core {
     pub last_written: Cell<Instant>,
     /// Held while a file is being kept.
     pub keeping: Semaphore,
+    /// Until then, further files will probably be kept.
+    pub keeps_until: Cell<Instant>,
     /// See [`crate::Wal::byte_microseconds`].
     pub byte_microseconds: Cell<u64>,
     pub read_window: rt::ReadWindow,
+    pub frame_budget: rt::FrameBudget,
     /// The last entry of each replica that was found damaged by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
@@ -182,6 +185,10 @@ impl Core {
         state: State,
     ) -> Core {
         Core {
+            frame_budget: rt::FrameBudget::of(
+                &shard,
+                &state.oldest().expect("a log has a file").file,
+            ),
             read_window: rt::ReadWindow::of(&shard),
             shard,
             dir,
@@ -202,6 +209,7 @@ impl Core {
             change: Notify::new(),
             tasks: Gate::new(),
             keeping: Semaphore::new(1),
+            keeps_until: Cell::new(Instant::ZERO),
             byte_microseconds: Cell::new(0),
             last_written: Cell::new(Instant::ZERO),
         }

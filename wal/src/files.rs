@@ -18,6 +18,7 @@ use crate::types::FileSequence;
 const LOG_SUFFIX: &str = ".wal";
 const KEPT_SUFFIX: &str = ".kept.wal";
 const SPARE_SUFFIX: &str = ".spare";
+const UNWRITTEN_PREFIX: &str = "new-";
 const UNFINISHED_SUFFIX: &str = ".tmp";
 const DAMAGED_SUFFIX: &str = ".damaged";
 /// How far the log is known to reach; see `reached.rs`.
@@ -80,6 +81,11 @@ pub(crate) fn named_sequence(name: &str) -> Option<FileSequence> {
 
 pub(crate) fn spare_name(shard: &Shard) -> String {
     format!("{:016x}{SPARE_SUFFIX}", shard.random())
+}
+
+/// Whether a spare is from [`allocate_spare`].
+pub(crate) fn is_unwritten(name: &str) -> bool {
+    name.starts_with(UNWRITTEN_PREFIX)
 }
 
 pub(crate) fn damaged_name(name: &str) -> String {
@@ -145,12 +151,12 @@ pub(crate) async fn make_spare(
     bytes: u64,
     pace: impl Fn(u64) -> Pace,
 ) -> io::Result<Option<String>> {
-    new_spare(shard, dir, async |name| fill(shard, dir, name, bytes, pace).await).await
+    new_spare(dir, spare_name(shard), async |name| fill(shard, dir, name, bytes, pace).await).await
 }
 
 /// The same without writing. Each frame of its first use costs the file system a journal commit.
 pub(crate) async fn allocate_spare(shard: &Shard, dir: &Dir, bytes: u64) -> io::Result<String> {
-    let made = new_spare(shard, dir, async |name| {
+    let made = new_spare(dir, UNWRITTEN_PREFIX.to_owned() + &spare_name(shard), async |name| {
         let file = dir.create_file(name, FileOptions::READ_WRITE_DIRECT).await?;
         file.allocate(bytes).await?;
         file.sync().await.map(|()| true)
@@ -159,11 +165,10 @@ pub(crate) async fn allocate_spare(shard: &Shard, dir: &Dir, bytes: u64) -> io::
 }
 
 async fn new_spare(
-    shard: &Shard,
     dir: &Dir,
+    name: String,
     create: impl AsyncFnOnce(&str) -> io::Result<bool>,
 ) -> io::Result<Option<String>> {
-    let name = spare_name(shard);
     let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
     match create(&unfinished).await {
         Ok(true) => {
@@ -191,11 +196,20 @@ async fn fill(
     let file = dir.create_file(name, options).await?;
     let mut zeros = shard.buffer(FILL_BYTES.min(bytes) as usize);
     let (budget, mut position) = (DiskBudget::of(shard), 0);
+    let mut slow_turns = 0;
     while position < bytes {
         let (piece, pause) = match pace(bytes - position) {
             Pace::Fast => (FILL_BYTES, None),
             Pace::Calm => (CALM_FILL_BYTES, Some(CALM_FILL_PAUSE)),
-            Pace::Slow => (SLOW_FILL_BYTES, Some(SLOW_FILL_PAUSE)),
+            Pace::Slow => {
+                // All shards together write as much as a single one would.
+                slow_turns = (slow_turns + 1) % shard.count();
+                if slow_turns != shard.id().0 {
+                    shard.sleep(SLOW_FILL_PAUSE).await;
+                    continue;
+                }
+                (SLOW_FILL_BYTES, Some(SLOW_FILL_PAUSE))
+            }
             Pace::Steady { lag_bytes } => {
                 (lag_bytes.next_multiple_of(SLOW_FILL_BYTES).min(FILL_BYTES), None)
             }

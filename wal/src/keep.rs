@@ -5,6 +5,7 @@
 //! free space. The file's name says that it is kept, so no later start overwrites it.
 
 use std::io;
+use std::time::Duration;
 
 use rt::Dir;
 
@@ -13,6 +14,9 @@ use crate::files;
 use crate::read_errors::retry_transient;
 use crate::types::{FileSequence, Location};
 use crate::Wal;
+
+/// Longer than the time between two flush rounds under load.
+const KEEPING_LASTS: Duration = Duration::from_secs(10);
 
 /// A log file whose written bytes never change. It loses this name when it is retired.
 #[derive(Clone)]
@@ -38,6 +42,7 @@ impl Wal {
         if !files::is_kept(&file.name) {
             give_up(core, location.file, &file.name).await?;
         }
+        core.keeps_until.set(core.shard.now() + KEEPING_LASTS);
         let mut state = core.state_mut();
         let last_id = state.files.values().filter_map(|it| it.kept_id).max().unwrap_or(0);
         let now_us = core.shard.wall_ms().max(0) as u64 * 1000;
@@ -51,6 +56,12 @@ impl Wal {
     /// change is the average number of bytes that wait for the disk.
     pub fn byte_microseconds(&self) -> u64 {
         self.core.byte_microseconds.get()
+    }
+}
+
+impl Core {
+    pub fn is_keeping(&self) -> bool {
+        self.shard.now() < self.keeps_until.get()
     }
 }
 

@@ -361,7 +361,7 @@ enum Fate {
     Remove,
 }
 
-fn fits_spare(state: &State, options: &WalOptions) -> bool {
+pub(crate) fn fits_spare(state: &State, options: &WalOptions) -> bool {
     state.total_bytes(options) + options.file_bytes <= state.budget_bytes(options)
 }
 

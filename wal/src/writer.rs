@@ -1,7 +1,8 @@
 //! The task that writes frames, one at a time.
 //!
 //! The records that arrive while a frame is being written form the next one, which is written as
-//! soon as the previous one is durable, unless the log is filling up ([`pause_after`]). An empty frame
+//! soon as the previous one is durable, unless the log is filling up ([`pause_after`]) or the
+//! disk is short of operations ([`rt::FrameBudget`]). An empty frame
 //! confirms the last one. A file must be prepared before frames are written to it. After any error the log has
 //! failed; nothing is repeated. One task per shard.
 
@@ -24,8 +25,9 @@ const PAUSE_FACTOR_MAX: f64 = 8.0;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub(crate) async fn run(core: Rc<Core>) {
+    let mut turn = None;
     loop {
-        match next(&core) {
+        match next(&core, &mut turn) {
             Next::Write(frame) => {
                 let Ok(pause) = write(&core, *frame).await else { return };
                 if let Some(pause) = pause {
@@ -52,13 +54,14 @@ enum Next {
 }
 
 /// Decides what to do next, without I/O.
-fn next(core: &Core) -> Next {
+fn next(core: &Core, turn: &mut Option<Instant>) -> Next {
     let mut state = core.state_mut();
     if state.poisoned.is_some() {
         return Next::Done;
     }
+    let now = core.shard.now();
+    let mut is_empty_due = false;
     if state.gather.is_empty() {
-        let now = core.shard.now();
         let confirm_at = core.last_written.get() + CONFIRM_AFTER;
         let room = state.has_room_for_empty(&core.options);
         let confirm = state.unconfirmed && room;
@@ -69,15 +72,23 @@ fn next(core: &Core) -> Next {
             }
         } else if state.stop == Stop::Running {
             if state.declare.is_some() || (confirm && now >= confirm_at) {
-                state.gather.push_empty(&core.shard, false);
+                is_empty_due = true;
             } else if confirm {
                 return Next::WaitUntil(confirm_at);
             }
         }
     }
+    if is_empty_due || !state.gather.is_empty() {
+        if let Some(due) = core.frame_budget.wait(now, state.gather.backlog_bytes(), turn) {
+            return Next::WaitUntil(due);
+        }
+    }
+    if is_empty_due {
+        state.gather.push_empty(&core.shard, false);
+    }
     match state.gather.take(&core.shard) {
         Some(frame) => {
-            state.in_flight = Some((frame.number, core.shard.now()));
+            state.in_flight = Some((frame.number, now));
             Next::Write(Box::new(frame))
         }
         None if state.stop == Stop::Sealed => {
@@ -135,6 +146,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, Wa
         Ok(buf) => {
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
+            core.frame_budget.note(core.last_written.get(), bytes, took);
             core.read_window.note_write(&file.file, took);
             core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
             Ok(pause_after(&core.state(), &core.options, bytes, took))

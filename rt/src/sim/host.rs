@@ -145,6 +145,8 @@ impl Host {
 impl State {
     /// The time at which an operation that begins now will be complete.
     pub(super) fn finish_time(&mut self, device: Device, cost: Cost, now: u64) -> u64 {
+        let is_limited = matches!(cost, Cost::Write | Cost::Sync);
+        let now = if is_limited { self.volume(device).admit(now) } else { now };
         let faults = &self.volume(device).faults;
         let (low, high) = match cost {
             Cost::Read => faults.read_ns,

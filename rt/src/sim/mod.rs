@@ -296,6 +296,11 @@ impl World {
         self.inner.state.borrow().nodes[node.index()].running
     }
 
+    /// How often a shard of the node has run out of work, so that it needs a wake-up.
+    pub fn wake_ups(&self, node: NodeId) -> u64 {
+        self.inner.state.borrow().nodes[usize::from(node.0)].wake_ups
+    }
+
     /// Crashes the node after this number of further polls of its tasks, so that a crash can happen
     /// at any await point.
     pub fn crash_after_polls(&self, node: NodeId, polls: u64, kind: CrashKind) {
@@ -461,6 +466,11 @@ impl Disk<'_> {
 
     pub fn set_faults(&self, faults: DiskFaults) {
         self.with(|volume| volume.faults = faults);
+    }
+
+    /// Limits the writes and syncs per second.
+    pub fn set_iops(&self, most: u64) {
+        self.with(|volume| volume.iops_max = most);
     }
 
     /// A smaller capacity makes writes fail with ENOSPC.

@@ -31,6 +31,9 @@ pub(super) struct Volume {
     pub(super) state: DiskState,
     /// The completions of the operations that hang, oldest first.
     pub(super) held: Vec<Event>,
+    pub(super) iops_max: u64,
+    /// The latest period with writes or syncs, and their number.
+    period: (u64, u64),
 }
 
 impl Volume {
@@ -42,7 +45,17 @@ impl Volume {
             is_mounted: true,
             state: DiskState::Working,
             held: Vec::new(),
+            iops_max: u64::MAX,
+            period: (0, 0),
         }
+    }
+
+    /// When a write or sync may begin. As in Linux, each tenth of a second has its share of the limit.
+    pub(super) fn admit(&mut self, now: u64) -> u64 {
+        const PERIOD_NS: u64 = 100_000_000;
+        let (period, used) = self.period.max((now / PERIOD_NS, 0));
+        self.period = if used < self.iops_max / 10 { (period, used + 1) } else { (period + 1, 1) };
+        now.max(self.period.0 * PERIOD_NS)
     }
 }
 

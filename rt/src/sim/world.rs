@@ -96,6 +96,7 @@ pub(super) struct Node {
     /// is complete.
     pub(super) operations: u64,
     pub(super) polls: u64,
+    pub(super) wake_ups: u64,
     pub(super) wall_offset_ms: i64,
     crash_at_poll: Option<(u64, CrashKind)>,
     pub(super) crash_at_operation: Option<(u64, CrashKind)>,
@@ -225,6 +226,7 @@ impl Inner {
                 )],
                 operations: 0,
                 polls: 0,
+                wake_ups: 0,
                 wall_offset_ms: 0,
                 crash_at_poll: None,
                 crash_at_operation: None,
@@ -424,6 +426,7 @@ impl Inner {
             }
         }
         drop(entered);
+        self.state.borrow_mut().nodes[number].wake_ups += u64::from(core.queue.is_idle());
         if core.ended.get() {
             self.retire(core);
         }
