@@ -59,7 +59,7 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
         }
     }
 
-    /// Sends the requests to all shards. They have been sent, in order, when this returns; the
+    /// Sends the requests to all shards. Their order is fixed when this returns; the
     /// future returns the answers of all slots in request order.
     pub fn send<F, Fut>(self, broker: &Broker, run: F) -> impl Future<Output = Vec<T>>
     where

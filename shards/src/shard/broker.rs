@@ -270,6 +270,11 @@ impl Broker {
         }
     }
 
+    /// See [`Router::messages_sent`].
+    pub fn messages_to_shards(&self) -> u64 {
+        self.inner.parts.router.messages_sent()
+    }
+
     /// Runs `call` on another shard (or this one); see [`Router::call`].
     pub fn call<T, F, Fut>(&self, to: ShardId, call: F) -> CallFuture<Broker, T>
     where

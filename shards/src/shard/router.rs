@@ -5,8 +5,9 @@
 //! its future first waits) runs in the order in which calls from one shard arrive: the order of
 //! batches depends on this.
 //!
-//! There is one instance per shard. It never blocks and never drops a call: if a ring is full,
-//! calls wait in an outbox of this shard, whose size is limited by the requests in flight. The
+//! There is one instance per shard. It never blocks and never drops a call. Calls and replies wait in
+//! an outbox until the tasks that are ready have run and the ring has room, and then travel as one
+//! message. The size of an outbox is limited by the requests in flight. The
 //! receive loop never awaits a send, so two full rings cannot cause a deadlock.
 //!
 //! A reply wakes its caller's shard only if the caller has begun to wait for it. A request for
@@ -14,7 +15,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
@@ -29,6 +30,9 @@ use rt::{Mesh, Shard, ShardId};
 type Boxed = Box<dyn Any + Send>;
 /// The asynchronous part of a call.
 type Running = Pin<Box<dyn Future<Output = Boxed>>>;
+
+/// No call has this number. The result of such a reply is a list of messages.
+const SEVERAL: u64 = 0;
 
 /// One message between two shards. `H` is the handle that calls run against (the broker).
 pub enum Message<H> {
@@ -57,16 +61,17 @@ struct Inner<H: Clone + 'static> {
     /// Calls of this shard that other shards have not answered yet.
     waiting: RefCell<BTreeMap<u64, oneshot::Sender<Boxed>>>,
     next_call: Cell<u64>,
+    messages_sent: Cell<u64>,
     /// Calls from other shards that are running here, by caller and number.
     running: RefCell<BTreeMap<(ShardId, u64), rt::Task<()>>>,
 }
 
 struct Outbox<H> {
-    queue: RefCell<VecDeque<Message<H>>>,
+    queue: RefCell<Vec<Message<H>>>,
     sender: rt::Sender<Message<H>>,
     filled: Notify,
-    /// The pump waits until the ring has room for a message.
-    sending: Cell<bool>,
+    /// If the queue has just one reply: whether its caller waits for it.
+    is_awaited: Cell<Option<Arc<AtomicBool>>>,
 }
 
 impl<H: Clone + 'static> Router<H> {
@@ -76,17 +81,18 @@ impl<H: Clone + 'static> Router<H> {
         let port = mesh.join(shard);
         let outboxes = (0..shard.count())
             .map(|to| Outbox {
-                queue: RefCell::new(VecDeque::new()),
+                queue: RefCell::new(Vec::new()),
                 sender: port.sender(ShardId(to)),
                 filled: Notify::new(),
-                sending: Cell::new(false),
+                is_awaited: Cell::new(None),
             })
             .collect();
         let inner = Rc::new(Inner {
             shard: shard.clone(),
             outboxes,
             waiting: RefCell::new(BTreeMap::new()),
-            next_call: Cell::new(1),
+            next_call: Cell::new(SEVERAL + 1),
+            messages_sent: Cell::new(0),
             running: RefCell::new(BTreeMap::new()),
         });
         for to in (0..shard.count()).filter(|to| ShardId(*to) != shard.id()) {
@@ -99,26 +105,34 @@ impl<H: Clone + 'static> Router<H> {
     pub async fn serve(self, port: rt::Port<Message<H>>, handle: H) {
         loop {
             let (from, message) = port.recv().await;
-            match message {
-                Message::Call { id, run, is_awaited } => {
-                    self.start(from, id, run(handle.clone()), is_awaited)
+            self.receive(from, message, &handle);
+        }
+    }
+
+    fn receive(&self, from: ShardId, message: Message<H>, handle: &H) {
+        match message {
+            Message::Reply { id: SEVERAL, result } => {
+                let messages = result.downcast::<Vec<Message<H>>>().expect("the pump made it");
+                messages.into_iter().for_each(|it| self.receive(from, it, handle));
+            }
+            Message::Call { id, run, is_awaited } => {
+                self.start(from, id, run(handle.clone()), is_awaited)
+            }
+            Message::Reply { id, result } => {
+                let waiting = self.inner.waiting.borrow_mut().remove(&id);
+                if let Some(sender) = waiting {
+                    let _ = sender.send(result);
                 }
-                Message::Reply { id, result } => {
-                    let waiting = self.inner.waiting.borrow_mut().remove(&id);
-                    if let Some(sender) = waiting {
-                        let _ = sender.send(result);
-                    }
-                }
-                Message::Cancel { id } => {
-                    let task = self.inner.running.borrow_mut().remove(&(from, id));
-                    drop(task);
-                }
+            }
+            Message::Cancel { id } => {
+                let task = self.inner.running.borrow_mut().remove(&(from, id));
+                drop(task);
             }
         }
     }
 
     /// Runs `call` on the shard `to` and returns its result. When this function returns, the call
-    /// has been sent, or its synchronous part is done if `to` is this shard. Dropping the future
+    /// has its place, or its synchronous part is done if `to` is this shard. Dropping the future
     /// cancels the rest of the call.
     pub fn call<T, F, Fut>(&self, to: ShardId, handle: &H, call: F) -> CallFuture<H, T>
     where
@@ -148,7 +162,7 @@ impl<H: Clone + 'static> Router<H> {
         // Most calls are done after their synchronous part. A future that is pending is polled
         // again by its task, with a waker that counts.
         if let Poll::Ready(result) = running.as_mut().poll(&mut context) {
-            self.post(from, Message::Reply { id, result }, Some(&is_awaited));
+            self.post(from, Message::Reply { id, result }, Some(is_awaited));
             return;
         }
         let router = self.clone();
@@ -157,23 +171,25 @@ impl<H: Clone + 'static> Router<H> {
             let me = router.inner.running.borrow_mut().remove(&(from, id));
             if let Some(me) = me {
                 me.detach();
-                router.post(from, Message::Reply { id, result }, Some(&is_awaited));
+                router.post(from, Message::Reply { id, result }, Some(is_awaited));
             }
         });
         self.inner.running.borrow_mut().insert((from, id), task);
     }
 
-    fn post(&self, to: ShardId, message: Message<H>, is_awaited: Option<&AtomicBool>) {
+    fn post(&self, to: ShardId, message: Message<H>, is_awaited: Option<Arc<AtomicBool>>) {
         let outbox = &self.inner.outboxes[to.0 as usize];
         let mut queue = outbox.queue.borrow_mut();
-        if !queue.is_empty() || outbox.sending.get() {
-            queue.push_back(message);
-            return;
-        }
-        if let Err(message) = outbox.sender.try_send_waking_if(message, is_awaited) {
-            queue.push_back(message);
+        outbox.is_awaited.set(is_awaited.filter(|_| queue.is_empty()));
+        if queue.is_empty() {
             outbox.filled.notify_one();
         }
+        queue.push(message);
+    }
+
+    /// The number of messages that this shard has sent to others.
+    pub fn messages_sent(&self) -> u64 {
+        self.inner.messages_sent.get()
     }
 
     /// The number of calls of this shard that are not answered yet; for metrics and tests.
@@ -182,24 +198,23 @@ impl<H: Clone + 'static> Router<H> {
     }
 }
 
-/// Empties one outbox into its ring, in order, whenever the ring had no room.
+/// Empties one outbox into its ring, in order.
 async fn pump<H: Clone + 'static>(inner: Weak<Inner<H>>, to: usize) {
     loop {
         let Some(router) = inner.upgrade() else { return };
         let filled = router.outboxes[to].filled.clone();
         drop(router);
         filled.notified().await;
-        loop {
-            let Some(router) = inner.upgrade() else { return };
-            let outbox = &router.outboxes[to];
-            let Some(message) = outbox.queue.borrow_mut().pop_front() else {
-                outbox.sending.set(false);
-                break;
-            };
-            // While this message waits for room, `post` must not send a later one.
-            outbox.sending.set(true);
-            let sender = outbox.sender.clone();
-            drop(router);
+        let Some(router) = inner.upgrade() else { return };
+        let outbox = &router.outboxes[to];
+        let message = match &mut *outbox.queue.borrow_mut() {
+            queue if queue.len() == 1 => queue.remove(0),
+            queue => Message::Reply { id: SEVERAL, result: Box::new(std::mem::take(queue)) },
+        };
+        router.messages_sent.update(|count| count + 1);
+        let (sender, is_awaited) = (outbox.sender.clone(), outbox.is_awaited.take());
+        drop(router);
+        if let Err(message) = sender.try_send_waking_if(message, is_awaited.as_deref()) {
             sender.send(message).await;
         }
     }
@@ -288,21 +303,24 @@ mod tests {
 
     #[test]
     fn calls_run_in_order_through_a_full_ring_and_answer_their_caller() {
-        on_two_shards(2, |_, router| async move {
+        on_two_shards(2, |shard, router| async move {
             let order = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
-            let calls: Vec<_> = (0..100u32)
-                .map(|n| {
-                    let order = order.clone();
-                    router.call(ShardId(1), &0, move |here| {
-                        order.lock().expect("no panic").push(n);
-                        async move { (here, n) }
-                    })
-                })
-                .collect();
+            let mut calls = Vec::new();
+            for n in 0..1000u32 {
+                let order = order.clone();
+                calls.push(router.call(ShardId(1), &0, move |here| {
+                    order.lock().expect("no panic").push(n);
+                    async move { (here, n) }
+                }));
+                if n % 5 < 2 {
+                    shard.yield_now().await;
+                }
+            }
             let answers = rt::join_all(calls).await;
             assert!(answers.iter().enumerate().all(|(n, answer)| *answer == (1, n as u32)));
             assert!(order.lock().expect("no panic").is_sorted());
             assert_eq!(router.calls_in_flight(), 0);
+            assert!(router.messages_sent() <= 401, "one message for each turn");
         });
     }
 
