@@ -15,6 +15,7 @@ use super::partition::PartitionInner;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
 use crate::flush::keeping::Keeping;
+use crate::flush::lanes::Lanes;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use crate::store::files::Files;
@@ -77,11 +78,12 @@ pub struct LogContext {
     pub(super) bell: Notify,
     /// One round, or one removal, at a time.
     pub(super) round: Semaphore,
+    pub(super) lanes: Lanes,
     /// How fast the current round writes.
     pub(super) round_pace: RoundPace,
     pub(super) keeping: Cell<Option<Keeping>>,
-    /// Segment writes in flight.
-    pub(super) writes: Semaphore,
+    /// Segment writes in flight to each disk.
+    writes: Vec<Semaphore>,
     pub(super) disk_budget: DiskBudget,
     /// The bytes of staged batches that are being written.
     pub(super) staging: Semaphore,
@@ -106,6 +108,8 @@ pub(super) struct DirtyList {
     pub bytes: u64,
     /// When the oldest of them became dirty.
     pub since: Option<Instant>,
+    /// One of them has a segment to delete or close.
+    pub is_prompt: bool,
 }
 
 /// The batches in memory of all partitions, oldest first. They are removed in this order, because
@@ -142,7 +146,9 @@ impl LogContext {
             shard.common(|| CacheBudget::new(chunk_bytes.saturating_mul(shard.count().into())));
         let files =
             Files::new(&shard, topics, options.open_files_max, options.cache_bytes / 4, budget);
-        let writes = Semaphore::new(options.writes_in_flight.max(1));
+        let writes = (0..files.disks.count())
+            .map(|_| Semaphore::new(options.writes_in_flight.max(1)))
+            .collect();
         let activity = Activity::new(&shard);
         Rc::new(LogContext {
             disk_budget: DiskBudget::of(&shard),
@@ -155,6 +161,7 @@ impl LogContext {
             dirty: RefCell::default(),
             bell: Notify::new(),
             round: Semaphore::new(1),
+            lanes: Lanes::default(),
             round_pace: RoundPace::default(),
             keeping: Cell::default(),
             writes,
@@ -225,6 +232,10 @@ impl LogContext {
     /// Frees cached bytes that other shards or the host need. To be called a few times a second.
     pub async fn trim_cache(&self) {
         self.files.cache.trim().await;
+    }
+
+    pub(super) fn writes(&self, identity: &PartitionIdentity) -> &Semaphore {
+        &self.writes[self.files.disk(identity).unwrap_or(0)]
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut LogStats)) {

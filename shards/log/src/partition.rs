@@ -84,6 +84,8 @@ pub(super) struct PartitionInner {
     pub removed: Cell<bool>,
     /// Its part of the shard's dirty bytes; `None` while it is not in the list.
     dirty: Cell<Option<u64>>,
+    /// It stays out of that list while its disk hangs.
+    pub is_deferred: Cell<bool>,
     /// Its entries that a round would free.
     pub crowd: Crowd,
     /// Segment files that no checkpoint names. They are removed before anything is written.
@@ -225,6 +227,7 @@ impl PartitionLog {
             config: RefCell::new(config),
             removed: Cell::new(false),
             dirty: Cell::new(None),
+            is_deferred: Cell::new(false),
             crowd: Crowd::of(&context.crowding),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
@@ -376,7 +379,7 @@ impl PartitionLog {
         self.inner.removed.set(true);
         let context = &self.inner.context;
         let _copy = self.inner.succession.acquire(1).await;
-        let _alone = context.round.acquire(1).await;
+        let _alone = context.between_rounds(self.identity()).await;
         let _turn = self.inner.files_turn.acquire(1).await;
         self.inner.leave_dirty_list();
         context.files.remove_replica(&self.inner.identity).await
@@ -393,7 +396,7 @@ impl LogContext {
 
     /// Removes the folders of a replica that was never opened, and is gone for good.
     pub async fn remove_unopened(&self, identity: &PartitionIdentity) -> std::io::Result<()> {
-        let _alone = self.round.acquire(1).await;
+        let _alone = self.between_rounds(identity).await;
         self.files.remove_replica(identity).await
     }
 }
@@ -407,7 +410,7 @@ impl PartitionInner {
         };
         self.count_crowd();
         if writable > 0 || retired {
-            self.enter_dirty_list(writable);
+            self.enter_dirty_list(writable, retired);
         }
     }
 
@@ -425,12 +428,12 @@ impl PartitionInner {
         let first = state.active.as_ref().map(|active| active.first_timestamp).or(times().next());
         let age_ms = times().max().zip(first).map(|(last, first)| last.saturating_sub(first));
         if age_ms > Some(self.config.borrow().segment_ms) {
-            self.enter_dirty_list(state.writable_bytes());
+            self.enter_dirty_list(state.writable_bytes(), true);
         }
     }
 
-    fn enter_dirty_list(self: &Rc<Self>, writable: u64) {
-        if self.removed.get() {
+    fn enter_dirty_list(self: &Rc<Self>, writable: u64, is_prompt: bool) {
+        if self.removed.get() || self.is_deferred.get() {
             return;
         }
         let context = &self.context;
@@ -446,7 +449,8 @@ impl PartitionInner {
             dirty.since = Some(context.shard.now());
             context.bell.notify_one();
         }
-        if context.has_enough_for_round(&dirty) {
+        if context.has_enough_for_round(&dirty) || (is_prompt && !dirty.is_prompt) {
+            dirty.is_prompt |= is_prompt;
             context.bell.notify_one();
         }
     }
@@ -468,12 +472,7 @@ impl PartitionInner {
 
 /// Removes partitions from the dirty list, and returns those that still exist.
 pub(super) fn take_dirty(context: &LogContext) -> Vec<Rc<PartitionInner>> {
-    let listed = {
-        let mut dirty = context.dirty.borrow_mut();
-        dirty.since = None;
-        dirty.bytes = 0;
-        std::mem::take(&mut dirty.partitions)
-    };
+    let listed = context.dirty.take().partitions;
     let living: Vec<_> = listed.iter().filter_map(Weak::upgrade).collect();
     for partition in &living {
         partition.dirty.set(None);

@@ -147,7 +147,7 @@ async fn write(
     let context = &partition.context;
     let mut buf = context.shard.buffer(blocks.len());
     buf.extend_from_slice(blocks);
-    let _turn = context.writes.acquire(1).await;
+    let _turn = context.writes(&partition.identity).acquire(1).await;
     handle.write_at(buf, file.length).await?;
     file.length += blocks.len() as u64;
     file.crc = next_crc(file.crc, chunk_crc);

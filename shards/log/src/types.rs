@@ -273,7 +273,7 @@ pub struct LogOptions {
     pub open_files_max: usize,
     /// A round starts at the latest when there is this much data to write.
     pub dirty_bytes: u64,
-    /// A round starts when the oldest data is this old.
+    /// A round starts when the oldest data is this old, or later if hundreds of partitions have some.
     pub dirty_age: std::time::Duration,
     /// The maximum number of concurrent segment writes, so that writes of the WAL are not delayed.
     pub writes_in_flight: u64,

@@ -101,7 +101,7 @@ impl PartitionLog {
     async fn try_switch(&self, disk: usize, copier: &mut Copier<'_>) -> io::Result<bool> {
         let (inner, context) = (&*self.inner, &self.inner.context);
         let _no_successor = inner.succession.acquire(1).await;
-        let _no_round = context.round.acquire(1).await;
+        let _no_round = context.between_rounds(self.identity()).await;
         let _turn = inner.files_turn.acquire(1).await;
         // No batch is staged without room, and new room needs the turn.
         inner.state.borrow_mut().room = None;

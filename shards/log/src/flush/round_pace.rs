@@ -17,6 +17,7 @@ use std::time::Duration;
 use rt::{Buf, File, Instant};
 
 use crate::context::{DirtyList, LogContext};
+use crate::types::PartitionIdentity;
 
 /// One paced write carries this many seconds of the round's planned rate. Writes of a fixed small size cost a busy
 /// shard a quarter of its throughput.
@@ -35,6 +36,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 const EARNED: f64 = 1.25;
 /// A round is behind if it has earned this part of the bytes that start one.
 const BEHIND_DIVISOR: u64 = 4;
+/// A node flushes about this many partitions per `dirty_age` for their age alone, ...
+const PARTITIONS_PER_AGE: usize = 128;
+/// ... unless their records would get older than this multiple of it.
+const AGES_MAX: usize = 12;
+/// A round with this much time for each of many partitions spreads their syncs too.
+const SLOW_PARTITION: Duration = Duration::from_millis(5);
 
 /// The current round.
 #[derive(Default)]
@@ -51,13 +58,14 @@ struct Plan {
     began: Instant,
     /// The slowest speed.
     bytes_per_second: f64,
+    gathered: Duration,
 }
 
 impl RoundPace {
     /// A round begins for which nobody waits. Its data has arrived within this time.
     pub fn spread(&self, began: Instant, bytes: u64, gathered: Duration) {
         let seconds = 0.75 * gathered.as_secs_f64();
-        let plan = || Plan { began, bytes_per_second: bytes.max(1) as f64 / seconds };
+        let plan = || Plan { began, bytes_per_second: bytes.max(1) as f64 / seconds, gathered };
         self.plan.set((seconds > 0.0).then(plan));
         self.arrived_bytes.set(0);
         self.written_bytes.set(0);
@@ -86,6 +94,31 @@ impl LogContext {
         dirty.bytes >= enough || self.crowding.needs_round()
     }
 
+    /// When the age of the dirty partitions makes a round due.
+    pub(super) fn due_at(&self, dirty: &DirtyList) -> Option<Instant> {
+        let ages = if dirty.is_prompt { 1 } else { self.ages(dirty.partitions.len()) };
+        dirty.since.map(|since| since + self.options.dirty_age * ages)
+    }
+
+    fn ages(&self, partitions: usize) -> u32 {
+        let on_node = partitions * usize::from(self.shard.count());
+        (on_node / PARTITIONS_PER_AGE).clamp(1, AGES_MAX) as u32
+    }
+
+    /// Whether a round of so many partitions has time to take a few at once. If so, waits until
+    /// the next ones are due.
+    pub(super) async fn pace_slow_partitions(&self, count: usize) -> bool {
+        let has_time = |plan: Plan| plan.gathered >= SLOW_PARTITION * count as u32;
+        let is_slow = self.ages(count) > 1 && self.round_pace.plan.get().is_some_and(has_time);
+        loop {
+            match self.pause().filter(|_| is_slow && !self.dirty.borrow().is_prompt) {
+                Some(pause) if !pause.is_zero() => self.shard.sleep(pause).await,
+                pause => return pause.is_some(),
+            }
+            self.lanes.has_progressed.set(true);
+        }
+    }
+
     /// The maximum size of the next write of the round.
     pub(super) fn round_write_bytes(&self) -> u64 {
         let most = self.options.write_bytes as u64;
@@ -98,6 +131,7 @@ impl LogContext {
     /// Writes a piece of the round.
     pub(super) async fn write_for_round(
         &self,
+        identity: &PartitionIdentity,
         file: &File,
         buf: Buf,
         position: u64,
@@ -107,8 +141,9 @@ impl LogContext {
         let is_alone =
             self.pause().is_some_and(|pause| !pause.is_zero() || length >= PIECE_MIN_BYTES);
         let permits = if is_alone { self.options.writes_in_flight.max(1) } else { 1 };
-        let _turn = self.writes.acquire(permits).await;
+        let _turn = self.writes(identity).acquire(permits).await;
         let buf = self.disk_budget.write(file, buf, position, self.pause().is_none()).await?;
+        self.lanes.has_progressed.set(true);
         written.set(written.get() + length);
         if let Some(pause) = self.pause().filter(|pause| !pause.is_zero()) {
             self.shard.sleep(pause).await;
@@ -119,7 +154,7 @@ impl LogContext {
     /// The time until the round may write again. None if it must go at full speed.
     fn pause(&self) -> Option<Duration> {
         let pace = &self.round_pace;
-        let Plan { began, bytes_per_second } = pace.plan.get()?;
+        let Plan { began, bytes_per_second, .. } = pace.plan.get()?;
         if self.round.has_waiters() || self.crowding.is_urgent() {
             return None;
         }

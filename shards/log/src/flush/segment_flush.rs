@@ -23,6 +23,7 @@ use rt::{Either, Shard};
 use thiserror::Error;
 use wal::{Index, Owner, Term};
 
+use super::lanes::Lane;
 use super::segment_writes::{apply, sync_partition, write_partition};
 use crate::checkpoint::CHECKPOINT_MAX_BYTES;
 use crate::context::LogContext;
@@ -41,6 +42,8 @@ const WIDTH_FOR_MANY: usize = 16;
 /// The most partitions in a group. Their files are open at once, and their state is updated before
 /// other tasks run, which takes some microseconds for each.
 const GROUP_MAX: usize = 64;
+/// The WAL may exceed its budget for the data of so many rounds that wait for a hanging disk.
+const DEFERRED_ROUNDS_MAX: u64 = 8;
 /// The errors of a process and of a host that have too many open files.
 const TOO_MANY_FILES: [i32; 2] = [24, 23];
 /// The pause after a round that found the disk full.
@@ -138,6 +141,9 @@ struct Control {
     /// What the current round has lacked, and what the one before has.
     lacks: Cell<Lacks>,
     lacked: Cell<Lacks>,
+    /// The results of the lanes that have ended since the last round.
+    report: RefCell<RoundReport>,
+    error: Cell<Option<FlushError>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -158,13 +164,14 @@ impl Flusher {
             if let Some(fault) = self.context.take_fault() {
                 return Err(FlushError::Poisoned(fault));
             }
+            self.check_lanes()?;
             let stopping = self.control.stopping.get();
             if stopping || self.due() {
                 let urgent = self.control.pressed.replace(false) || stopping;
                 if !urgent {
                     self.spread();
                 }
-                let report = self.round().await?;
+                let report = self.round_with(stopping).await?;
                 self.context.round_pace.hurry();
                 if stopping {
                     return Ok(());
@@ -174,16 +181,13 @@ impl Flusher {
                 }
                 continue;
             }
-            let since = self.context.dirty.borrow().since;
+            let due = self.context.due_at(&self.context.dirty.borrow());
             let bell = self.context.bell.notified();
-            match since {
+            match due {
                 None => bell.await,
-                Some(since) => {
-                    let due = since + self.context.options.dirty_age;
-                    match rt::either(bell, self.context.shard.sleep_until(due)).await {
-                        Either::Left(()) | Either::Right(()) => {}
-                    }
-                }
+                Some(due) => match rt::either(bell, self.context.shard.sleep_until(due)).await {
+                    Either::Left(()) | Either::Right(()) => {}
+                },
             }
         }
     }
@@ -204,9 +208,12 @@ impl Flusher {
     }
 
     /// Whether there is nothing to write: the remaining data in the WAL does not fill a block, and
-    /// stays there until its partitions get more data.
+    /// stays there until its partitions get more data. A few rounds' data for a hanging disk may stay too.
     pub fn is_idle(&self) -> bool {
-        self.context.dirty.borrow().since.is_none() && self.context.round.available() > 0
+        self.context.dirty.borrow().since.is_none()
+            && self.context.round.available() > 0
+            && self.context.deferred_bytes() / DEFERRED_ROUNDS_MAX
+                <= self.context.options.dirty_bytes
     }
 
     /// One more round, then `run` returns.
@@ -218,31 +225,42 @@ impl Flusher {
 
     fn due(&self) -> bool {
         let dirty = self.context.dirty.borrow();
-        let Some(since) = dirty.since else {
+        let Some(due) = self.context.due_at(&dirty) else {
             // Nothing can be written, so another round would change nothing.
             self.control.pressed.set(false);
             return false;
         };
         self.control.pressed.get()
             || self.context.has_enough_for_round(&dirty)
-            || self.context.shard.now() >= since + self.context.options.dirty_age
+            || self.context.shard.now() >= due
     }
 
     /// One round over everything that is dirty now.
     pub async fn round(&self) -> Result<RoundReport, FlushError> {
+        self.round_with(true).await
+    }
+
+    /// Only a complete round waits for hanging disks.
+    async fn round_with(&self, is_complete: bool) -> Result<RoundReport, FlushError> {
         let context = &self.context;
         let _alone = context.round.acquire(1).await;
+        if is_complete {
+            context.await_all_lanes().await;
+        }
+        self.check_lanes()?;
         let partitions: Vec<_> =
             take_dirty(context).into_iter().filter(|partition| !partition.removed.get()).collect();
-        let (mut report, mut full) = (RoundReport::default(), Vec::new());
-        // The index files of a group are open beside the segments that the shard keeps open.
-        let group = (context.options.open_files_max / 8).clamp(WIDTH, GROUP_MAX);
-        let width = if partitions.len() > MANY_PARTITIONS { WIDTH_FOR_MANY } else { WIDTH };
-        for partitions in partitions.chunks(group) {
-            self.flush_group(partitions, width, &mut report, &mut full).await?;
+        if context.files.disks.count() == 1 {
+            self.flush(&partitions).await?;
+        } else {
+            let lanes = self.spawn_lanes(partitions);
+            match is_complete {
+                true => context.await_all_lanes().await,
+                false => context.await_lanes(&lanes).await,
+            }
+            self.check_lanes()?;
         }
-        report.full = full.len();
-        report.checkpoints += self.make_space(full).await?;
+        let report = self.control.report.take();
         let lacks = self.tell_lacks();
         context.count(|stats| {
             stats.rounds += 1;
@@ -253,13 +271,50 @@ impl Flusher {
         Ok(report)
     }
 
+    fn spawn_lanes(&self, partitions: Vec<Rc<PartitionInner>>) -> Vec<Lane> {
+        let spawn = |(lane, partitions): (Lane, Vec<_>)| {
+            let flusher = self.clone();
+            let work = async move {
+                let Flusher { context, control, .. } = &flusher;
+                if let Err(error) = flusher.flush(&partitions).await {
+                    control.error.set(control.error.take().or(Some(error)));
+                    context.round_pace.hurry();
+                    context.bell.notify_one();
+                }
+                context.end_lane(lane);
+            };
+            self.context.shard.spawn(work).detach();
+            lane
+        };
+        self.context.begin_lanes(partitions).into_iter().map(spawn).collect()
+    }
+
+    fn check_lanes(&self) -> Result<(), FlushError> {
+        self.control.error.take().map_or(Ok(()), Err)
+    }
+
+    async fn flush(&self, mut partitions: &[Rc<PartitionInner>]) -> Result<(), FlushError> {
+        let (context, count, mut full) = (&self.context, partitions.len(), Vec::new());
+        // The index files of a group are open beside the segments that the shard keeps open.
+        let files = context.options.open_files_max / 8 / context.files.disks.count();
+        let width = if count > MANY_PARTITIONS { WIDTH_FOR_MANY } else { WIDTH };
+        while !partitions.is_empty() {
+            let is_slow = context.pace_slow_partitions(count).await;
+            let size = if is_slow { width } else { files.clamp(WIDTH, GROUP_MAX) };
+            let (group, rest) = partitions.split_at(size.min(partitions.len()));
+            self.flush_group(group, width, &mut full).await?;
+            partitions = rest;
+        }
+        self.control.report.borrow_mut().full += full.len();
+        self.make_space(full).await
+    }
+
     /// Writes, syncs and closes the files of these partitions, and writes their checkpoints. Those
     /// that must wait for the next round are added to `full`.
     async fn flush_group(
         &self,
         partitions: &[Rc<PartitionInner>],
         width: usize,
-        report: &mut RoundReport,
         full: &mut Vec<Rc<PartitionInner>>,
     ) -> Result<(), FlushError> {
         let shard = &self.context.shard;
@@ -287,6 +342,7 @@ impl Flusher {
             let sink = Rc::clone(&sink);
             async move {
                 let outcome = sync_partition(&partition, written.as_ref(), &*sink).await;
+                partition.context.lanes.has_progressed.set(true);
                 (partition, written, outcome)
             }
         });
@@ -294,13 +350,12 @@ impl Flusher {
         for (partition, written, outcome) in synced.await {
             match self.unless_lacking(outcome)? {
                 Some(kept) => {
-                    report.bytes += apply(&partition, written);
+                    self.control.report.borrow_mut().bytes += apply(&partition, written);
                     changed.push((partition, kept));
                 }
                 None => full.push(partition),
             }
         }
-        report.checkpoints += changed.len();
         self.checkpoint(changed).await
     }
 
@@ -343,10 +398,8 @@ impl Flusher {
     }
 
     /// The disk had no space for these partitions. Their next round writes everything again; what
-    /// retention has given up is removed now, because nothing else may ever make space. Returns the
-    /// number of checkpoints.
-    async fn make_space(&self, full: Vec<Rc<PartitionInner>>) -> Result<usize, FlushError> {
-        let mut count = 0;
+    /// retention has given up is removed now, because nothing else may ever make space.
+    async fn make_space(&self, full: Vec<Rc<PartitionInner>>) -> Result<(), FlushError> {
         for partitions in full.chunks(GROUP_MAX) {
             let mut changed = Vec::new();
             for partition in partitions {
@@ -356,10 +409,9 @@ impl Flusher {
                     changed.extend(self.unless_lacking(kept)?.map(|it| (Rc::clone(partition), it)));
                 }
             }
-            count += changed.len();
             self.checkpoint(changed).await?;
         }
-        Ok(count)
+        Ok(())
     }
 
     /// The partition waits for a repair, unless another log has taken the place of this one.
@@ -389,6 +441,7 @@ impl Flusher {
         if partitions.is_empty() {
             return Ok(());
         }
+        self.control.report.borrow_mut().checkpoints += partitions.len();
         let mut checkpoints = Vec::with_capacity(partitions.len());
         let mut changed = Vec::with_capacity(partitions.len());
         for (partition, kept) in partitions {

@@ -226,7 +226,9 @@ async fn write_run(
         let unpadded = buf.len();
         buf.resize_zeroed(length);
         match file {
-            Some(file) => buf = context.write_for_round(file, buf, position).await?,
+            Some(file) => {
+                buf = context.write_for_round(&partition.identity, file, buf, position).await?
+            }
             None => context.shard.yield_now().await,
         }
         // These batches are committed, so a repeated round writes the same bytes.
@@ -327,7 +329,7 @@ async fn write_index(
         assert_eq!(block.len(), INDEX_BLOCK_BYTES, "an index has whole blocks");
         let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);
         buf.extend_from_slice(block);
-        let _turn = context.writes.acquire(1).await;
+        let _turn = context.writes(&partition.identity).acquire(1).await;
         file.write_at(buf, position).await?;
         end = position + INDEX_BLOCK_BYTES as u64;
     }

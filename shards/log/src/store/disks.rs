@@ -98,6 +98,10 @@ impl Disks {
         Ok(Some(found.swap_remove(own.pop().unwrap_or(0))))
     }
 
+    pub fn holding(&self, dir: &Dir) -> Option<usize> {
+        self.roots.iter().position(|root| dir.path().starts_with(root.path()))
+    }
+
     pub fn count(&self) -> usize {
         self.roots.len()
     }

@@ -278,6 +278,12 @@ impl Files {
         Ok(dir)
     }
 
+    /// The disk of the replica's folder, without any I/O. `None` before [`Self::make_dir`].
+    pub fn disk(&self, identity: &PartitionIdentity) -> Option<usize> {
+        let folders = self.folders.borrow();
+        self.disks.holding(&folders.get(&FolderKey::new(identity)).filter(|it| it.named)?.dir)
+    }
+
     /// The replica's folder, made if there is none, its name durable.
     pub async fn make_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
         self.make_dirs(&[*identity]).await?;
