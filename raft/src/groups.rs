@@ -10,6 +10,7 @@
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
 mod healing;
+mod overtaken;
 mod room;
 mod transfer;
 
@@ -78,6 +79,7 @@ struct Inner {
     catch_up: RefCell<CatchUp>,
     /// When the pace of catching up is reconsidered.
     catch_up_at: Cell<Instant>,
+    watches_overtaken: Cell<bool>,
     outbound: RefCell<Option<Rc<dyn Outbound>>>,
     /// See [`Groups::restrict_records`].
     accepts_records: RefCell<Option<AcceptsRecords>>,
@@ -126,6 +128,7 @@ impl Groups {
             driver: RefCell::new(driver),
             catch_up: RefCell::new(CatchUp::new(shard, &options.driver)),
             catch_up_at: Cell::new(Instant::FAR),
+            watches_overtaken: Cell::new(false),
             outbound: RefCell::default(),
             accepts_records: RefCell::default(),
             work: Notify::new(),
@@ -605,6 +608,7 @@ fn run(inner: &Rc<Inner>) {
         inner.feed_followers();
         let effects = inner.driver.borrow_mut().take_effects();
         if effects.is_empty() {
+            overtaken::watch(inner);
             let machines = inner.driver.borrow_mut().take_receipts();
             return machines.iter().for_each(|machine| machine.borrow_mut().got_receipt());
         }

@@ -72,7 +72,7 @@ pub trait Machine {
     fn committed(&mut self, entries: Vec<Committed>);
     /// All entries up to `index` are durable on this replica.
     fn persisted(&mut self, index: Index);
-    /// [`crate::Groups::received`] may have advanced.
+    /// [`crate::Groups::received`] or [`crate::Groups::committed_elsewhere`] may have advanced.
     fn got_receipt(&mut self) {}
     /// The data that the archive had prepared has replaced all entries up to `installed.index`. The
     /// switch is durable, so the previous data may be deleted. Called only if the group has an

@@ -79,6 +79,8 @@ pub struct Driver {
     wheel: Wheel,
     effects: Effects,
     receipts: Vec<MachineRef>,
+    /// The commit indexes that followers have lately reached before this leader's disk.
+    pub(crate) overtaken: BTreeMap<GroupId, Index>,
     /// Entries wait until staged payloads before them are written. False once the driver is closed.
     waits: bool,
     /// Approximate log bytes needed by waiting entries.
@@ -123,6 +125,7 @@ impl Driver {
             wheel: Wheel::default(),
             effects: Effects::default(),
             receipts: Vec::new(),
+            overtaken: BTreeMap::new(),
             waits: true,
             waiting_bytes: 0,
             load: Load::default(),
@@ -355,6 +358,7 @@ impl Driver {
         } else {
             self.wake(key);
         }
+        self.note_if_overtaken(key);
         None
     }
 

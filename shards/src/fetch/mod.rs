@@ -339,9 +339,10 @@ fn check(partition: &Partition, item: &Item) -> Checked {
     let offset = item.ask.fetch_offset;
     let high_watermark = partition.high_watermark();
     let last_stable_offset = partition.last_stable_offset();
+    let reported = partition.reported_ends();
     let mut found = FetchedPartition {
-        high_watermark,
-        last_stable_offset,
+        high_watermark: reported.0,
+        last_stable_offset: reported.1,
         log_start: partition.log_start(),
         ..FetchedPartition::failed(item.slot, ErrorCode::None)
     };

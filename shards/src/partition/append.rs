@@ -139,6 +139,9 @@ impl Partition {
                 Err(self.config.link.clone().map_or(AppendError::Restoring, AppendError::Mirror))
             }
             true => Err(AppendError::NoSpace),
+            _ if self.log.is_stuck() => {
+                Err(AppendError::Failed("its disk does not respond".into()))
+            }
             false => self.append(batch),
         }
     }
@@ -213,6 +216,9 @@ impl Partition {
         if let Some(info) = &info {
             self.producers.appended(info, base_offset, index, batch.header.max_timestamp);
             self.count_producers();
+        }
+        if header.is_transactional() {
+            self.overtaken.last_transactional = index;
         }
         self.next_offset = header.next_offset();
         Ok(Appended { index, term, base_offset, duplicate_of_ms: None })

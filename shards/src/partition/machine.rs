@@ -31,7 +31,7 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
-        self.write_caching = Default::default();
+        (self.write_caching, self.overtaken) = Default::default();
         if term != had_term {
             self.admissions = Default::default();
         }
@@ -82,6 +82,7 @@ impl Machine for Partition {
 
     fn got_receipt(&mut self) {
         self.waiters.received(self.received());
+        self.note_commits_elsewhere();
     }
 
     fn committed(&mut self, entries: Vec<Committed>) {

@@ -22,6 +22,7 @@ pub mod failed_batches;
 pub mod log_archive;
 pub mod log_staging;
 mod machine;
+mod overtaken;
 pub mod producers;
 mod remote;
 mod traffic;
@@ -103,6 +104,7 @@ pub struct Partition {
     is_imported: bool,
     pub(crate) pending_deletions: remote::PendingDeletions,
     write_caching: write_caching::WriteCaching,
+    overtaken: overtaken::Overtaken,
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
@@ -179,6 +181,7 @@ impl Partition {
             groups: groups.clone(),
             is_imported: config.is_imported(),
             pending_deletions: Default::default(),
+            overtaken: Default::default(),
             write_caching: Default::default(),
             config,
             next_offset: log.log_end().0,

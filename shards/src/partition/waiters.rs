@@ -61,6 +61,7 @@ pub struct Waiters {
     commits: Queue,
     persists: Queue,
     receipts: Queue,
+    majorities: Queue,
     /// Everything up to here is durable on this replica.
     persisted: Index,
     /// Share fetches and features that wait for the high watermark, and for the last stable offset.
@@ -92,6 +93,10 @@ impl Waiters {
         wait_for(&mut self.receipts, index, received, self.is_deleted)
     }
 
+    pub(super) fn wait_for_majority(&mut self, index: Index, reached: Index) -> Wait {
+        wait_for(&mut self.majorities, index, reached, self.is_deleted)
+    }
+
     /// Waits until the high watermark exceeds `offset`.
     pub fn wait_for_data(&mut self, offset: i64, high_watermark: i64, deleted: bool) -> Wait {
         self.data.wait(offset, high_watermark, deleted)
@@ -120,6 +125,12 @@ impl Waiters {
     /// Everything up to `index` is committed.
     pub fn committed(&mut self, index: Index) {
         release(&mut self.commits, index);
+        self.on_majority(index);
+    }
+
+    /// Everything up to `index` is durable on a majority, but may not be applied here.
+    pub(super) fn on_majority(&mut self, index: Index) {
+        release(&mut self.majorities, index);
         self.received(index);
     }
 
@@ -138,7 +149,9 @@ impl Waiters {
     /// waits for.
     pub fn truncated(&mut self, from: Index) {
         self.persisted = self.persisted.min(from.previous());
-        for waits in [&mut self.commits, &mut self.persists, &mut self.receipts] {
+        for waits in
+            [&mut self.commits, &mut self.persists, &mut self.receipts, &mut self.majorities]
+        {
             let kept = waits.partition_point(|(index, _)| *index < from);
             for (_, sender) in waits.drain(kept..) {
                 let _ = sender.send(Outcome::LeadershipLost);
@@ -181,7 +194,8 @@ impl Waiters {
 
     fn end(&mut self, outcome: Outcome) {
         self.watchers.notify();
-        let queues = [&mut self.commits, &mut self.persists, &mut self.receipts];
+        let queues =
+            [&mut self.commits, &mut self.persists, &mut self.receipts, &mut self.majorities];
         let entries = queues.into_iter().flat_map(std::mem::take).map(|(_, sender)| sender);
         let data = self
             .data

@@ -55,10 +55,11 @@ impl Partition {
     }
 }
 
-/// Waits until the high watermark covers the cached writes so far. Returns false if the leadership
+/// Waits until the high watermark covers the acknowledged writes so far. Returns false if the leadership
 /// ends first, or the disks take too long.
 pub(crate) async fn commit_cached_writes(shard: &Shard, partition: &PartitionRef) -> bool {
-    let index = partition.borrow().write_caching.acknowledged;
+    let index =
+        partition.borrow().write_caching.acknowledged.max(partition.borrow().overtaken.committed);
     let committed = partition.borrow_mut().wait_for_commit(index);
     matches!(shard.timeout(COMMIT_WAIT, committed).await, Ok(Outcome::Done))
 }

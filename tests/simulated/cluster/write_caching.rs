@@ -38,6 +38,24 @@ fn a_cached_write_waits_for_no_disk_and_the_end_offset_includes_it() {
     });
 }
 
+#[test]
+fn a_durable_write_needs_the_disks_of_a_majority_but_not_the_leaders() {
+    let cluster = with_records(1, 1);
+    for stalled in 1..=2 {
+        let slow_by_ns = 5 * FSYNC.as_nanos() as u64;
+        cluster.disk(stalled).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
+        cluster.client(move |client| async move {
+            let (began, offset) = (client.shard.now(), stalled as i64);
+            assert_eq!(client.produce(1, "spread", 0, "durable").await, (0, offset));
+            assert_eq!(client.shard.now() < began + FSYNC, stalled == 1);
+            let response = client.call(1, &requests::fetch("spread", 0, 0, 1000), 12).await;
+            let found = &response.responses[0].partitions[0];
+            assert_eq!([found.high_watermark, found.last_stable_offset], [offset + 1; 2]);
+            assert_eq!(client.end(1, "spread", 0).await, (0, offset + 1));
+        });
+    }
+}
+
 /// A minority crashes, and returns after the others have elected their leaders.
 fn crash_for_long(stage: &Stage) -> Result<(), String> {
     stage.cluster.crash(stage.any_node(), stage.kind());

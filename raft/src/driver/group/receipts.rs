@@ -21,6 +21,8 @@ pub(super) struct Receipts {
     newest: Vec<Receipt>,
     /// As a follower: the term of the last append if that has asked, or else 0.
     asked_in_term: u64,
+    /// A committed entry for which this replica's own disk has taken too long.
+    overdue: Index,
 }
 
 struct Receipt {
@@ -53,6 +55,25 @@ impl Group {
         let has_majority =
             |index: &u64| 2 * all.clone().filter(|other| other >= index).count() > voters.len();
         all.clone().filter(has_majority).max().map(Index)
+    }
+
+    /// The commit index of a leader whose followers have reached it without its own disk.
+    pub fn overtaken_at(&self) -> Option<Index> {
+        let log = &self.raw.raft.raft_log;
+        (self.is_leader() && log.committed > log.persisted).then_some(Index(log.committed))
+    }
+
+    /// Returns the machine to tell if the disk still lacks this entry, or another overdue one.
+    pub fn note_overdue(&mut self, index: Index) -> Option<MachineRef> {
+        self.receipts.overdue = self.receipts.overdue.max(index);
+        self.committed_elsewhere(Term(self.raw.raft.term)).map(|_| self.machine.clone())
+    }
+
+    /// The commit index while this replica leads in `term`, and its disk is overdue.
+    pub fn committed_elsewhere(&self, term: Term) -> Option<Index> {
+        let raft = &self.raw.raft;
+        let is_overdue = raft.term == term.0 && raft.raft_log.persisted < self.receipts.overdue.0;
+        self.overtaken_at().filter(|_| is_overdue)
     }
 
     /// Looks at each incoming message. For a receipt, returns the machine to tell.

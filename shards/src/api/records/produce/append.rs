@@ -249,7 +249,7 @@ fn note_appended(
         _ if what.is_transactional => state.wait_for_commit(appended.index),
         acks if what.is_cached => state.wait_for_receipt(appended.index, acks == Acks::All),
         Acks::Leader => state.wait_for_persist(appended.index),
-        _ => state.wait_for_commit(appended.index),
+        _ => state.wait_for_majority(appended.index),
     }
 }
 
@@ -297,6 +297,7 @@ async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> Partition
 }
 
 fn success(partition: &PartitionRef, what: &Facts, appended: Appended) -> PartitionAnswer {
+    partition.borrow_mut().note_acknowledged(&appended, what.records);
     PartitionAnswer {
         base_offset: appended.base_offset,
         log_append_time_ms: appended.duplicate_of_ms.unwrap_or(what.log_append_time_ms),
