@@ -200,7 +200,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("transaction.state.log.replication.factor", Short, Some("1"), AtLeast(1), ReadOnly, "The replication factor of __transaction_state."),
     row("transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1), ReadOnly, "How long a transactional ID is retained after its last transaction."),
     row("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, "The default for the topic configuration unclean.leader.election.enable.").without(TOPIC_ONLY),
-    row("wal.keep.files", String, Some("never"), OneOf(&["auto", "always", "never"]), ClusterWide, "When records stay in WAL files instead of being copied to their segments: auto means while the disk is saturated, and always is for tests. With never, the broker also copies the records that it has kept. Specific to Chronik."),
+    row("wal.keep.files", String, Some("auto"), OneOf(&["auto", "always", "never"]), ClusterWide, "When records stay in WAL files instead of being copied to their segments: auto means while the disk is saturated, and always is for tests. With never, the broker also copies the records that it has kept. Specific to Chronik."),
 ];
 
 const fn row(

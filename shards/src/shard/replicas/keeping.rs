@@ -46,8 +46,10 @@ pub(crate) struct Keeper {
     /// This shard's part of the WAL's budget.
     budget_bytes: u64,
     reserve_bytes: u64,
-    /// The free space before the last step of filling, if that was below the reserve.
-    free_before: Cell<u64>,
+    /// Filling stops below this free space, because its files may be held by an offline replica.
+    floor_bytes: Cell<u64>,
+    /// The live bytes after the last step of filling. Fewer mean that records were deleted.
+    live_bytes: Cell<u64>,
     mode: Cell<Mode>,
     load: Load,
     /// What this shard has added to the load.
@@ -73,7 +75,8 @@ impl Keeper {
             partitions: partitions.clone(),
             budget_bytes: options.wal_budget_bytes / u64::from(shard.count()),
             reserve_bytes: options.disk_reserve_bytes,
-            free_before: Cell::new(0),
+            floor_bytes: Cell::new(0),
+            live_bytes: Cell::new(u64::MAX),
             mode: Cell::new(Mode::Never),
             load: shard.common(Load::default),
             reported: Cell::new(0),
@@ -146,21 +149,24 @@ impl Keeper {
                 (kept.live_bytes + self.budget_bytes) * u64::from(self.shard.count());
             let has_room = free_bytes.saturating_sub(self.reserve_bytes) >= needed_bytes
                 && kept.dead_bytes() <= kept.live_bytes + self.budget_bytes / 2
-                && kept.links <= LINKS_MAX
                 && kept.oldest_ms.is_none_or(|ms| self.shard.wall_ms() - ms <= AGE_MAX_MS);
-            self.has_room.set(has_room);
+            self.has_room.set(has_room && kept.links <= LINKS_MAX);
             self.apply();
             if kept.links == 0 || (has_room && self.wanted().is_some()) {
                 break;
             }
-            if free_bytes < self.free_before.get() {
-                // The last step has used the reserve without returning it.
+            let has_deletions = kept.live_bytes < self.live_bytes.replace(kept.live_bytes);
+            if has_deletions || free_bytes >= self.reserve_bytes {
+                self.floor_bytes.set(free_bytes.min(self.reserve_bytes) / 2);
+            }
+            if free_bytes < self.floor_bytes.get() {
                 break;
             }
-            self.free_before.set(if free_bytes < self.reserve_bytes { free_bytes } else { 0 });
             let logs: Vec<_> =
                 self.partitions.borrow().values().map(|it| it.borrow().log().clone()).collect();
-            if !self.context.fill_oldest(&logs, !has_room).await {
+            let has_filled = self.context.fill_oldest(&logs, !has_room).await;
+            self.live_bytes.set(self.context.kept().live_bytes);
+            if !has_filled {
                 break;
             }
         }
