@@ -46,6 +46,13 @@ const FIO: Limit = Limit::Own("fio_mb_s", "fio");
 const KERNEL: Limit = Limit::Own("kernel_requests_s", "kernel");
 const ALL: &[Subject] =
     &[Subject::Chronik, Subject::ChronikOther, Subject::Kafka, Subject::KafkaFlush];
+const WITH_CACHING: &[Subject] = &[
+    Subject::Chronik,
+    Subject::ChronikRelaxed,
+    Subject::ChronikOther,
+    Subject::Kafka,
+    Subject::KafkaFlush,
+];
 
 #[rustfmt::skip]
 static TABLES: [Table; 4] = [
@@ -59,7 +66,7 @@ static TABLES: [Table; 4] = [
         line("core-zstd", "mb_s", "zstd, MB/s before compression", Limit::Unknown),
         line("core-tail", "consumed_mb_s", "16 consumers at the tail, MB/s", Limit::Unknown),
     ] },
-    Table { title: "Two shared cores, Kafka's tools", subjects: ALL, lines: &[
+    Table { title: "Two shared cores, Kafka's tools", subjects: WITH_CACHING, lines: &[
         line("small-records", "mb_s", "records of 100 B, acks=1, MB/s", Limit::DurableNull),
         line("defaults", "mb_s", "default batches, MB/s", Limit::DurableNull),
         line("large-batches", "mb_s", "batches of 1 MB, MB/s", Limit::DurableNull),

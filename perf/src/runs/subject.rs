@@ -90,7 +90,7 @@ impl Subject {
             Subject::Null => "null broker",
             Subject::NullDurable => "null broker, durable",
             Subject::Chronik => "Chronik",
-            Subject::ChronikRelaxed => "Chronik relaxed",
+            Subject::ChronikRelaxed => "Chronik, write.caching",
             Subject::ChronikEpoll => "Chronik on epoll",
             Subject::ChronikOther => "Chronik, other binary",
             Subject::Kafka => "Kafka, no fsync",

@@ -217,9 +217,7 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
     let mut session = Session::new(&tools, matches)?;
     for (row, name, usual) in chosen {
         let wanted = |subject: &Subject| match subjects.is_empty() {
-            true => {
-                usual.contains(subject) && row.suits(*subject) && tools.server_of(*subject).is_ok()
-            }
+            true => usual.contains(subject) && tools.server_of(*subject).is_ok(),
             false => subjects.contains(subject) && row.suits(*subject),
         };
         let asked: Vec<_> = Subject::ALL.into_iter().filter(wanted).collect();
