@@ -39,6 +39,17 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
     assert!(found["kept_wal"]["bytes"].as_f64() > Some(50e6), "{found}");
     assert!(found["segments"].as_array().unwrap().iter().all(|it| it["whole"] == true), "{found}");
+    let segment = files(&data, ".kept")[0].parent().unwrap().with_extension("log");
+    let copy = data.with_file_name("copy.log");
+    let export = ["inspect", "--export-segment", segment.to_str().unwrap(), copy.to_str().unwrap()];
+    assert_eq!(
+        [(); 2].map(|()| run(&export).status.success()),
+        [true, false],
+        "it overwrites nothing"
+    );
+    let is_copy =
+        || std::fs::read(&segment).unwrap()[..8 << 20] == std::fs::read(&copy).unwrap()[..8 << 20];
+    assert!(!is_copy());
     broker.restart_with(&[&flags[..], &["--shards", "3"]].concat());
     assert_whole(&broker, BATCHES);
     let set = run(&["broker", "config", "set", "wal.keep.files=never", "-b", &broker.address()]);
@@ -46,6 +57,7 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     eventually("the holes are filled", || metric(&broker, "chronik_kept_wal_bytes") == 0.0);
     broker.kill();
     assert_eq!(files(&data, ".kept").len(), 0);
+    assert!(is_copy());
     broker.restart();
     assert_whole(&broker, BATCHES);
 }

@@ -95,6 +95,25 @@ pub struct StateReport {
     pub stop: Option<FormatError>,
 }
 
+/// Writes a segment with the bytes of its holes. Those of a lost kept file are zeros.
+pub async fn export_segment(dir: &Dir, name: &str, out: &mut impl io::Write) -> io::Result<()> {
+    let Some((base, FileKind::Segment)) = parse_name(name) else {
+        return Err(io::Error::other("expected a name such as 00000000000000000000.log"));
+    };
+    let (reader, mut outcome) = (SegmentReader::open(dir, base).await?, Ok(()));
+    for position in (0..reader.size().await?).step_by(READ_BYTES) {
+        let bytes = match reader.read_whole(position, READ_BYTES).await {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                outcome = Err(error);
+                reader.read(position, READ_BYTES).await?
+            }
+        };
+        out.write_all(&bytes)?;
+    }
+    out.flush().and(outcome)
+}
+
 /// The state files in a partition's folder, by name.
 pub async fn inspect_state_files(
     dir: &Dir,

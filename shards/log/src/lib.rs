@@ -51,8 +51,8 @@ pub use flush::segment_flush::{
 };
 pub use flush::staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use inspect::{
-    inspect_list, inspect_segment, inspect_state_files, BatchReport, KeptSurvey, SegmentReport,
-    StateReport,
+    export_segment, inspect_list, inspect_segment, inspect_state_files, BatchReport, KeptSurvey,
+    SegmentReport, StateReport,
 };
 pub use partition::{OpenError, OpenedLog, PartitionLog};
 pub use read::entries::{EntriesError, EntryContent, StoredEntry};

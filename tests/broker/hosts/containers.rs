@@ -80,7 +80,7 @@ fn shards_and_budgets_follow_the_limits_and_the_operator_is_told() {
 fn the_cache_uses_free_memory_and_gives_it_back_under_pressure() {
     let container = Container::new();
     container.limit();
-    let broker = Broker::start_on(container.host(), &[]);
+    let broker = Broker::start_on(container.host(), &["--wal-keep-files", "never"]);
     let mut wire = Wire::connect(broker.port());
     assert_eq!(crate::kept::create_topic(&mut wire, "orders", 10), 0);
     (0..80).for_each(|_| produce_to(&mut wire, 10, 100_000));

@@ -4,6 +4,7 @@
 //! running broker changes. `--force-read` reads it without the lock. The text can be larger than
 //! the memory, so a view gets each finding as soon as it is read.
 
+mod export;
 mod json;
 mod segments;
 mod text;
@@ -57,6 +58,7 @@ pub fn command() -> Command {
                 .value_parser(value_parser!(u64))
                 .help("Filter the write-ahead log by Raft group; 0 is the metadata group"),
         )
+        .arg(export::flag())
         .arg(flag(
             "force-read",
             "Read a data directory that a broker is using; the output may be inconsistent",
@@ -64,6 +66,10 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let paths = Vec::from_iter(matches.get_many::<PathBuf>(export::FLAG).unwrap_or_default());
+    if let [source, target] = paths[..] {
+        return export::run(source.clone(), target.clone());
+    }
     let job = Job::read(matches);
     let config = options::of_folder(matches)?;
     let (folder, more) = (config.data_dir, config.more_data_dirs);
