@@ -14,7 +14,7 @@ use crate::disk_budget::DISKS;
 use crate::{File, Instant, Shard};
 
 /// A frame of this size is limited by bandwidth. It never waits, and its time shows no stall.
-const LONG_BYTES: u64 = 128 << 10;
+const LONG_BYTES: u64 = 256 << 10;
 const STALL: Duration = Duration::from_millis(6);
 const WINDOW_NS: u64 = 400_000_000;
 /// A window counts only with this many stalls, and this many frames for each. With fewer frames,

@@ -52,14 +52,18 @@ impl Wal {
         Ok(Some(KeptFile { dir: core.dir.clone(), name: file.name.clone(), id, bytes }))
     }
 
-    /// The sum of each frame's bytes times the microseconds of its write, modulo 2^64. Its rate of
-    /// change is the average number of bytes that wait for the disk.
+    /// The sum of each frame's bytes times the microseconds of its turn and its write, modulo 2^64.
+    /// Its rate of change is the average number of bytes that wait for the disk.
     pub fn byte_microseconds(&self) -> u64 {
         self.core.byte_microseconds.get()
     }
 }
 
 impl Core {
+    pub fn count_waiting(&self, bytes: u64, time: Duration) {
+        self.byte_microseconds.update(|sum| sum.wrapping_add(bytes * time.as_micros() as u64));
+    }
+
     pub fn is_keeping(&self) -> bool {
         self.shard.now() < self.keeps_until.get()
     }

@@ -35,7 +35,9 @@ pub(crate) async fn run(core: Rc<Core>) {
                 }
             }
             Next::WaitUntil(deadline) => {
+                let (began, bytes) = (core.shard.now(), core.state().gather.backlog_bytes());
                 rt::either(core.writer_bell.notified(), core.shard.sleep_until(deadline)).await;
+                core.count_waiting(bytes, core.shard.now().saturating_since(began));
             }
             Next::Wait => core.writer_bell.notified().await,
             Next::Done => {
@@ -112,6 +114,10 @@ fn pause_after(
     if bytes < options.frame_max_bytes / 4 || state.index.live_by_file().sum::<u64>() < budget / 5 {
         return None;
     }
+    if state.gather.backlog_bytes() > (budget / 16).max(8 * options.frame_max_bytes) {
+        // The flush's checkpoints wait behind these frames, as on a follower that catches up.
+        return None;
+    }
     let factor = budget as f64 / 2.0 / state.data_room_bytes(options).max(1) as f64 - 1.0;
     (factor > 0.0).then(|| took.mul_f64(factor.min(PAUSE_FACTOR_MAX)).min(PAUSE_MAX))
 }
@@ -148,7 +154,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, Wa
             let took = complete(core, &written, buf);
             core.frame_budget.note(core.last_written.get(), bytes, took);
             core.read_window.note_write(&file.file, took);
-            core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
+            core.count_waiting(bytes, took);
             Ok(pause_after(&core.state(), &core.options, bytes, took))
         }
         Err(error) => {

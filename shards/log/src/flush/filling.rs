@@ -22,11 +22,15 @@ use crate::types::{Offset, PartitionIdentity};
 const PIECE_BYTES: u64 = 512 << 10;
 /// Several files in a step share its syncs, but none is freed before it ends.
 const FILES_PER_STEP: usize = 4;
+/// While consumers read from the disk, filling pauses for this multiple of its own time.
+const PAUSE_BESIDE_READERS: u32 = 15;
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl LogContext {
     /// Fills the holes that these logs have in their oldest kept files. Returns whether it has
-    /// filled any. Unless it is urgent, it pauses half of the time, and ends when keeping resumes.
+    /// filled any. Unless it is urgent, it pauses at least half of the time, and ends when keeping
+    /// resumes.
     pub async fn fill_oldest(&self, logs: &[PartitionLog], is_urgent: bool) -> bool {
         let mut due = Vec::new();
         for log in logs.iter().map(|it| &it.inner).filter(|it| it.compacting.available() > 0) {
@@ -142,7 +146,7 @@ impl PartitionInner {
         }
     }
 
-    /// False if the segment is being moved or has been replaced, or the broker must stop.
+    /// False if the segment is being moved or has been replaced, keeping resumes, or the broker must stop.
     async fn fill(&self, holes: &Rc<Holes>, newest_id: u64, is_urgent: bool) -> io::Result<bool> {
         let PartitionInner { context, identity, .. } = self;
         let LogContext { files, shard, .. } = &**context;
@@ -160,20 +164,24 @@ impl PartitionInner {
         let spans = holes.spans(0, |it| it.file_id <= newest_id && it.positions.end <= written);
         let reader = files.reader_of(file.clone()).with_holes(Some(holes.clone()));
         let since = self.syncs.now();
+        let mut loaded = files.cache.loaded_bytes();
         for Range { start, end } in pieces(&spans) {
             let (began, length) = (shard.now(), (end - start) as usize);
             let bytes = reader.read_whole(start, length).await?;
             if bytes.len() < length {
                 return Err(io::Error::other(format!("{} is truncated", file.path().display())));
             }
-            if !is_current() || context.closing.get() {
+            let gives_way = !is_urgent && context.keeping.get().is_some();
+            if !is_current() || context.closing.get() || gives_way {
                 return Ok(false);
             }
             if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
                 return Ok(false);
             }
             if !is_urgent {
-                shard.sleep(shard.now().saturating_since(began)).await;
+                let before = std::mem::replace(&mut loaded, files.cache.loaded_bytes());
+                let factor = if loaded > before { PAUSE_BESIDE_READERS } else { 1 };
+                shard.sleep(PAUSE_MAX.min(shard.now().saturating_since(began) * factor)).await;
             }
         }
         if !shard.has_mutation(StorageMutation::ReleaseBeforeSync) {
