@@ -354,7 +354,8 @@ fn check(partition: &Partition, item: &Item) -> Checked {
             false => failed(ErrorCode::NotLeaderOrFollower),
         };
     }
-    if item.may_be_outdated && !partition.leads() && offset == high_watermark {
+    let is_behind = item.may_be_outdated || reported.0 > high_watermark;
+    if is_behind && !partition.leads() && offset == high_watermark {
         // An empty answer would say that the consumer has read everything.
         return failed(ErrorCode::NotLeaderOrFollower);
     }

@@ -139,7 +139,7 @@ impl Partition {
                 Err(self.config.link.clone().map_or(AppendError::Restoring, AppendError::Mirror))
             }
             true => Err(AppendError::NoSpace),
-            _ if self.log.is_stuck() => {
+            _ if self.log.is_stuck() && !batch.header.is_control() => {
                 Err(AppendError::Failed("its disk does not respond".into()))
             }
             false => self.append(batch),

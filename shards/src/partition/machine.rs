@@ -31,7 +31,7 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
-        (self.write_caching, self.overtaken) = Default::default();
+        (self.write_caching, self.overtaken.committed) = Default::default();
         if term != had_term {
             self.admissions = Default::default();
         }
@@ -73,6 +73,7 @@ impl Machine for Partition {
         let undecided = self.producers.committed_index().next();
         self.producers.truncated(from.max(undecided));
         self.waiters.truncated(from);
+        self.overtaken = Default::default();
         self.next_offset = self.log.log_end().0;
     }
 
@@ -133,6 +134,7 @@ impl Machine for Partition {
         std::mem::replace(&mut self.log, log).abandon();
 
         self.producers = producers;
+        self.overtaken = Default::default();
         self.next_offset = self.log.log_end().0;
         self.committed_index = index;
         self.use_log(successors);

@@ -7,10 +7,9 @@ use wal::Index;
 
 use super::{Partition, Wait};
 
-/// Of the current leadership.
 #[derive(Default)]
 pub(super) struct Overtaken {
-    /// The last entry that was known to be committed during a stall.
+    /// The last entry that was known to be committed during a stall of this leadership.
     pub committed: Index,
     pub last_transactional: Index,
     /// The end of the committed batches that have been acknowledged.
@@ -39,7 +38,7 @@ impl Partition {
         }
     }
 
-    /// The high watermark and the last stable offset for a Fetch response.
+    /// The high watermark and the last stable offset, including all acknowledged batches.
     pub(crate) fn reported_ends(&self) -> (i64, i64) {
         let (applied, stable) = (self.high_watermark(), self.last_stable_offset());
         let end = applied.max(self.overtaken.end_offset);

@@ -293,15 +293,18 @@ fn a_node_that_hangs_is_replaced_soon() {
             // Otherwise nothing is written, and nobody can know.
             let writing = (!is_paused).then(|| {
                 let writer = client.clone();
-                let write =
-                    async move { writer.produce(hung, "spread", hung - 1, "not durable").await };
+                let write = async move {
+                    writer.produce(hung, "spread", hung - 1, "durable elsewhere").await
+                };
                 client.shard.spawn(write)
             });
             client.leaders_but(asked, "spread", hung).await;
             let took = client.shard.now() - since;
             assert!(took < Duration::from_secs(2), "no other leader for {took:?}");
             if let Some(writing) = writing {
-                assert_ne!(writing.await.0, 0, "it is acknowledged");
+                assert_eq!(writing.await, (0, 1), "both followers have it");
+                let leader = client.leaders(asked, "spread").await[hung - 1];
+                assert_eq!(client.end(leader, "spread", hung - 1).await, (0, 2));
             }
         });
         cluster.world.resume(cluster.node(hung));

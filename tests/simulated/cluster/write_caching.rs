@@ -56,6 +56,21 @@ fn a_durable_write_needs_the_disks_of_a_majority_but_not_the_leaders() {
     }
 }
 
+#[test]
+fn a_stalled_leader_that_is_replaced_never_shows_an_end_below_its_acknowledgements() {
+    let cluster = with_records(1, 1);
+    cluster.disk(1).set_state(rt::sim::DiskState::WritesHang);
+    cluster.client(|client| async move {
+        assert_eq!(client.produce(1, "spread", 0, "durable").await, (0, 1));
+        for _ in 0..60 {
+            let response = client.call(1, &requests::fetch("spread", 0, 0, 1000), 11).await;
+            let found = &response.responses[0].partitions[0];
+            assert!(found.error_code != 0 || found.high_watermark == 2, "{found:?}");
+            client.shard.sleep(FSYNC).await;
+        }
+    });
+}
+
 /// A minority crashes, and returns after the others have elected their leaders.
 fn crash_for_long(stage: &Stage) -> Result<(), String> {
     stage.cluster.crash(stage.any_node(), stage.kind());

@@ -126,7 +126,7 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
 
 impl Note {
     fn of(partition: &Partition) -> Option<Note> {
-        let (stable, end) = (partition.last_stable_offset(), partition.high_watermark());
+        let (end, stable) = partition.reported_ends();
         let note = Note { term: partition.term(), stable, end };
         (partition.is_leader() && !partition.config().is_restoring).then_some(note)
     }

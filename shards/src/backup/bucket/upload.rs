@@ -125,13 +125,20 @@ pub(super) async fn run(
     groups: Vec<GroupId>,
 ) -> Result<Report, Error> {
     let (shard, mut report, mut jobs) = (broker.shard(), Report::default(), Vec::new());
+    let noted = |group| broker.partition(group).zip(bucket.note(cut, group));
+    // A note includes the acknowledged records that this leader's own disk still lacks.
+    let applied_by = shard.now() + bucket.options.interval / 4;
+    for (partition, note) in groups.iter().copied().filter_map(noted) {
+        let applied = partition.borrow_mut().wait_for_data(note.end - 1);
+        let _ = shard.timeout_at(applied_by, applied).await;
+    }
     for group in groups {
-        match broker.partition(group).zip(bucket.note(cut, group)) {
+        match noted(group).filter(|(it, note)| it.borrow().high_watermark() >= note.end) {
             Some((partition, note)) => jobs.push(Job::new(partition, note, catalog)),
             None => report.behind.push(Behind {
                 group,
                 bytes: 0,
-                reason: "its replica has gone".to_owned(),
+                reason: "its replica has gone, or its disk stalls".to_owned(),
             }),
         }
     }

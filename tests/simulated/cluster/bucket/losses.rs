@@ -2,7 +2,7 @@
 
 use backup::format::Summary;
 use net::builder::BatchBuilder;
-use rt::sim::{BucketFaults, CrashKind};
+use rt::sim::{BucketFaults, CrashKind, DiskFaults};
 
 use super::tiering::{with_topics, PLAIN, TIERED};
 use super::{consistent_points, newest, points, require_whole, Plan, Site};
@@ -271,4 +271,40 @@ fn a_loss_that_a_consumer_meets_is_reported_before_the_next_scrub() {
     });
     site.await_status("has lost the only copy of offsets");
     assert!(newest(&site.bucket) < first + 40);
+}
+
+/// The application commits the end of each acknowledged record, at a coordinator with a fast disk.
+#[test]
+fn a_point_has_what_a_stalled_leader_has_acknowledged_before_its_committed_offsets() {
+    let site = Plan::new(1, 3, None).found();
+    let (coordinator, leader, partition) = site.ask(|client| async move {
+        assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+        let coordinator = client.coordinator(1, "g").await;
+        let leaders = client.leaders(1, "spread").await;
+        let partition = leaders.iter().rposition(|it| *it != coordinator).unwrap();
+        // Partition 0 must be long enough for the committed offsets.
+        for _ in 0..400 {
+            client.produce(leaders[0], "spread", 0, "input").await;
+        }
+        (coordinator, leaders[partition], partition)
+    });
+    site.await_backup().unwrap();
+    site.stage
+        .cluster
+        .disk(leader)
+        .set_faults(DiskFaults { slow_by_ns: 30_000_000, ..DiskFaults::default() });
+    site.ask(move |client| async move {
+        for _ in 0..400 {
+            let (code, offset) = client.produce(leader, "spread", partition, "output").await;
+            assert_eq!((code, client.commit(coordinator, "g", offset + 1).await), (0, 0));
+        }
+    });
+    let restored = site.restored(consistent_points(&site.bucket).pop().unwrap()).unwrap();
+    restored.wait(5);
+    restored.ask(move |client| async move {
+        let committed = client.committed(client.coordinator(1, "g").await, "g").await.unwrap();
+        let leader = client.leaders(1, "spread").await[partition];
+        let end = client.end(leader, "spread", partition).await.1;
+        assert!((1..=end).contains(&committed), "{committed} of {end}");
+    });
 }
