@@ -76,7 +76,7 @@ pub struct LogContext {
     pub(super) crowding: Rc<Crowding>,
     /// Notified when a round may be due.
     pub(super) bell: Notify,
-    /// One round, or one removal, at a time.
+    /// One round, or one switch to another disk, at a time.
     pub(super) round: Semaphore,
     pub(super) lanes: Lanes,
     /// How fast the current round writes.

@@ -379,7 +379,8 @@ impl PartitionLog {
         self.inner.removed.set(true);
         let context = &self.inner.context;
         let _copy = self.inner.succession.acquire(1).await;
-        let _alone = context.between_rounds(self.identity()).await;
+        // Later rounds leave it out, and must not wait for its disk.
+        drop(context.between_rounds(self.identity()).await);
         let _turn = self.inner.files_turn.acquire(1).await;
         self.inner.leave_dirty_list();
         context.files.remove_replica(&self.inner.identity).await
@@ -396,7 +397,7 @@ impl LogContext {
 
     /// Removes the folders of a replica that was never opened, and is gone for good.
     pub async fn remove_unopened(&self, identity: &PartitionIdentity) -> std::io::Result<()> {
-        let _alone = self.between_rounds(identity).await;
+        drop(self.between_rounds(identity).await);
         self.files.remove_replica(identity).await
     }
 }

@@ -9,5 +9,6 @@ mod idempotence;
 mod one_node;
 mod pipelining;
 mod produce;
+mod scaling;
 mod secured;
 mod talk;

@@ -4,18 +4,22 @@
 //! progress, it ends without them. Later rounds defer the partitions of such a lane until that has
 //! ended, so two lanes never work on one partition. One per shard.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use rt::{Notify, Permit};
+use rt::{Instant, Notify, Permit};
 
 use crate::context::LogContext;
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::types::PartitionIdentity;
 
-const HANGS_AFTER: Duration = Duration::from_millis(500);
+/// The times without progress after which rounds go on without a lane, and after which it hangs.
+const LEFT_AFTER: Duration = Duration::from_millis(500);
+const HANGS_AFTER: Duration = Duration::from_secs(3);
+/// The WAL may exceed its budget for the data of so many rounds that wait for a hanging disk.
+const DEFERRED_ROUNDS_MAX: u64 = 16;
 
 /// A disk, or `None` for the partitions that still need their directory.
 pub(super) type Lane = Option<usize>;
@@ -24,13 +28,13 @@ pub(super) type Lane = Option<usize>;
 pub(crate) struct Lanes {
     running: RefCell<BTreeMap<Lane, Running>>,
     ended: Notify,
-    pub(super) has_progressed: Cell<bool>,
 }
 
 struct Running {
     /// By topic and number, because a replica shares directories with its successors.
     members: BTreeSet<([u8; 16], i32)>,
     deferred: Vec<Weak<PartitionInner>>,
+    progressed: Instant,
 }
 
 impl LogContext {
@@ -76,7 +80,11 @@ impl LogContext {
         }
         for (lane, partitions) in &lanes {
             let members = partitions.iter().map(|it| (it.identity.topic, it.identity.partition));
-            let running = Running { members: members.collect(), deferred: Vec::new() };
+            let running = Running {
+                members: members.collect(),
+                deferred: Vec::new(),
+                progressed: self.shard.now(),
+            };
             self.lanes.running.borrow_mut().insert(*lane, running);
         }
         lanes
@@ -97,35 +105,50 @@ impl LogContext {
         }
     }
 
-    /// Waits until these lanes have ended or hang.
-    pub(super) async fn await_lanes(&self, lanes: &[Lane]) {
-        while lanes.iter().any(|it| self.lanes.running.borrow().contains_key(it)) {
-            self.lanes.has_progressed.set(false);
-            let ended = self.shard.timeout(HANGS_AFTER, self.lanes.ended.notified()).await;
-            if ended.is_err() && !self.lanes.has_progressed.get() {
-                return;
-            }
+    pub(super) fn note_progress(&self, identity: &PartitionIdentity) {
+        if let Some(lane) = self.running_lane(identity) {
+            let mut running = self.lanes.running.borrow_mut();
+            running.entry(lane).and_modify(|it| it.progressed = self.shard.now());
         }
     }
 
-    /// The bytes that wait in the WAL for hanging disks.
-    pub(super) fn deferred_bytes(&self) -> u64 {
+    /// Waits until these lanes have ended, or make no progress.
+    pub(super) async fn await_lanes(&self, lanes: &[Lane]) {
+        let limit = |lane| Some(self.lanes.running.borrow().get(lane)?.progressed + LEFT_AFTER);
+        while let Some(until) = lanes.iter().filter_map(limit).find(|it| *it > self.shard.now()) {
+            let _ = self.shard.timeout_at(until, self.lanes.ended.notified()).await;
+        }
+    }
+
+    fn hangs(&self, lane: &Running) -> bool {
+        self.shard.now() >= lane.progressed + HANGS_AFTER
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.lanes.running.borrow().values().any(|it| !it.deferred.is_empty())
+    }
+
+    /// Whether the WAL must wait for lanes, instead of making room around their records.
+    pub(super) fn needs_lanes(&self) -> bool {
         let running = self.lanes.running.borrow();
         let deferred = running.values().flat_map(|it| &it.deferred).filter_map(Weak::upgrade);
-        deferred.map(|it| it.state.borrow().writable_bytes()).sum()
+        let bytes: u64 = deferred.map(|it| it.state.borrow().writable_bytes()).sum();
+        bytes / DEFERRED_ROUNDS_MAX > self.options.dirty_bytes
+            || !running.values().all(|it| self.hangs(it))
     }
 }
 
 impl PartitionLog {
     /// Whether its disk hangs, and further records would take the WAL from other disks' partitions.
     pub fn is_stuck(&self) -> bool {
-        let PartitionInner { context, state, is_deferred, .. } = &*self.inner;
-        let share_bytes = || {
-            let count: usize =
-                context.lanes.running.borrow().values().map(|it| it.deferred.len()).sum();
-            context.options.dirty_bytes / count.max(1) as u64
-        };
+        let PartitionInner { context, state, is_deferred, identity, .. } = &*self.inner;
         is_deferred.get()
-            && (context.crowding.is_urgent() || state.borrow().writable_bytes() > share_bytes())
+            && context.running_lane(identity).is_some_and(|lane| {
+                let lane = &context.lanes.running.borrow()[&lane];
+                let share_bytes = context.options.dirty_bytes / lane.deferred.len().max(1) as u64;
+                context.hangs(lane)
+                    && (context.crowding.is_urgent()
+                        || state.borrow().writable_bytes() > share_bytes)
+            })
     }
 }

@@ -91,7 +91,9 @@ impl LogContext {
             Some(it) => usual.max(it.round_max_bytes.min(partitions * KEEPING_PARTITION_BYTES)),
             None => usual.min(EARLY_BYTES.max(partitions * EARLY_PARTITION_BYTES)),
         };
-        dirty.bytes >= enough || self.crowding.needs_round()
+        // No round frees the batches of a hanging disk.
+        let helps = || dirty.bytes >= EARLY_PARTITION_BYTES || !self.has_deferred();
+        dirty.bytes >= enough || (self.crowding.needs_round() && helps())
     }
 
     /// When the age of the dirty partitions makes a round due.
@@ -107,7 +109,11 @@ impl LogContext {
 
     /// Whether a round of so many partitions has time to take a few at once. If so, waits until
     /// the next ones are due.
-    pub(super) async fn pace_slow_partitions(&self, count: usize) -> bool {
+    pub(super) async fn pace_slow_partitions(
+        &self,
+        count: usize,
+        next: &PartitionIdentity,
+    ) -> bool {
         let has_time = |plan: Plan| plan.gathered >= SLOW_PARTITION * count as u32;
         let is_slow = self.ages(count) > 1 && self.round_pace.plan.get().is_some_and(has_time);
         loop {
@@ -115,7 +121,7 @@ impl LogContext {
                 Some(pause) if !pause.is_zero() => self.shard.sleep(pause).await,
                 pause => return pause.is_some(),
             }
-            self.lanes.has_progressed.set(true);
+            self.note_progress(next);
         }
     }
 
@@ -143,7 +149,7 @@ impl LogContext {
         let permits = if is_alone { self.options.writes_in_flight.max(1) } else { 1 };
         let _turn = self.writes(identity).acquire(permits).await;
         let buf = self.disk_budget.write(file, buf, position, self.pause().is_none()).await?;
-        self.lanes.has_progressed.set(true);
+        self.note_progress(identity);
         written.set(written.get() + length);
         if let Some(pause) = self.pause().filter(|pause| !pause.is_zero()) {
             self.shard.sleep(pause).await;

@@ -42,8 +42,6 @@ const WIDTH_FOR_MANY: usize = 16;
 /// The most partitions in a group. Their files are open at once, and their state is updated before
 /// other tasks run, which takes some microseconds for each.
 const GROUP_MAX: usize = 64;
-/// The WAL may exceed its budget for the data of so many rounds that wait for a hanging disk.
-const DEFERRED_ROUNDS_MAX: u64 = 8;
 /// The errors of a process and of a host that have too many open files.
 const TOO_MANY_FILES: [i32; 2] = [24, 23];
 /// The pause after a round that found the disk full.
@@ -212,8 +210,7 @@ impl Flusher {
     pub fn is_idle(&self) -> bool {
         self.context.dirty.borrow().since.is_none()
             && self.context.round.available() > 0
-            && self.context.deferred_bytes() / DEFERRED_ROUNDS_MAX
-                <= self.context.options.dirty_bytes
+            && !self.context.needs_lanes()
     }
 
     /// One more round, then `run` returns.
@@ -299,7 +296,7 @@ impl Flusher {
         let files = context.options.open_files_max / 8 / context.files.disks.count();
         let width = if count > MANY_PARTITIONS { WIDTH_FOR_MANY } else { WIDTH };
         while !partitions.is_empty() {
-            let is_slow = context.pace_slow_partitions(count).await;
+            let is_slow = context.pace_slow_partitions(count, &partitions[0].identity).await;
             let size = if is_slow { width } else { files.clamp(WIDTH, GROUP_MAX) };
             let (group, rest) = partitions.split_at(size.min(partitions.len()));
             self.flush_group(group, width, &mut full).await?;
@@ -342,7 +339,7 @@ impl Flusher {
             let sink = Rc::clone(&sink);
             async move {
                 let outcome = sync_partition(&partition, written.as_ref(), &*sink).await;
-                partition.context.lanes.has_progressed.set(true);
+                partition.context.note_progress(&partition.identity);
                 (partition, written, outcome)
             }
         });

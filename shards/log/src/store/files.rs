@@ -278,10 +278,10 @@ impl Files {
         Ok(dir)
     }
 
-    /// The disk of the replica's folder, without any I/O. `None` before [`Self::make_dir`].
+    /// The disk of the replica's folder, without any I/O. `None` if no folder is known.
     pub fn disk(&self, identity: &PartitionIdentity) -> Option<usize> {
         let folders = self.folders.borrow();
-        self.disks.holding(&folders.get(&FolderKey::new(identity)).filter(|it| it.named)?.dir)
+        self.disks.holding(&folders.get(&FolderKey::new(identity))?.dir)
     }
 
     /// The replica's folder, made if there is none, its name durable.
@@ -294,6 +294,9 @@ impl Files {
     /// may be that of a process which was killed before it had synced it. All are made before the
     /// first is synced: most file systems name all of them with that one, and the others are quick.
     pub async fn make_dirs(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
+        if self.disks.count() > 1 {
+            self.sync_found(identities).await?;
+        }
         let unnamed: Vec<_> = {
             let folders = self.folders.borrow();
             let named = |identity: &PartitionIdentity| {
@@ -321,6 +324,22 @@ impl Files {
             synced.into_iter().collect::<io::Result<()>>()?;
         }
         self.folders.borrow_mut().extend(made);
+        Ok(())
+    }
+
+    /// Makes the names of known folders durable. It takes no lock that a hanging disk could hold.
+    async fn sync_found(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
+        let unnamed =
+            |key| Some((key, self.folders.borrow().get(&key).filter(|it| !it.named)?.dir.clone()));
+        let found = Vec::from_iter(identities.iter().map(FolderKey::new).filter_map(unnamed));
+        // Those of the partition, of the topic, and of all topics.
+        let parents = found.iter().flat_map(|(_, dir)| dir.path().ancestors().skip(1).take(3));
+        for path in BTreeSet::from_iter(parents) {
+            existing(async { self.shard.open_dir(path).await?.sync().await }.await)?;
+        }
+        for (key, _) in found {
+            self.folders.borrow_mut().entry(key).and_modify(|it| it.named = true);
+        }
         Ok(())
     }
 
