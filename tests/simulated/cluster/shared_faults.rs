@@ -33,7 +33,8 @@ fn equally_busy_disks_keep_their_share_of_the_leaders() {
             });
         }
         let saturate = |node, seconds| {
-            let faults = DiskFaults { slow_by_ns: 200_000_000, ..DiskFaults::default() };
+            // On slower disks, the votes of a transfer can outlast an election timeout.
+            let faults = DiskFaults { slow_by_ns: 165_000_000, ..DiskFaults::default() };
             cluster.disk(node).set_faults(faults);
             cluster.world.run_for(seconds * SECOND);
             cluster.ask(async |client| client.leaders(1, TOPIC).await)

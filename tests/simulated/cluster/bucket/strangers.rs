@@ -84,6 +84,10 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
     let site = Plan::new(1, 1, None).found();
     site.write_one();
     site.await_backup().unwrap();
+    // A point that is being written would arrive after the deletion.
+    let (world, last) = (&site.stage.cluster.world, newest(&site.bucket));
+    assert!(world.run_until(|_| newest(&site.bucket) > last, 20 * super::INTERVAL));
+    world.run_for(super::INTERVAL / 5);
     let objects = site.bucket.objects();
     objects.keys().for_each(|key| site.bucket.tamper(key, None));
     site.wait(10);
