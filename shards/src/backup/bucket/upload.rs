@@ -124,24 +124,8 @@ pub(super) async fn run(
     catalog: &Catalog,
     groups: Vec<GroupId>,
 ) -> Result<Report, Error> {
-    let (shard, mut report, mut jobs) = (broker.shard(), Report::default(), Vec::new());
-    let noted = |group| broker.partition(group).zip(bucket.note(cut, group));
-    // A note includes the acknowledged records that this leader's own disk still lacks.
-    let applied_by = shard.now() + bucket.options.interval / 4;
-    for (partition, note) in groups.iter().copied().filter_map(noted) {
-        let applied = partition.borrow_mut().wait_for_data(note.end - 1);
-        let _ = shard.timeout_at(applied_by, applied).await;
-    }
-    for group in groups {
-        match noted(group).filter(|(it, note)| it.borrow().high_watermark() >= note.end) {
-            Some((partition, note)) => jobs.push(Job::new(partition, note, catalog)),
-            None => report.behind.push(Behind {
-                group,
-                bytes: 0,
-                reason: "its replica has gone, or its disk stalls".to_owned(),
-            }),
-        }
-    }
+    let shard = broker.shard();
+    let (mut jobs, mut report) = plan_jobs(broker, bucket, cut, catalog, groups).await;
     // If the time is too short for all, it is not always the same ones that wait.
     let first = shard.random() as usize % jobs.len().max(1);
     jobs.rotate_left(first);
@@ -189,6 +173,35 @@ pub(super) async fn run(
         report.behind.extend(job.behind());
     }
     Ok(Report { packs: upload.packs.take(), ..report })
+}
+
+/// The report has the partitions that cannot be uploaded now.
+async fn plan_jobs(
+    broker: &Broker,
+    bucket: &Bucket,
+    cut: u64,
+    catalog: &Catalog,
+    groups: Vec<GroupId>,
+) -> (Vec<Job>, Report) {
+    let (shard, mut report, mut jobs) = (broker.shard(), Report::default(), Vec::new());
+    let noted = |group| broker.partition(group).zip(bucket.note(cut, group));
+    // A note includes the acknowledged records that this leader's own disk still lacks.
+    let applied_by = shard.now() + bucket.options.interval / 4;
+    for (partition, note) in groups.iter().copied().filter_map(noted) {
+        let applied = partition.borrow_mut().wait_for_data(note.end - 1);
+        let _ = shard.timeout_at(applied_by, applied).await;
+    }
+    for group in groups {
+        match noted(group).filter(|(it, note)| it.borrow().high_watermark() >= note.end) {
+            Some((partition, note)) => jobs.push(Job::new(partition, note, catalog)),
+            None => report.behind.push(Behind {
+                group,
+                bytes: 0,
+                reason: "its replica has gone, or its disk stalls".to_owned(),
+            }),
+        }
+    }
+    (jobs, report)
 }
 
 impl Upload<'_> {
