@@ -14,6 +14,8 @@ pub(super) struct Overtaken {
     pub last_transactional: Index,
     /// The end of the committed batches that have been acknowledged.
     end_offset: i64,
+    /// The end of those that follow no open transaction.
+    stable_offset: i64,
 }
 
 impl Partition {
@@ -34,16 +36,18 @@ impl Partition {
         if appended.index <= self.overtaken.committed && self.has_led_since(appended) {
             let end = appended.base_offset + i64::from(records);
             self.overtaken.end_offset = self.overtaken.end_offset.max(end);
+            if self.last_stable_offset() == self.high_watermark()
+                && self.overtaken.last_transactional <= self.committed_index
+            {
+                self.overtaken.stable_offset = self.overtaken.end_offset;
+            }
             self.waiters.watchers.notify();
         }
     }
 
     /// The high watermark and the last stable offset, including all acknowledged batches.
     pub(crate) fn reported_ends(&self) -> (i64, i64) {
-        let (applied, stable) = (self.high_watermark(), self.last_stable_offset());
-        let end = applied.max(self.overtaken.end_offset);
-        let is_stable =
-            stable == applied && self.overtaken.last_transactional <= self.committed_index;
-        (end, if is_stable { end } else { stable })
+        let Overtaken { end_offset, stable_offset, .. } = self.overtaken;
+        (self.high_watermark().max(end_offset), self.last_stable_offset().max(stable_offset))
     }
 }
