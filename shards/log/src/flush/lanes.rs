@@ -18,7 +18,7 @@ use crate::types::PartitionIdentity;
 /// The times without progress after which rounds go on without a lane, and after which it hangs.
 const LEFT_AFTER: Duration = Duration::from_millis(500);
 const HANGS_AFTER: Duration = Duration::from_secs(3);
-/// The WAL may exceed its budget for the data of so many rounds that wait for a hanging disk.
+/// The WAL may exceed its budget while a hanging disk lacks at most this multiple of `dirty_bytes`.
 const DEFERRED_ROUNDS_MAX: u64 = 16;
 
 /// A disk, or `None` for the partitions that still need their directory.

@@ -107,8 +107,8 @@ impl LogContext {
         (on_node / PARTITIONS_PER_AGE).clamp(1, AGES_MAX) as u32
     }
 
-    /// Whether a round of so many partitions has time to take a few at once. If so, waits until
-    /// the next ones are due.
+    /// Returns true if the round has time to flush its `count` partitions in small groups. In that
+    /// case, it first waits until the next group is due.
     pub(super) async fn pace_slow_partitions(
         &self,
         count: usize,
