@@ -1,6 +1,9 @@
 # With these defaults and the release name `chronik`, the chart renders deploy/kubernetes/chronik.yaml.
 # The chart creates no Secrets. Create those that you name here in the namespace of the release.
 
+# Replaces the release name (RELEASE below) in the names of all objects. In a subchart, set it if the
+# parent also names objects after the release. A later change starts a new cluster on empty volumes.
+fullnameOverride: ""
 image: chronik-server:0.4.0
 # Before you lower this, run `chronik-server cluster remove` for each affected pod.
 replicas: 3
@@ -23,6 +26,35 @@ tls:
   # The certificate needs the name node.chronik.internal, and must permit server and client authentication.
   # Brokers with and without it cannot communicate: if you set it later, delete all pods at once after the upgrade.
   nodeSecret: ""
+
+sasl:
+  # A Secret whose keys are user names and whose values are passwords. Clients must then log in, by
+  # default with SCRAM-SHA-512, and the HTTP API moves to localhost:9094. It needs tls.nodeSecret.
+  # At each installation and upgrade, a Job creates these users and sets their passwords; it deletes
+  # none. It trusts ca.crt in tls.secret, or else the public certificate authorities.
+  # Give the users ACLs with `chronik-server acl create`, or add them to settings.super_users.
+  # The commands `cluster`, `backup` and `link` also need settings.admin_token_file.
+  secret: ""
+  # The user as whom the Job logs in; `admin` by default. The Secret must contain it.
+  # Change its password with `chronik-server user alter` first, and then in the Secret.
+  superUser: ""
+
+# For clients outside Kubernetes, set `domain` or `addresses`. Each pod then gets a Service POD-ext,
+# with the TLS and SASL of port 9092. Add the hosts to the certificate, and scale only through Helm.
+externalAccess:
+  # Each pod advertises POD.DOMAIN:9092. Its Service has the annotation that ExternalDNS reads.
+  domain: ""
+  # One HOST:PORT for each pod, in their order. The port becomes the Service's port and node port.
+  addresses: []
+  # LoadBalancer (the default), NodePort, or ClusterIP behind your own proxy.
+  type: ""
+  annotations: {}
+  # The networks that may reach the load balancers. Required unless clients are authenticated.
+  sourceRanges: []
+
+# Makes each pod's zone its rack. Kubernetes 1.35 and later copy topology.kubernetes.io/zone from
+# the node to the pod. A pod without that label exits.
+rackAwareness: false
 
 # Backup and tiered storage. The bucket must already exist.
 bucket:
@@ -48,19 +80,37 @@ serviceMonitor:
   labels: {}
 
 # Broker settings (docs/reference/settings.md). They override those that `tls` and `bucket` generate.
+# http_hosts and super_users are added to the chart's own.
 # They are stored in a ConfigMap, so put passwords in filesSecret.
 #   log_retention_ms: 3d
 #   object_store.interval_ms: 10s
-#   initial_password_file: /run/chronik/files/admin.password
+#   admin_token_file: /run/chronik/files/admin-token
 settings: {}
 # A Secret whose keys become files in /run/chronik/files.
 filesSecret: ""
+# Further entries of the broker container's `env` and `envFrom`.
+extraEnvVars: []
+extraEnvFrom: []
+
+# For all objects except the volume claims, and for the brokers' pods. The label `app` is reserved.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
 
 # These are copied to the pod specification.
 imagePullSecrets: []
 serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+topologySpreadConstraints: []
+# Without a podAntiAffinity here, the brokers prefer different machines and zones.
+affinity: {}
+# Each key replaces that of the default security context, and "" removes it. To let the platform
+# choose the user, set {runAsUser: "", runAsGroup: "", fsGroup: ""}.
+podSecurityContext: {}
+containerSecurityContext: {}
 # For io_uring, copy deploy/seccomp.json to /var/lib/kubelet/seccomp/chronik.json on every machine, and use
 # {type: Localhost, localhostProfile: chronik.json}.
 seccompProfile: {type: RuntimeDefault}

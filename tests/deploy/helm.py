@@ -4,6 +4,7 @@
 """
 
 import json
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -32,6 +33,20 @@ EVERY_VALUE = {
     "nodeSelector": {"disk": TEXT},
     "tolerations": [{"key": "a", "value": TEXT + "\n---\nkind: Pod"}],
     "seccompProfile": {"type": "Localhost", "localhostProfile": TEXT},
+    "priorityClassName": "n",
+    "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": TEXT, "whenUnsatisfiable": "DoNotSchedule"}],
+    "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": TEXT}]}},
+    "podSecurityContext": {"runAsUser": 0, "runAsNonRoot": False, "fsGroup": ""},
+    "containerSecurityContext": {"readOnlyRootFilesystem": False},
+    "extraEnvVars": [{"name": "A", "value": TEXT}],
+    "extraEnvFrom": [{"configMapRef": {"name": "y"}}],
+    "commonLabels": {"team": "1"},
+    "commonAnnotations": {"note": TEXT},
+    "podLabels": {"tier": "no"},
+    "podAnnotations": {"pod": TEXT},
+    "sasl": {"secret": "off", "superUser": "0"},
+    "externalAccess": {"domain": "example.test", "annotations": {"balancer": TEXT}, "sourceRanges": ["10.0.0.0/8"]},
+    "rackAwareness": True,
 }
 # Each error must name the value.
 MISTAKES: list[tuple[dict[str, Any], str]] = [
@@ -53,6 +68,17 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"settings": {"a = 1 #": 1}}, "a = 1 #"),
     ({"settings": {"raft": {"trusted_network": True}}}, "raft"),
     ({"settings": {"data_dir": "/a"}}, "the chart determines settings.data_dir"),
+    ({"extraEnvVars": [{"name": "CHRONIK_DATA_DIR", "value": "/a"}]}, "the chart determines CHRONIK_DATA_DIR"),
+    ({"podLabels": {"app": "a"}}, "podLabels"),
+    ({"rackAwareness": True, "settings": {"rack": "a"}}, "the chart determines settings.rack"),
+    ({"sasl": {"secret": "a"}}, "set tls.nodeSecret"),
+    ({"sasl": {"superUser": "a"}}, "sasl.secret is empty"),
+    ({"externalAccess": {"type": "LoadBalancer"}}, "set externalAccess.domain"),
+    ({"externalAccess": {"domain": "a"}}, "set sasl.secret or externalAccess.sourceRanges"),
+    ({"externalAccess": {"domain": "a", "type": "NodePort"}}, "needs externalAccess.addresses"),
+    ({"externalAccess": {"addresses": ["a:1", "a:2"]}}, "fewer entries than replicas"),
+    ({"externalAccess": {"addresses": ["a:1", "a:1", "a:1"], "type": "ClusterIP"}}, "addresses"),
+    ({"externalAccess": {"addresses": ["a:1", "b:1", "c:1"], "type": "NodePort"}}, "node ports must differ"),
 ]
 
 
@@ -62,7 +88,11 @@ def template(values: dict[str, Any], release: str = "chronik", *flags: str) -> s
 
 
 def by_kind(text: str) -> dict[str, Any]:
-    return {part["kind"]: part for part in yaml.safe_load_all(text)}
+    """The Services of single pods are listed under their names."""
+    parts = [*yaml.safe_load_all(text)]
+    found = {name if (name := it["metadata"]["name"]).endswith("-ext") else it["kind"]: it for it in parts}
+    equal(len(found), len(parts))
+    return found
 
 
 def render(values: dict[str, Any], release: str = "chronik", *flags: str) -> dict[str, Any]:
@@ -83,6 +113,19 @@ def check_default() -> None:
     for key in ["name", "serviceName"]:
         renamed = renamed.replace(f"\n  {key}: chronik", f"\n  {key}: 'on'")
     equal(render({}, "on"), by_kind(renamed))
+    equal(render({"fullnameOverride": "on"}), by_kind(renamed))
+    # `helm upgrade --reuse-values` passes no default of a value that the installed chart lacks.
+    required = json.loads((DEPLOY / "helm/values.schema.json").read_text())["required"]
+    optional = yaml.safe_load((DEPLOY / "helm/values.yaml").read_text()).keys() - required
+    equal(render(dict.fromkeys(optional)), by_kind(manifest))
+
+
+def check_subchart(folder: Path) -> None:
+    shutil.copytree(DEPLOY / "helm", folder / "shop/charts/chronik")
+    dependency = {"name": "chronik", "version": "*", "condition": "chronik.enabled"}
+    (folder / "shop/Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}))
+    command = ["helm", "template", "shop", folder / "shop", "--set=chronik.enabled=true,chronik.fullnameOverride=chronik"]
+    equal(by_kind(subprocess.check_output(command, text=True)), render({}))
 
 
 def check_every_value(folder: Path) -> None:
@@ -97,13 +140,28 @@ def check_every_value(folder: Path) -> None:
     found = {**spec, **pod, **pod["securityContext"], **container}
     for key in ["image", "replicas", "resources", "imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations", "seccompProfile"]:
         equal(found[key], EVERY_VALUE[key])
+    for key in ["priorityClassName", "topologySpreadConstraints", "affinity"]:
+        equal(pod[key], EVERY_VALUE[key])
+    equal([found.get(it) for it in ["runAsUser", "runAsNonRoot", "fsGroup", "runAsGroup"]], [0, False, None, 10001])
+    equal(container["securityContext"], {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": False, "capabilities": {"drop": ["ALL"]}})
+    equal(container["env"][-1:], EVERY_VALUE["extraEnvVars"])
+    for part in [*parts.values(), spec["template"]]:
+        equal([part["metadata"]["labels"]["team"], part["metadata"]["annotations"]["note"]], ["1", TEXT])
+    equal([spec["template"]["metadata"]["labels"]["tier"], spec["template"]["metadata"]["annotations"]["pod"]], ["no", TEXT])
+    # Kubernetes rejects an upgrade that changes these.
+    equal([spec["selector"]["matchLabels"], spec["volumeClaimTemplates"][0]["metadata"]["labels"]], [{"app": "orders"}] * 2)
+    equal(parts["Job"]["spec"]["template"]["metadata"]["labels"]["app"], "orders-users")
+    external = parts["orders-4-ext"]
+    equal(external["metadata"]["annotations"], {"note": TEXT, "balancer": TEXT, "external-dns.alpha.kubernetes.io/hostname": "orders-4.example.test"})
+    equal(external["spec"]["loadBalancerSourceRanges"], ["10.0.0.0/8"])
+    assert "EXTERNAL://orders-4.example.test:9092" in parts["ConfigMap"]["data"]["orders-4.toml"]
     assert {"name": "CHRONIK_BOOTSTRAP_EXPECT", "value": "4"} in container["env"], container["env"]
     equal({"size": claim["resources"]["requests"]["storage"], "className": claim["storageClassName"]}, EVERY_VALUE["storage"])
-    equal(container["envFrom"], [{"secretRef": {"name": "1.0"}}])
-    equal({it["secret"]["secretName"] for it in pod["volumes"] if "secret" in it}, {"true", "null", "007"})
+    equal(container["envFrom"], [{"secretRef": {"name": "1.0"}}, *EVERY_VALUE["extraEnvFrom"]])
+    equal({it["secret"]["secretName"] for it in pod["volumes"] if "secret" in it}, {"true", "null", "007", "off"})
 
-    equal(monitor["metadata"]["labels"], {"app": "orders", "release": TEXT})
-    equal(monitor["spec"]["selector"]["matchLabels"], parts["Service"]["metadata"]["labels"])
+    equal(monitor["metadata"]["labels"], {"app": "orders", "team": "1", "release": TEXT})
+    equal(monitor["spec"]["selector"]["matchLabels"] | {"team": "1"}, parts["Service"]["metadata"]["labels"])
     job = {"action": "replace", "targetLabel": "job", "replacement": "chronik/kafka/orders"}
     equal(monitor["spec"]["endpoints"], [{"port": "metrics", "interval": "1m", "relabelings": [job]}])
 
@@ -138,6 +196,7 @@ def check_mistakes() -> None:
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
         check_default()
+        check_subchart(Path(temporary))
         check_every_value(Path(temporary))
         check_settings(sys.argv[1], Path(temporary))
         check_schema_registry()

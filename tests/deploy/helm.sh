@@ -4,7 +4,7 @@
 #   tests/deploy/helm.sh BINARY
 #
 # Needs root and micromamba; exits with 77 without them. Installs, when missing: Helm and SeaweedFS from conda-forge,
-# kubernetes-validate from PyPI, and Debian's dnsmasq-base, iproute2, openssl and socat.
+# kubernetes-validate from PyPI, and Debian's curl, dnsmasq-base, iproute2, openssl and socat.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/clients/lib.sh
@@ -16,6 +16,7 @@ if ! "${alone[@]}" true || ! command -v micromamba >/dev/null; then
     echo "the Helm chart was NOT checked: that needs root and micromamba"
     exit 77
 fi
+need curl curl
 need dnsmasq dnsmasq-base
 need ip iproute2
 need openssl openssl
@@ -38,6 +39,6 @@ for version in 3.14.4 4.2.0; do
     run "${with_tools[@]}" python "$here/helm.py" "$binary"
 done
 
-check "three pods use the rendered settings for TLS, passwords and a bucket"
+check "three pods use the rendered settings for TLS, users, a bucket, external access, racks and the registry"
 run "${alone[@]}" "${with_tools[@]}" python "$here/helm_pods.py" "$binary"
 summary "Helm chart"

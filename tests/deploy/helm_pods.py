@@ -7,10 +7,12 @@ It must run as root, in namespaces of its own for network, mounts and process id
 
 import errno
 import json
+import os
 import socket
 import ssl
 import subprocess
 import sys
+import tempfile
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -33,24 +35,25 @@ Secrets = dict[str, dict[str, str]]
 
 
 def make_secrets(world: World) -> Secrets:
-    world.command("certs init --host chronik.kafka.svc,*.chronik.kafka.svc", {})
+    world.command("certs init --host chronik.kafka.svc,*.chronik.kafka.svc,localhost", {})
 
     def tls(name: str) -> dict[str, str]:
         keystore = world.folder / f"certs/{name}.pem"
         parts = {"tls.crt": "x509", "tls.key": "pkey"}
         return {file: subprocess.check_output(["openssl", kind, "-in", keystore], text=True) for file, kind in parts.items()}
 
+    authority = {"ca.crt": (world.folder / "certs/ca.pem").read_text()}
     return {
-        "server": tls("server"),
-        "node": tls("node") | {"ca.crt": (world.folder / "certs/ca.pem").read_text()},
+        "server": tls("server") | authority,
+        "node": tls("node") | authority,
         "keys": {"AWS_ACCESS_KEY_ID": stores.KEY, "AWS_SECRET_ACCESS_KEY": stores.SECRET},
         "passwords": {"admin.password": PASSWORD},
     }
 
 
-def mount_volumes(parts: dict[str, Any], secrets: Secrets) -> None:
+def mount_volumes(parts: dict[str, Any], secrets: Secrets, kind: str = "StatefulSet") -> None:
     """As the kubelet does: read-only, and readable by all users. /run is private to this process and its children."""
-    pod = parts["StatefulSet"]["spec"]["template"]["spec"]
+    pod = parts[kind]["spec"]["template"]["spec"]
     paths = {mount["name"]: Path(mount["mountPath"]) for mount in pod["containers"][0]["volumeMounts"]}
     maps = {parts["ConfigMap"]["metadata"]["name"]: parts["ConfigMap"]["data"]}
     for volume in pod["volumes"]:
@@ -79,7 +82,7 @@ def start_pods(folder: str, dns: discovery.Dns, values: dict[str, Any], secrets:
     ]
     kubernetes.publish(dns, pods, ready=[])
     for pod in pods:
-        pod.start()
+        pod.start(entrypoint=container.get("command"))
     probe = container["readinessProbe"]["httpGet"]
     [port] = [it["containerPort"] for it in container["ports"] if it["name"] == probe["port"]]
     for pod in pods:
@@ -95,9 +98,9 @@ def handshake(world: World, port: int, name: str) -> None:
         trust.wrap_socket(connection, server_hostname=name).close()
 
 
-def client(world: World, words: str, properties: str, text: str = "") -> subprocess.CompletedProcess[str]:
+def client(world: World, words: str, properties: str, text: str = "", server: str = f"{FIRST}:9092") -> subprocess.CompletedProcess[str]:
     (world.folder / "client.properties").write_text(f"ssl.ca.location=certs/ca.pem {properties}".replace(" ", "\n"))
-    command = [BINARY, *words.split(), "-b", f"{FIRST}:9092", "--command-config", "client.properties"]
+    command = [BINARY, *words.split(), "-b", server, "--command-config", "client.properties"]
     return subprocess.run(command, input=text, capture_output=True, text=True, cwd=world.folder, env={}, check=False)
 
 
@@ -136,4 +139,76 @@ def passwords(folder: str, dns: discovery.Dns) -> None:
         round_trip(world, f"security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 sasl.username=admin sasl.password={PASSWORD}")
 
 
-discovery.inside([tls_and_bucket, passwords])
+def run_job(values: dict[str, Any], secrets: Secrets) -> int:
+    parts = render(values)
+    mount_volumes(parts, secrets, "Job")
+    [container] = parts["Job"]["spec"]["template"]["spec"]["containers"]
+    variables = {it["name"]: it["value"] for it in container["env"]} | {"PATH": os.environ["PATH"]}
+    return subprocess.run(container["command"], env=variables, check=False, timeout=300).returncode
+
+
+def forward_node_ports(world: World, parts: dict[str, Any], pods: list[discovery.Node]) -> None:
+    [container] = parts["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    targets = {it["name"]: it["containerPort"] for it in container["ports"]}
+    addresses = {it.host: it.address for it in pods}
+    for name in [it for it in parts if it.endswith("-ext")]:
+        [port] = parts[name]["spec"]["ports"]
+        address = addresses[parts[name]["spec"]["selector"]["statefulset.kubernetes.io/pod-name"]]
+        world.start(name, ["socat", f"TCP-LISTEN:{port['nodePort']},bind=127.0.0.1,fork", f"TCP:{address}:{targets[port['targetPort']]}"], {})
+
+
+def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
+    ports = [31000, 31001, 31002]
+    values = {
+        "tls": TLS,
+        "sasl": {"secret": "users", "superUser": "root"},
+        "externalAccess": {"type": "NodePort", "addresses": [f"localhost:{it}" for it in ports]},
+        "rackAwareness": True,
+        "settings": {"super_users": "User:shop"},
+    }
+    with World(BINARY) as world:
+
+        def as_shop(words: str, password: str, text: str = "") -> subprocess.CompletedProcess[str]:
+            login = f"security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 sasl.username=shop sasl.password={password}"
+            return client(world, words, login, text, f"localhost:{ports[0]}")
+
+        users = {"root": "\ufeff a\\n \"b\" $(c) #é\r\n", "shop": "first-password\n"}
+        secrets = make_secrets(world) | {"users": users}
+        pods = start_pods(folder, dns, values, secrets)
+        forward_node_ports(world, render(values), pods)
+        # The test's DNS has no record for the Service itself. This file is private to the namespace.
+        with open("/etc/hosts", "a") as hosts:
+            hosts.write(f"{pods[1].address} chronik.kafka.svc\n")
+        equal(run_job(values, secrets), 0)
+        wait_until("the user can log in", lambda: as_shop("topic list", "first-password").returncode == 0)
+        brokers = json.loads(as_shop("cluster status --output json", "first-password").stdout)["nodes"]
+        equal([it["address"] for it in brokers], [f"localhost:{it}" for it in ports])
+        status = subprocess.check_output(["ip", "netns", "exec", pods[0].space, "curl", "-fsS", "--noproxy", "*", "127.0.0.1:9094/cluster/status"])
+        equal([it["rack"] for it in json.loads(status)["nodes"]], ["zone-0", "zone-1", "zone-2"])
+        records = "".join(f"{it}\n" for it in range(30))
+        for words in ["topic create orders --partitions 3", *(f"produce orders --partition {it}" for it in range(3))]:
+            equal(as_shop(words, "first-password", records).returncode, 0)
+
+        # A user without a password fails the Job, but does not hold up the others.
+        users |= {"empty": "", "shop": "second-password"}
+        equal(run_job(values, secrets), 1)
+        wait_until("the old password fails", lambda: as_shop("topic list", "first-password").returncode)
+        equal(sorted(as_shop("consume orders --from-beginning --until-end", "second-password").stdout.split()), sorted(records.split() * 3))
+
+    [container] = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    unlabelled = subprocess.run(container["command"] + container["args"], env={"CHRONIK_RACK": ""}, capture_output=True, text=True, check=False)
+    assert unlabelled.returncode and "disable rackAwareness" in unlabelled.stderr, unlabelled
+
+
+def registry(folder: str, dns: discovery.Dns) -> None:
+    start_pods(folder, dns, {"schemaRegistry": True, "settings": {"http_hosts": "schemas.example.test"}}, {})
+    for host in ["chronik", "chronik.kafka", "chronik.kafka.svc", "schemas.example.test"]:
+        request = urllib.request.Request(f"http://{FIRST}:8081/schemas/types", headers={"Host": f"{host}:8081"})
+        assert "AVRO" in json.load(urllib.request.urlopen(request, timeout=60))
+
+
+with tempfile.TemporaryDirectory() as programs:
+    # As in the image.
+    Path(programs, "chronik-server").symlink_to(BINARY)
+    os.environ["PATH"] = f"{programs}:{os.environ['PATH']}"
+    discovery.inside([tls_and_bucket, passwords, external_users_and_racks, registry])

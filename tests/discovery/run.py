@@ -115,8 +115,8 @@ class Node:
         for device in ("lo", "eth0"):
             ip("-n", self.space, "link", "set", device, "up")
 
-    def start(self, typed=""):
-        """`typed` is what an operator enters."""
+    def start(self, typed="", entrypoint=None):
+        """`typed` is what an operator enters. The command `entrypoint` replaces the binary."""
         ip("-n", self.space, "addr", "flush", "dev", "eth0", "scope", "global")
         ip("-n", self.space, "addr", "add", self.to_resolver, "dev", "eth0")
         prefix = "64" if ":" in self.address else "24"
@@ -128,7 +128,8 @@ class Node:
         environment = {**kept, **self.environment, **small, "CHRONIK_DATA_DIR": os.path.join(self.folder, "data")}
         there = ["nsenter", f"--net=/run/netns/{self.space}", "unshare", "--uts"]
         named = [*there, "sh", "-c", 'hostname "$0" && exec "$@"', self.host]
-        self.process = broker(BINARY, prefix=named, log=f"{self.folder}/log", env=environment, stdin=subprocess.PIPE)
+        *wrapper, program = entrypoint or [BINARY]
+        self.process = broker(program, prefix=named + wrapper, log=f"{self.folder}/log", env=environment, stdin=subprocess.PIPE)
         self.process.stdin.write(typed.encode())
         self.process.stdin.close()
 
@@ -242,6 +243,7 @@ class Kubernetes:
     def environment(self, number):
         [container] = self.set["spec"]["template"]["spec"]["containers"]
         fields = {"metadata.name": self.name(number), "metadata.namespace": self.NAMESPACE}
+        fields["metadata.labels['topology.kubernetes.io/zone']"] = f"zone-{number}"
         variables = {"KUBERNETES_SERVICE_HOST": "10.96.0.1"}
         for variable in container["env"]:
             if "fieldRef" in variable.get("valueFrom", {}):

@@ -1,12 +1,30 @@
 {{/* The lines of chronik.toml, or nothing. A JSON string, number or boolean is also valid TOML. */}}
 {{- define "chronik.config" }}
   {{- $settings := dict }}
-  {{- if .Values.tls.secret }}
-    {{- $_ := set $settings "listeners" "SSL://:9092" }}
-    {{- $_ := set $settings "ssl_keystore_location" "/run/chronik/tls" }}
-    {{- /* A TLS listener does not serve the HTTP API, which the commands `backup` and `cluster` need. */}}
+  {{- $fixed := list "node_id" "discovery_srv" "bootstrap_expect" "data_dir" "kafka_port" "metrics_port" "http_hosts" "shards" }}
+  {{- $protocol := include "chronik.protocol" . }}
+  {{- if ne $protocol "PLAINTEXT" }}
+    {{- $_ := set $settings "listeners" (print $protocol "://:9092") }}
+    {{- /* Such a listener does not serve the HTTP API, which the commands `backup` and `cluster` need. */}}
     {{- $_ := set $settings "admin_addr" "127.0.0.1" }}
     {{- $_ := set $settings "admin_port" 9094 }}
+  {{- end }}
+  {{- if .Values.tls.secret }}
+    {{- $_ := set $settings "ssl_keystore_location" "/run/chronik/tls" }}
+  {{- end }}
+  {{- if (.Values.sasl).secret }}
+    {{- $user := default "admin" .Values.sasl.superUser }}
+    {{- $_ := set $settings "initial_user" $user }}
+    {{- $_ := set $settings "initial_password_file" (print "/run/chronik/users/" $user) }}
+    {{- $fixed = concat $fixed (list "listeners" "initial_user" "initial_password_file") }}
+  {{- end }}
+  {{- if include "chronik.externalAddresses" . | fromJsonArray }}
+    {{- $_ := set $settings "listeners" (print $protocol "://:9092,EXTERNAL://:9095") }}
+    {{- $_ := set $settings "listener_security_protocol_map" (printf "%s:%s,EXTERNAL:%s" $protocol $protocol $protocol) }}
+    {{- $fixed = concat $fixed (list "listeners" "advertised_listeners" "listener_security_protocol_map") }}
+  {{- end }}
+  {{- if .Values.rackAwareness }}
+    {{- $fixed = concat $fixed (list "rack" "broker_rack") }}
   {{- end }}
   {{- if .Values.tls.nodeSecret }}
     {{- $_ := set $settings "raft.ssl_keystore_location" "/run/chronik/node-tls" }}
@@ -26,12 +44,20 @@
       {{- fail "bucket.name is empty, so nothing would be backed up: set it, or remove the other bucket values" }}
     {{- end }}
   {{- end }}
-  {{- $fixed := list "node_id" "discovery_srv" "bootstrap_expect" "data_dir" "kafka_port" "metrics_port" "http_hosts" "shards" }}
-  {{- range $key, $value := .Values.settings }}
+  {{- range $key, $value := omit (default dict .Values.settings) "http_hosts" }}
     {{- if has $key $fixed }}
       {{- fail (printf "the chart determines settings.%s: remove it" $key) }}
     {{- end }}
     {{- $_ := set $settings $key $value }}
+  {{- end }}
+  {{- if (.Values.sasl).secret }}
+    {{- $_ := set $settings "super_users" (list (print "User:" $settings.initial_user) $settings.super_users | compact | join ";") }}
+  {{- end }}
+  {{- range .Values.extraEnvVars }}
+    {{- $key := trimPrefix "CHRONIK_" .name | lower }}
+    {{- if and (hasPrefix "CHRONIK_" .name) (has $key (append $fixed "config")) | or (has .name (list "POD_NAME" "POD_NAMESPACE")) }}
+      {{- fail (printf "the chart determines %s: remove it from extraEnvVars" .name) }}
+    {{- end }}
   {{- end }}
   {{- range $key, $value := $settings }}
     {{- printf "%s = %s\n" $key (toJson $value) }}

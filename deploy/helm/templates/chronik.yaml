@@ -1,29 +1,35 @@
 {{- /* The comments in deploy/kubernetes/chronik.yaml explain these objects. Text from the values goes through toJson or toYaml. */}}
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" .Release.Name) }}
-  {{- fail "the release name becomes the Service name: use up to 52 lowercase letters, digits and hyphens, and start with a letter" }}
+{{- $app := include "chronik.name" . }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $app) }}
+  {{- fail "the release name or fullnameOverride becomes the Service name: use up to 52 lowercase letters, digits and hyphens, and start with a letter" }}
 {{- end }}
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.bootstrapExpect)) }}
   {{- fail "replicas is below bootstrapExpect, so the cluster would never bootstrap: set both to the initial number of pods" }}
 {{- end }}
-{{- $name := toJson .Release.Name }}
+{{- $name := toJson $app }}
 {{- $config := include "chronik.config" . }}
-{{- $service := print .Release.Name ".$(POD_NAMESPACE).svc" }}
+{{- $external := include "chronik.externalAddresses" . | fromJsonArray }}
+{{- $service := print $app ".$(POD_NAMESPACE).svc" }}
 {{- $hosts := list (print "$(POD_NAME)." $service ".cluster.local") }}
 {{- if .Values.schemaRegistry }}
-  {{- $hosts = concat $hosts (list .Release.Name $service (print $service ".cluster.local")) }}
+  {{- $hosts = concat $hosts (list $app (print $app ".$(POD_NAMESPACE)") $service (print $service ".cluster.local")) }}
 {{- end }}
+{{- with (.Values.settings).http_hosts }}{{ $hosts = append $hosts . }}{{ end }}
+{{- $annotations := deepCopy (default dict .Values.podAnnotations) }}
+{{- $envFrom := default list .Values.extraEnvFrom }}
+{{- with .Values.bucket.credentialsSecret }}{{ $envFrom = prepend $envFrom (dict "secretRef" (dict "name" .)) }}{{ end }}
 {{- $volumes := list }}
 {{- if $config }}
-  {{- $volumes = append $volumes (dict "name" "config" "configMap" (dict "name" .Release.Name)) }}
+  {{- /* A change of the settings causes a rolling restart. */}}
+  {{- $_ := set $annotations "checksum/config" (print $config (join "," $external) | sha256sum) }}
+  {{- $volumes = append $volumes (dict "name" "config" "configMap" (dict "name" $app)) }}
 {{- end }}
-{{- range $volume, $secret := dict "tls" .Values.tls.secret "node-tls" .Values.tls.nodeSecret "files" .Values.filesSecret }}
+{{- range $volume, $secret := dict "tls" .Values.tls.secret "node-tls" .Values.tls.nodeSecret "files" .Values.filesSecret "users" (.Values.sasl).secret }}
   {{- if $secret }}{{ $volumes = append $volumes (dict "name" $volume "secret" (dict "secretName" $secret)) }}{{ end }}
 {{- end }}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
+metadata: {{- include "chronik.metadata" (list $ dict) | trim | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -38,9 +44,7 @@ spec:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
+metadata: {{- include "chronik.metadata" (list $ dict) | trim | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
@@ -48,9 +52,7 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
+metadata: {{- include "chronik.metadata" (list $ dict) | trim | nindent 2 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
@@ -59,29 +61,18 @@ spec:
   selector:
     matchLabels: {app: {{ $name }}}
   template:
-    metadata:
-      labels: {app: {{ $name }}}
-      {{- if $config }}
-      # A change of the settings causes a rolling restart.
-      annotations: {checksum/config: {{ sha256sum $config | toJson }}}
-      {{- end }}
+    metadata: {{- include "chronik.metadata" (list $ (dict "isPod" true "labels" .Values.podLabels "annotations" $annotations)) | trim | nindent 6 }}
     spec:
-      enableServiceLinks: false
-      automountServiceAccountToken: false
+      {{- include "chronik.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 30
-      {{- range $key, $value := pick .Values "imagePullSecrets" "serviceAccountName" "nodeSelector" "tolerations" }}
-      {{- if $value }}
-      {{ $key }}: {{ toJson $value }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
       {{- end }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {{ toJson .Values.seccompProfile }}
       affinity:
+        {{- range $key, $value := .Values.affinity }}
+        {{ $key }}: {{ toJson $value }}
+        {{- end }}
+        {{- if not (hasKey (default dict .Values.affinity) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -94,16 +85,25 @@ spec:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
                   matchLabels: {app: {{ $name }}}
+        {{- end }}
       containers:
         - name: chronik
-          image: {{ toJson .Values.image }}
+          {{- include "chronik.container" . | nindent 10 }}
+          {{- if .Values.rackAwareness }}
+          command:
+            - sh
+            - -c
+            - |
+              : "${CHRONIK_RACK:?the pod has no label topology.kubernetes.io/zone. Use Kubernetes 1.35 or later and label its nodes, or disable rackAwareness}"
+              exec chronik-server "$0"
+          {{- end }}
           args: [standalone]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - {name: CHRONIK_DISCOVERY_SRV, value: {{ .Release.Name }}.$(POD_NAMESPACE).svc}
+            - {name: CHRONIK_DISCOVERY_SRV, value: {{ $app }}.$(POD_NAMESPACE).svc}
             - {name: CHRONIK_BOOTSTRAP_EXPECT, value: {{ quote .Values.bootstrapExpect }}}
             - {name: CHRONIK_DATA_DIR, value: /data}
             - {name: CHRONIK_METRICS_PORT, value: "9404"}
@@ -111,16 +111,25 @@ spec:
             - name: CHRONIK_SHARDS
               valueFrom: {resourceFieldRef: {resource: requests.cpu}}
             {{- if $config }}
-            - {name: CHRONIK_CONFIG, value: /run/chronik/config/chronik.toml}
+            - {name: CHRONIK_CONFIG, value: /run/chronik/config/{{ if $external }}$(POD_NAME){{ else }}chronik{{ end }}.toml}
             {{- end }}
-          {{- with .Values.bucket.credentialsSecret }}
-          envFrom:
-            - secretRef: {name: {{ toJson . }}}
+            {{- if .Values.rackAwareness }}
+            - name: CHRONIK_RACK
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
+            {{- range .Values.extraEnvVars }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with $envFrom }}
+          envFrom: {{ toJson . }}
           {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: chronik-raft, containerPort: 9093}
             - {name: metrics, containerPort: 9404}
+            {{- if $external }}
+            - {name: external, containerPort: 9095}
+            {{- end }}
           livenessProbe:
             httpGet: {path: /health/live, port: metrics}
             initialDelaySeconds: 10
@@ -132,10 +141,6 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- range $volumes }}
@@ -160,18 +165,18 @@ spec:
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
-data: {{- dict "chronik.toml" $config | toYaml | nindent 2 }}
+metadata: {{- include "chronik.metadata" (list $ dict) | trim | nindent 2 }}
+{{- $files := dict "chronik.toml" $config }}
+{{- range $ordinal, $address := $external }}
+  {{- $_ := set $files (printf "%s-%d.toml" $app $ordinal) (printf "%sadvertised_listeners = \"EXTERNAL://%s\"\n" $config $address) }}
+{{- end }}
+data: {{- toYaml $files | nindent 2 }}
 {{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $name }}
-  labels: {{ merge (dict) (.Values.serviceMonitor.labels | default dict) (dict "app" .Release.Name) | toJson }}
+metadata: {{- include "chronik.metadata" (list $ (dict "labels" .Values.serviceMonitor.labels)) | trim | nindent 2 }}
 spec:
   selector:
     matchLabels: {app: {{ $name }}}
@@ -180,5 +185,5 @@ spec:
       interval: {{ toJson .Values.serviceMonitor.interval }}
       # The alert rules and dashboards need one job per cluster, with a name that starts with `chronik`.
       relabelings:
-        - {action: replace, targetLabel: job, replacement: {{ printf "chronik/%s/%s" .Release.Namespace .Release.Name | toJson }}}
+        - {action: replace, targetLabel: job, replacement: {{ printf "chronik/%s/%s" .Release.Namespace $app | toJson }}}
 {{- end }}

@@ -1,0 +1,46 @@
+{{- if (.Values.sasl).secret }}
+{{- $settings := default dict .Values.settings }}
+{{- if not (or .Values.tls.nodeSecret (eq (get $settings "raft.trusted_network" | toString) "true")) }}
+  {{- fail "the Raft port would bypass sasl.secret: set tls.nodeSecret, or restrict port 9093 with a NetworkPolicy and set raft.trusted_network in settings" }}
+{{- end }}
+{{- $mechanism := default "SCRAM-SHA-512" $settings.sasl_enabled_mechanisms | toString | upper | regexFind "SCRAM-SHA-(256|512)|PLAIN" }}
+{{- $app := include "chronik.name" . }}
+{{- /* A Job is immutable, so each upgrade gets a new one. As a hook, it would run only once a parent chart's pods are ready, which may need its users. */}}
+{{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
+apiVersion: batch/v1
+kind: Job
+metadata: {{- include "chronik.metadata" (list $ (dict "name" (printf "%s-users-%s" (trunc 48 $app) $hash))) | trim | nindent 2 }}
+spec:
+  # The brokers may still be starting, or in a rolling restart.
+  backoffLimit: 30
+  template:
+    {{- /* The brokers' Service and disruption budget must not select this pod. */}}
+    metadata: {{- include "chronik.metadata" (list $ (dict "isPod" true "labels" (dict "app" (print $app "-users")))) | trim | nindent 6 }}
+    spec:
+      {{- include "chronik.pod" . | nindent 6 }}
+      restartPolicy: OnFailure
+      containers:
+        - name: users
+          {{- include "chronik.container" . | nindent 10 }}
+          command: [sh, -c, {{ .Files.Get "create-users.sh" | toJson }}]
+          env:
+            - {name: CHRONIK_BOOTSTRAP_SERVER, value: {{ printf "%s.%s.svc:9092" $app .Release.Namespace | toJson }}}
+            - {name: PROTOCOL, value: {{ include "chronik.protocol" . }}}
+            - {name: MECHANISM, value: {{ required "sasl.secret needs SCRAM or PLAIN in settings.sasl_enabled_mechanisms" $mechanism }}}
+            - {name: SUPER_USER, value: {{ default "admin" .Values.sasl.superUser | toJson }}}
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {cpu: "1", memory: 128Mi}
+          volumeMounts:
+            - {name: users, mountPath: /run/chronik/users, readOnly: true}
+            {{- if .Values.tls.secret }}
+            - {name: trust, mountPath: /run/chronik/trust, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: users, secret: {secretName: {{ toJson .Values.sasl.secret }}}}
+        {{- with .Values.tls.secret }}
+        - {name: trust, secret: {secretName: {{ toJson . }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+{{- else if (.Values.sasl).superUser }}
+  {{- fail "sasl.secret is empty, so clients would not be authenticated: set it, or remove sasl.superUser" }}
+{{- end }}
