@@ -30,13 +30,16 @@ tls:
 sasl:
   # A Secret whose keys are user names and whose values are passwords. Clients must then log in, by
   # default with SCRAM-SHA-512, and the HTTP API moves to localhost:9094. It needs tls.nodeSecret.
+  # Setting it later interrupts all clients.
   # At each installation and upgrade, a Job creates these users and sets their passwords; it deletes
-  # none. It trusts ca.crt in tls.secret, or else the public certificate authorities.
+  # none. It trusts ca.crt in tls.secret, or else the public certificate authorities. Its pod has
+  # the label app=RELEASE-users, and the common labels and annotations.
   # Give the users ACLs with `chronik-server acl create`, or add them to settings.super_users.
   # The commands `cluster`, `backup` and `link` also need settings.admin_token_file.
   secret: ""
   # The user as whom the Job logs in; `admin` by default. The Secret must contain it.
   # Change its password with `chronik-server user alter` first, and then in the Secret.
+  # In a cluster that has users, it must be one of them.
   superUser: ""
 
 # For clients outside Kubernetes, set `domain` or `addresses`. Each pod then gets a Service POD-ext,
@@ -45,11 +48,13 @@ externalAccess:
   # Each pod advertises POD.DOMAIN:9092. Its Service has the annotation that ExternalDNS reads.
   domain: ""
   # One HOST:PORT for each pod, in their order. The port becomes the Service's port and node port.
+  # Node ports usually range from 30000 to 32767. Any change here causes a rolling restart.
   addresses: []
   # LoadBalancer (the default), NodePort, or ClusterIP behind your own proxy.
+  # Without `sasl`, anyone who reaches a node port has full access.
   type: ""
   annotations: {}
-  # The networks that may reach the load balancers. Required unless clients are authenticated.
+  # The networks that may reach the load balancers. They need this, or TLS and authentication.
   sourceRanges: []
 
 # Makes each pod's zone its rack. Kubernetes 1.35 and later copy topology.kubernetes.io/zone from
@@ -109,6 +114,7 @@ topologySpreadConstraints: []
 affinity: {}
 # Each key replaces that of the default security context, and "" removes it. To let the platform
 # choose the user, set {runAsUser: "", runAsGroup: "", fsGroup: ""}.
+# To change the user of existing volumes, also set fsGroupChangePolicy: Always.
 podSecurityContext: {}
 containerSecurityContext: {}
 # For io_uring, copy deploy/seccomp.json to /var/lib/kubelet/seccomp/chronik.json on every machine, and use

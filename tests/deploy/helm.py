@@ -74,7 +74,8 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"sasl": {"secret": "a"}}, "set tls.nodeSecret"),
     ({"sasl": {"superUser": "a"}}, "sasl.secret is empty"),
     ({"externalAccess": {"type": "LoadBalancer"}}, "set externalAccess.domain"),
-    ({"externalAccess": {"domain": "a"}}, "set sasl.secret or externalAccess.sourceRanges"),
+    ({"externalAccess": {"domain": "a"}}, "externalAccess.sourceRanges"),
+    ({"externalAccess": {"domain": "a"}, "sasl": {"secret": "a"}, "tls": {"nodeSecret": "a"}}, "externalAccess.sourceRanges"),
     ({"externalAccess": {"domain": "a", "type": "NodePort"}}, "needs externalAccess.addresses"),
     ({"externalAccess": {"addresses": ["a:1", "a:2"]}}, "fewer entries than replicas"),
     ({"externalAccess": {"addresses": ["a:1", "a:1", "a:1"], "type": "ClusterIP"}}, "addresses"),
@@ -155,6 +156,8 @@ def check_every_value(folder: Path) -> None:
     equal(external["metadata"]["annotations"], {"note": TEXT, "balancer": TEXT, "external-dns.alpha.kubernetes.io/hostname": "orders-4.example.test"})
     equal(external["spec"]["loadBalancerSourceRanges"], ["10.0.0.0/8"])
     assert "EXTERNAL://orders-4.example.test:9092" in parts["ConfigMap"]["data"]["orders-4.toml"]
+    # Scaling restarts no pod.
+    equal(render(EVERY_VALUE | {"replicas": 6}, "orders")["StatefulSet"]["spec"]["template"], spec["template"])
     assert {"name": "CHRONIK_BOOTSTRAP_EXPECT", "value": "4"} in container["env"], container["env"]
     equal({"size": claim["resources"]["requests"]["storage"], "className": claim["storageClassName"]}, EVERY_VALUE["storage"])
     equal(container["envFrom"], [{"secretRef": {"name": "1.0"}}, *EVERY_VALUE["extraEnvFrom"]])

@@ -191,6 +191,8 @@ def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
 
         # A user without a password fails the Job, but does not hold up the others.
         users |= {"empty": "", "shop": "second-password"}
+        # The super user has no credential for a mechanism that is added later.
+        values["settings"]["sasl_enabled_mechanisms"] = "SCRAM-SHA-256,SCRAM-SHA-512"
         equal(run_job(values, secrets), 1)
         wait_until("the old password fails", lambda: as_shop("topic list", "first-password").returncode)
         equal(sorted(as_shop("consume orders --from-beginning --until-end", "second-password").stdout.split()), sorted(records.split() * 3))

@@ -21,7 +21,8 @@
 {{- $volumes := list }}
 {{- if $config }}
   {{- /* A change of the settings causes a rolling restart. */}}
-  {{- $_ := set $annotations "checksum/config" (print $config (join "," $external) | sha256sum) }}
+  {{- $advertised := default (.Values.externalAccess).domain (.Values.externalAccess).addresses | join "," }}
+  {{- $_ := set $annotations "checksum/config" (print $config $advertised | sha256sum) }}
   {{- $volumes = append $volumes (dict "name" "config" "configMap" (dict "name" $app)) }}
 {{- end }}
 {{- range $volume, $secret := dict "tls" .Values.tls.secret "node-tls" .Values.tls.nodeSecret "files" .Values.filesSecret "users" (.Values.sasl).secret }}

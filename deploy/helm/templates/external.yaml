@@ -2,7 +2,7 @@
 {{- $external := default dict .Values.externalAccess }}
 {{- $addresses := include "chronik.externalAddresses" . | fromJsonArray }}
 {{- $type := default "LoadBalancer" $external.type }}
-{{- $authenticates := or (.Values.sasl).secret (and .Values.tls.secret (eq (toString (.Values.settings).ssl_client_auth) "required")) }}
+{{- $isSecure := and .Values.tls.secret (or (.Values.sasl).secret (eq (toString (.Values.settings).ssl_client_auth) "required")) }}
 {{- if and $external.domain $external.addresses }}
   {{- fail "set either externalAccess.domain or externalAccess.addresses" }}
 {{- else if and (eq $type "NodePort") (not $external.addresses) }}
@@ -11,8 +11,8 @@
   {{- fail "no pod has an external address: set externalAccess.domain or externalAccess.addresses" }}
 {{- else if and $external.sourceRanges (ne $type "LoadBalancer") }}
   {{- fail "externalAccess.sourceRanges restricts only the type LoadBalancer: remove it" }}
-{{- else if and $addresses (eq $type "LoadBalancer") (not $authenticates) (not $external.sourceRanges) }}
-  {{- fail "anyone who reaches the load balancers would have full access: set sasl.secret or externalAccess.sourceRanges" }}
+{{- else if and $addresses (eq $type "LoadBalancer") (not $isSecure) (not $external.sourceRanges) }}
+  {{- fail "the load balancers may be public: set both tls.secret and sasl.secret, or set externalAccess.sourceRanges" }}
 {{- end }}
 {{- $app := include "chronik.name" . }}
 {{- $ports := list }}

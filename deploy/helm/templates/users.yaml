@@ -3,7 +3,8 @@
 {{- if not (or .Values.tls.nodeSecret (eq (get $settings "raft.trusted_network" | toString) "true")) }}
   {{- fail "the Raft port would bypass sasl.secret: set tls.nodeSecret, or restrict port 9093 with a NetworkPolicy and set raft.trusted_network in settings" }}
 {{- end }}
-{{- $mechanism := default "SCRAM-SHA-512" $settings.sasl_enabled_mechanisms | toString | upper | regexFind "SCRAM-SHA-(256|512)|PLAIN" }}
+{{- $enabled := default "SCRAM-SHA-512" $settings.sasl_enabled_mechanisms | toString | upper }}
+{{- $mechanisms := regexFindAll "SCRAM-SHA-(256|512)|PLAIN" $enabled -1 | join " " }}
 {{- $app := include "chronik.name" . }}
 {{- /* A Job is immutable, so each upgrade gets a new one. As a hook, it would run only once a parent chart's pods are ready, which may need its users. */}}
 {{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
@@ -18,6 +19,9 @@ spec:
     metadata: {{- include "chronik.metadata" (list $ (dict "isPod" true "labels" (dict "app" (print $app "-users")))) | trim | nindent 6 }}
     spec:
       {{- include "chronik.pod" . | nindent 6 }}
+      {{- with (.Values.affinity).nodeAffinity }}
+      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- end }}
       restartPolicy: OnFailure
       containers:
         - name: users
@@ -26,7 +30,7 @@ spec:
           env:
             - {name: CHRONIK_BOOTSTRAP_SERVER, value: {{ printf "%s.%s.svc:9092" $app .Release.Namespace | toJson }}}
             - {name: PROTOCOL, value: {{ include "chronik.protocol" . }}}
-            - {name: MECHANISM, value: {{ required "sasl.secret needs SCRAM or PLAIN in settings.sasl_enabled_mechanisms" $mechanism }}}
+            - {name: MECHANISMS, value: {{ required "sasl.secret needs SCRAM or PLAIN in settings.sasl_enabled_mechanisms" $mechanisms }}}
             - {name: SUPER_USER, value: {{ default "admin" .Values.sasl.superUser | toJson }}}
           resources:
             requests: {cpu: 100m, memory: 128Mi}
