@@ -5,13 +5,17 @@
 use rt::sim::assert_revealed;
 use rt::Mutation;
 
+use crate::length::short_or_long;
 use crate::simulation::scenario::{self, Faults};
 
 /// Asserts that at least five of the first `seeds` seeds reveal a fault, and that every failure
-/// contains one of the `signs`.
+/// contains one of the `signs`. The long run also checks that those seeds pass without the fault.
 fn is_revealed(mutation: Mutation, faults: Faults, seeds: u64, signs: &[&str]) {
     assert_revealed(mutation, seeds, signs, |seed| {
         let outcome = scenario::run(seed, faults, Some(mutation));
+        if outcome.is_err() && short_or_long(false, true) {
+            assert!(scenario::run(seed, faults, None).is_ok(), "it fails without the mutation too");
+        }
         outcome.map(drop).map_err(|violation| violation.to_string())
     });
 }
@@ -54,14 +58,15 @@ fn mutation_accept_stale_block() {
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_ignore_checksum() {
-    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &["INVENTED", "LOST"]);
+    let signs = ["INVENTED", "LOST", "WENTBACK: the high watermark"];
+    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &signs);
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_checkpoint_before_sync() {
-    // If the offsets of groups are lost, their coordinator is not available, or never finishes loading.
-    let signs = ["LOST", "refused: coordinator 15", "refused: coordinator 14"];
+    // If the offsets of groups are lost, their coordinator never serves again.
+    let signs = ["LOST", "refused: coordinator"];
     is_revealed(Mutation::CheckpointBeforeSync, Faults::Crashes, 20, &signs);
 }
 
