@@ -82,6 +82,8 @@ pub struct LogContext {
     /// How fast the current round writes.
     pub(super) round_pace: RoundPace,
     pub(super) keeping: Cell<Option<Keeping>>,
+    /// Held while a round copies the batches of a hole to the cache, which needs no disk.
+    pub(super) caching: Semaphore,
     /// Segment writes in flight to each disk.
     writes: Vec<Semaphore>,
     pub(super) disk_budget: DiskBudget,
@@ -164,6 +166,7 @@ impl LogContext {
             lanes: Lanes::default(),
             round_pace: RoundPace::default(),
             keeping: Cell::default(),
+            caching: Semaphore::new(1),
             writes,
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),

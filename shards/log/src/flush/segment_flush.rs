@@ -294,7 +294,9 @@ impl Flusher {
         let (context, count, mut full) = (&self.context, partitions.len(), Vec::new());
         // The index files of a group are open beside the segments that the shard keeps open.
         let files = context.options.open_files_max / 8 / context.files.disks.count();
-        let width = if count > MANY_PARTITIONS { WIDTH_FOR_MANY } else { WIDTH };
+        // A round that keeps WAL files writes little to any partition.
+        let many = if context.keeping.get().is_some() { GROUP_MAX } else { MANY_PARTITIONS };
+        let width = if count > many { WIDTH_FOR_MANY } else { WIDTH };
         while !partitions.is_empty() {
             let is_slow = context.pace_slow_partitions(count, &partitions[0].identity).await;
             let size = if is_slow { width } else { files.clamp(WIDTH, GROUP_MAX) };

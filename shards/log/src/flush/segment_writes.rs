@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rt::{File, Mutation, StorageMutation};
@@ -28,6 +29,8 @@ use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
 /// The most that is read back from the WAL at once for one partition.
 const READ_BACK_BATCHES: usize = 32;
 const READ_BACK_BYTES: usize = 512 << 10;
+/// The shortest pause after a copy that only the cache gets.
+const COPY_PAUSE_MIN: Duration = Duration::from_micros(50);
 
 /// The writes for a partition, which must be synced and then applied to its state.
 pub(super) struct Written {
@@ -160,8 +163,9 @@ async fn write_segment(
             Some(hole) => {
                 let Range { start, end } = hole.positions;
                 holes.entry(base).or_insert(hole);
-                write_run(partition, segment, &in_memory(segment, run.slice(start..end)), None)
-                    .await?;
+                let cached = in_memory(segment, run.slice(start..end));
+                let _alone = partition.context.caching.acquire(1).await;
+                write_run(partition, segment, &cached, None).await?;
                 vec![run.slice(run.position..start), run.slice(end..run.end)]
             }
         };
@@ -207,6 +211,7 @@ async fn write_run(
     let (mut pieces, mut loaded) = (&run.pieces[..], VecDeque::new());
     let mut current: Bytes = Bytes::new();
     while position < end {
+        let began = context.shard.now();
         let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
         let length = (end - position).min(most) as usize;
         let mut buf = context.files.cache.buffer(length);
@@ -229,7 +234,12 @@ async fn write_run(
             Some(file) => {
                 buf = context.write_for_round(&partition.identity, file, buf, position).await?
             }
-            None => context.shard.yield_now().await,
+            // Requests get as much time as the copy took. After a mere yield, each of a request's
+            // steps would wait for another copy.
+            None => {
+                let took = context.shard.now().saturating_since(began);
+                context.shard.sleep(took.max(COPY_PAUSE_MIN)).await
+            }
         }
         // These batches are committed, so a repeated round writes the same bytes.
         let bytes = buf.freeze().slice(..unpadded);

@@ -236,3 +236,25 @@ fn holes_without_their_bytes_are_revealed() {
         });
     }
 }
+
+#[test]
+fn a_round_pauses_between_its_copies_to_the_cache() {
+    rt::sim::run(1, |shard| async move {
+        let options = LogOptions { write_bytes: 4096, ..LogOptions::default() };
+        let bench = Bench::start(shard.clone(), Rc::default(), options).await;
+        bench.context.set_keeping(Some(Keeping::default()));
+        let partition = bench.open(0, SegmentConfig::default()).await;
+        for _ in 0..40 {
+            partition.batch(1, 3_000, 1);
+        }
+        let Bench { context, flusher, .. } = bench;
+        shard.spawn(async move { flusher.round().await.unwrap() }).detach();
+        while context.stats().rounds == 0 {
+            let before = context.files.cache.bytes();
+            shard.sleep(Duration::from_micros(20)).await;
+            let copied = context.files.cache.bytes() - before;
+            assert!(copied <= 2 * 4096, "{copied} bytes without a pause");
+        }
+        assert!(context.kept().live_bytes > 30_000 && context.files.cache.bytes() > 110_000);
+    });
+}
