@@ -66,7 +66,8 @@ fn mutation_ignore_checksum() {
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_checkpoint_before_sync() {
     // If the offsets of groups are lost, their coordinator never serves again.
-    let signs = ["LOST", "refused: coordinator"];
+    let signs =
+        ["LOST", "refused: coordinator 14", "refused: coordinator 15", "refused: coordinator 16"];
     is_revealed(Mutation::CheckpointBeforeSync, Faults::Crashes, 20, &signs);
 }
 
