@@ -31,6 +31,8 @@ const READ_BACK_BATCHES: usize = 32;
 const READ_BACK_BYTES: usize = 512 << 10;
 /// The shortest pause after a copy that only the cache gets.
 const COPY_PAUSE_MIN: Duration = Duration::from_micros(50);
+/// A copy takes longer only if the process was stopped meanwhile.
+const COPY_PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// The writes for a partition, which must be synced and then applied to its state.
 pub(super) struct Written {
@@ -164,7 +166,6 @@ async fn write_segment(
                 let Range { start, end } = hole.positions;
                 holes.entry(base).or_insert(hole);
                 let cached = in_memory(segment, run.slice(start..end));
-                let _alone = partition.context.caching.acquire(1).await;
                 write_run(partition, segment, &cached, None).await?;
                 vec![run.slice(run.position..start), run.slice(end..run.end)]
             }
@@ -211,6 +212,7 @@ async fn write_run(
     let (mut pieces, mut loaded) = (&run.pieces[..], VecDeque::new());
     let mut current: Bytes = Bytes::new();
     while position < end {
+        let _alone = if file.is_none() { Some(context.caching.acquire(1).await) } else { None };
         let began = context.shard.now();
         let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
         let length = (end - position).min(most) as usize;
@@ -238,7 +240,8 @@ async fn write_run(
             // steps would wait for another copy.
             None => {
                 let took = context.shard.now().saturating_since(began);
-                context.shard.sleep(took.max(COPY_PAUSE_MIN)).await
+                context.note_progress(&partition.identity);
+                context.shard.sleep(took.clamp(COPY_PAUSE_MIN, COPY_PAUSE_MAX)).await
             }
         }
         // These batches are committed, so a repeated round writes the same bytes.
