@@ -344,26 +344,15 @@ fn the_store_is_the_bottom_of_the_log_and_alone_reads_segments() {
 }
 
 #[test]
-fn only_the_admin_crate_builds_administrative_requests() {
-    let of_records = ["Produce", "Fetch", "ApiVersions", "InitProducerId"];
-    let of_members = [
-        "ShareGroupHeartbeat",
-        "ShareFetch",
-        "ShareAcknowledge",
-        "JoinGroup",
-        "SyncGroup",
-        "Heartbeat",
-        "LeaveGroup",
-        "OffsetCommit",
-        "OffsetFetch",
-    ];
+fn only_the_client_and_admin_crates_build_requests() {
     let mut problems = Vec::new();
     for (name, source) in sources(|it| it.starts_with("app/") || it.starts_with("console/src/")) {
         let code = shipped(&source);
         for (end, _) in code.match_indices("Request::default") {
             let api = code[..end].rsplit(|it: char| !it.is_alphanumeric()).next().unwrap();
-            let is_member = name.starts_with("app/src/cli/consume/") && of_members.contains(&api);
-            if !is_member && !of_records.contains(&api) {
+            let is_of_records = ["Produce", "Fetch", "InitProducerId"].contains(&api);
+            let is_bench = is_of_records && name.starts_with("app/src/cli/bench/");
+            if !is_bench && api != "ApiVersions" {
                 problems.push(format!("{name}:{}: {api}Request", line_of(&code, end)));
             }
         }

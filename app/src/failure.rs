@@ -56,11 +56,6 @@ impl Failure {
         Failure { exit, message, details, hint: None, is_disconnect: false, code: None }
     }
 
-    pub fn disconnect(mut self) -> Failure {
-        self.is_disconnect = true;
-        self
-    }
-
     /// A failure without a message, because the command has already printed everything.
     pub fn silent(exit: Exit) -> Failure {
         Failure::new(exit, "")

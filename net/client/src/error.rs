@@ -47,6 +47,11 @@ impl Error {
         }
     }
 
+    /// A retry may succeed after the metadata is refreshed.
+    pub fn is_transient(&self) -> bool {
+        self.is_retriable() || matches!(self, Error::UnknownBroker(_))
+    }
+
     /// A connection was lost, or none could be made. Perhaps only one broker is down.
     pub fn is_disconnect(&self) -> bool {
         match self {
@@ -70,4 +75,13 @@ pub fn checked(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), 
         0 => Ok(()),
         code => Err(Error::Refused { what: what.to_owned(), code, message: message.cloned() }),
     }
+}
+
+pub(crate) fn refusal(what: impl Into<String>, code: i16) -> Error {
+    Error::Refused { what: what.into(), code, message: None }
+}
+
+/// An error that the client has found itself.
+pub(crate) fn explained(what: String, code: ErrorCode, message: &str) -> Error {
+    Error::Refused { what, code: code.code(), message: Some(crate::text(message)) }
 }

@@ -1,10 +1,15 @@
-//! The Kafka client of the command line, the console and features: routing, retries and versions.
+//! The Kafka client of the command line, the console and features: routing, retries, versions and records.
 //!
 //! [`Cluster`] is what an operation needs to reach brokers. [`Session`] provides it over sockets, and the console
 //! within the broker. Nothing here is global, so one process can use several clusters. A client belongs to one shard.
 
 mod credentials;
 mod error;
+pub mod fetch;
+pub mod group;
+mod in_flight;
+pub mod metadata;
+pub mod produce;
 mod requests;
 mod session;
 
@@ -21,6 +26,9 @@ pub use requests::Sent;
 pub use session::{leaders_of, Session, CONNECT_LIMIT};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pause of producers and consumers after a retriable error, and how long they keep trying.
+pub const BACKOFF: Duration = Duration::from_millis(200);
+pub const OUTAGE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The leader of each partition of a topic, if it has one.
 pub type Leaders = BTreeMap<i32, Option<i32>>;
@@ -72,11 +80,7 @@ pub async fn with_retries<C: Cluster, T>(
 
 /// The partitions of each broker that leads any.
 pub fn by_leader(leaders: &Leaders) -> BTreeMap<i32, Vec<i32>> {
-    let mut led = BTreeMap::<i32, Vec<i32>>::new();
-    for (partition, leader) in leaders {
-        leader.iter().for_each(|leader| led.entry(*leader).or_default().push(*partition));
-    }
-    led
+    metadata::grouped(leaders.iter().filter_map(|(number, leader)| leader.zip(Some(*number))))
 }
 
 /// Any of the string types of Kafka's messages.

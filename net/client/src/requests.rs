@@ -46,6 +46,10 @@ sent! {
     AlterPartitionReassignments AlterPartitionReassignmentsRequest 0..=0;
     ListPartitionReassignments ListPartitionReassignmentsRequest 0..=0;
     FindCoordinator FindCoordinatorRequest 1..=3;
+    JoinGroup JoinGroupRequest 7..=9;
+    SyncGroup SyncGroupRequest 5..=5;
+    Heartbeat HeartbeatRequest 4..=4;
+    LeaveGroup LeaveGroupRequest 4..=5;
     ListGroups ListGroupsRequest 4..=5;
     DescribeGroups DescribeGroupsRequest 5..=6;
     ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1;

@@ -3,7 +3,7 @@
 //! A request takes its connection, and returns it with the response. So a connection whose request has failed or was
 //! dropped is closed, and the next request opens another. A session never repeats a request.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::marker::PhantomData;
@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-const RESPONSE_LIMIT: Duration = Duration::from_secs(40);
+pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(40);
 
 /// A host and a port.
 type Address = (String, u16);
@@ -39,6 +39,8 @@ pub struct Session<E = Error> {
     brokers: RefCell<BTreeMap<i32, Address>>,
     /// The one without a broker is for the requests that any broker takes.
     connections: RefCell<BTreeMap<Option<i32>, Connection>>,
+    /// The known address that such requests try first.
+    preferred: Cell<usize>,
     error: PhantomData<E>,
 }
 
@@ -56,14 +58,41 @@ impl<E: ClusterError> Session<E> {
         bootstrap: Vec<Address>,
         credentials: Arc<Credentials>,
     ) -> Result<Self, E> {
-        let (brokers, connections, error) = Default::default();
-        let session = Session { shard, credentials, bootstrap, brokers, connections, error };
+        let (brokers, connections, preferred, error) = Default::default();
+        let session =
+            Session { shard, credentials, bootstrap, brokers, connections, preferred, error };
         session.reconnect().await.map(|()| session)
+    }
+
+    /// A session with the same cluster, and no connections yet.
+    pub(crate) fn fork(&self) -> Session {
+        Session {
+            shard: self.shard.clone(),
+            credentials: self.credentials.clone(),
+            bootstrap: self.bootstrap.clone(),
+            brokers: self.brokers.clone(),
+            connections: RefCell::default(),
+            preferred: self.preferred.clone(),
+            error: PhantomData,
+        }
+    }
+
+    pub(crate) fn with_plain_errors(self) -> Session {
+        Session { connections: self.connections.take().into(), ..self.fork() }
+    }
+
+    pub(crate) fn prefer_another_broker(&self) {
+        self.connections.borrow_mut().remove(&None);
+        self.preferred.update(|index| index + 1);
+    }
+
+    pub(crate) fn disconnect(&self) {
+        self.connections.borrow_mut().clear();
     }
 
     /// Replaces all connections. Any broker will do that is known by now.
     pub async fn reconnect(&self) -> Result<(), E> {
-        self.connections.borrow_mut().clear();
+        self.disconnect();
         let connection = self.take(None).await?;
         self.connections.borrow_mut().insert(None, connection);
         Ok(())
@@ -81,9 +110,37 @@ impl<E: ClusterError> Session<E> {
         version: i16,
     ) -> Result<R::Response, E> {
         let mut connection = self.take(broker).await?;
-        let response = connection.call(&self.shard, request, version).await?;
+        let response = connection.call(&self.shard, request, version, RESPONSE_LIMIT).await?;
         self.connections.borrow_mut().insert(broker, connection);
         Ok(response)
+    }
+
+    /// Sends a request in the highest of these versions that the broker serves.
+    pub(crate) async fn send<R: Sent>(
+        &self,
+        broker: Option<i32>,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        limit: Duration,
+    ) -> Result<R::Response, E> {
+        let (mut connection, version) = self.negotiate(broker, R::API, versions, limit).await?;
+        let response = connection.call(&self.shard, request, version, limit).await?;
+        self.connections.borrow_mut().insert(broker, connection);
+        Ok(response)
+    }
+
+    pub(crate) async fn send_without_response<R: Sent>(
+        &self,
+        broker: Option<i32>,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<(), E> {
+        let (mut connection, version) =
+            self.negotiate(broker, R::API, versions, RESPONSE_LIMIT).await?;
+        let sent = connection.client.send_unanswered(request, version).await;
+        sent.map_err(|error| Error::Connection { address: connection.address.clone(), error })?;
+        self.connections.borrow_mut().insert(broker, connection);
+        Ok(())
     }
 
     /// The connection to one broker, for pipelining. After a failure, the caller must reconnect.
@@ -98,11 +155,17 @@ impl<E: ClusterError> Session<E> {
         topics: Option<&[String]>,
         create: bool,
     ) -> Result<MetadataResponse, E> {
-        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name)));
-        let topics = topics.map(|names| names.iter().map(named).collect());
-        let request =
-            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create);
-        let response = self.request(None, request).await?;
+        self.metadata_within(topics, create, RESPONSE_LIMIT).await
+    }
+
+    pub(crate) async fn metadata_within(
+        &self,
+        topics: Option<&[String]>,
+        create: bool,
+        limit: Duration,
+    ) -> Result<MetadataResponse, E> {
+        let request = metadata_request(topics, create);
+        let response = self.send(None, &request, MetadataRequest::SENT_VERSIONS, limit).await?;
         let brokers = response.brokers.iter().filter_map(|broker| {
             Some((broker.node_id.0, (broker.host.to_string(), u16::try_from(broker.port).ok()?)))
         });
@@ -118,20 +181,21 @@ impl<E: ClusterError> Session<E> {
         Ok(checked(&what, topic.error_code, None).map(|()| topic)?)
     }
 
-    /// The highest of these versions that the broker serves. All request types share this code.
-    async fn version(
+    /// Takes a connection, with the highest of these versions that it serves. It is not generic, so
+    /// all request types share its code.
+    async fn negotiate(
         &self,
         broker: Option<i32>,
         api: net::ApiKey,
         sent: RangeInclusive<i16>,
-    ) -> Result<i16, E> {
+        limit: Duration,
+    ) -> Result<(Connection, i16), E> {
         let mut connection = self.find_and_take(broker).await?;
-        let served = connection.versions_of(&self.shard, api as i16).await?;
+        let served = connection.versions_of(&self.shard, api as i16, limit).await?;
         let is_served = |version: &i16| served.as_ref().is_some_and(|it| it.contains(version));
         let unsupported = || Error::Unsupported { address: connection.address.clone(), api };
         let version = sent.rev().find(is_served).ok_or_else(unsupported)?;
-        self.connections.borrow_mut().insert(broker, connection);
-        Ok(version)
+        Ok((connection, version))
     }
 
     /// As [`Session::take`], also for a broker that the last Metadata response lacked.
@@ -146,12 +210,14 @@ impl<E: ClusterError> Session<E> {
         if let Some(connection) = self.connections.borrow_mut().remove(&broker) {
             return Ok(connection);
         }
-        let addresses = match broker {
+        let mut addresses = match broker {
             Some(id) => {
                 vec![self.brokers.borrow().get(&id).cloned().ok_or(Error::UnknownBroker(id))?]
             }
             None => self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect(),
         };
+        let first = self.preferred.get() % addresses.len().max(1);
+        addresses.rotate_left(first);
         let mut attempts = Vec::new();
         for (host, port) in addresses {
             match self.connect(&host, port).await {
@@ -206,13 +272,13 @@ impl<E: ClusterError> Cluster for Session<E> {
     }
 
     async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response, E> {
-        let version = self.version(broker, R::API, R::SENT_VERSIONS).await?;
-        self.exchange(broker, &request, version).await
+        self.send(broker, &request, R::SENT_VERSIONS, RESPONSE_LIMIT).await
     }
 
     async fn serves(&self, broker: i32, api: net::ApiKey) -> Result<bool, E> {
         let mut connection = self.find_and_take(Some(broker)).await?;
-        let is_served = connection.versions_of(&self.shard, api as i16).await?.is_some();
+        let is_served =
+            connection.versions_of(&self.shard, api as i16, RESPONSE_LIMIT).await?.is_some();
         self.connections.borrow_mut().insert(Some(broker), connection);
         Ok(is_served)
     }
@@ -223,9 +289,10 @@ impl<E: ClusterError> Cluster for Session<E> {
         request: DescribeRequest,
     ) -> Result<Option<DescribeResponse>, E> {
         let (mut connection, mut response) = (self.find_and_take(Some(broker)).await?, None);
-        if connection.versions_of(&self.shard, DESCRIBE_KEY).await?.is_some() {
+        if connection.versions_of(&self.shard, DESCRIBE_KEY, RESPONSE_LIMIT).await?.is_some() {
             let calling = connection.client.call_flexible(DESCRIBE_KEY, 0, &request);
-            response = Some(in_time(&self.shard, &connection.address, calling).await?);
+            response =
+                Some(in_time(&self.shard, &connection.address, RESPONSE_LIMIT, calling).await?);
         }
         self.connections.borrow_mut().insert(Some(broker), connection);
         Ok(response)
@@ -242,9 +309,11 @@ impl Connection {
         &mut self,
         shard: &Shard,
         key: i16,
+        limit: Duration,
     ) -> Result<Option<RangeInclusive<i16>>, Error> {
         if self.versions.is_empty() {
-            self.versions = self.call(shard, &ApiVersionsRequest::default(), 0).await?.api_keys;
+            self.versions =
+                self.call(shard, &ApiVersionsRequest::default(), 0, limit).await?.api_keys;
         }
         Ok(self
             .versions
@@ -258,25 +327,33 @@ impl Connection {
         shard: &Shard,
         request: &R,
         version: i16,
+        limit: Duration,
     ) -> Result<R::Response, Error> {
-        in_time(shard, &self.address, self.client.call(request, version)).await
+        in_time(shard, &self.address, limit, self.client.call(request, version)).await
     }
 }
 
 async fn in_time<T>(
     shard: &Shard,
     address: &str,
+    limit: Duration,
     calling: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, Error> {
-    match shard.timeout(RESPONSE_LIMIT, calling).await {
+    match shard.timeout(limit, calling).await {
         Ok(response) => {
             response.map_err(|error| Error::Connection { address: address.to_owned(), error })
         }
-        Err(_) => Err(Error::Timeout { address: address.to_owned(), limit: RESPONSE_LIMIT }),
+        Err(_) => Err(Error::Timeout { address: address.to_owned(), limit }),
     }
 }
 
 pub fn leaders_of(topic: &MetadataResponseTopic) -> Leaders {
     let partitions = topic.partitions.iter();
     partitions.map(|it| (it.partition_index, Some(it.leader_id.0).filter(|id| *id >= 0))).collect()
+}
+
+pub(crate) fn metadata_request(topics: Option<&[String]>, create: bool) -> MetadataRequest {
+    let named = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name)));
+    let topics = topics.map(|names| names.iter().map(named).collect());
+    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create)
 }

@@ -43,6 +43,7 @@ mod queues;
 mod random_operator;
 mod read_errors;
 mod records;
+mod records_client;
 mod recreated;
 mod replacements;
 mod restores;

@@ -98,6 +98,9 @@ impl From<Error> for Failure {
         let hint = match &error {
             Error::Refused { what, code, message } => return refused(what, *code, message.as_ref()),
             Error::Missing(_) => "this is a bug in the broker; please report it with the broker's log",
+            Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.is_login) => {
+                "the broker is running; check the credentials and the TLS settings of this client"
+            }
             Error::Unreachable { broker: Some(_), .. } => {
                 "this command connects to the address that the broker advertises; set a reachable \
                  one with `standalone --advertised-addr`"
@@ -196,6 +199,11 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidReplicaAssignment => "`chronik-server cluster status` shows the nodes",
         ErrorCode::NoReassignmentInProgress => "its move has just ended; --to moves it back",
         ErrorCode::GroupIdNotFound => "`chronik-server group list` shows the groups",
+        ErrorCode::InconsistentGroupProtocol => {
+            "it is a share or streams group (see `chronik-server group list`), or its members offer neither `range` nor `roundrobin`; \
+             add one to their partition.assignment.strategy, or use another group"
+        }
+        ErrorCode::InconsistentTopicId => "run the command again to use the new topic",
         ErrorCode::OffsetOutOfRange => "`topic describe` shows the first and the next offset",
         ErrorCode::MessageTooLarge => {
             "the topic's max.message.bytes is the limit; `topic alter --config \

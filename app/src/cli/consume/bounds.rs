@@ -13,14 +13,15 @@ use super::{named, Offsets, Partition, Places};
 use crate::cli::client::connect::{EARLIEST, LATEST};
 use crate::failure::{Exit, Failure};
 
-/// The places of these partitions, for a job that starts now.
+/// The places of these partitions.
 pub async fn places(
     fetcher: &mut Fetcher,
     job: &Job,
+    start: Start,
     partitions: &[Partition],
 ) -> Result<Places, Failure> {
     let latest = fetcher.offsets(partitions, LATEST).await?;
-    let starts = match job.start {
+    let starts = match start {
         Start::Beginning => fetcher.offsets(partitions, EARLIEST).await?,
         Start::End => latest.clone(),
         Start::Offset(offset) => partitions.iter().map(|it| (it.clone(), offset)).collect(),
@@ -28,7 +29,9 @@ pub async fn places(
         Start::Time(ms) => at_time(fetcher, &latest, ms).await?,
     };
     let ends = match job.period.until_ms {
-        Some(ms) if ms <= fetcher.shard().wall_ms() => at_time(fetcher, &latest, ms).await?,
+        Some(ms) if ms <= fetcher.metadata.shard().wall_ms() => {
+            at_time(fetcher, &latest, ms).await?
+        }
         _ if job.until_end => latest,
         _ => Offsets::new(),
     };

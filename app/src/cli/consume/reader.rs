@@ -3,22 +3,25 @@
 //! A member writes records on another thread, so that it sends heartbeats while the reader of the
 //! output is slow. A signal never interrupts that, so only whole records are printed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::rc::Rc;
 use std::sync::Arc;
 
+use client::fetch::Responses;
+use client::group::Member;
+use client::metadata::Metadata;
 use lines::output::{Enough, Place};
 use net::ErrorCode;
 use rt::thread_channel::ThreadReceiver;
 use rt::Either;
 
-use super::fetcher::{records_of, Answers, Fetcher};
+use super::fetcher::{records_of, Fetcher};
 use super::job::{Job, Start};
-use super::member::Member;
 use super::sink::{unwritable, Sink};
 use super::{bounds, named, Partition, Places};
 use crate::cli::{output, progress};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 
 pub struct Reader {
     job: Job,
@@ -26,6 +29,10 @@ pub struct Reader {
     member: Option<Member>,
     sink: Arc<Sink>,
     places: Places,
+    /// The partitions that get a place once they have a leader, with the group's offsets.
+    waiting: BTreeMap<Partition, Option<i64>>,
+    /// When the partitions were last assigned.
+    assigned_ms: i64,
     /// The partitions that existed at the start.
     at_start: BTreeSet<Partition>,
     /// Whether the end of the job is known. Then every place has an end.
@@ -37,7 +44,9 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(job: Job, sink: Sink, fetcher: Fetcher, member: Option<Member>) -> Reader {
+    pub fn new(job: Job, sink: Sink, metadata: Rc<Metadata>) -> Reader {
+        let member = job.group.as_ref().map(|group| Member::new(metadata.clone(), group));
+        let fetcher = Fetcher::new(metadata, member.is_some(), job.reads_committed);
         let (sink, left) = (Arc::new(sink), job.count);
         Reader {
             job,
@@ -45,6 +54,8 @@ impl Reader {
             member,
             sink,
             places: Places::new(),
+            waiting: BTreeMap::new(),
+            assigned_ms: 0,
             at_start: BTreeSet::new(),
             is_bounded: false,
             span: 0,
@@ -56,7 +67,11 @@ impl Reader {
     pub async fn run(mut self, stop: &ThreadReceiver<()>) -> Result<(), Failure> {
         let read = self.read(stop).await;
         let Some(member) = self.member else { return read };
-        match (read, member.leave().await) {
+        let left = member.leave().await.map_err(|error| {
+            let message = format!("the last offsets were not committed: {error}");
+            Failure { message, ..error.into() }
+        });
+        match (read, left) {
             (Err(failure), Err(second)) => Err(failure.detail(second.message)),
             (read, left) => read.and(left),
         }
@@ -80,8 +95,17 @@ impl Reader {
 
     async fn start(&mut self) -> Result<(), Failure> {
         // A member checks its topics too, so that a wrong name does not disturb the group.
-        let partitions = self.fetcher.partitions(self.job.partition).await?;
+        self.fetcher.metadata.refresh(false).await?;
+        let mut partitions = self.fetcher.metadata.partitions();
         self.at_start.extend(partitions.iter().cloned());
+        if let Some(number) = self.job.partition {
+            partitions = self.job.topics.iter().map(|name| (name.clone(), number)).collect();
+        }
+        if let Some((topic, number)) = partitions.iter().find(|it| !self.at_start.contains(*it)) {
+            let message = format!("topic `{topic}` has no partition {number}");
+            let failure = Failure::new(Exit::Failed, message);
+            return Err(failure.hint("`topic describe` shows its partitions"));
+        }
         match self.member {
             Some(_) => Ok(()),
             None => self.assign(partitions.into_iter().map(|it| (it, None)).collect()).await,
@@ -89,16 +113,24 @@ impl Reader {
     }
 
     /// What a leader has to print; none at the end of the job.
-    async fn next(&mut self) -> Result<Option<Answers>, Failure> {
+    async fn next(&mut self) -> Result<Option<Responses>, Failure> {
         while let Some(member) = self.member.as_mut().filter(|member| !member.is_settled()) {
             let assigned = member.join().await?;
             self.assign(assigned).await?;
         }
+        if self.member.is_none() && self.job.partition.is_none() && !self.is_bounded {
+            let all = self.fetcher.metadata.partitions().into_iter();
+            self.waiting
+                .extend(all.filter(|it| !self.places.contains_key(it)).map(|it| (it, None)));
+        }
+        // A partition that returns may have got records since the assignment.
+        let is_at_end = self.job.start == Start::End;
+        self.place(if is_at_end { Start::Time(self.assigned_ms) } else { self.job.start }).await?;
         if !self.is_bounded && self.is_time_over() {
             beside(&mut self.member, bounds::close(&mut self.fetcher, &mut self.places)).await?;
             (self.is_bounded, self.span) = (true, self.remaining());
         }
-        let may_get_more = self.places.is_empty() && !self.is_bounded;
+        let may_get_more = self.places.is_empty() && !self.is_bounded || !self.waiting.is_empty();
         if self.places.values().all(Place::is_done) && !may_get_more {
             return Ok(None);
         }
@@ -108,31 +140,46 @@ impl Reader {
             None => Ok(Some(answers)),
             Some(member) if member.is_settled() => self.reset_lost_offsets(answers).await.map(Some),
             // Another member may have these partitions by now.
-            Some(_) => Ok(Some(Answers::new())),
+            Some(_) => Ok(Some(Responses::new())),
         }
     }
 
     /// Begins to read these partitions, each at the group's offset if there is one.
     async fn assign(&mut self, assigned: Vec<(Partition, Option<i64>)>) -> Result<(), Failure> {
-        let partitions: Vec<_> = assigned.iter().map(|(partition, _)| partition.clone()).collect();
         self.is_bounded = self.job.until_end || self.is_time_over();
-        let places = bounds::places(&mut self.fetcher, &self.job, &partitions);
-        self.places = beside(&mut self.member, places).await?;
-        for (partition, committed) in assigned {
-            let (Some(place), Some(member)) = (self.places.get_mut(&partition), &mut self.member)
-            else {
-                continue;
-            };
-            match committed {
-                Some(offset) => place.next = offset,
-                // All records of a later partition were written after the start.
-                None if !self.at_start.contains(&partition) => {
-                    place.next = 0;
-                    member.advance(partition, 0);
-                }
-                // Otherwise the next member would start at a later end, and miss the records between.
-                None if self.job.start == Start::End => member.advance(partition, place.next),
-                None => {}
+        self.assigned_ms = self.fetcher.metadata.shard().wall_ms();
+        self.places.clear();
+        self.waiting = assigned.into_iter().collect();
+        self.place(self.job.start).await
+    }
+
+    /// Places the waiting partitions that have a leader, or all if nothing else is left to read.
+    async fn place(&mut self, start: Start) -> Result<(), Failure> {
+        let metadata = &self.fetcher.metadata;
+        let (mut ready, offline): (Vec<_>, Vec<_>) =
+            self.waiting.keys().cloned().partition(|it| metadata.leader(it).is_some());
+        if !offline.is_empty() {
+            metadata.expire();
+        }
+        if ready.is_empty() && self.places.values().all(Place::is_done) {
+            ready = offline;
+        } else if let (Some(partition), true) = (offline.first(), self.places.is_empty()) {
+            output::note(&format!("warning: {} has no leader", named(partition)));
+        }
+        if ready.is_empty() {
+            return Ok(());
+        }
+        let places = bounds::places(&mut self.fetcher, &self.job, start, &ready);
+        for (partition, mut place) in beside(&mut self.member, places).await? {
+            let committed = self.waiting.remove(&partition).flatten();
+            // All records of a later partition were written after the start.
+            let is_later = !self.at_start.contains(&partition);
+            place.next = committed.unwrap_or(if is_later { 0 } else { place.next });
+            self.places.insert(partition.clone(), place);
+            // Otherwise the next member would start at a later end, and miss the records between.
+            let must_commit = committed.is_none() && (is_later || self.job.start == Start::End);
+            if let Some(member) = self.member.as_mut().filter(|_| must_commit) {
+                member.advance(partition, place.next);
             }
         }
         self.span = self.remaining();
@@ -140,9 +187,9 @@ impl Reader {
     }
 
     /// Moves the places that are outside of their logs, and returns the other answers.
-    async fn reset_lost_offsets(&mut self, answers: Answers) -> Result<Answers, Failure> {
+    async fn reset_lost_offsets(&mut self, answers: Responses) -> Result<Responses, Failure> {
         let code = ErrorCode::OffsetOutOfRange.code();
-        let (lost, others): (Answers, _) =
+        let (lost, others): (Responses, _) =
             answers.into_iter().partition(|(_, data)| data.error_code == code);
         for (partition, _) in lost {
             let Some(place) = self.places.get_mut(&partition) else { continue };
@@ -161,7 +208,7 @@ impl Reader {
         Ok(others)
     }
 
-    async fn print(&mut self, answers: Answers) -> Result<Result<(), Enough>, Failure> {
+    async fn print(&mut self, answers: Responses) -> Result<Result<(), Enough>, Failure> {
         let placed = |(partition, data)| {
             let place = *self.places.get(&partition)?;
             let fetched = records_of(&partition, data);
@@ -171,7 +218,8 @@ impl Reader {
         if work.is_empty() {
             return Ok(Ok(()));
         }
-        let (sink, mut left, shard) = (self.sink.clone(), self.left, self.fetcher.shard().clone());
+        let (sink, mut left, shard) =
+            (self.sink.clone(), self.left, self.fetcher.metadata.shard().clone());
         let print = move || {
             let mut reached = Places::new();
             let ended = sink.print(work, &mut reached, &mut left);
@@ -216,7 +264,7 @@ impl Reader {
     }
 
     fn is_time_over(&self) -> bool {
-        self.job.period.until_ms.is_some_and(|ms| ms <= self.fetcher.shard().wall_ms())
+        self.job.period.until_ms.is_some_and(|ms| ms <= self.fetcher.metadata.shard().wall_ms())
     }
 }
 

@@ -11,7 +11,6 @@ use lines::pack::Syntax;
 use lines::resume::{NoResume, Resume};
 use net::compress::Codec;
 
-use super::writer::Target;
 use crate::cli::client::connect::with_bootstrap;
 use crate::cli::{output, schema};
 use crate::failure::{Exit, Failure};
@@ -166,6 +165,15 @@ fn resume(text: &str) -> Result<Resume, NoResume> {
         Ok(line @ 1..) => Ok(Resume::at(line as u64)),
         _ => Resume::parse(text),
     }
+}
+
+/// Where records go, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub topic: String,
+    pub partition: Option<i32>,
+    pub acks: i16,
+    pub codec: Codec,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

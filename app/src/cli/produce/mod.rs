@@ -6,9 +6,10 @@
 
 mod job;
 mod source;
-mod writer;
 
 use clap::ArgMatches;
+use client::metadata::Metadata;
+use client::produce::{Batch, Batches, Producer};
 use lines::input::{Spread, BATCH_BYTES};
 use lines::json::{NoRecord, Unpacker};
 use lines::output::Enough;
@@ -18,10 +19,9 @@ use lines::schema::Encode;
 use lines::splitter::Block;
 use serde_json::json;
 
-use self::job::Job;
 pub use self::job::{command, number_in};
+use self::job::{Job, Target};
 use self::source::Source;
-use self::writer::{Unstored, Writer};
 use super::client::connect::{in_session, Session};
 use super::convert::{with_stack, Encoder};
 use super::{output, progress, schema, topic};
@@ -35,13 +35,13 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let written = in_session(move |session| async move {
         let needs_keys = needs_keys(&session, &job).await;
         // This also reports problems with the topic before the first line is typed.
-        let writer = Writer::open(session, job.target.clone()).await?;
+        let writer = open(session, &job.target).await?;
         let resume = job.from.clone();
         let unpacker = matches!(job.syntax, Syntax::Json { .. }).then(Unpacker::default);
         let mut import =
             Import { job, writer, resume, unpacker, encoder, batch_bytes: BATCH_BYTES, needs_keys };
         match import.write_all().await {
-            Ok(()) => Ok(import.writer.written()),
+            Ok(()) => Ok(import.writer.written),
             Err(failure) => Err(import.with_way_on(failure)),
         }
     })?;
@@ -52,6 +52,16 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         false => output::note(&format!("{written} {records} written to topic {topic}")),
     }
     Ok(())
+}
+
+async fn open(session: Session, target: &Target) -> Result<Producer, Failure> {
+    let Target { topic, partition, acks, .. } = target;
+    let metadata = Metadata::new(session, std::slice::from_ref(topic), output::note);
+    let producer = Producer::open(metadata, *acks).await?;
+    let missing = partition.filter(|it| *it as usize >= producer.metadata.partitions().len());
+    let Some(number) = missing else { return Ok(producer) };
+    Err(Failure::new(Exit::Failed, format!("topic `{topic}` has no partition {number}"))
+        .hint("`topic describe` shows its partitions, `topic alter` adds some"))
 }
 
 /// Whether the topic is compacted, and the input may mix lines with and without keys. If the broker does not tell,
@@ -66,7 +76,7 @@ async fn needs_keys(session: &Session, job: &Job) -> bool {
 
 struct Import {
     job: Job,
-    writer: Writer,
+    writer: Producer,
     resume: Resume,
     /// Only for JSON.
     unpacker: Option<Unpacker>,
@@ -78,10 +88,10 @@ struct Import {
 
 impl Import {
     async fn write_all(&mut self) -> Result<(), Failure> {
-        let mut source = Source::open(self.writer.shard().clone(), &self.job)?;
+        let mut source = Source::open(self.writer.metadata.shard().clone(), &self.job)?;
         let mut lines = 0;
         loop {
-            source.show_progress(self.writer.written());
+            source.show_progress(self.writer.written);
             let Some(mut block) = source.next().await? else { break };
             if let Some(unpacker) = &mut self.unpacker {
                 block = unpacker.unpack(&block);
@@ -96,15 +106,21 @@ impl Import {
     }
 
     async fn write(&mut self, block: &Block) -> Result<(), Failure> {
-        let (now_ms, spread) = (self.writer.shard().wall_ms(), self.writer.next_spread());
+        let (partitions, keyless) = self.writer.next_partition().await;
+        let by_key = Spread::ByKey { partitions, keyless };
+        let spread = self.job.target.partition.map_or(by_key, Spread::Only);
+        let now_ms = self.writer.metadata.shard().wall_ms();
         while self.resume.line() < block.next_line() {
             let (mut round, failure) = self.pack(block, spread, now_ms)?;
-            let sent = self.writer.send(&mut round).await;
-            let is_stored =
-                |number| !sent.as_ref().is_err_and(|it| it.batches.contains_key(&number));
-            round.settle(&mut self.resume, &is_stored);
+            let sealed = round.batches.iter_mut().map(|(number, packed)| {
+                Batch::seal(std::mem::take(&mut packed.builder)).map(|batch| (*number, batch))
+            });
+            let failed = |error| Failure::new(Exit::Failed, format!("a batch: {error}"));
+            let mut batches = sealed.collect::<Result<Batches, _>>().map_err(failed)?;
+            let sent = self.writer.send(&mut batches).await;
+            round.settle(&mut self.resume, &|number| !batches.contains_key(&number));
             match (sent, failure) {
-                (Err(unstored), _) => self.shrink_batches(&round, unstored)?,
+                (Err(error), _) => self.shrink_batches(&round, &batches, error.into())?,
                 (Ok(()), Some(failure)) => return Err(failure),
                 (Ok(()), None) => {}
             }
@@ -119,9 +135,10 @@ impl Import {
         spread: Spread,
         now_ms: i64,
     ) -> Result<(Round, Option<Failure>), Failure> {
-        let Import { job: Job { syntax, headers, .. }, resume, .. } = self;
-        let (batch_bytes, needs_keys, begin) =
-            (self.batch_bytes, self.needs_keys, &self.writer.batches());
+        let Import { job: Job { syntax, headers, target, .. }, resume, .. } = self;
+        let Import { batch_bytes, needs_keys, .. } = *self;
+        let builder = self.writer.builders();
+        let begin = &|number| builder(number).codec(target.codec);
         let pack = |encode: Option<Encode<'_>>| {
             let packer = Packer { syntax, headers, spread, now_ms, batch_bytes, needs_keys, begin };
             packer.pack_encoded(block, resume, encode)
@@ -146,8 +163,12 @@ impl Import {
     }
 
     /// Fails unless the lines of the round may pass in smaller batches.
-    fn shrink_batches(&mut self, round: &Round, unstored: Unstored) -> Result<(), Failure> {
-        let Unstored { mut failure, batches } = unstored;
+    fn shrink_batches(
+        &mut self,
+        round: &Round,
+        batches: &Batches,
+        mut failure: Failure,
+    ) -> Result<(), Failure> {
         let lines = |number| (round.batches[number].first_line, round.batches[number].last_line());
         let doubtful = batches
             .iter()

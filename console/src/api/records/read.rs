@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use client::fetch;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::FetchRequest;
 use lines::output::Fetched;
@@ -41,8 +41,6 @@ const FETCH_MAX_BYTES: usize = 2 << 20;
 const PARTITION_BYTES: usize = 32 << 10;
 /// What the windows of all lanes should hold together.
 const WINDOWS_BYTES: usize = 4 << 20;
-/// Records that only the bucket has need a moment.
-const FETCH_WAIT_MS: i32 = 500;
 
 struct Reading {
     start: Start,
@@ -240,19 +238,9 @@ impl Reading {
                 (false, true) => share,
                 (false, false) => share.min(PARTITION_BYTES << lane.fetches.min(6)),
             };
-            FetchPartition::default()
-                .with_partition(lane.partition)
-                .with_fetch_offset(lane.place.next)
-                .with_partition_max_bytes(max_bytes as i32)
+            (("", topic.id.0), fetch::partition(lane.partition, lane.place.next, max_bytes as i32))
         });
-        let topic =
-            FetchTopic::default().with_topic_id(topic.id.0).with_partitions(partitions.collect());
-        FetchRequest::default()
-            .with_max_wait_ms(FETCH_WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_MAX_BYTES as i32)
-            .with_isolation_level(self.is_committed_only.into())
-            .with_topics(vec![topic])
+        fetch::request(partitions, FETCH_MAX_BYTES as i32, self.is_committed_only)
     }
 
     fn digest(mut self, fetched: Vec<(usize, Result<PartitionData>)>) -> Reading {

@@ -8,8 +8,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::ProduceRequest;
 use lines::input::{Spread, BATCH_BYTES};
 use lines::json::{Input, Listed, NoRecord};
 use net::builder::BatchBuilder;
@@ -24,7 +22,6 @@ use crate::http::reply::Reply;
 use crate::kafka::TIMEOUT_MS;
 
 const RECORDS_MAX: usize = 1000;
-const ACKS_ALL: i16 = -1;
 
 /// A round and a partition. Each round sends at most one batch to each partition.
 type Slot = (usize, i32);
@@ -53,9 +50,8 @@ pub async fn write(call: Call) -> Result<Reply> {
         let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
         for (number, batch) in batches {
             let earlier = round.checked_sub(1).map_or(Ok(0), |it| outcomes[&(it, number)].clone());
-            let data = PartitionProduceData::default().with_index(number).with_records(Some(batch));
             match earlier.and_then(|_| leader_of(&call, &topic, number)) {
-                Ok(node) => by_leader.entry(node).or_default().push(data),
+                Ok(node) => by_leader.entry(node).or_default().push((number, batch)),
                 Err(error) if round == 0 => return Err(error),
                 Err(error) => {
                     outcomes.insert((round, number), Err(Error { is_uncertain: false, ..error }));
@@ -146,14 +142,10 @@ async fn send(
     call: &Call,
     topic: &Topic,
     node: NodeId,
-    batches: Vec<PartitionProduceData>,
+    batches: Vec<(i32, Bytes)>,
 ) -> Vec<(i32, Result<i64>)> {
-    let numbers = Vec::from_iter(batches.iter().map(|it| it.index));
-    let data = TopicProduceData::default().with_topic_id(topic.id.0).with_partition_data(batches);
-    let request = ProduceRequest::default()
-        .with_acks(ACKS_ALL)
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_topic_data(vec![data]);
+    let numbers = Vec::from_iter(batches.iter().map(|it| it.0));
+    let request = client::produce::request(("", topic.id.0), batches, TIMEOUT_MS);
     let answer = call.send_to(node, request).await.and_then(|answer| only(answer.responses));
     let outcome = |number: i32| {
         let all = &answer.as_ref().map_err(Error::clone)?.partition_responses;

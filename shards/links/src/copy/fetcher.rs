@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::offsets::{EARLIEST, LATEST};
-use client::Cluster;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use client::{fetch, Cluster};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use kafka_protocol::messages::FetchResponse;
 use net::ErrorCode;
-use shards::coordinators::by_topic;
 use shards::{Broker, META_SHARD};
 use wal::GroupId;
 
@@ -102,16 +100,11 @@ async fn fetch(
     max_bytes: usize,
 ) -> Result<FetchResponse, String> {
     let partition = |(it, asked): &(Rc<Mirrored>, Asked)| {
-        let partition =
-            FetchPartition::default().with_partition(it.number).with_fetch_offset(asked.offset);
-        let partition = partition.with_current_leader_epoch(asked.leader.epoch);
-        (it.mirror.source, partition.with_partition_max_bytes(max_bytes as i32))
+        let partition = fetch::partition(it.number, asked.offset, max_bytes as i32);
+        (("", it.mirror.source.0), partition.with_current_leader_epoch(asked.leader.epoch))
     };
-    let topics = by_topic(round.iter().map(partition)).into_iter();
-    let topics =
-        topics.map(|(id, all)| FetchTopic::default().with_topic_id(id.0).with_partitions(all));
-    let request = FetchRequest::default().with_max_wait_ms(WAIT_MS).with_min_bytes(1);
-    let request = request.with_max_bytes(max_bytes as i32).with_topics(topics.collect());
+    let request = fetch::request(round.iter().map(partition), max_bytes as i32, false);
+    let request = request.with_max_wait_ms(WAIT_MS);
     let response =
         source.session()?.request(Some(id), request).await.map_err(|it| source.explain(&it))?;
     match response.error_code {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{by_topic, Partition};
+use crate::metadata::{grouped, Partition};
 
 pub const PROTOCOL_TYPE: &str = "consumer";
 const RANGE: &str = "range";
@@ -53,7 +53,7 @@ pub fn write_subscription(topics: &[String]) -> Bytes {
 }
 
 pub fn write_assignment(partitions: &[Partition]) -> Bytes {
-    let topics = by_topic(partitions.iter().map(|partition| (partition, partition.1)));
+    let topics = grouped(partitions.iter().cloned());
     message(topics.len(), |out| {
         for (topic, numbers) in &topics {
             put_string(out, topic);

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::pin;
+use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -23,11 +24,11 @@ use net::{ErrorCode, StrBytes};
 use rt::Instant;
 
 use super::assignor::{self, Counts, PROTOCOL_TYPE, STRATEGIES};
-use super::link::{Link, Setback};
-use super::{by_topic, Offsets, Partition};
-use crate::cli::client::connect::text;
-use crate::cli::output;
-use crate::failure::{Exit, Failure};
+use super::{must_rejoin, Coordinator, RESPONSE_LIMIT};
+use crate::error::explained;
+use crate::metadata::{grouped, Metadata, Offsets, Partition};
+use crate::session::metadata_request;
+use crate::{text, Error, BACKOFF, OUTAGE_LIMIT};
 
 /// The default of Kafka's consumers.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -38,23 +39,19 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const METADATA_INTERVAL: Duration = Duration::from_secs(10);
 /// The coordinator answers a join when all members have joined. Java's may take five minutes.
 const JOIN_LIMIT: Duration = Duration::from_secs(310);
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
-/// How long a request is repeated while the coordinator is away.
-const RETRY_LIMIT: Duration = Duration::from_secs(60);
-/// The same for the last commit, when somebody waits for the command to end.
+/// How long the last commit is retried, while somebody waits for the member to end.
 const LAST_RETRY_LIMIT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// Call [`Member::join`] whenever it is not settled, and [`Member::leave`] at the end.
 pub struct Member {
-    link: Link,
-    topics: Vec<String>,
+    coordinator: Coordinator,
+    metadata: Rc<Metadata>,
     /// Empty until the coordinator has given one.
     id: StrBytes,
     generation: i32,
     is_settled: bool,
     /// What a heartbeat has met, for the next join to report.
-    failure: Option<Failure>,
+    failure: Option<Error>,
     uncommitted: Offsets,
     next_heartbeat: Instant,
     /// When the coordinator last confirmed the membership.
@@ -71,10 +68,10 @@ struct Watch {
 }
 
 impl Member {
-    pub fn new(link: Link, topics: Vec<String>) -> Member {
+    pub fn new(metadata: Rc<Metadata>, group: &str) -> Member {
         Member {
-            link,
-            topics,
+            coordinator: Coordinator::new(&metadata, group),
+            metadata,
             id: StrBytes::default(),
             generation: -1,
             is_settled: false,
@@ -92,17 +89,17 @@ impl Member {
     }
 
     /// Joins the group. Returns the partitions of this member, with the group's offsets.
-    pub async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Failure> {
+    pub async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Error> {
         self.failure.take().map_or(Ok(()), Err)?;
-        self.hand_over(RETRY_LIMIT).await?;
+        self.hand_over(OUTAGE_LIMIT).await?;
         loop {
-            let Some(partitions) = self.insist(RETRY_LIMIT, Member::rebalance).await? else {
-                self.link.shard().sleep(PAUSE).await;
+            let Some(partitions) = self.insist(OUTAGE_LIMIT, Member::rebalance).await? else {
+                self.metadata.shard().sleep(BACKOFF).await;
                 continue;
             };
             let ask = async |member: &mut Member| member.committed(&partitions).await;
-            let Some(offsets) = self.insist(RETRY_LIMIT, ask).await? else { continue };
-            let now = self.link.shard().now();
+            let Some(offsets) = self.insist(OUTAGE_LIMIT, ask).await? else { continue };
+            let now = self.metadata.shard().now();
             (self.is_settled, self.last_confirmed, self.next_heartbeat) =
                 (true, now, now + HEARTBEAT_INTERVAL);
             let with_offset = |partition| {
@@ -120,7 +117,7 @@ impl Member {
 
     /// Awaits `work`, and sends the heartbeats that are due before it and during it.
     pub async fn beside<T>(&mut self, work: impl Future<Output = T>) -> T {
-        let (shard, mut work) = (self.link.shard().clone(), pin!(work));
+        let (shard, mut work) = (self.metadata.shard().clone(), pin!(work));
         loop {
             if shard.now() >= self.next_heartbeat {
                 self.beat().await;
@@ -131,65 +128,59 @@ impl Member {
         }
     }
 
-    /// Commits, and leaves the group so that others get the partitions at once.
-    pub async fn leave(mut self) -> Result<(), Failure> {
-        self.hand_over(LAST_RETRY_LIMIT).await.map_err(|mut failure| {
-            failure.message = format!("the last offsets were not committed: {}", failure.message);
-            failure
-        })?;
+    /// Commits, and leaves the group so that others get the partitions at once. Only the commit
+    /// can fail.
+    pub async fn leave(mut self) -> Result<(), Error> {
+        self.hand_over(LAST_RETRY_LIMIT).await?;
         if !self.id.is_empty() {
             let member = MemberIdentity::default().with_member_id(self.id.clone());
             let request = LeaveGroupRequest::default()
-                .with_group_id(self.link.group_id())
+                .with_group_id(self.coordinator.group_id.clone())
                 .with_members(vec![member]);
             // If this fails, the session times out.
-            let _ = self.link.ask(&request, 4, ANSWER_LIMIT).await;
+            let _ = self.coordinator.send(&request, RESPONSE_LIMIT).await;
         }
         Ok(())
     }
 
     async fn beat(&mut self) {
         let beaten = self.commit_and_confirm().await;
-        let now = self.link.shard().now();
+        let now = self.metadata.shard().now();
         self.next_heartbeat = now + HEARTBEAT_INTERVAL;
         match beaten {
             Ok(()) => {}
-            Err(Setback::Passing(_)) => {
+            Err(error) if must_rejoin(&error) => self.is_settled = false,
+            Err(error) if error.is_transient() => {
                 self.is_settled &= now < self.last_confirmed + SESSION_TIMEOUT
             }
-            Err(Setback::Rebalance | Setback::Expelled) => self.is_settled = false,
-            Err(Setback::Lasting(failure)) => {
-                (self.is_settled, self.failure) = (false, Some(failure))
-            }
+            Err(error) => (self.is_settled, self.failure) = (false, Some(error)),
         }
     }
 
-    async fn commit_and_confirm(&mut self) -> Result<(), Setback> {
+    async fn commit_and_confirm(&mut self) -> Result<(), Error> {
         // A commit that must be repeated does not hold up the heartbeat.
         let committed = self.commit().await;
         let request = HeartbeatRequest::default()
-            .with_group_id(self.link.group_id())
+            .with_group_id(self.coordinator.group_id.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        let answer = self.link.ask(&request, 4, ANSWER_LIMIT).await?;
-        self.link.check(answer.error_code)?;
-        let now = self.link.shard().now();
+        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+        self.coordinator.check(answer.error_code)?;
+        let now = self.metadata.shard().now();
         self.last_confirmed = now;
         if let Some(watch) = self.watch.as_mut().filter(|watch| now >= watch.next_look) {
             watch.next_look = now + METADATA_INTERVAL;
-            if self.link.partition_counts(&watch.topics).await? != watch.counts {
-                return Err(Setback::Rebalance);
-            }
+            self.is_settled &= counts(&mut self.coordinator, &watch.topics).await? == watch.counts;
         }
         committed
     }
 
     /// Commits before the partitions go to others.
-    async fn hand_over(&mut self, limit: Duration) -> Result<(), Failure> {
+    async fn hand_over(&mut self, limit: Duration) -> Result<(), Error> {
         if self.insist(limit, Member::commit).await?.is_none() {
             self.uncommitted.clear();
-            let group = self.link.what();
-            output::note(&format!(
+            let group = self.coordinator.what();
+            (self.metadata.warn)(&format!(
                 "warning: {group} went on without this member, and will read its last records again"
             ));
         }
@@ -200,35 +191,37 @@ impl Member {
     async fn insist<T>(
         &mut self,
         limit: Duration,
-        step: impl AsyncFn(&mut Member) -> Result<T, Setback>,
-    ) -> Result<Option<T>, Failure> {
-        let (shard, mut deadline) = (self.link.shard().clone(), None);
+        step: impl AsyncFn(&mut Member) -> Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        let (shard, mut deadline) = (self.metadata.shard().clone(), None);
         loop {
             match step(self).await {
                 Ok(output) => return Ok(Some(output)),
-                Err(Setback::Rebalance) => return Ok(None),
-                Err(Setback::Expelled) => {
-                    self.id = StrBytes::default();
+                Err(error) if must_rejoin(&error) => {
+                    if error.code() == Some(ErrorCode::UnknownMemberId) {
+                        self.id = StrBytes::default();
+                    }
                     return Ok(None);
                 }
-                Err(Setback::Passing(_))
-                    if shard.now() < *deadline.get_or_insert(shard.now() + limit) =>
-                {
-                    shard.sleep(PAUSE).await;
+                Err(error) => {
+                    let deadline = *deadline.get_or_insert(shard.now() + limit);
+                    if !error.is_transient() || shard.now() >= deadline {
+                        return Err(error);
+                    }
+                    shard.sleep(BACKOFF).await;
                 }
-                Err(Setback::Passing(failure) | Setback::Lasting(failure)) => return Err(failure),
             }
         }
     }
 
     /// Takes part in one rebalance, and returns this member's share.
-    async fn rebalance(&mut self) -> Result<Vec<Partition>, Setback> {
+    async fn rebalance(&mut self) -> Result<Vec<Partition>, Error> {
         let mut joined = self.ask_to_join().await?;
         if joined.error_code == ErrorCode::MemberIdRequired.code() {
             self.id = joined.member_id;
             joined = self.ask_to_join().await?;
         }
-        self.link.check(joined.error_code)?;
+        self.coordinator.check(joined.error_code)?;
         (self.id, self.generation, self.watch) =
             (joined.member_id.clone(), joined.generation_id, None);
         let assignments = match joined.leader == self.id {
@@ -236,46 +229,43 @@ impl Member {
             false => Vec::new(),
         };
         let request = SyncGroupRequest::default()
-            .with_group_id(self.link.group_id())
+            .with_group_id(self.coordinator.group_id.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone())
             .with_protocol_type(Some(text(PROTOCOL_TYPE)))
             .with_protocol_name(joined.protocol_name)
             .with_assignments(assignments);
-        let answer = self.link.ask(&request, 5, JOIN_LIMIT).await?;
-        self.link.check(answer.error_code)?;
+        let answer = self.coordinator.send(&request, JOIN_LIMIT).await?;
+        self.coordinator.check(answer.error_code)?;
         let share = assignor::read_assignment(&answer.assignment).ok_or_else(|| {
-            let message =
-                format!("{}: its leader has sent a malformed assignment", self.link.what());
-            Setback::Lasting(
-                Failure::new(Exit::Failed, message).hint("`group describe` shows its members"),
-            )
+            let message = "its leader has sent a malformed assignment";
+            explained(self.coordinator.what(), ErrorCode::InvalidRequest, message)
         })?;
-        Ok(share.into_iter().filter(|(topic, _)| self.topics.contains(topic)).collect())
+        Ok(share.into_iter().filter(|(topic, _)| self.metadata.topics.contains(topic)).collect())
     }
 
-    async fn ask_to_join(&mut self) -> Result<JoinGroupResponse, Setback> {
-        let subscription = assignor::write_subscription(&self.topics);
+    async fn ask_to_join(&mut self) -> Result<JoinGroupResponse, Error> {
+        let subscription = assignor::write_subscription(&self.metadata.topics);
         let offer = |name| {
             JoinGroupRequestProtocol::default()
                 .with_name(text(name))
                 .with_metadata(subscription.clone())
         };
         let request = JoinGroupRequest::default()
-            .with_group_id(self.link.group_id())
+            .with_group_id(self.coordinator.group_id.clone())
             .with_session_timeout_ms(SESSION_TIMEOUT.as_millis() as i32)
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT.as_millis() as i32)
             .with_member_id(self.id.clone())
             .with_protocol_type(text(PROTOCOL_TYPE))
             .with_protocols(STRATEGIES.map(offer).into());
-        self.link.ask(&request, 7, JOIN_LIMIT).await
+        self.coordinator.send(&request, JOIN_LIMIT).await
     }
 
     /// The leader's work. A member whose subscription is malformed gets nothing.
     async fn share_out(
         &mut self,
         joined: &JoinGroupResponse,
-    ) -> Result<Vec<SyncGroupRequestAssignment>, Setback> {
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         // In the order of Kafka's own assignors, so that static members keep their partitions.
         let mut members: Vec<_> = joined.members.iter().collect();
         members.sort_by_key(|it| {
@@ -287,14 +277,17 @@ impl Member {
             .collect();
         let topics =
             Vec::from_iter(subscriptions.iter().flatten().cloned().collect::<BTreeSet<_>>());
-        let counts = self.link.partition_counts(&topics).await?;
+        let counts = counts(&mut self.coordinator, &topics).await?;
         let shares = assignor::assign(
             joined.protocol_name.as_deref().unwrap_or_default(),
             &subscriptions,
             &counts,
         );
-        self.watch =
-            Some(Watch { topics, counts, next_look: self.link.shard().now() + METADATA_INTERVAL });
+        self.watch = Some(Watch {
+            topics,
+            counts,
+            next_look: self.metadata.shard().now() + METADATA_INTERVAL,
+        });
         let assignments = members.iter().zip(shares).map(|(member, share)| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(member.member_id.clone())
@@ -304,21 +297,21 @@ impl Member {
     }
 
     /// The offsets that the group has of these partitions.
-    async fn committed(&mut self, partitions: &[Partition]) -> Result<Offsets, Setback> {
+    async fn committed(&mut self, partitions: &[Partition]) -> Result<Offsets, Error> {
         let wanted = |(name, numbers)| {
             OffsetFetchRequestTopic::default().with_name(text(name)).with_partition_indexes(numbers)
         };
-        let topics = by_topic(partitions.iter().map(|partition| (partition, partition.1)));
+        let topics = grouped(partitions.iter().map(|(topic, number)| (&**topic, *number)));
         let request = OffsetFetchRequest::default()
-            .with_group_id(self.link.group_id())
+            .with_group_id(self.coordinator.group_id.clone())
             .with_topics(Some(topics.into_iter().map(wanted).collect()))
             .with_require_stable(true);
-        let answer = self.link.ask(&request, 7, ANSWER_LIMIT).await?;
-        self.link.check(answer.error_code)?;
+        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
+        self.coordinator.check(answer.error_code)?;
         let mut offsets = Offsets::new();
         for topic in answer.topics {
             for partition in topic.partitions {
-                self.link.check(partition.error_code)?;
+                self.coordinator.check(partition.error_code)?;
                 if partition.committed_offset >= 0 {
                     offsets.insert(
                         (topic.name.to_string(), partition.partition_index),
@@ -330,26 +323,42 @@ impl Member {
         Ok(offsets)
     }
 
-    async fn commit(&mut self) -> Result<(), Setback> {
+    async fn commit(&mut self) -> Result<(), Error> {
         if self.uncommitted.is_empty() {
             return Ok(());
         }
+        // A commit has no topic ids, so it would also reach a new topic of the same name.
+        let request = metadata_request(Some(&self.metadata.topics), false);
+        for topic in self.coordinator.send(&request, RESPONSE_LIMIT).await?.topics {
+            let name = topic.name.unwrap_or_default().to_string();
+            if topic.error_code == 0 && self.metadata.first_id(&name) != Some(topic.topic_id) {
+                self.uncommitted.retain(|partition, _| partition.0 != name);
+            }
+        }
         let offsets = self.uncommitted.iter().map(|(partition, offset)| {
             let entry = OffsetCommitRequestPartition::default().with_partition_index(partition.1);
-            (partition, entry.with_committed_offset(*offset))
+            (&*partition.0, entry.with_committed_offset(*offset))
         });
         let topic = |(name, partitions)| {
             OffsetCommitRequestTopic::default().with_name(text(name)).with_partitions(partitions)
         };
         let request = OffsetCommitRequest::default()
-            .with_group_id(self.link.group_id())
+            .with_group_id(self.coordinator.group_id.clone())
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
-            .with_topics(by_topic(offsets).into_iter().map(topic).collect());
-        let answer = self.link.ask(&request, 8, ANSWER_LIMIT).await?;
+            .with_topics(grouped(offsets).into_iter().map(topic).collect());
+        let answer = self.coordinator.send(&request, RESPONSE_LIMIT).await?;
         let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.try_for_each(|partition| self.link.check(partition.error_code))?;
+        partitions.try_for_each(|partition| self.coordinator.check(partition.error_code))?;
         self.uncommitted.clear();
         Ok(())
     }
+}
+
+/// The number of partitions of those topics that exist and that this user may see.
+async fn counts(coordinator: &mut Coordinator, topics: &[String]) -> Result<Counts, Error> {
+    let request = metadata_request(Some(topics), false);
+    let topics = coordinator.send(&request, RESPONSE_LIMIT).await?.topics;
+    let known = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
+    Ok(known.filter_map(|it| Some((it.name?.to_string(), it.partitions.len() as i32))).collect())
 }

@@ -1,0 +1,65 @@
+//! Members of consumer groups and share groups, and their requests to the coordinator.
+
+mod assignor;
+mod member;
+mod share;
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{FindCoordinatorRequest, GroupId};
+use net::ErrorCode::{FencedMemberEpoch, IllegalGeneration, RebalanceInProgress, UnknownMemberId};
+
+pub use self::member::Member;
+pub use self::share::{Process, Worker};
+use crate::metadata::Metadata;
+use crate::{checked, text, Error, Sent, Session};
+
+const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
+
+/// It repeats no request. One may be dropped at any time.
+struct Coordinator {
+    /// With connections of its own, because a share session ends with its connection.
+    session: Session,
+    group_id: GroupId,
+    /// None until it is found, while a request is in flight, and after an error.
+    broker: Option<i32>,
+}
+
+impl Coordinator {
+    fn new(metadata: &Metadata, group: &str) -> Coordinator {
+        Coordinator { session: metadata.session.fork(), group_id: text(group), broker: None }
+    }
+
+    /// The group as a message names it.
+    fn what(&self) -> String {
+        format!("group `{}`", self.group_id.0)
+    }
+
+    async fn send<R: Sent>(&mut self, request: &R, limit: Duration) -> Result<R::Response, Error> {
+        let broker = match self.broker.take() {
+            Some(broker) => broker,
+            None => self.find().await.inspect_err(|_| self.session.prefer_another_broker())?,
+        };
+        let response = self.session.send(Some(broker), request, R::SENT_VERSIONS, limit).await?;
+        self.broker = Some(broker);
+        Ok(response)
+    }
+
+    fn check(&mut self, code: i16) -> Result<(), Error> {
+        checked(&self.what(), code, None).inspect_err(|_| self.broker = None)
+    }
+
+    async fn find(&self) -> Result<i32, Error> {
+        // The coordinator may have a new address.
+        self.session.metadata_within(Some(&[]), false, RESPONSE_LIMIT).await?;
+        let request = FindCoordinatorRequest::default().with_key(self.group_id.0.clone());
+        let found = crate::Cluster::request(&self.session, None, request).await?;
+        checked(&self.what(), found.error_code, found.error_message.as_ref())?;
+        Ok(found.node_id.0)
+    }
+}
+
+fn must_rejoin(error: &Error) -> bool {
+    let codes = [RebalanceInProgress, IllegalGeneration, UnknownMemberId, FencedMemberEpoch];
+    error.code().is_some_and(|it| codes.contains(&it))
+}

@@ -1,0 +1,254 @@
+//! A member of a share group, which accepts each record after its caller has processed it.
+//!
+//! It acquires no more records than the caller will process, because each delivery counts towards
+//! the group's limit. A record whose acceptance fails is delivered again.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{
+    GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+};
+use net::schema::newer::FIRST_FIELD;
+use net::StrBytes;
+use rt::Instant;
+use uuid::Uuid;
+
+use super::{must_rejoin, Coordinator, RESPONSE_LIMIT};
+use crate::in_flight::InFlight;
+use crate::metadata::{grouped, named, Metadata, Partition};
+use crate::{checked, text, Cluster, Error, BACKOFF, OUTAGE_LIMIT};
+
+const WAIT_MS: i32 = 400;
+/// While the leaders share the last records of a count, an idle one returns its part sooner.
+const SHORT_WAIT_MS: i32 = 50;
+const RECORDS_MAX: u64 = 500;
+const RESPONSE_BYTES: i32 = 8 << 20;
+const ACCEPT: i8 = 1;
+/// The acquire mode that never exceeds the number of records (KIP-1206).
+const RECORD_LIMIT: &[u8] = &[1];
+
+/// Processes a range of offsets in some batches, and returns the first offset that it has not
+/// processed. It lowers the number of records that are still wanted; 0 ends the work.
+pub type Process = Box<dyn Fn(&Partition, Bytes, Range<i64>, &Cell<u64>) -> i64>;
+
+pub struct Worker {
+    coordinator: Coordinator,
+    shared: Rc<Shared>,
+    epoch: i32,
+    next_heartbeat: Instant,
+    assigned: BTreeSet<(Uuid, i32)>,
+    in_flight: InFlight<Result<(), Error>>,
+    /// The most records that each request in flight acquires.
+    reserved: BTreeMap<i32, u64>,
+}
+
+/// What the requests in flight need.
+struct Shared {
+    metadata: Rc<Metadata>,
+    group_id: GroupId,
+    member_id: StrBytes,
+    process: Process,
+    left: Cell<u64>,
+}
+
+impl Worker {
+    pub fn new(metadata: Rc<Metadata>, group: &str, records: u64, process: Process) -> Worker {
+        let member_id = text(&Uuid::from_bytes(metadata.shard().entropy()).to_string());
+        let left = Cell::new(records);
+        Worker {
+            coordinator: Coordinator::new(&metadata, group),
+            in_flight: InFlight::new(metadata.clone()),
+            shared: Rc::new(Shared { metadata, group_id: text(group), member_id, process, left }),
+            epoch: 0,
+            next_heartbeat: Instant::ZERO,
+            assigned: BTreeSet::new(),
+            reserved: BTreeMap::new(),
+        }
+    }
+
+    /// Works until it has all its records or must stop, and leaves the group.
+    pub async fn run(mut self, must_stop: impl Fn() -> bool) -> Result<(), Error> {
+        let shard = self.shared.metadata.shard().clone();
+        let mut outcome = Ok(());
+        // For the coordinator, and for the leaders together.
+        let mut failing_since = [None; 2];
+        while outcome.is_ok() && self.shared.left.get() > 0 && !must_stop() {
+            let is_heartbeat = shard.now() >= self.next_heartbeat;
+            let result = if is_heartbeat {
+                self.heartbeat(self.epoch).await
+            } else {
+                self.start_requests();
+                match self.in_flight.next().await {
+                    Ok(Some((_, result))) => result,
+                    other => {
+                        outcome = other.map(drop);
+                        continue;
+                    }
+                }
+            };
+            let since = &mut failing_since[usize::from(!is_heartbeat)];
+            let has_time = shard.now() < *since.get_or_insert(shard.now()) + OUTAGE_LIMIT;
+            match result {
+                Ok(()) => *since = None,
+                Err(error) if must_rejoin(&error) => self.epoch = 0,
+                Err(error) if error.is_transient() && has_time => {}
+                failed => outcome = failed,
+            }
+        }
+        // These may have acquired records, or be about to accept some.
+        rt::join_all(self.in_flight.requests.values_mut()).await;
+        if self.epoch > 0 {
+            // Otherwise the group removes the member after its session timeout.
+            let _ = self.heartbeat(-1).await;
+        }
+        outcome
+    }
+
+    async fn heartbeat(&mut self, epoch: i32) -> Result<(), Error> {
+        let Shared { metadata, group_id, member_id, .. } = &*self.shared;
+        let request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(group_id.clone())
+            .with_member_id(member_id.clone())
+            .with_member_epoch(epoch)
+            .with_subscribed_topic_names(Some(metadata.topics.iter().map(|it| text(it)).collect()));
+        let response = self.coordinator.send(&request, RESPONSE_LIMIT).await;
+        self.next_heartbeat = metadata.shard().now() + BACKOFF;
+        let response = response?;
+        checked(&self.coordinator.what(), response.error_code, response.error_message.as_ref())
+            .inspect_err(|_| self.coordinator.broker = None)?;
+        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
+        self.next_heartbeat = metadata.shard().now() + interval;
+        self.epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
+            self.assigned.clear();
+            for topic in assignment.topic_partitions {
+                self.assigned.extend(topic.partitions.iter().map(|it| (topic.topic_id, *it)));
+            }
+        }
+        Ok(())
+    }
+
+    fn start_requests(&mut self) {
+        let Shared { metadata, left, .. } = &*self.shared;
+        let routes = metadata.routes.borrow();
+        let own = routes.iter().filter(|(it, to)| self.assigned.contains(&(to.topic_id, it.1)));
+        let own = own.filter_map(|(it, to)| Some((to.leader?, (to.topic_id, it.clone()))));
+        let mut led = Vec::from_iter(grouped(own));
+        if led.iter().map(|it| it.1.len()).sum::<usize>() < self.assigned.len() {
+            metadata.expire();
+        }
+        let records = (left.get() / led.len().max(1) as u64).clamp(1, RECORDS_MAX);
+        let wait_ms = if records < RECORDS_MAX && led.len() > 1 { SHORT_WAIT_MS } else { WAIT_MS };
+        self.reserved.retain(|leader, _| self.in_flight.requests.contains_key(leader));
+        led.retain(|(leader, _)| !self.reserved.contains_key(leader));
+        rotate(&mut led, metadata.shard().random());
+        for (leader, mut partitions) in led {
+            if self.reserved.values().sum::<u64>() + records > left.get() {
+                break;
+            }
+            self.reserved.insert(leader, records);
+            // A new session always begins with its first partition.
+            rotate(&mut partitions, metadata.shard().random());
+            let shared = self.shared.clone();
+            self.in_flight.start(leader, async move {
+                let result = shared.work_at(leader, &partitions, records as i32, wait_ms).await;
+                if result.is_err() {
+                    shared.metadata.expire();
+                    shared.metadata.shard().sleep(BACKOFF).await;
+                }
+                result
+            });
+        }
+    }
+}
+
+impl Shared {
+    /// Opens a share session, processes its records, and closes it, which releases the others.
+    async fn work_at(
+        &self,
+        leader: i32,
+        partitions: &[(Uuid, Partition)],
+        records: i32,
+        wait_ms: i32,
+    ) -> Result<(), Error> {
+        let partition = |number| FetchPartition::default().with_partition_index(number);
+        let topics = grouped(partitions.iter().map(|(id, it)| (*id, partition(it.1)))).into_iter();
+        let topic = |(id, all)| FetchTopic::default().with_topic_id(id).with_partitions(all);
+        let mut topics = Vec::from_iter(topics.map(topic));
+        rotate(&mut topics, self.metadata.shard().random());
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(self.group_id.clone()))
+            .with_member_id(Some(self.member_id.clone()))
+            .with_max_wait_ms(wait_ms)
+            .with_min_bytes(1)
+            .with_max_bytes(RESPONSE_BYTES)
+            .with_max_records(records)
+            .with_batch_size(records)
+            .with_topics(topics)
+            .with_unknown_tagged_field(FIRST_FIELD, Bytes::from_static(RECORD_LIMIT));
+        let response = self.metadata.session.request(Some(leader), request).await?;
+        checked(&format!("group `{}`", self.group_id.0), response.error_code, None)?;
+        let mut topics = Vec::new();
+        let mut errors = Vec::new();
+        for topic in response.responses {
+            let known = partitions.iter().find(|it| it.0 == topic.topic_id);
+            let Some((id, (name, _))) = known else { continue };
+            let accepted = topic.partitions.into_iter().map(|data| {
+                let partition = (name.clone(), data.partition_index);
+                errors.extend(checked(&named(&partition), data.error_code, None).err());
+                self.process(&partition, data)
+            });
+            let topic = AcknowledgeTopic::default().with_topic_id(*id);
+            topics.push(topic.with_partitions(accepted.collect()));
+        }
+        let mut accepted = topics.iter().flat_map(|it| &it.partitions);
+        let has_any = accepted.any(|it| !it.acknowledgement_batches.is_empty());
+        if !self.close(leader, topics).await && has_any {
+            (self.metadata.warn)("warning: the broker has not confirmed some printed records, so the group may deliver them again");
+        }
+        // A backoff would delay the partitions that have records.
+        errors.retain(|it| !has_any || !it.is_transient());
+        errors.into_iter().min_by_key(Error::is_transient).map_or(Ok(()), Err)
+    }
+
+    fn process(&self, partition: &Partition, data: PartitionData) -> AcknowledgePartition {
+        let acquired = data.acquired_records.iter().take_while(|_| self.left.get() > 0);
+        let batches = acquired.filter_map(|it| {
+            let offsets = it.first_offset..it.last_offset.saturating_add(1);
+            let records = data.records.clone().unwrap_or_default();
+            let next = (self.process)(partition, records, offsets, &self.left);
+            let batch = AcknowledgementBatch::default().with_acknowledge_types(vec![ACCEPT]);
+            let batch = batch.with_first_offset(it.first_offset).with_last_offset(next - 1);
+            (next > it.first_offset).then_some(batch)
+        });
+        let accepted = AcknowledgePartition::default().with_partition_index(partition.1);
+        accepted.with_acknowledgement_batches(batches.collect())
+    }
+
+    /// Returns whether the leader has confirmed all acknowledgements.
+    async fn close(&self, leader: i32, topics: Vec<AcknowledgeTopic>) -> bool {
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(self.group_id.clone()))
+            .with_member_id(Some(self.member_id.clone()))
+            .with_share_session_epoch(-1)
+            .with_topics(topics);
+        self.metadata.session.request(Some(leader), request).await.is_ok_and(|response| {
+            let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+            response.error_code == 0 && partitions.all(|it| it.error_code == 0)
+        })
+    }
+}
+
+fn rotate<T>(items: &mut [T], by: u64) {
+    items.rotate_left(by as usize % items.len().max(1));
+}
