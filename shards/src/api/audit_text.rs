@@ -4,6 +4,8 @@
 
 use std::fmt::{self, Debug, Write};
 
+/// Their values are shown without them.
+const WRAPPERS: [&str; 2] = ["Some", "Limit"];
 const STRING_MAX_CHARS: usize = 255;
 /// Enough for all configurations of a topic.
 pub(super) const TEXT_MAX_BYTES: usize = 16 << 10;
@@ -22,6 +24,24 @@ struct Short {
     /// How many characters the current string has had, an escaped one counting once.
     quoted: Option<usize>,
     after_backslash: bool,
+    /// For each open parenthesis, whether it is that of a wrapper.
+    open: Vec<bool>,
+}
+
+impl Short {
+    fn push_unquoted(&mut self, it: char) {
+        if it == '(' {
+            let start = self.text.trim_end_matches(char::is_alphabetic).len();
+            let is_wrapper = WRAPPERS.contains(&&self.text[start..]);
+            self.open.push(is_wrapper);
+            if is_wrapper {
+                return self.text.truncate(start);
+            }
+        }
+        if it != ')' || self.open.pop() != Some(true) {
+            self.text.push(it);
+        }
+    }
 }
 
 impl Write for Short {
@@ -35,7 +55,8 @@ impl Write for Short {
                 Some(count) => Some(count + usize::from(!is_escaped)),
             };
             match self.quoted {
-                None | Some(..=STRING_MAX_CHARS) => self.text.push(it),
+                None => self.push_unquoted(it),
+                Some(..=STRING_MAX_CHARS) => self.text.push(it),
                 Some(count) if count == STRING_MAX_CHARS + 1 && !is_escaped => self.text.push('…'),
                 Some(_) => {}
             }
@@ -50,6 +71,12 @@ impl Write for Short {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_have_no_wrappers_but_strings_stay_unchanged() {
+        let text = described(&Some((format_args!("Some(Limit(1.5))"), Some("Some(a)"))));
+        assert_eq!(text, r#"(1.5, "Some(a)")"#);
+    }
 
     #[test]
     fn a_long_string_hides_nothing_after_it() {
