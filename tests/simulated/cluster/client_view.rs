@@ -159,3 +159,19 @@ fn the_last_of_two_replicas_tells_where_its_epochs_end() {
         }
     });
 }
+
+#[test]
+fn one_address_for_all_nodes_is_reported() {
+    let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], |options| {
+        let inside = options.listeners().remove(0);
+        let mut outside = inside.clone();
+        outside.name = "OUTSIDE".into();
+        outside.bind.set_port(9999);
+        outside.advertised_host = Some("balancer".into());
+        options.security.listeners = vec![inside, outside];
+    });
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.shows(1, "/health", "advertise balancer:").await;
+    });
+}

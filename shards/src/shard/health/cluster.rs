@@ -66,6 +66,7 @@ pub(super) async fn check(
         }
     }
     let mut problems = of_nodes(broker, &image);
+    problems.extend(shared_address(broker, &image));
     problems.extend(of_replication_factors(broker, &image));
     problems.extend(affected.iter().filter_map(|(kind, all)| all.problem(*kind)));
     (problems, counts)
@@ -95,6 +96,21 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
     let is_full = |node: &NodeId| *node != own && nodes.is_alive(*node) && nodes.is_full(*node);
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
     problems
+}
+
+/// Only running nodes count, because a replacement may have the address of a dead one.
+fn shared_address(broker: &Broker, image: &Image) -> Option<Problem> {
+    let runs = |node| node == broker.node_id() || broker.nodes().is_alive(node);
+    let mut owners = BTreeMap::<_, BTreeSet<NodeId>>::new();
+    for node in image.brokers().filter(|it| runs(it.id)) {
+        for it in node.endpoints.iter().filter(|it| !it.host.is_empty()) {
+            owners.entry((&it.host, it.port)).or_default().insert(node.id);
+        }
+    }
+    let ((host, port), nodes) = owners.into_iter().find(|(_, nodes)| nodes.len() > 1)?;
+    let nodes = named(nodes);
+    let text = format!("{nodes} advertise {host}:{port}, so clients cannot choose a leader there");
+    Some(Problem::new(Kind::SharedAddress, None, text))
 }
 
 /// The topics that the failure of one node would stop, although the cluster has enough nodes to prevent that. One replica

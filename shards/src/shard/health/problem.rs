@@ -98,6 +98,9 @@ kinds! {
          store.";
     TopicRestoring = "topic_restoring", Warning, Cluster,
         "Wait for the restore. `chronik-server backup status` shows its progress.";
+    SharedAddress = "shared_address", Warning, Cluster,
+        "Give each node its own host or port in `advertised_listeners`. A load balancer for all \
+         nodes can only be the clients' bootstrap address.";
     TwoReplicas = "two_replicas", Warning, Cluster,
         "Run `chronik-server broker config set spare.replicas=all`, which adds a third replica and \
          needs a node with the disk space for it. To accept the risk, set spare.replica=false on a topic.";
