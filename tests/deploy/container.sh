@@ -70,6 +70,17 @@ run "${images[@]}" run --isolation chroot -v "$work/secrets:/secrets:ro" "${with
 fails "${images[@]}" run --isolation chroot -v "$work/secrets:/secrets:rw" "${with_secrets[@]}"
 prints 'all users have access to this secret'
 
+check "a volume in the place of Kafka's data and a placeholder stop a new node"
+mkdir "$work/volume" "$work/empty"
+new_node=("${images[@]}" run --isolation chroot -v "$work/empty:/data")
+for place in /var/lib/kafka/data /bitnami; do
+    fails "${new_node[@]}" -v "$work/volume:$place" broker -- chronik-server config check
+    prints "a volume is mounted at $place"
+    run "${new_node[@]}" -v "$work/volume:$place" broker -- chronik-server config check --data-dir /data
+done
+fails "${new_node[@]}" broker -- chronik-server config check --advertised-listeners "PLAINTEXT://\${POD_NAME}:9092"
+prints 'POD_NAME.* is not a name or an address'
+
 check "the stage that compiles, which does not run here, strips the binary"
 run grep -A 1 '^RUN cargo build' "$here/../../deploy/Containerfile"
 prints '^ +strip target/release/chronik-server$'

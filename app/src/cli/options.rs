@@ -8,11 +8,13 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::output::note;
 use crate::config::{
-    self, data_dir, sizing, Config, Default, Key, Kind, Resolved, Sources, FILE_VARIABLES, KEYS,
+    self, data_dir, deployment, sizing, Config, Default, Key, Kind, Origin, Resolved, Sources,
+    FILE_VARIABLES, KEYS,
 };
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
 use crate::host::cgroup;
+use crate::host::mounts::Mounts;
 use crate::input::path;
 
 /// The options that `-h` shows; `--help` shows all.
@@ -21,6 +23,9 @@ const COMMON: &[&str] = &[
     "advertised_addr",
     "kafka_port",
     "bind_addr",
+    "listeners",
+    "peers",
+    "discovery_srv",
     "data_dir",
     "shards",
     "num_partitions",
@@ -99,8 +104,14 @@ fn flag(key: &'static Key) -> Arg {
 /// Resolves the configuration, and fits its defaults to this host.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
     let mut resolved = check(sources)?;
+    let is_default_dir = *resolved.origin("data_dir") == Origin::Default;
     let warning = data_dir::choose(&mut resolved, &sources.environment)?;
     resolved.warnings.extend(warning);
+    resolved.unmet.extend(deployment::placeholder(&resolved.config));
+    if is_default_dir {
+        let mounts = Mounts::read(Path::new("/"));
+        resolved.unmet.extend(deployment::unused_volume(&resolved.config, &mounts));
+    }
     match data_dir::holds_data(&resolved.config.data_dir).unwrap_or(true) {
         true => resolved.warnings.append(&mut resolved.unmet),
         false => resolved.doubts.append(&mut resolved.unmet),

@@ -8,6 +8,7 @@ mod access;
 mod cluster;
 pub mod data_dir;
 mod declare;
+pub mod deployment;
 mod file;
 mod http;
 mod kafka;
@@ -240,7 +241,7 @@ impl Resolved {
         self.values[self.place(name)].1.as_ref()
     }
 
-    fn origin(&self, name: &str) -> &Origin {
+    pub fn origin(&self, name: &str) -> &Origin {
         &self.values[self.place(name)].2
     }
 

@@ -232,7 +232,7 @@ fn disk(probe: &Probe) -> Check {
     let found =
         format!("a durable 4 KiB write takes {dsync} us by O_DSYNC, {fdatasync} us by fdatasync");
     match probe.cost().as_micros() > SLOW_WRITE_MICROS {
-        false => Check::ok("disk", format!("{found}; {faster} is used")),
+        false => Check::ok("disk", format!("{found}; a new measurement chooses {faster}")),
         true => Check::bad(
             "disk",
             Verdict::Warn,

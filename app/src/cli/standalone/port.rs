@@ -54,9 +54,8 @@ impl PortClaim {
     /// Reserves `port` (0: any free one) on `bind`. The wildcard 0.0.0.0 includes IPv6 if this
     /// machine supports it.
     pub fn new(bind: IpAddr, port: u16, purpose: Use) -> Result<PortClaim, Failure> {
-        let dual = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
         let plain = SocketAddr::new(bind, port);
-        let wanted = if bind.is_unspecified() && has_ipv6() { dual } else { plain };
+        let wanted = SocketAddr::new(dual_stack(bind), port);
         let deadline = Instant::now() + PATIENCE;
         let claimed = loop {
             match claim(wanted) {
@@ -76,6 +75,14 @@ impl PortClaim {
     /// The address that the shards must bind: the reserved port, on `[::]` if it is dual-stack.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+}
+
+/// The address to bind, so that a wildcard includes IPv6 if this machine supports it.
+pub fn dual_stack(ip: IpAddr) -> IpAddr {
+    match ip.is_unspecified() && has_ipv6() {
+        true => Ipv6Addr::UNSPECIFIED.into(),
+        false => ip,
     }
 }
 

@@ -26,7 +26,7 @@ use wal::read_errors::{is_denial, DENIAL_HINT};
 
 use super::attempt::{Attempt, Setback};
 use super::force;
-use super::port::{PortClaim, Use};
+use super::port::{dual_stack, PortClaim, Use};
 use super::screen::Screen;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
@@ -57,7 +57,7 @@ const FILES_OF_METRICS_PORT: u32 = 128;
 const FILES_PER_SHARD: u64 = 128;
 /// The minimum and maximum number of segments that a shard keeps open. If more partitions than this
 /// receive records, every flush round has to open their segments again.
-const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
+const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 16..=8192;
 
 /// Runs a broker until it is told to stop.
 pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
@@ -476,7 +476,10 @@ impl Descriptors {
 
 fn schema_registry(config: &Config, descriptors: Descriptors) -> Option<SchemaRegistryOptions> {
     Some(SchemaRegistryOptions {
-        address: SocketAddr::new(config.schema_registry_ip(), config.schema_registry_port?),
+        address: SocketAddr::new(
+            dual_stack(config.schema_registry_ip()),
+            config.schema_registry_port?,
+        ),
         connections_max: descriptors.registry_connections as usize,
         needs_admin_token: config.schema_registry_needs_token(),
         max_bytes: config.schemas_max_bytes,
@@ -541,11 +544,11 @@ fn broker_options(
         bind_addr: bound.ip(),
         kafka_port: bound.port(),
         admin_port: config.admin_port,
-        admin_addr: config.admin_addr,
+        admin_addr: config.admin_addr.map(dual_stack),
         raft_addr: config.raft_addr,
         admin_connections_max: descriptors.admin_connections as usize,
         metrics_port: config.metrics_port,
-        metrics_addr: config.metrics_addr,
+        metrics_addr: config.metrics_addr.map(dual_stack),
         schema_registry: schema_registry(config, descriptors),
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
@@ -701,9 +704,9 @@ mod tests {
             let Descriptors { segments, connections, .. } = Descriptors::share(open_files, shards);
             (segments, u64::from(connections))
         };
-        assert_eq!(share(1024, 2), (512, 512));
+        assert_eq!(share(1024, 2), (128, 512));
         assert_eq!(share(20_000, 2), (2500, 20_000 - 128 - 2 * 2628));
-        assert_eq!(share(65_536, 64), (512, 65_536 / 2));
+        assert_eq!(share(65_536, 64), (256, 65_536 - 128 - 64 * 384));
         assert_eq!(share(u64::MAX, 2), (8192, u64::from(u32::MAX)));
     }
 }
