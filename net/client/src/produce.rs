@@ -131,8 +131,13 @@ impl Producer {
             self.metadata.session.disconnect();
         }
         if self.metadata.is_expired() {
-            // The known leaders may still work.
-            let _ = self.metadata.refresh(true).await;
+            // The known leaders may still work, even if the broker that is asked is paused.
+            let metadata = self.metadata.clone();
+            let shard = self.metadata.shard();
+            let mut refresh = shard.spawn(async move { metadata.refresh(true).await });
+            if shard.timeout(BACKOFF, &mut refresh).await.is_err() {
+                refresh.detach();
+            }
         }
         self.turn += 1;
         let leaders = self.metadata.leaders();

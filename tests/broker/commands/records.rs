@@ -118,3 +118,18 @@ fn a_member_reads_a_later_partition_from_its_first_record() {
     super::printed(subject.feed(&["produce", "grown", "-p", "1"], b"first\n"));
     assert_eq!(super::printed(member.join().unwrap()), "first\n");
 }
+
+#[test]
+fn a_consumer_without_a_group_reads_an_added_partition() {
+    let subject = super::Subject::open(&[]);
+    super::printed(subject.feed(&["produce", "grown", "-p", "0"], b"old\n"));
+    let printed = tempfile::NamedTempFile::new().unwrap();
+    let mut consume = subject.command(&["consume", "grown", "--from-beginning", "-n", "2"]);
+    let mut consumer = consume.stdout(printed.reopen().unwrap()).spawn().unwrap();
+    let has = |text| std::fs::read_to_string(&printed).unwrap() == text;
+    crate::support::eventually("it has started", || has("old\n"));
+    subject.run(&["topic", "add-partitions", "grown", "--num", "50"]);
+    super::printed(subject.feed(&["produce", "grown", "-p", "50"], b"new\n"));
+    crate::support::eventually("it has found the partition", || has("old\nnew\n"));
+    assert!(consumer.wait().unwrap().success());
+}

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::fetch::Responses;
 use client::group::Member;
@@ -118,15 +119,18 @@ impl Reader {
             let assigned = member.join().await?;
             self.assign(assigned).await?;
         }
+        let must_close = !self.is_bounded && self.is_time_over();
+        if must_close {
+            // A partition may have been added a moment ago. A fetch shows any problem.
+            let _ = self.fetcher.metadata.refresh(false).await;
+        }
         if self.member.is_none() && self.job.partition.is_none() && !self.is_bounded {
             let all = self.fetcher.metadata.partitions().into_iter();
             self.waiting
                 .extend(all.filter(|it| !self.places.contains_key(it)).map(|it| (it, None)));
         }
-        // A partition that returns may have got records since the assignment.
-        let is_at_end = self.job.start == Start::End;
-        self.place(if is_at_end { Start::Time(self.assigned_ms) } else { self.job.start }).await?;
-        if !self.is_bounded && self.is_time_over() {
+        self.place(true).await?;
+        if must_close {
             beside(&mut self.member, bounds::close(&mut self.fetcher, &mut self.places)).await?;
             (self.is_bounded, self.span) = (true, self.remaining());
         }
@@ -150,12 +154,12 @@ impl Reader {
         self.assigned_ms = self.fetcher.metadata.shard().wall_ms();
         self.places.clear();
         self.waiting = assigned.into_iter().collect();
-        self.place(self.job.start).await
+        self.place(false).await
     }
 
     /// Places the waiting partitions that have a leader, or all if nothing else is left to read.
-    async fn place(&mut self, start: Start) -> Result<(), Failure> {
-        let metadata = &self.fetcher.metadata;
+    async fn place(&mut self, is_late: bool) -> Result<(), Failure> {
+        let metadata = self.fetcher.metadata.clone();
         let (mut ready, offline): (Vec<_>, Vec<_>) =
             self.waiting.keys().cloned().partition(|it| metadata.leader(it).is_some());
         if !offline.is_empty() {
@@ -169,13 +173,25 @@ impl Reader {
         if ready.is_empty() {
             return Ok(());
         }
+        let start = match self.job.start {
+            // Nobody knows where its end was at the assignment.
+            Start::End if is_late => Start::Time(self.assigned_ms),
+            start => start,
+        };
         let places = bounds::places(&mut self.fetcher, &self.job, start, &ready);
-        for (partition, mut place) in beside(&mut self.member, places).await? {
+        let places = rt::either(places, leader_change(&metadata, &ready));
+        let Either::Left(places) = beside(&mut self.member, places).await else {
+            return Box::pin(self.place(is_late)).await;
+        };
+        for (partition, mut place) in places? {
             let committed = self.waiting.remove(&partition).flatten();
             // All records of a later partition were written after the start.
             let is_later = !self.at_start.contains(&partition);
             place.next = committed.unwrap_or(if is_later { 0 } else { place.next });
             self.places.insert(partition.clone(), place);
+            if is_late && !is_later {
+                output::note(&format!("{} is read from offset {}", named(&partition), place.next));
+            }
             // Otherwise the next member would start at a later end, and miss the records between.
             let must_commit = committed.is_none() && (is_later || self.job.start == Start::End);
             if let Some(member) = self.member.as_mut().filter(|_| must_commit) {
@@ -265,6 +281,15 @@ impl Reader {
 
     fn is_time_over(&self) -> bool {
         self.job.period.until_ms.is_some_and(|ms| ms <= self.fetcher.metadata.shard().wall_ms())
+    }
+}
+
+/// Ends when one of these partitions has lost its leader, which may never respond.
+async fn leader_change(metadata: &Metadata, partitions: &[Partition]) {
+    let led = Vec::from_iter(partitions.iter().filter_map(|it| Some((it, metadata.leader(it)?))));
+    while led.iter().all(|(partition, leader)| metadata.leader(partition) == Some(*leader)) {
+        metadata.shard().sleep(Duration::from_secs(1)).await;
+        let _ = metadata.refresh(false).await;
     }
 }
 

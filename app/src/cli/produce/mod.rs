@@ -36,10 +36,19 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let needs_keys = needs_keys(&session, &job).await;
         // This also reports problems with the topic before the first line is typed.
         let writer = open(session, &job.target).await?;
+        let partitions = writer.metadata.partitions().len();
         let resume = job.from.clone();
         let unpacker = matches!(job.syntax, Syntax::Json { .. }).then(Unpacker::default);
-        let mut import =
-            Import { job, writer, resume, unpacker, encoder, batch_bytes: BATCH_BYTES, needs_keys };
+        let mut import = Import {
+            job,
+            writer,
+            resume,
+            unpacker,
+            encoder,
+            batch_bytes: BATCH_BYTES,
+            needs_keys,
+            partitions,
+        };
         match import.write_all().await {
             Ok(()) => Ok(import.writer.written),
             Err(failure) => Err(import.with_way_on(failure)),
@@ -84,6 +93,8 @@ struct Import {
     /// It shrinks when the topic refuses a batch for its size.
     batch_bytes: usize,
     needs_keys: bool,
+    /// The number by which keys are spread. The positions of single partitions depend on it.
+    partitions: usize,
 }
 
 impl Import {
@@ -107,7 +118,10 @@ impl Import {
 
     async fn write(&mut self, block: &Block) -> Result<(), Failure> {
         let (partitions, keyless) = self.writer.next_partition().await;
-        let by_key = Spread::ByKey { partitions, keyless };
+        if self.resume.last_line_ahead().is_none() {
+            self.partitions = partitions;
+        }
+        let by_key = Spread::ByKey { partitions: self.partitions, keyless };
         let spread = self.job.target.partition.map_or(by_key, Spread::Only);
         let now_ms = self.writer.metadata.shard().wall_ms();
         while self.resume.line() < block.next_line() {

@@ -106,6 +106,7 @@ impl Worker {
             }
         }
         // These may have acquired records, or be about to accept some.
+        self.in_flight.requests.retain(|leader, _| self.reserved.contains_key(leader));
         rt::join_all(self.in_flight.requests.values_mut()).await;
         if self.epoch > 0 {
             // Otherwise the group removes the member after its session timeout.
@@ -147,10 +148,15 @@ impl Worker {
         if led.iter().map(|it| it.1.len()).sum::<usize>() < self.assigned.len() {
             metadata.expire();
         }
-        let records = (left.get() / led.len().max(1) as u64).clamp(1, RECORDS_MAX);
-        let wait_ms = if records < RECORDS_MAX && led.len() > 1 { SHORT_WAIT_MS } else { WAIT_MS };
-        self.reserved.retain(|leader, _| self.in_flight.requests.contains_key(leader));
-        led.retain(|(leader, _)| !self.reserved.contains_key(leader));
+        // All leaders share the limit, so that a slow caller lets no acquisition lock expire.
+        let records = (left.get().min(RECORDS_MAX) / led.len().max(1) as u64).max(1);
+        let wait_ms =
+            if left.get() < RECORDS_MAX && led.len() > 1 { SHORT_WAIT_MS } else { WAIT_MS };
+        // A broker that has lost all leaderships may be paused, and can deliver nothing.
+        let leads = |broker| routes.values().any(|it| it.leader == Some(broker));
+        let requests = &self.in_flight.requests;
+        self.reserved.retain(|broker, _| requests.contains_key(broker) && leads(*broker));
+        led.retain(|(leader, _)| !requests.contains_key(leader));
         rotate(&mut led, metadata.shard().random());
         for (leader, mut partitions) in led {
             if self.reserved.values().sum::<u64>() + records > left.get() {
