@@ -129,7 +129,7 @@ impl Reader {
             self.waiting
                 .extend(all.filter(|it| !self.places.contains_key(it)).map(|it| (it, None)));
         }
-        self.place(true).await?;
+        while !self.place(true).await? {}
         if must_close {
             beside(&mut self.member, bounds::close(&mut self.fetcher, &mut self.places)).await?;
             (self.is_bounded, self.span) = (true, self.remaining());
@@ -154,11 +154,13 @@ impl Reader {
         self.assigned_ms = self.fetcher.metadata.shard().wall_ms();
         self.places.clear();
         self.waiting = assigned.into_iter().collect();
-        self.place(false).await
+        while !self.place(false).await? {}
+        Ok(())
     }
 
     /// Places the waiting partitions that have a leader, or all if nothing else is left to read.
-    async fn place(&mut self, is_late: bool) -> Result<(), Failure> {
+    /// False if a leader has changed before it responded.
+    async fn place(&mut self, is_late: bool) -> Result<bool, Failure> {
         let metadata = self.fetcher.metadata.clone();
         let (mut ready, offline): (Vec<_>, Vec<_>) =
             self.waiting.keys().cloned().partition(|it| metadata.leader(it).is_some());
@@ -171,7 +173,7 @@ impl Reader {
             output::note(&format!("warning: {} has no leader", named(partition)));
         }
         if ready.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let start = match self.job.start {
             // Nobody knows where its end was at the assignment.
@@ -179,9 +181,10 @@ impl Reader {
             start => start,
         };
         let places = bounds::places(&mut self.fetcher, &self.job, start, &ready);
-        let places = rt::either(places, leader_change(&metadata, &ready));
+        // Without the boxes, each enclosing future would copy these on the stack.
+        let places = rt::either(Box::pin(places), Box::pin(leader_change(&metadata, &ready)));
         let Either::Left(places) = beside(&mut self.member, places).await else {
-            return Box::pin(self.place(is_late)).await;
+            return Ok(false);
         };
         for (partition, mut place) in places? {
             let committed = self.waiting.remove(&partition).flatten();
@@ -199,7 +202,7 @@ impl Reader {
             }
         }
         self.span = self.remaining();
-        Ok(())
+        Ok(true)
     }
 
     /// Moves the places that are outside of their logs, and returns the other answers.
