@@ -71,14 +71,18 @@ fails "${images[@]}" run --isolation chroot -v "$work/secrets:/secrets:rw" "${wi
 prints 'all users have access to this secret'
 
 check "a volume in the place of Kafka's data and a placeholder stop a new node"
-mkdir "$work/volume" "$work/empty"
-new_node=("${images[@]}" run --isolation chroot -v "$work/empty:/data")
+mkdir "$work/volume"
+run "${images[@]}" from --name new --pull-never --security-opt seccomp=unconfined \
+    --ulimit "nofile=$(ulimit -Hn)" chronik
+inside=("${images[@]}" run --isolation chroot)
 for place in /var/lib/kafka/data /bitnami; do
-    fails "${new_node[@]}" -v "$work/volume:$place" broker -- chronik-server config check
+    fails "${inside[@]}" -v "$work/volume:$place" new -- chronik-server config check
     prints "a volume is mounted at $place"
-    run "${new_node[@]}" -v "$work/volume:$place" broker -- chronik-server config check --data-dir /data
 done
-fails "${new_node[@]}" broker -- chronik-server config check --advertised-listeners "PLAINTEXT://\${POD_NAME}:9092"
+run "${inside[@]}" -v "$work/volume:/bitnami" new -- chronik-server config check --data-dir /data
+run "${inside[@]}" -v "$work/volume:/bitnami" broker -- chronik-server config check
+prints "^warning: a volume is mounted"
+fails "${inside[@]}" new -- chronik-server config check --advertised-listeners "PLAINTEXT://\${POD_NAME}:9092"
 prints 'POD_NAME.* is not a name or an address'
 
 check "the stage that compiles, which does not run here, strips the binary"
