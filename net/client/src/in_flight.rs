@@ -10,7 +10,7 @@ use rt::Task;
 use crate::metadata::Metadata;
 use crate::{Error, BACKOFF};
 
-/// A broker that lags may not know a topic yet, so a single error in Metadata is ignored.
+/// A broker that lags may not know a topic yet, so this many Metadata errors in a row are ignored.
 const REFUSALS_MAX: u32 = 3;
 
 pub(crate) struct InFlight<T> {

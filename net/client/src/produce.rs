@@ -29,9 +29,9 @@ const VERSIONS: RangeInclusive<i16> = 9..=12;
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// How often a new topic's leaders and a producer id are requested.
 const ATTEMPTS: u32 = 50;
-/// After so many, a partition without a leader counts as offline.
+/// A partition counts as offline if it has no leader after this number of attempts.
 const SETTLED_ATTEMPTS: u32 = 10;
-/// After this time, the user is told the reason for the retries.
+/// The producer reports why it retries once a batch has waited this long.
 const SILENT_LIMIT: Duration = Duration::from_secs(3);
 
 /// Retriable for any producer.

@@ -62,7 +62,7 @@ impl Consumer {
         Consumer { fetcher: Fetcher::new(metadata, false), offsets }
     }
 
-    /// Reads and checks records until it has so many in all.
+    /// Reads and checks records until the sum of its offsets reaches `total`.
     async fn read(&mut self, total: i64) -> Result<(), Error> {
         while self.offsets.values().sum::<i64>() < total {
             for (partition, data) in self.fetcher.poll(&self.offsets).await? {
