@@ -180,12 +180,18 @@ def tool(turn: Turn) -> Results:
     records = PARTITIONS * BATCHES * BATCH_RECORDS
     rates = []
     cpu = cpu_seconds(turn.pid)
+    client_cpu = cpu_seconds(tools.pid)
     for group in range(3):
         flags = f"--topic {topic} --group {topic}-{group} --messages {records} --bootstrap-server 127.0.0.1:{turn.port}"
         print("consume", *flags.split(), sep="\t", file=tools.stdin, flush=True)
         *_, last = itertools.takewhile(lambda line: line != "done\n", tools.stdout)
         rates.append(float(last.split(",")[8]))
-    return {"MB/s": statistics.median(rates), "CPU-s/GB": (cpu_seconds(turn.pid) - cpu) / (len(rates) * records / MIB)}
+    gigabytes = len(rates) * records / MIB
+    return {
+        "MB/s": statistics.median(rates),
+        "CPU-s/GB": (cpu_seconds(turn.pid) - cpu) / gigabytes,
+        "client CPU-s/GB": (cpu_seconds(tools.pid) - client_cpu) / gigabytes,
+    }
 
 
 def cold(turn: Turn, flags: str = "") -> Results:
