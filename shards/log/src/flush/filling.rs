@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::{File, StorageMutation};
+use rt::{File, Instant, StorageMutation};
 use wal::read_errors::is_corruption;
 
 use crate::checkpoint::BLOCK;
@@ -29,9 +29,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl LogContext {
     /// Fills the holes that these logs have in their oldest kept files. Returns whether it has
-    /// filled any. Unless it is urgent, it pauses at least half of the time, and ends when keeping
-    /// resumes.
-    pub async fn fill_oldest(&self, logs: &[PartitionLog], is_urgent: bool) -> bool {
+    /// filled any.
+    ///
+    /// `pause` is the multiple of its own time for which it pauses while producers write. It also
+    /// pauses half of the time on an idle node, and ends when keeping resumes. Urgent filling,
+    /// with `None`, does none of that.
+    pub async fn fill_oldest(&self, logs: &[PartitionLog], pause: Option<u32>) -> bool {
         let mut due = Vec::new();
         for log in logs.iter().map(|it| &it.inner).filter(|it| it.compacting.available() > 0) {
             for holes in self.files.all_holes(&log.identity) {
@@ -41,14 +44,16 @@ impl LogContext {
             }
         }
         let Some(oldest) = due.iter().map(|it| it.0).min() else { return false };
+        // A slow step must be short, because the caller checks the free space between steps.
+        let is_short = pause.is_none_or(|it| it > 1 && self.activity.is_busy());
         let newest =
-            self.files.usage.id_after(oldest, if is_urgent { 0 } else { FILES_PER_STEP - 1 });
+            self.files.usage.id_after(oldest, if is_short { 0 } else { FILES_PER_STEP - 1 });
         let mut has_filled = false;
         for (_, log, holes) in due.into_iter().filter(|it| it.0 <= newest) {
-            if self.closing.get() || (!is_urgent && self.keeping.get().is_some()) {
+            if self.closing.get() || (pause.is_some() && self.keeping.get().is_some()) {
                 break;
             }
-            match log.fill(&holes, newest, is_urgent).await {
+            match log.fill(&holes, newest, pause).await {
                 Ok(is_done) => has_filled |= is_done,
                 Err(_) if log.written(holes.base) == 0 => {}
                 Err(error) => {
@@ -63,6 +68,17 @@ impl LogContext {
             }
         }
         has_filled
+    }
+
+    /// Pauses after work that began at `began`. `loaded` is what consumers had read from the disk
+    /// before the previous pause.
+    async fn pause_filling(&self, pause: Option<u32>, began: Instant, loaded: &mut u64) {
+        let Some(beside_producers) = pause else { return };
+        let mut factor = if self.activity.is_busy() { beside_producers } else { 1 };
+        if std::mem::replace(loaded, self.files.cache.loaded_bytes()) < *loaded {
+            factor = factor.max(PAUSE_BESIDE_READERS);
+        }
+        self.shard.sleep(PAUSE_MAX.min(self.shard.now().saturating_since(began) * factor)).await;
     }
 
     /// False if the disk has failed a write, which stops the broker.
@@ -147,10 +163,15 @@ impl PartitionInner {
     }
 
     /// False if the segment is being moved or has been replaced, keeping resumes, or the broker must stop.
-    async fn fill(&self, holes: &Rc<Holes>, newest_id: u64, is_urgent: bool) -> io::Result<bool> {
+    async fn fill(
+        &self,
+        holes: &Rc<Holes>,
+        newest_id: u64,
+        pause: Option<u32>,
+    ) -> io::Result<bool> {
         let PartitionInner { context, identity, .. } = self;
         let LogContext { files, shard, .. } = &**context;
-        let Some(_no_move) = self.compacting.try_acquire(1) else { return Ok(false) };
+        let Some(no_move) = self.compacting.try_acquire(1) else { return Ok(false) };
         let is_current = || files.are_current(identity, holes) && !self.removed.get();
         let file = {
             // Compaction must not give the name to another file meanwhile.
@@ -171,19 +192,16 @@ impl PartitionInner {
             if bytes.len() < length {
                 return Err(io::Error::other(format!("{} is truncated", file.path().display())));
             }
-            let gives_way = !is_urgent && context.keeping.get().is_some();
+            let gives_way = pause.is_some() && context.keeping.get().is_some();
             if !is_current() || context.closing.get() || gives_way {
                 return Ok(false);
             }
             if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
                 return Ok(false);
             }
-            if !is_urgent {
-                let before = std::mem::replace(&mut loaded, files.cache.loaded_bytes());
-                let factor = if loaded > before { PAUSE_BESIDE_READERS } else { 1 };
-                shard.sleep(PAUSE_MAX.min(shard.now().saturating_since(began) * factor)).await;
-            }
+            context.pause_filling(pause, began, &mut loaded).await;
         }
+        let began = shard.now();
         if !shard.has_mutation(StorageMutation::ReleaseBeforeSync) {
             match self.syncs.sync(&file, since).await {
                 Err(error) if !is_full(&error) => {
@@ -193,11 +211,13 @@ impl PartitionInner {
                 synced => synced?,
             }
         }
-        let _turn = self.files_turn.acquire(1).await;
-        if !is_current() {
+        let turn = self.files_turn.acquire(1).await;
+        if !is_current() || !context.survives(files.release(identity, holes, &spans).await)? {
             return Ok(false);
         }
-        context.survives(files.release(identity, holes, &spans).await)
+        drop((turn, no_move));
+        context.pause_filling(pause, began, &mut loaded).await;
+        Ok(true)
     }
 }
 

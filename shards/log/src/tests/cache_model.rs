@@ -189,8 +189,8 @@ fn run(seed: u64, mutation: Option<StorageMutation>) {
             let log = model.partition.log.clone();
             let (context, logs) = (model.bench.context.clone(), [log.clone()]);
             context.set_keeping((seed % 2 == 1).then(Keeping::default));
-            let is_urgent = shard.random().is_multiple_of(4);
-            let filling = shard.spawn(async move { context.fill_oldest(&logs, is_urgent).await });
+            let pause = (!shard.random().is_multiple_of(4)).then_some(1);
+            let filling = shard.spawn(async move { context.fill_oldest(&logs, pause).await });
             // It may fail, but must leave nothing behind.
             let _reader = shard.spawn(async move { read_all(&log, 20_000).await });
             model.step().await;

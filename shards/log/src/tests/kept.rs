@@ -44,7 +44,7 @@ pub(super) async fn keep_and_fill(context: Rc<LogContext>, logs: Vec<PartitionLo
     loop {
         context.set_keeping((!shard.random().is_multiple_of(5)).then(Keeping::default));
         shard.sleep(Duration::from_millis(shard.random() % 20)).await;
-        context.fill_oldest(&logs, !shard.random().is_multiple_of(3)).await;
+        context.fill_oldest(&logs, shard.random().is_multiple_of(3).then_some(2)).await;
     }
 }
 
@@ -71,13 +71,35 @@ fn filling_and_retention_leave_ordinary_segments() {
         bench.flusher.round().await.unwrap();
         assert!(bench.context.kept().live_bytes < before);
         let logs = [partition.log.clone()];
-        assert!(!bench.context.fill_oldest(&logs, false).await, "the disk is still saturated");
-        while bench.context.fill_oldest(&logs, true).await {
+        assert!(!bench.context.fill_oldest(&logs, Some(1)).await, "the disk is still saturated");
+        while bench.context.fill_oldest(&logs, None).await {
             partition.check_from(Offset(13), 10_000).await.unwrap();
         }
         assert_eq!(bench.context.kept(), KeptStats::default());
         assert!(bench.context.files.list(&identity(0)).await.unwrap().iter().all(|it| !it.is_dir));
     });
+}
+
+#[test]
+fn filling_yields_to_producers_but_not_to_an_idle_node() {
+    let duration = |pause, is_busy| {
+        rt::sim::run(1, move |shard| async move {
+            let (Bench { context, .. }, partition) = with_holes(&shard).await;
+            context.set_keeping(None);
+            shard.sleep(Duration::from_secs(1)).await;
+            let logs = [partition.log];
+            let began = shard.now();
+            while context.kept().links > 0 {
+                if is_busy {
+                    context.activity.committed(shard.wall_ms());
+                }
+                assert!(context.fill_oldest(&logs, Some(pause)).await);
+            }
+            shard.now().saturating_since(began)
+        })
+    };
+    assert_eq!(duration(16, false), duration(1, false));
+    assert!(duration(16, true) > 6 * duration(1, true));
 }
 
 #[test]
@@ -92,7 +114,7 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
             }
             let name = if loses_table { "table".to_owned() } else { lost[0].name() };
             holes.dir.unlink(&name).await.unwrap();
-            while context.fill_oldest(std::slice::from_ref(&partition.log), true).await {}
+            while context.fill_oldest(std::slice::from_ref(&partition.log), None).await {}
             let read = partition.check_from(Offset(0), 10_000).await;
             assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
 
@@ -133,9 +155,9 @@ fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
         ballast.allocate(context.available_bytes().await).await.unwrap();
         let holes = context.files.all_holes(&identity(0)).remove(0);
         let (logs, oldest) = ([partition.log], holes.first());
-        assert!(!context.fill_oldest(&logs, true).await);
+        assert!(!context.fill_oldest(&logs, None).await);
         ballast.set_len(0).await.unwrap();
-        assert!(context.fill_oldest(&logs, true).await);
+        assert!(context.fill_oldest(&logs, None).await);
         assert_ne!(holes.first(), oldest);
     });
     world.disk(node).set_capacity(2 << 20);
@@ -160,7 +182,7 @@ fn every_failed_write_or_sync_of_keeping_and_filling_stops_the_broker() {
                 has_begun.set(true);
                 if bench.flusher.round().await.is_ok() {
                     let logs = [partition.log];
-                    while bench.context.fill_oldest(&logs, true).await {}
+                    while bench.context.fill_oldest(&logs, None).await {}
                     stops.set(bench.context.take_fault().is_some());
                 }
             }
@@ -190,7 +212,7 @@ async fn keep_then_fill(shard: Shard, durable: Rc<Durable>) {
     }
     partition.check_from(Offset(0), 50_000).await.unwrap();
     bench.flusher.round().await.unwrap();
-    while bench.context.fill_oldest(std::slice::from_ref(&partition.log), true).await {}
+    while bench.context.fill_oldest(std::slice::from_ref(&partition.log), None).await {}
     partition.check_from(Offset(0), 50_000).await.unwrap();
     assert_eq!(bench.context.kept().links, 0, "a hole cannot be filled");
 }

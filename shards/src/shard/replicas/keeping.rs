@@ -25,7 +25,12 @@ const LINK_MIN_BYTES: u64 = 32 << 10;
 /// Each link takes memory, and time at a start.
 const LINKS_MAX: u64 = 200_000;
 /// Deleted records stay on the disk for as long as their file is kept.
-const AGE_MAX_MS: i64 = 24 * 3600 * 1000;
+const AGE_MAX_MS: i64 = 24 * HOUR_MS;
+const HOUR_MS: i64 = 3600 * 1000;
+/// Beside producers, filling at first pauses for this multiple of its own time, so that it delays
+/// few requests. The multiple halves with each hour that the oldest file has waited. Otherwise the
+/// holes of a long peak would reach [`AGE_MAX_MS`], and be filled during the next day's peak.
+const FIRST_PAUSE: u32 = 64;
 
 /// The values of `wal.keep.files`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -147,9 +152,10 @@ impl Keeper {
             // The budget is for the replacements of the WAL's files.
             let needed_bytes =
                 (kept.live_bytes + self.budget_bytes) * u64::from(self.shard.count());
+            let age_ms = kept.oldest_ms.map_or(0, |ms| self.shard.wall_ms() - ms);
             let has_room = free_bytes.saturating_sub(self.reserve_bytes) >= needed_bytes
                 && kept.dead_bytes() <= kept.live_bytes + self.budget_bytes / 2
-                && kept.oldest_ms.is_none_or(|ms| self.shard.wall_ms() - ms <= AGE_MAX_MS);
+                && age_ms <= AGE_MAX_MS;
             self.has_room.set(has_room && kept.links <= LINKS_MAX);
             self.apply();
             if kept.links == 0 || (has_room && self.wanted().is_some()) {
@@ -164,12 +170,32 @@ impl Keeper {
             }
             let logs: Vec<_> =
                 self.partitions.borrow().values().map(|it| it.borrow().log().clone()).collect();
-            let has_filled = self.context.fill_oldest(&logs, !has_room).await;
+            let pause = match self.mode.get() {
+                Mode::Auto if kept.links <= LINKS_MAX / 2 => pause_at(age_ms),
+                // An operator waits for the holes to be filled, or the next peak needs the links.
+                _ => 1,
+            };
+            let has_filled = self.context.fill_oldest(&logs, has_room.then_some(pause)).await;
             self.live_bytes.set(self.context.kept().live_bytes);
             if !has_filled {
                 break;
             }
         }
         self.is_working.set(false);
+    }
+}
+
+fn pause_at(age_ms: i64) -> u32 {
+    FIRST_PAUSE >> (age_ms / HOUR_MS).clamp(0, FIRST_PAUSE.ilog2().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filling_speeds_up_long_before_it_becomes_urgent() {
+        let pauses = [-5, 0, 1, 5, 6, 100].map(|hours| pause_at(hours * HOUR_MS));
+        assert_eq!(pauses, [64, 64, 32, 2, 1, 1]);
     }
 }
