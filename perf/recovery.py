@@ -77,10 +77,11 @@ class Cluster:
         return began
 
 
-def read_rate(partitions: int, most_bytes: int) -> float:
-    """The MB/s of one connection for each partition."""
+def read_rates(volume: Volume, partitions: int, most_bytes: int) -> Results:
+    """Reads with one connection for each partition."""
     consumers = {Connection(PORT, "load"): partition for partition in range(partitions)}
     offsets = [0] * partitions
+    reads, read_bytes = volume.read()
     began = time.monotonic()
     for consumer, partition in consumers.items():
         consumer.ask({partition: 0})
@@ -89,7 +90,12 @@ def read_rate(partitions: int, most_bytes: int) -> float:
             partition = consumers[consumer]
             offsets[partition] += consumer.fetched() // len(batch(BATCH_RECORDS)) * BATCH_RECORDS
             consumer.ask({partition: offsets[partition]})
-    return sum(offsets) * 1024 / MIB / (time.monotonic() - began)
+    seconds = time.monotonic() - began
+    return {
+        "MB/s read": sum(offsets) * 1024 / MIB / seconds,
+        "disk reads per second": (volume.read()[0] - reads) / seconds,
+        "MB/s from the disk": (volume.read()[1] - read_bytes) / MIB / seconds,
+    }
 
 
 def restart(options: argparse.Namespace, subjects: dict[str, str], name: str) -> Results:
@@ -98,6 +104,7 @@ def restart(options: argparse.Namespace, subjects: dict[str, str], name: str) ->
         stored = cluster.fill(cluster.ports, options.gibibytes)
         cluster.kill()
         kept = {it.st_ino: it.st_size for it in map(Path.stat, Path(cluster.lab.directory).rglob("*.kept"))}
+        _, read_bytes = cluster.volume.read()
         began = cluster.restart()
         while True:
             try:
@@ -108,11 +115,12 @@ def restart(options: argparse.Namespace, subjects: dict[str, str], name: str) ->
                     sys.exit(f"error: {name} does not serve after its restart: {error}")
                 time.sleep(0.01)
         seconds = time.monotonic() - began
+        replayed = (cluster.volume.read()[1] - read_bytes) / MIB
         resident = int(Path(f"/proc/{cluster.last.pid}/status").read_text().split("VmRSS:")[1].split()[0])
         # The flush of the replayed records must not slow down the reads.
         time.sleep(8)
-        rate = read_rate(options.partitions, stored // 2)
-        return {"GiB kept": sum(kept.values()) / 2**30, "seconds": seconds, "resident MiB": resident / 1024, "MB/s read": rate}
+        rates = read_rates(cluster.volume, options.partitions, stored // 2)
+        return {"GiB kept": sum(kept.values()) / 2**30, "seconds": seconds, "MB read until then": replayed, "resident MiB": resident / 1024, **rates}
 
 
 def catch_up(options: argparse.Namespace, subjects: dict[str, str], name: str) -> Results:

@@ -42,5 +42,12 @@ class Volume:
 
     def written(self) -> tuple[int, int]:
         """The write operations and bytes so far, including those of the journal."""
+        return self.counted(4)
+
+    def read(self) -> tuple[int, int]:
+        """The same for reads."""
+        return self.counted(0)
+
+    def counted(self, first_field: int) -> tuple[int, int]:
         fields = Path("/sys/dev/block", self.number, "stat").read_text().split()
-        return int(fields[4]), 512 * int(fields[6])
+        return int(fields[first_field]), 512 * int(fields[first_field + 2])

@@ -52,6 +52,7 @@ const WITH_CACHING: &[Subject] = &[
     Subject::ChronikOther,
     Subject::Kafka,
     Subject::KafkaFlush,
+    Subject::Null,
 ];
 
 #[rustfmt::skip]
@@ -137,12 +138,13 @@ fn figures(records: &[Record], picture: &str) -> Result<String, PerfError> {
 impl Table {
     fn write(&self, out: &mut String, records: &[Record]) {
         let has_limit = self.lines.iter().any(|line| line.limit != Limit::Unknown);
-        let titles = self.subjects.iter().map(|subject| subject.title());
+        let subjects = Vec::from_iter(self.subjects.iter().filter(|it| has_run(records, **it)));
+        let titles = subjects.iter().map(|subject| subject.title());
         let titles = titles.chain(has_limit.then_some("limit"));
         head(out, self.title, &Vec::from_iter(["load"].into_iter().chain(titles)));
         for line in self.lines {
             let _ = write!(out, "| `{}` | {} |", line.row, line.title);
-            for subject in self.subjects {
+            for &subject in &subjects {
                 let _ = write!(out, " {} |", line.cell(records, *subject));
             }
             if has_limit {
@@ -151,6 +153,10 @@ impl Table {
             out.push('\n');
         }
     }
+}
+
+fn has_run(records: &[Record], subject: Subject) -> bool {
+    records.iter().any(|it| it.subject == subject.name())
 }
 
 fn head(out: &mut String, title: &str, columns: &[&str]) {
@@ -162,8 +168,10 @@ fn details(out: &mut String, records: &[Record]) {
     let lines = TABLES[0].lines;
     let figures =
         Vec::from_iter(lines[0].row().figures.iter().filter(|it| DETAILS.contains(&it.name)));
-    let title =
-        format!("Latency and cost on one core (in brackets: {})", Subject::ChronikOther.title());
+    let mut title = "Latency and cost on one core".to_owned();
+    if has_run(records, Subject::ChronikOther) {
+        let _ = write!(title, " (in brackets: {})", Subject::ChronikOther.title());
+    }
     head(out, &title, &Vec::from_iter(figures.iter().map(|it| it.title)));
     for line in lines {
         let _ = write!(out, "| `{}` |", line.row);
@@ -242,7 +250,7 @@ mod tests {
         append(folder, "kafka", "abc", &[("mb_s", 150.0), ("is_sustained", 0.0)]);
         write(folder, &page).unwrap();
         let text = fs::read_to_string(&page).unwrap();
-        assert!(text.contains("partitions, MB/s | 200 |  | 150 * |  | fio: 500 |\n"), "{text}");
+        assert!(text.contains("partitions, MB/s | 200 | 150 * | fio: 500 |\n"), "{text}");
         assert!(text.contains("| `core-16-producers` | 5.0 |"), "{text}");
         assert!(text.starts_with(manual.split_once(BEGIN).unwrap().0));
         assert!(text.ends_with(manual.split_once(END).unwrap().1));

@@ -629,7 +629,10 @@ impl Row {
 
     /// Variants of Chronik can be asked whatever Chronik is asked.
     pub fn suits(&self, subject: Subject) -> bool {
-        self.subjects.contains(&subject) || Subject::VARIANTS.contains(&subject)
+        self.subjects.contains(&subject)
+            || Subject::VARIANTS.contains(&subject)
+            || super::report::rows()
+                .any(|(row, its)| row.name == self.name && its.contains(&subject))
     }
 }
 
