@@ -59,7 +59,7 @@ impl DataFolder {
             let error_text = explained(&error, &path.join(LOCK_FILE));
             Failure::new(
                 Exit::DataFolder,
-                format!("data folder {}: {what}: {error_text}", path.display()),
+                format!("data directory {}: {what}: {error_text}", path.display()),
             )
             .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
         };
@@ -74,16 +74,16 @@ impl DataFolder {
             }
             let owner = Owner::of(path);
             if owner.runs() {
-                let message = format!("data folder {} is in use by {owner}", path.display());
+                let message = format!("data directory {} is in use by {owner}", path.display());
                 return Err(Failure::new(Exit::DataFolder, message)
-                    .hint("stop that process, or name another folder with --data-dir"));
+                    .hint("stop that process, or name another directory with --data-dir"));
             }
             if begin.elapsed() >= limit {
                 return Err(still_locked(path, &owner));
             }
             if begin.elapsed() >= SILENT_LIMIT && !std::mem::replace(&mut logged, true) {
                 tracing::warn!(
-                    "the data folder is still locked by {owner}; waiting for that process to end"
+                    "the data directory is still locked by {owner}; waiting for that process to end"
                 );
             }
             thread::sleep(POLL_INTERVAL);
@@ -130,12 +130,12 @@ pub fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
     match kind {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => shards::disk_failure::hint(kind).into(),
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem if is_service => format!(
-            "give the folder to the user of the service: `install -d -m 700 -o chronik -g chronik \
-             {path}`. The unit also hides /home and protects /usr and /etc; for a folder there, run \
+            "give the directory to the user of the service: `install -d -m 700 -o chronik -g chronik \
+             {path}`. The unit also hides /home and protects /usr and /etc; for a directory there, run \
              `systemctl edit chronik` and add `ProtectHome=read-only` and `ReadWritePaths={path}` \
              below [Service]"
         ),
-        _ => "--data-dir names the folder; it must be writable by this user".into(),
+        _ => "--data-dir names the directory; it must be writable by this user".into(),
     }
 }
 
@@ -147,7 +147,7 @@ fn wait_for_last_writes(path: &Path) -> io::Result<()> {
     let waited = receiver.recv_timeout(SILENT_LIMIT).or_else(|_| {
         tracing::warn!(
             "waiting until the disk has finished the last writes of the process that used the data \
-             folder before"
+             directory before"
         );
         receiver.recv()
     });
@@ -216,10 +216,10 @@ fn still_locked(path: &Path, owner: &Owner) -> Failure {
              the disk has not finished its last writes"
         }
     };
-    let message = format!("data folder {} is locked by {owner}", path.display());
+    let message = format!("data directory {} is locked by {owner}", path.display());
     Failure::new(Exit::Failed, message)
         .detail(detail)
-        .hint("stop the process that uses the folder, or wait for the disk, and start again")
+        .hint("stop the process that uses the directory, or wait for the disk, and start again")
 }
 
 #[cfg(test)]

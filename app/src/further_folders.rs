@@ -32,7 +32,7 @@ pub fn check(config: &Config) -> Result<Vec<String>, Failure> {
         if let Some(other) = all[..place].iter().find(|other| device(other) == device(path)) {
             let (other, path) = (other.display(), path.display());
             warnings.push(format!(
-                "the data folders {other} and {path} are on one file system, which gains nothing; is a disk not mounted?"
+                "the data directories {other} and {path} are on one file system, which gains nothing; is a disk not mounted?"
             ));
         }
     }
@@ -50,28 +50,28 @@ pub fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
         if let Some(error) =
             real.as_ref().err().filter(|it| it.kind() == ErrorKind::PermissionDenied)
         {
-            let message = format!("data folder {}: {}", path.display(), explained(error, path));
+            let message = format!("data directory {}: {}", path.display(), explained(error, path));
             let hint = remedy(path, error.kind(), crate::host::is_systemd_service());
             return Err(Failure::new(Exit::DataFolder, message).hint(hint));
         }
         let Some(real) = real.ok().filter(|real| real.is_dir()) else {
             let message =
-                format!("there is no folder {}, which more_data_dirs names", path.display());
+                format!("there is no directory {}, which more_data_dirs names", path.display());
             let hint =
-                "mount its disk; if it is new, create the folder and give it to the broker's user; if the disk has \
-                 failed, name the folder in offline_data_dirs too";
+                "mount its disk; if it is new, create the directory and give it to the broker's user; if the disk has \
+                 failed, name the directory in offline_data_dirs too";
             return Err(Failure::new(Exit::DataFolder, message).hint(hint));
         };
         for (other, other_real) in &seen {
             let relation = match crate::config::data_dir::is_same(other, path) {
-                true => "are the same folder",
+                true => "are the same directory",
                 false if real.starts_with(other_real) || other_real.starts_with(&real) => {
                     "lie in each other"
                 }
                 false => continue,
             };
             let message = format!("{} and {} {relation}", other.display(), path.display());
-            let hint = "more_data_dirs names each further folder once, and none that overlaps with data_dir";
+            let hint = "more_data_dirs names each further directory once, and none that overlaps with data_dir";
             return Err(Failure::new(Exit::Usage, message).hint(hint));
         }
         seen.push((path, real));

@@ -117,7 +117,7 @@ pub async fn ask(
                         if question.body == Body::Admit || taken.is_certain(shard) {
                             return Err(FormationError::Taken(own));
                         }
-                        "it knows this id with another data folder".to_owned()
+                        "it knows this id with another data directory".to_owned()
                     }
                     Ok(Body::Removed) => return Err(FormationError::Removed),
                     Ok(_) => "it is no member".to_owned(),
@@ -149,7 +149,7 @@ fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String
     match waits {
         Some(reason) if reason == UNTRUSTED => format!("the cluster does not admit this node: {reason}"),
         Some(reason) => format!(
-            "the cluster knows node {own} with another data folder, and this node waits to take its place: {}",
+            "the cluster knows node {own} with another data directory, and this node waits to take its place: {}",
             reason.replace(|it: char| it.is_control() && it != '\n', " ")
         ),
         None => format!(
@@ -225,7 +225,7 @@ async fn admit(
         match broker.submit(command).await {
             Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
-                "node {node} is not admitted: a member with this id has another data folder; remove the \
+                "node {node} is not admitted: a member with this id has another data directory; remove the \
                  old node {node} from the cluster first, or give the new one another node_id"
             ),
             Err(error) => {

@@ -18,7 +18,9 @@ use crate::identity::{random_uuid, Identity, IdentityError};
 /// Why a node cannot go on alone.
 #[derive(Debug, Error)]
 pub enum AloneError {
-    #[error("this data folder belongs to no cluster: `bootstrap` founds one with this node alone")]
+    #[error(
+        "this data directory belongs to no cluster: `bootstrap` founds one with this node alone"
+    )]
     NoCluster,
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -26,7 +28,7 @@ pub enum AloneError {
     Formation(#[from] FormationError),
     #[error(transparent)]
     Repair(#[from] RepairError),
-    #[error("data folder: {0}")]
+    #[error("data directory: {0}")]
     Folder(#[from] std::io::Error),
 }
 

@@ -67,7 +67,7 @@ pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     data.sync().await?;
     tracing::warn!(
         "this node was removed from its cluster, and joins it as a new one. Its old data is in {}; delete that \
-         folder when you no longer need it",
+         directory when you no longer need it",
         places.join(" and ")
     );
     Ok(())

@@ -81,13 +81,14 @@ impl Census {
             ));
         }
         if now > reading.valid_until {
-            reasons.push("DNS does not answer, so the service records may have changed".to_owned());
+            reasons
+                .push("DNS does not respond, so the service records may have changed".to_owned());
         }
         let silent = self.dropped().filter(|(_, (_, at))| now.saturating_since(*at) >= SILENCE);
         let silent: PeerSet = silent.map(|(node, _)| *node).collect();
         if silent.len() >= NAMED_MIN.into() {
             reasons.push(format!(
-                "the nodes {silent} have left the service records and do not answer, and they are enough for a \
+                "the nodes {silent} have left the service records and do not respond, and they are enough for a \
                  cluster of their own: if they are gone for good, start this node again"
             ));
         }

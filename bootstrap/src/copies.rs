@@ -83,13 +83,13 @@ impl CopyGuard {
         }
         // A full disk must not prevent the start.
         if let Err(error) = self.data.replace(ADDRESS_FILE, self.address.as_bytes()).await {
-            tracing::warn!("cannot record this node's address in the data folder: {error}");
+            tracing::warn!("cannot record this node's address in the data directory: {error}");
         }
     }
 
     async fn mark(&self, proof: String) -> FormationError {
         if let Err(error) = self.data.replace(COPY_FILE, proof.as_bytes()).await {
-            tracing::warn!("cannot mark the data folder as a copy: {error}");
+            tracing::warn!("cannot mark the data directory as a copy: {error}");
         }
         FormationError::Copy { node: self.node, proof }
     }

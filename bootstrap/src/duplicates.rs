@@ -51,7 +51,7 @@ impl Applicants {
         let is_listed = is_elsewhere
             && look_up(broker.data(), line, has_overlapped).await.unwrap_or_else(|error| {
                 tracing::warn!(
-                    "cannot use the file `{DUPLICATES_FILE}` of the data folder: {error}"
+                    "cannot use the file `{DUPLICATES_FILE}` of the data directory: {error}"
                 );
                 false
             });

@@ -95,7 +95,7 @@ impl Fault {
     }
 
     fn text(&self) -> Option<String> {
-        let refused = || Some(format!("answers, but {}", self.handshake.as_ref()?));
+        let refused = || Some(format!("responds, but {}", self.handshake.as_ref()?));
         self.foreign.map(|foreign| foreign.to_string()).or_else(refused)
     }
 }

@@ -738,12 +738,12 @@ impl Driver {
             match answer {
                 Ok(reply) => match Message::decode(&reply.body) {
                     Ok(message) => drop(inbox.send_now(Input::Answer(message))),
-                    Err(error) => tracing::warn!("{address} gave a malformed answer: {error}"),
+                    Err(error) => tracing::warn!("{address} gave a malformed response: {error}"),
                 },
                 Err(error) if admission::is_taken(&error) => drop(inbox.send_now(Input::Taken)),
                 Err(AskError::Myself) => {}
                 Err(error) => {
-                    tracing::debug!("{address} does not answer: {error}");
+                    tracing::debug!("{address} does not respond: {error}");
                     let _ = inbox.send_now(Input::Failed(address, error));
                 }
             }

@@ -66,7 +66,7 @@ pub async fn begin(
         let reason = match error {
             ConnectError::Refused { refusal: Refusal::Cluster, .. } => format!(
                 "the node at {address} belongs to another cluster. If that cluster has no records, stop its nodes, \
-                 and start them with empty data folders after this one"
+                 and start them with empty data directories after this one"
             ),
             ConnectError::Refused { ref peer, .. } if peer.cluster.is_none() => continue,
             ConnectError::Refused { .. } | ConnectError::Tls { .. } => {
@@ -86,7 +86,7 @@ pub async fn begin(
         .any(|why| refused.get(why.name()).is_some_and(|n| *n > 0))
     {
         let reason = "a node of another cluster calls it. If this node was a member of that cluster, mount its former \
-                      disk, or move this data folder aside and start it with an empty data folder";
+                      disk, or move this data directory aside and start it with an empty data directory";
         return Err(FormationError::NotGrown(reason.to_owned()).into());
     }
     // Releases below this level would take the founding member's replica for another one.

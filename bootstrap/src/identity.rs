@@ -54,28 +54,28 @@ pub enum IdentityError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error(
-        "the file `{FILE}` of the data folder is damaged ({0}); restore it from a backup of the \
-         same node, or move the data folder away to start as a new node"
+        "the file `{FILE}` of the data directory is damaged ({0}); restore it from a backup of the \
+         same node, or move the data directory away to start as a new node"
     )]
     Damaged(&'static str),
     #[error(
-        "the data folder was written by a newer version of Chronik (its format is `{0}`); start \
+        "the data directory was written by a newer version of Chronik (its format is `{0}`); start \
          that version, or a newer one"
     )]
     Newer(String),
     #[error(
-        "the data folder has logs but no file `{FILE}`, which names their node; restore it from a \
-         backup of the same node, or move the data folder away to start as a new node"
+        "the data directory has logs but no file `{FILE}`, which names their node; restore it from a \
+         backup of the same node, or move the data directory away to start as a new node"
     )]
     Missing,
     #[error(
-        "the files `{FILE}` and `layout` of the data folder belong to different nodes: parts of \
-         two folders were mixed; restore the folder from a backup of one node"
+        "the files `{FILE}` and `layout` of the data directory belong to different nodes: parts of \
+         two directories were mixed; restore the directory from a backup of one node"
     )]
     Mixed,
     #[error(
-        "the data folder belongs to node {found}, and this node is configured as {configured}; \
-         start it with --node-id {found}, or with another data folder"
+        "the data directory belongs to node {found}, and this node is configured as {configured}; \
+         start it with --node-id {found}, or with another data directory"
     )]
     OtherNode { found: i32, configured: i32 },
 }

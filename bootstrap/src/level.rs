@@ -47,7 +47,7 @@ pub async fn record(broker: Broker, data: Dir, mut identity: Identity) {
         identity.format_level = broker.format_level_above(identity.format_level).await;
         tracing::info!("the cluster is at format level {}", identity.format_level);
         while let Err(error) = identity.store(&data).await {
-            tracing::warn!("cannot record the format level in the data folder: {error}");
+            tracing::warn!("cannot record the format level in the data directory: {error}");
             broker.shard().sleep(PAUSE_MAX).await;
         }
     }

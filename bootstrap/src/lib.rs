@@ -77,7 +77,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Why a node did not start. Every message says what to do about it.
 #[derive(Debug, Error)]
 pub enum StartError {
-    #[error("data folder: {0}")]
+    #[error("data directory: {0}")]
     Folder(#[from] io::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -312,7 +312,7 @@ async fn prepare(
         }
         if adds_folders {
             let count = folders.next().online().len();
-            tracing::info!("the logs are distributed over {count} data folders");
+            tracing::info!("the logs are distributed over {count} data directories");
         }
         let wal_options = options.wal_options(is, flush);
         let place = move |owner: Owner| shard_of(owner.group, is);

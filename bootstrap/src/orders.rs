@@ -107,7 +107,7 @@ async fn invite(
             "node {node} does not wait for an invitation: start it with `bootstrap = \"manual\"`, or with \
              `join` and the address of a node of this cluster"
         )),
-        Ok((node, Err(error))) => Err(format!("node {node} gave a malformed answer: {error}")),
+        Ok((node, Err(error))) => Err(format!("node {node} gave a malformed response: {error}")),
         Err(error) if error.is_of_node() => Err(format!("{address}: {error}")),
         Err(error) => Err(match network.identify(&address).await {
             Some(foreign) => format!("{address} {foreign}"),

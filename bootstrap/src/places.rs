@@ -258,11 +258,11 @@ impl Places {
                     "{address}, found by {method}, leads to this node itself: name the others there"
                 ),
                 None if self.undecided.contains(address) => format!(
-                    "neither gossip nor a Raft port answers at {address}, found by {method}: start the node \
+                    "neither gossip nor a Raft port responds at {address}, found by {method}: start the node \
                      there and let UDP through to it, or name its Raft port if it does not gossip"
                 ),
                 None => format!(
-                    "no node answers at {address}, found by {method}: start it, or correct the address there"
+                    "no node responds at {address}, found by {method}: start it, or correct the address there"
                 ),
             }));
             gaps.unknown.extend(search.missing.clone());

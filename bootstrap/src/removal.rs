@@ -62,7 +62,7 @@ pub async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options) {
         Ok(()) => tracing::info!(
             "if this pod is started again, it sets its data aside and joins as a new node"
         ),
-        Err(error) => tracing::warn!("the removal cannot be noted in the data folder: {error}"),
+        Err(error) => tracing::warn!("the removal cannot be noted in the data directory: {error}"),
     }
 }
 

@@ -40,7 +40,7 @@ impl Error {
     }
 
     pub fn malformed_answer() -> Error {
-        let text = "A node has given a malformed answer. Its log may say more.";
+        let text = "A node has given a malformed response. Its log may say more.";
         Error { is_uncertain: true, ..Error::new(500, ErrorCode::UnknownServerError.name(), text) }
     }
 

@@ -88,7 +88,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} refuses all writes: the nodes that are up ({{ $value }}) are no majority."
-          action: Start the missing nodes, or restore the network between them. Do not delete any data folder.
+          action: Start the missing nodes, or restore the network between them. Do not delete any data directory.
 
       - alert: ChronikSeveralControllers
         expr: sum by (job) (raft_leader{job=~"chronik.*", topic="__meta"}) > 1
@@ -253,7 +253,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.instance }} has not answered a write for {{ $value | humanizeDuration }}."
+          summary: "The disk of {{ $labels.instance }} has not completed a write for {{ $value | humanizeDuration }}."
           action: Look for errors of the disk in the kernel's log (dmesg). If it does not recover, stop the broker, so that other nodes lead its partitions.
 
       - alert: ChronikDiskSlow
@@ -334,7 +334,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $labels.api }} requests with {{ $labels.error }}."
+          summary: "{{ $labels.instance }} responds to {{ $labels.api }} requests with {{ $labels.error }}."
           action: The log of {{ $labels.instance }} has the cause.
 
       - alert: ChronikConnectionsRefused

@@ -31,11 +31,11 @@ pub enum ClientError {
     Closed,
     #[error("a request cannot be encoded: {0}")]
     Encode(String),
-    #[error("an answer cannot be decoded: {0}")]
+    #[error("a response cannot be decoded: {0}")]
     Decode(String),
-    #[error("the answer has correlation id {actual}, expected {expected}")]
+    #[error("the response has correlation id {actual}, expected {expected}")]
     WrongCorrelation { expected: i32, actual: i32 },
-    #[error("the answer has an invalid length of {0} bytes")]
+    #[error("the response has an invalid length of {0} bytes")]
     BadLength(i32),
     #[error("the login has failed: {0}")]
     Login(String),

@@ -55,10 +55,10 @@ impl Responses {
                     // client's mistake.
                     let key = api.key;
                     tracing::error!(
-                        "answer to {key:?} version {version} cannot be encoded: {error}"
+                        "response to {key:?} version {version} cannot be encoded: {error}"
                     );
                     self.tail.truncate(start);
-                    return Err("an answer could not be encoded");
+                    return Err("a response could not be encoded");
                 }
                 self.end(start, 0);
             }

@@ -93,5 +93,5 @@ def addresses(world):
     node.command("topic create notes")
     clients.write(node.address, "notes", clients.values(1, 500_000))
     wait_until("a large object arrives", lambda: any(len(data) > 500_000 for data in list(stub.objects.values())))
-    require(not node.process.says("no answer within"), "an upload has waited for the dead address")
+    require(not node.process.says("no response within"), "an upload has waited for the dead address")
     ok("a large upload goes to the second address of a name")

@@ -274,7 +274,7 @@ fn copy_on_write_without_space_stops_the_broker_which_says_why() {
         foreign.fill_up();
         topics += 1;
         run(&["topic", "create", &format!("t{topics}"), "-b", &broker.address()]);
-        broker.log().contains("hint: the disk of the data folder is full")
+        broker.log().contains("hint: the disk of the data directory is full")
     });
     let status = broker.wait_for_end();
     assert_eq!(status.signal(), Some(rustix::process::Signal::ABORT.as_raw()), "{status}");

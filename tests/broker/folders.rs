@@ -122,7 +122,7 @@ fn nothing_runs_without_one_of_the_folders_or_with_that_of_another_node() {
         (&["a"], 4, "number 2 of the further ones is missing"),
         (&["a", "unmounted"], 4, "number 2 of the further ones is missing"),
         (&["a", "b", "foreign"], 4, "does not belong to the node"),
-        (&["a", "b", "a/."], 2, "are the same folder"),
+        (&["a", "b", "a/."], 2, "are the same directory"),
     ];
     for command in ["standalone --bind-addr 127.0.0.1 --kafka-port 0", "repair --yes", "inspect"] {
         for (names, code, reason) in cases {

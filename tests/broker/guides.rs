@@ -111,7 +111,7 @@ fn nodes_without_ids_found_and_join_through_the_gossip_port() {
 fn a_raft_port_7946_is_joined_without_gossip() {
     let hosts = Hosts::new();
     let early = hosts.start(2, "standalone --node-id 2 --join node1:7946");
-    early.wait_for_line("neither gossip nor a Raft port answers at");
+    early.wait_for_line("neither gossip nor a Raft port responds at");
     let first = hosts.start(1, "standalone --node-id 1 --bootstrap --kafka-port 7945");
     assert_eq!(cluster_of(&early, 2), cluster_of(&first, 1));
     eventually("the gossip port is free", || UdpSocket::bind((hosts.host(2), 7946)).is_ok());

@@ -168,7 +168,7 @@ tests:
           - exp_labels: {job: chronik-test, severity: critical}
             exp_annotations:
               summary: 'chronik-test refuses all writes: the nodes that are up (0) are no majority.'
-              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data directory.'
       - {eval_time: 2h, alertname: ChronikNoMajority, exp_alerts: []}
       - eval_time: 2h
         alertname: ChronikNotMonitored
@@ -241,7 +241,7 @@ tests:
           - exp_labels: {job: chronik, severity: critical}
             exp_annotations:
               summary: 'chronik refuses all writes: the nodes that are up (1) are no majority.'
-              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data directory.'
 
   - name: the network between the nodes is cut
     interval: 1m
@@ -263,7 +263,7 @@ tests:
           - exp_labels: {job: chronik, severity: critical}
             exp_annotations:
               summary: 'chronik refuses all writes: the nodes that are up (1) are no majority.'
-              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data directory.'
 
   - name: most voters of a large cluster are down
     interval: 1m
@@ -280,7 +280,7 @@ tests:
           - exp_labels: {job: chronik, severity: critical}
             exp_annotations:
               summary: 'chronik refuses all writes: the nodes that are up (2) are no majority.'
-              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data directory.'
 
   - name: two nodes lead the metadata
     interval: 1m
@@ -546,7 +546,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: chronik, instance: node1:9092, severity: critical}
             exp_annotations:
-              summary: 'The disk of node1:9092 has not answered a write for 2m 10s.'
+              summary: 'The disk of node1:9092 has not completed a write for 2m 10s.'
               action: 'Look for errors of the disk in the kernel''s log (dmesg). If it does not recover, stop the broker, so that other nodes lead its partitions.'
 
   - name: a disk is slow
@@ -606,7 +606,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: chronik, instance: node1:9092, api: Fetch, error: KAFKA_STORAGE_ERROR, severity: warning}
             exp_annotations:
-              summary: 'node1:9092 answers Fetch requests with KAFKA_STORAGE_ERROR.'
+              summary: 'node1:9092 responds to Fetch requests with KAFKA_STORAGE_ERROR.'
               action: 'The log of node1:9092 has the cause.'
 
   - name: a client opens too many connections

@@ -372,7 +372,7 @@ def records(folder, dns):
     dns.publish(addresses, good[:2] + [(service, f"node30.{domain}", 1, 9093)])
     nodes[1].start()
     nodes[2].start()
-    bad = rf"no node answers at node30\.{domain}:1\b"
+    bad = rf"no node responds at node30\.{domain}:1\b"
     wait_until("the log names the bad record", lambda: nodes[0].says(bad))
     if any(node.status() for node in nodes):
         fail("a cluster was founded although nobody answers at one address")
@@ -425,7 +425,7 @@ def gossip(folder, _):
     stranger = machine(folder, 4, {**common, "CHRONIK_GOSSIP_KEY": "a key that nobody else has"})
     nodes[0].start()
     nodes[2].start()
-    silent = r"nobody has answered gossip at 10\.53\.0\.2:7946"
+    silent = r"nobody has responded to gossip at 10\.53\.0\.2:7946"
     wait_until("the log names who is missing", lambda: all(node.says(silent) for node in (nodes[0], nodes[2])))
     stranger.start()
     wait_until("the log names the other key", lambda: nodes[0].says("its sender has another gossip.key"))
@@ -436,7 +436,7 @@ def gossip(folder, _):
     cluster.await_all("the third node starts, and gossip has found all", nodes)
     client(["topic", "create", "orders", "--partitions", "3"], nodes[0])
     nodes[1].kill()
-    noticed = "Node 2 at 10.53.0.2 does not answer gossip any more"
+    noticed = "Node 2 at 10.53.0.2 does not respond to gossip any more"
     seconds = seconds_until("a dead node is noticed", lambda: all(node.says(noticed) for node in nodes[::2]))
     print(f"ok    a dead node is noticed: after {seconds:.1f} s", flush=True)
     nodes[1].start()
@@ -454,7 +454,7 @@ def aws(folder, _):
     cloud.machines = [(node.address, "running", "one of two") for node in nodes] + others
     for node in nodes:
         node.start()
-    silent = r"no node answers at 10\.53\.0\.9:9093, found by AWS"
+    silent = r"no node responds at 10\.53\.0\.9:9093, found by AWS"
     wait_until("the log names the machine that is stopped", lambda: all(node.says(silent) for node in nodes))
     if any(node.status() for node in nodes):
         fail("a cluster was founded although there is another machine")

@@ -32,7 +32,7 @@ impl Ages {
     pub async fn raise(&self) {
         let _turn = self.turn.acquire(1).await;
         if let Err(error) = self.write_steps().await {
-            tracing::warn!("cannot note the age of the data folders: {error}");
+            tracing::warn!("cannot note the age of the data directories: {error}");
         }
     }
 

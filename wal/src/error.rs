@@ -96,7 +96,7 @@ pub enum WalError {
     /// All log files are missing.
     #[error(
         "the log files (*.wal) are missing from {folder}, but the log had reached frame {reached}: \
-         put them back, or restore the data folder from a backup"
+         put them back, or restore the data directory from a backup"
     )]
     Lost { folder: PathBuf, reached: FrameNumber },
     /// Two files have the same sequence number.

@@ -27,36 +27,36 @@ const FIRST_LINE: &str = "chronik folder 1";
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     #[error(
-        "this node has {count} data folders, and number {number} of the further ones is missing: mount its disk, and \
+        "this node has {count} data directories, and number {number} of the further ones is missing: mount its disk, and \
          name it in more_data_dirs. If the disk has failed, also name it in offline_data_dirs to start without it"
     )]
     Missing { number: u16, count: u16 },
     #[error(
         "{0}, which more_data_dirs names, has data that does not belong to the node in data_dir: check that both \
          disks are mounted and named correctly. Only if all of the node's data is to be given up, move the contents of \
-         all its data folders away"
+         all its data directories away"
     )]
     Foreign(PathBuf),
     #[error(
         "{0}, which more_data_dirs names, is new to this node but has data. If you have moved partitions there, move \
-         them back, and start once with the empty folder first. Otherwise name an empty folder"
+         them back, and start once with the empty directory first. Otherwise name an empty directory"
     )]
     NotEmpty(PathBuf),
-    #[error("{0} is one of the further data folders: name it in more_data_dirs, and in data_dir the one with the file `layout`")]
+    #[error("{0} is one of the further data directories: name it in more_data_dirs, and in data_dir the one with the file `layout`")]
     NotFirst(PathBuf),
     #[error(
-        "{0} is older than {1}: name its current copy, or restore all data folders from one backup. If nothing \
+        "{0} is older than {1}: name its current copy, or restore all data directories from one backup. If nothing \
          better is left, keep a copy of all, delete the file `age` in each, and run `chronik-server repair`: records will be lost"
     )]
     Older(PathBuf, PathBuf),
-    #[error("{0} and {1} are copies of the same data folder: name only the current one in more_data_dirs")]
+    #[error("{0} and {1} are copies of the same data directory: name only the current one in more_data_dirs")]
     Twice(PathBuf, PathBuf),
     #[error(
-        "more_data_dirs names a folder that has been replaced, or one from an interrupted start, in place of one with this node's data: name the \
-         folders of its last successful start"
+        "more_data_dirs names a directory that has been replaced, or one from an interrupted start, in place of one with this node's data: name the \
+         directories of its last successful start"
     )]
     Replaced,
-    #[error("the file {0} is damaged: restore it from a backup of the same folder")]
+    #[error("the file {0} is damaged: restore it from a backup of the same directory")]
     Damaged(PathBuf),
     #[error(
         "a data directory of this node is offline, so its data is incomplete: start the broker once with that \

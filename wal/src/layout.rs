@@ -50,34 +50,34 @@ pub struct Layout {
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
     #[error(
-        "the file `layout` of the data folder is damaged ({0}), and without it the current log is \
+        "the file `layout` of the data directory is damaged ({0}), and without it the current log is \
          unknown; restore it from a backup of the same node"
     )]
     Damaged(&'static str),
     #[error(
-        "the data folder was written by another version of Chronik (its layout is {0}; this \
+        "the data directory was written by another version of Chronik (its layout is {0}; this \
          version supports up to {VERSION}); start that version, or a newer one"
     )]
     Newer(u32),
     #[error(
-        "the data folder has logs but no file `layout`, and without it the current ones are \
+        "the data directory has logs but no file `layout`, and without it the current ones are \
          unknown; restore it from a backup of the same node"
     )]
     Missing,
     #[error(
-        "the file `layout` of the data folder names generation {named} of the logs, but the folder \
-         contains generation {found}: the file is old, or belongs to another folder; restore it \
+        "the file `layout` of the data directory names generation {named} of the logs, but the directory \
+         contains generation {found}: the file is old, or belongs to another directory; restore it \
          from a backup of the same time (`wal/{found}/layout`, where it exists, is a copy)"
     )]
     Absent { named: u32, found: u32 },
     #[error(
-        "the file `layout` of the data folder is old: it names generation {named} of the logs, \
+        "the file `layout` of the data directory is old: it names generation {named} of the logs, \
          which generation {found} has replaced; copy `wal/{found}/layout` over it"
     )]
     Old { named: u32, found: u32 },
     #[error(
-        "the log of shard {shard} is missing from the data folder (wal/{generation}/{shard}): put \
-         it back, or restore the data folder from a backup"
+        "the log of shard {shard} is missing from the data directory (wal/{generation}/{shard}): put \
+         it back, or restore the data directory from a backup"
     )]
     LogMissing { shard: u16, generation: u32 },
     /// A start determines which replicas have lost records, and writes that to the log.

@@ -231,14 +231,14 @@ pub enum Damage {
     UnderRepair,
     /// Another replica knows of entries that this one has acknowledged and does not have.
     #[error(
-        "it has acknowledged entries up to {acknowledged}, but ends with entry {last}: the data folder is from a \
+        "it has acknowledged entries up to {acknowledged}, but ends with entry {last}: the data directory is from a \
          backup, or its machine was set back to a snapshot"
     )]
     Forgotten { acknowledged: Index, last: Index },
     /// Its leader has another history.
     #[error(
         "it has other entries than its leader in term {term}: this node or others were restored from a copy, and \
-         went on without the rest. Keep a copy of this data folder: it may have records that the others lack"
+         went on without the rest. Keep a copy of this data directory: it may have records that the others lack"
     )]
     Diverged { term: Term },
     /// The replica may have been in a log whose data directory is offline.

@@ -118,7 +118,7 @@ fn init(folder: &Path, matches: &ArgMatches, files: &mut Vec<File>) -> Result<()
     let authority = match key.exists() {
         true => Authority::of_key(&input::text::read(&key)?, since_1970())?,
         false if folder.join("ca.pem").exists() => {
-            return Err("put ca.key back beside ca.pem, or name another folder with --dir".into())
+            return Err("put ca.key back beside ca.pem, or name another directory with --dir".into())
         }
         false => Authority::generate(since_1970())?,
     };

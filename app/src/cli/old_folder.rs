@@ -7,7 +7,7 @@ use wal::layout::Layout;
 
 use crate::failure::{Exit, Failure};
 
-pub const FOUND: &str = "the data folder has the format of release 444127c";
+pub const FOUND: &str = "the data directory has the format of release 444127c";
 
 /// False also if the folder cannot be read: the command finds that out itself.
 pub async fn is_old(data: &Dir) -> bool {
@@ -16,7 +16,8 @@ pub async fn is_old(data: &Dir) -> bool {
 }
 
 pub async fn refuse(data: &Dir) -> Result<(), Failure> {
-    let hint = "start the broker once, which migrates the folder for good, and repeat this command";
+    let hint =
+        "start the broker once, which migrates the directory for good, and repeat this command";
     match is_old(data).await {
         true => Err(Failure::new(Exit::DataFolder, FOUND).hint(hint)),
         false => Ok(()),

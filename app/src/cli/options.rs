@@ -195,8 +195,8 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
     match missing {
         None => Ok(config),
         Some(path) => {
-            let message = format!("there is no data folder {}", path.display());
-            let hint = "--data-dir and --more-data-dirs name the folders of a broker, whose disks must all work";
+            let message = format!("there is no data directory {}", path.display());
+            let hint = "--data-dir and --more-data-dirs name the directories of a broker, whose disks must all work";
             Err(Failure::new(Exit::DataFolder, message).hint(hint))
         }
     }

@@ -101,11 +101,11 @@ fn choose_with(
         // A broker that is not the service may run on ./data with this file.
         (false, ..) | (true, true, Origin::Default) => Ok(None),
         (true, false, Origin::Default) => {
-            take_default("the folder of the systemd unit");
+            take_default("the directory of the systemd unit");
             Ok(None)
         }
         (true, false, _) => {
-            take_default("it holds the records, although the file names another folder");
+            take_default("it holds the records, although the file names another directory");
             Ok(Some(format!(
                 "data_dir names {new} ({origin}), which holds no data, so the node keeps using {old}, \
                  which holds its records. To move them: stop the broker, run `cp -a {old}/. {new}/`, and \
@@ -124,9 +124,9 @@ fn choose_with(
 fn in_both(default: &Path, named: &Path, origin: &Origin) -> Failure {
     let (old, new) = (default.display(), named.display());
     let message =
-        format!("two folders hold data: {new}, which data_dir names ({origin}), and the default folder {old}");
+        format!("two directories hold data: {new}, which data_dir names ({origin}), and the default directory {old}");
     Failure::new(Exit::DataFolder, message)
-        .detail("`chronik-server inspect --data-dir FOLDER` shows the topics and offsets in each")
+        .detail("`chronik-server inspect --data-dir DIRECTORY` shows the topics and offsets in each")
         .hint(
             "name the one with this node's records in CHRONIK_DATA_DIR, or move the contents of the other \
              one elsewhere. Delete nothing until the broker serves all records",
@@ -233,7 +233,10 @@ mod tests {
         machine.write_log("old");
         machine.write_log("new");
         let (folder, refusal) = machine.choose(&[(DEFAULT_VARIABLE, "old")]);
-        assert!(folder == Path::new("") && refusal.contains("two folders hold data"), "{refusal}");
+        assert!(
+            folder == Path::new("") && refusal.contains("two directories hold data"),
+            "{refusal}"
+        );
         let variables = [(DEFAULT_VARIABLE, "old"), ("CHRONIK_DATA_DIR", "old")];
         assert_eq!(machine.choose(&variables), (machine.path("old"), String::new()));
         let (folder, warning) = machine.choose(&[]);

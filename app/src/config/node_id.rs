@@ -19,7 +19,7 @@ impl Config {
         let name = self.advertised_addr.as_deref().filter(|_| self.lacks_node_id)?;
         let port = self.advertised_port.unwrap_or(self.kafka_port);
         let (id, source) = match stored {
-            Some(id) => (id, "its data folder".to_owned()),
+            Some(id) => (id, "its data directory".to_owned()),
             None => derive(name, port, || address_of(name, self.bind_addr)),
         };
         self.node_id = id;

@@ -93,7 +93,7 @@ fn options_of_the_object_store_without_effect_are_warned_about() {
     assert!(warnings(&[path, bucket]).contains("object_store.bucket has no effect"));
     let both = warnings(&[("object_store.backend", "s3"), bucket, path]);
     assert!(both.contains("object_store.path has no effect"), "{both}");
-    assert!(warnings(&[("object_store.path", "data/backup")]).contains("lies in a data folder"));
+    assert!(warnings(&[("object_store.path", "data/backup")]).contains("lies in a data directory"));
 }
 
 #[test]

@@ -158,12 +158,12 @@ pub enum StartError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(
-        "this data folder took part in the founding of a cluster as node {voted}, and node_id is \
-         {configured}: set node_id = {voted}, or start with another data folder"
+        "this data directory took part in the founding of a cluster as node {voted}, and node_id is \
+         {configured}: set node_id = {voted}, or start with another data directory"
     )]
     OtherNode { voted: NodeId, configured: NodeId },
     #[error(
-        "the file `founding` belongs to another data folder: restore the folder from a backup of \
+        "the file `founding` belongs to another data directory: restore the directory from a backup of \
          one node, or move it aside and start with an empty one"
     )]
     OtherFolder,
@@ -180,7 +180,7 @@ pub enum StartError {
     OtherCount { voted: PeerSet, expected: u16 },
     #[error(
         "this node voted in the founding of a cluster with the nodes {voted}, and is now to join \
-         another one: start it with its former settings, or with an empty data folder"
+         another one: start it with its former settings, or with an empty data directory"
     )]
     HasVoted { voted: PeerSet },
 }

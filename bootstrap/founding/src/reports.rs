@@ -103,7 +103,7 @@ impl fmt::Display for Trouble {
             ),
             Trouble::OtherAddress { asked, answers } => write!(
                 f,
-                "node {answers} answers at the address of node {asked}: correct that address in \
+                "node {answers} responds at the address of node {asked}: correct that address in \
                  [[peers]], or the node_id of one of them"
             ),
             Trouble::OtherList { node, theirs, ours } => write!(
@@ -118,7 +118,7 @@ impl fmt::Display for Trouble {
             ),
             Trouble::Looking { node, theirs, .. } if !theirs.contains(*node) => write!(
                 f,
-                "node {node} is not ready: it waits until somebody answers at every address that it has found, \
+                "node {node} is not ready: it waits until somebody responds at every address that it has found, \
                  or until its service records have stayed the same; its own log says why"
             ),
             Trouble::Looking { node, theirs, ours } => write!(
@@ -129,13 +129,13 @@ impl fmt::Display for Trouble {
             Trouble::Needed { node } => write!(
                 f,
                 "node {node} was there when the founding began, which cannot end without it: start it again. If \
-                 its data folder is lost, empty those of the other nodes too: they hold no records yet"
+                 its data directory is lost, empty those of the other nodes too: they hold no records yet"
             ),
             Trouble::Gap { text } => f.write_str(text),
             Trouble::OtherUuid { node } => write!(
                 f,
-                "node {node} has another UUID than before: its data folder was lost or replaced, so \
-                 it does not count as node {node}. Give it its old data folder back, or a node_id \
+                "node {node} has another UUID than before: its data directory was lost or replaced, so \
+                 it does not count as node {node}. Give it its old data directory back, or a node_id \
                  that was never used; in a cluster, `chronik-server cluster remove {node} --replace` frees \
                  the id"
             ),
@@ -152,14 +152,14 @@ impl fmt::Display for Trouble {
             Trouble::OwnIdTaken { node, known } => write!(
                 f,
                 "the other nodes know node {node} with the UUID {known}, and this one has another: \
-                 its data folder was lost or replaced, or its node_id belongs to another node. \
-                 Start it with its old data folder, or with a node_id that was never used; in a \
+                 its data directory was lost or replaced, or its node_id belongs to another node. \
+                 Start it with its old data directory, or with a node_id that was never used; in a \
                  cluster, `chronik-server cluster remove {node} --replace` frees the id"
             ),
             Trouble::OtherCluster { node, theirs, ours } => write!(
                 f,
                 "node {node} belongs to cluster {} (epoch {}), and this node to {} (epoch {}): one \
-                 of them has a data folder from elsewhere, or a wrong address in [[peers]]",
+                 of them has a data directory from elsewhere, or a wrong address in [[peers]]",
                 theirs.id, theirs.epoch, ours.id, ours.epoch
             ),
         }

@@ -156,7 +156,7 @@ impl PeerState {
             PeerState::Member(_) => "belongs to a cluster",
             PeerState::OtherList(_) => "has another list of peers",
             PeerState::Looking(_) => "has not found the same nodes yet",
-            PeerState::OtherUuid(_) => "has another data folder than before",
+            PeerState::OtherUuid(_) => "has another data directory than before",
             PeerState::Twice => "presents itself from two places",
         }
     }

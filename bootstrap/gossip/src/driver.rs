@@ -188,7 +188,7 @@ impl Driver {
             tracing::info!("Node {node} is there: found by gossip at {host}");
         }
         for Member { node, host, .. } in lost.iter().filter(|_| self.has_line()) {
-            tracing::info!("Node {node} at {host} does not answer gossip any more");
+            tracing::info!("Node {node} at {host} does not respond to gossip any more");
         }
         for (target, datagram) in send {
             match target {

@@ -15,12 +15,12 @@ use wal::{FieldError, WalError};
 #[derive(Debug, Error)]
 pub enum MigrationError {
     #[error(
-        "the data folder of release 444127c cannot be migrated: {0}. The folder is as that release has left it"
+        "the data directory of release 444127c cannot be migrated: {0}. The directory is as that release has left it"
     )]
     Unchanged(Cause),
-    #[error("the data folder is migrated, but its old files cannot be removed: {0}")]
+    #[error("the data directory is migrated, but its old files cannot be removed: {0}")]
     Switched(Cause),
-    #[error("data folder: {0}")]
+    #[error("data directory: {0}")]
     Unknown(Cause),
 }
 
@@ -62,25 +62,25 @@ pub enum Cause {
     Wal(#[from] WalError),
     /// The old release would take the replicas of this log offline, and record that.
     #[error(
-        "the write-ahead log of shard {shard} is damaged ({what}); restore the folder from a backup, or \
+        "the write-ahead log of shard {shard} is damaged ({what}); restore the directory from a backup, or \
          start the old release once, which takes the partitions of this shard offline, and then this one"
     )]
     LogDamaged { shard: ShardId, what: String },
     /// The old release does not start either.
     #[error(
-        "the metadata is damaged ({0}), so no release opens the folder; restore it from a backup"
+        "the metadata is damaged ({0}), so no release opens the directory; restore it from a backup"
     )]
     MetadataDamaged(String),
-    #[error("{0} is malformed: {1}; restore the folder from a backup")]
+    #[error("{0} is malformed: {1}; restore the directory from a backup")]
     Malformed(String, Malformed),
     #[error(
-        "{0} belongs to another release or node than the other files; restore the whole folder from one \
+        "{0} belongs to another release or node than the other files; restore the whole directory from one \
          backup"
     )]
     Mixed(PathBuf),
     #[error(
         "{0} is left from an interrupted migration, and has the only segments of its partition. Delete it if \
-         the old release has deleted these records since; otherwise restore the whole folder from one backup"
+         the old release has deleted these records since; otherwise restore the whole directory from one backup"
     )]
     OnlyCopy(PathBuf),
 }

@@ -74,7 +74,7 @@ async fn migrate(
     layout: Layout,
     node: Node,
 ) -> Result<Layout, MigrationError> {
-    tracing::info!("the data folder has the format of release 444127c; its migration begins");
+    tracing::info!("the data directory has the format of release 444127c; its migration begins");
     let began = shard.now();
     let next = match prepare(shard, data, layout, node).await {
         Ok(next) => next,
@@ -88,7 +88,7 @@ async fn migrate(
     next.switch(data).await.map_err(|error| MigrationError::Unknown(error.into()))?;
     let took = shard.now().saturating_since(began);
     tracing::info!(
-        "migration: done after {took:.1?}; release 444127c cannot open the folder any more"
+        "migration: done after {took:.1?}; release 444127c cannot open the directory any more"
     );
     Ok(next)
 }

@@ -74,7 +74,7 @@ impl Aws {
                 .timeout(SIGNATURE_LIMIT, self.question(&region, signer, page.as_deref()))
                 .await;
             let request =
-                request.unwrap_or_else(|_| Err(no_credentials("no source has answered")))?;
+                request.unwrap_or_else(|_| Err(no_credentials("no source has responded")))?;
             let answer = client.send(shard, request).await?.success()?;
             let answer = String::from_utf8_lossy(&answer);
             addresses.extend(texts(&answer, &["instancesSet", "item", "privateIpAddress"]));

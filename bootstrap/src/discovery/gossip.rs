@@ -124,7 +124,7 @@ pub fn is_same(one: &str, other: &str) -> bool {
 
 fn missing(silent: &[String]) -> String {
     format!(
-        "nobody has answered gossip at {} yet: start the node there, let UDP through to it, or correct gossip.join",
+        "nobody has responded to gossip at {} yet: start the node there, let UDP through to it, or correct gossip.join",
         silent.join(", ")
     )
 }

@@ -44,7 +44,7 @@ impl Watch {
 
     pub fn announce(&self, places: &mut Places) {
         let name = self.provider.name();
-        let missing = Some(format!("{name} has not answered yet"));
+        let missing = Some(format!("{name} has not responded yet"));
         places.search(name, Search { missing, ..Search::default() });
     }
 

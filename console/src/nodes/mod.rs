@@ -125,7 +125,7 @@ fn failure(node: NodeId, error: CallError) -> Error {
         CallError::NoPeer(_) | CallError::Unreachable(_) => {
             format!("Node {node} cannot be reached.")
         }
-        CallError::Lost(_) | CallError::Timeout { .. } => format!("Node {node} has not answered."),
+        CallError::Lost(_) | CallError::Timeout { .. } => format!("Node {node} has not responded."),
     };
     Error { is_uncertain: !error.is_unsent(), ..Error::unavailable(text) }
 }

@@ -10,7 +10,7 @@ pub enum Error {
     /// The response has an error code. `what` says what has not happened.
     #[error("{what}: {}", ErrorCode::from_code(*code).map_or(format!("error {code}"), |it| it.name().into()))]
     Refused { what: String, code: i16, message: Option<StrBytes> },
-    #[error("{0}: the broker's answer does not contain it")]
+    #[error("{0}: the broker's response does not contain it")]
     Missing(String),
     /// Nothing was sent. Without a broker, none of those that are known can be reached.
     #[error("{}", broker.map_or("cannot connect to any broker".into(), |it| format!("broker {it} cannot be reached")))]
@@ -20,7 +20,7 @@ pub enum Error {
     /// The request may have had its effect, as after a timeout.
     #[error("broker {address}: {error}")]
     Connection { address: String, error: ClientError },
-    #[error("broker {address}: no answer within {} s", limit.as_secs())]
+    #[error("broker {address}: no response within {} s", limit.as_secs())]
     Timeout { address: String, limit: Duration },
     #[error("broker {address} serves no version of {api:?} that this client knows")]
     Unsupported { address: String, api: ApiKey },

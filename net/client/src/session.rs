@@ -254,7 +254,7 @@ impl<E: ClusterError> Session<E> {
                 Ok(Err(error)) => format!("{host}:{port}: {error}"),
                 Err(_) => {
                     let seconds = CONNECT_LIMIT.as_secs();
-                    format!("{host}:{port}: {address} does not answer within {seconds} s")
+                    format!("{host}:{port}: {address} does not respond within {seconds} s")
                 }
             };
         }

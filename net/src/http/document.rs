@@ -47,7 +47,7 @@ pub async fn fetch(
     limit: Duration,
 ) -> io::Result<Bytes> {
     let fetched = shard.timeout(limit, follow(shard, url, proxy)).await;
-    fetched.unwrap_or_else(|_| Err(io::Error::other(format!("no answer within {limit:?}"))))
+    fetched.unwrap_or_else(|_| Err(io::Error::other(format!("no response within {limit:?}"))))
 }
 
 async fn follow(shard: &rt::Shard, url: &str, proxy: Option<&Proxy>) -> io::Result<Bytes> {
@@ -126,7 +126,7 @@ async fn tunnel(shard: &rt::Shard, proxy: &Proxy, target: &str) -> io::Result<rt
     let mut answer = BytesMut::with_capacity(1024);
     while !answer.windows(4).any(|end| end == b"\r\n\r\n") {
         if answer.len() > TUNNEL_MAX_BYTES || stream.read_into(&mut answer).await? == 0 {
-            return Err(io::Error::other("the proxy does not answer HTTP"));
+            return Err(io::Error::other("the proxy does not respond to HTTP"));
         }
     }
     match String::from_utf8_lossy(&answer)

@@ -52,7 +52,7 @@ pub async fn send(
     limit: Duration,
 ) -> io::Result<Answer> {
     let answered = shard.timeout(limit, exchange(shard, request, trust)).await;
-    answered.unwrap_or_else(|_| Err(io::Error::other(format!("no answer within {limit:?}"))))
+    answered.unwrap_or_else(|_| Err(io::Error::other(format!("no response within {limit:?}"))))
 }
 
 /// Fetches a document from a server that the authorities of this machine vouch for, without a proxy.

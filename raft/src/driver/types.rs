@@ -96,7 +96,7 @@ pub enum ProposeError {
     #[error("the replica is fenced")]
     Fenced,
     /// The disk does not answer. Another replica should lead soon: try again there.
-    #[error("the disk of the write-ahead log does not answer")]
+    #[error("the disk of the write-ahead log does not respond")]
     Stalled,
     /// Try again when some of the proposed entries have been committed.
     #[error("the group has too many uncommitted bytes")]

@@ -79,13 +79,13 @@ pub fn make_private(folder: &std::path::Path) -> std::io::Result<()> {
 }
 
 fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
-    let unset = || SettingsError("object_store.path is not set: name a folder".to_owned());
+    let unset = || SettingsError("object_store.path is not set: name a directory".to_owned());
     let path = location.path.as_ref().ok_or_else(unset)?;
     let unusable = |error: &dyn std::fmt::Display| {
         SettingsError(format!("object_store.path {} cannot be used: {error}", path.display()))
     };
     if path.to_string_lossy().contains("://") {
-        return Err(unusable(&"it is a folder of this machine; for a bucket, set object_store.backend and object_store.bucket"));
+        return Err(unusable(&"it is a directory of this machine; for a bucket, set object_store.backend and object_store.bucket"));
     }
     // The folder need not exist yet, and paths of the store have no `..`.
     let absolute = std::path::absolute(path).map_err(|error| unusable(&error))?;
@@ -191,7 +191,7 @@ fn bucket(location: &Location) -> Result<&str, SettingsError> {
     match location.bucket.as_deref() {
         Some(name) if name.chars().all(is_legal) => Ok(name),
         Some(name) => Err(SettingsError(format!(
-            "object_store.bucket is {name:?}: write the name of the bucket alone, and a folder in it as \
+            "object_store.bucket is {name:?}: write the name of the bucket alone, and a directory in it as \
              object_store.prefix"
         ))),
         None => Err(SettingsError(

@@ -427,5 +427,5 @@ fn patience(bytes: u64) -> Duration {
 }
 
 fn silent(patience: Duration) -> ObjectError {
-    ObjectError::Failed(format!("no answer within {} s", patience.as_secs()))
+    ObjectError::Failed(format!("no response within {} s", patience.as_secs()))
 }

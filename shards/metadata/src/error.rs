@@ -85,7 +85,7 @@ pub enum MetaError {
     TooOld { node: NodeId, version: String, known: u16, level: u16 },
     /// Nobody knows whether a member supports the format level.
     #[error(
-        "node {0} does not answer, and every member must support a new format level: start it, or remove it \
+        "node {0} does not respond, and every member must support a new format level: start it, or remove it \
          (`chronik-server cluster remove {0}`, with --replace if no other node can take its replicas)"
     )]
     Unanswered(NodeId),

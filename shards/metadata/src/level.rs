@@ -15,7 +15,7 @@ const ENABLED: [&str; 9] = [
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
     "At most five nodes vote on the metadata, and only three if racks demand it. The partitions of a new topic share \
-     few shards, and a node can use several data folders.",
+     few shards, and a node can use several data directories.",
     "Topics can be restored from a bucket, and can keep their old records only there.",
     "The configuration leader.racks says in which racks leaders should be.",
     "The cluster remembers its last restore point, so it notices a copy of itself or a missing backup in its bucket. \

@@ -36,9 +36,9 @@ pub enum AskError {
     /// The node has received the request and refuses it.
     #[error("the node refuses this request")]
     Refused,
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
-    #[error("the connection was closed before the answer arrived: {0}")]
+    #[error("the connection was closed before the response arrived: {0}")]
     Lost(String),
 }
 

@@ -42,13 +42,13 @@ pub enum CallError {
     #[error("the request has {0} bytes; the limit is {1}")]
     Long(usize, usize),
     /// The request may have been executed.
-    #[error("the connection to node {0} was closed before the answer arrived")]
+    #[error("the connection to node {0} was closed before the response arrived")]
     Lost(NodeId),
     /// The request may have been executed, unless `unsent`.
-    #[error("node {node} did not answer within {patience:?}")]
+    #[error("node {node} did not respond within {patience:?}")]
     Timeout { node: NodeId, patience: Duration, unsent: bool },
     /// The request was executed, but its answer is too long.
-    #[error("the answer of node {0} is too long")]
+    #[error("the response of node {0} is too long")]
     LongAnswer(NodeId),
 }
 

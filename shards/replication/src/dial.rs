@@ -28,7 +28,7 @@ pub enum ConnectError {
     Resolve { address: String, error: io::Error },
     #[error("{0}")]
     Connect(io::Error),
-    #[error("{address} did not answer within {patience:?}")]
+    #[error("{address} did not respond within {patience:?}")]
     Timeout { address: SocketAddr, patience: Duration },
     /// By the other node, or by this one if another node than the one that is meant has answered.
     #[error("{reason}")]

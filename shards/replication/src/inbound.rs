@@ -146,7 +146,7 @@ impl Inner {
             self.warn_rarely("moved", || {
                 format!(
                     "node {node} connects from {address} and was connected from {was}: if both are \
-                     running, the data folder of one is a copy of the other's; stop one of them"
+                     running, the data directory of one is a copy of the other's; stop one of them"
                 )
             });
         }

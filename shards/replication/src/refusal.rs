@@ -119,7 +119,7 @@ impl Refusal {
                 format!("this node ({}) is not a member of its cluster", own.node)
             }
             Refusal::Uuid => format!(
-                "its cluster knows node id {} with another UUID (was the data folder of this node \
+                "its cluster knows node id {} with another UUID (was the data directory of this node \
                  deleted?); unless the cluster replaces it by itself, remove node {} from the cluster \
                  first, or give this node another node_id",
                 own.node, own.node
@@ -149,8 +149,8 @@ impl Refusal {
             Refusal::Myself => "the address is that of this node".to_owned(),
             Refusal::Copied if node == own.node => copied(node),
             Refusal::Copied => format!(
-                "the data folder of node {node} is a copy of this node's; give the copy a new data \
-                 folder"
+                "the data directory of node {node} is a copy of this node's; give the copy a new data \
+                 directory"
             ),
             Refusal::Shards => format!(
                 "node {node} assumes another number of shards than this \
@@ -162,7 +162,7 @@ impl Refusal {
 }
 
 fn copied(node: NodeId) -> String {
-    format!("another process is already running as node {node}, and one data folder is a copy of the other; stop the copy")
+    format!("another process is already running as node {node}, and one data directory is a copy of the other; stop the copy")
 }
 
 /// The log message of both sides for [`Refusal::Version`], from the lowest versions that they accept.
@@ -280,7 +280,7 @@ impl fmt::Display for Stranger {
             Stranger::Unknown => "it does not speak the protocol of Chronik nodes",
             Stranger::Slow => "it did not complete its handshake in time",
             Stranger::Silent => {
-                "it closed the connection without an answer, as a node does that stops or starts"
+                "it closed the connection without a response, as a node does that stops or starts"
             }
             Stranger::Cut => "it closed the connection during the handshake",
             Stranger::Damaged => "its handshake is damaged or malformed",

@@ -52,7 +52,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
             Err(NoUpload::Failed(why)) => why,
             Err(NoUpload::OtherCatalog) => {
                 wants_full = true;
-                "it sees other points, and all nodes must have the same bucket or shared folder"
+                "it sees other points, and all nodes must have the same bucket or shared directory"
                     .to_owned()
             }
         };

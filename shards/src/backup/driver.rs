@@ -139,7 +139,7 @@ impl Driver<'_> {
         }
         if is_own && self.mark.is_none() && catalog.summary.term > term(broker) {
             return Err(Error::Refused(
-                "a later state of this cluster has written there, so its data folders seem to be old copies: restore \
+                "a later state of this cluster has written there, so its data directories seem to be old copies: restore \
                  the backup onto empty ones, or set another object_store.prefix"
                     .to_owned(),
             ));

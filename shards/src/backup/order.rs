@@ -62,7 +62,9 @@ pub(crate) enum Refusal {
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         match error {
-            Error::Unavailable(_) => Refusal::Later(format!("the bucket does not answer: {error}")),
+            Error::Unavailable(_) => {
+                Refusal::Later(format!("the bucket does not respond: {error}"))
+            }
             Error::Taken(_) => Refusal::Later(error.to_string()),
             _ if error.is_loss() => {
                 Refusal::Never(format!("{error}: choose another point with --point"))

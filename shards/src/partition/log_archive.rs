@@ -102,7 +102,7 @@ impl Successors {
                 break;
             }
             if up_to <= after {
-                return Err("its producers do not fit into an answer".to_owned());
+                return Err("its producers do not fit into a response".to_owned());
             }
             after = up_to;
         }

@@ -121,8 +121,8 @@ impl MendedMetadata {
         for data in folders.all() {
             let Some(folder) = unknown_folder(data, &image).await? else { continue };
             return Err(unreadable(&format!(
-                "{}; nobody knows whose records are in the folder {folder}: move it out of the data \
-                 folder, and keep it",
+                "{}; nobody knows whose records are in the directory {folder}: move it out of the data \
+                 directory, and keep it",
                 self.fault
             )));
         }

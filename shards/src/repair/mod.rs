@@ -39,7 +39,7 @@ pub const ASIDE_FOLDER: &str = "damaged";
 /// Why a data folder cannot be repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    #[error("data folder: {0}")]
+    #[error("data directory: {0}")]
     Folder(#[from] io::Error),
     #[error("write-ahead log: {0}")]
     Layout(#[from] LayoutError),

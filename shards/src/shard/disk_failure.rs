@@ -76,19 +76,19 @@ const HINTS: [&str; 6] = [FILES, FULL, QUOTA, READ_ONLY, DENIAL_HINT, BROKEN];
 const FILES: &str =
     "the broker may open no more files. Raise the limit (LimitNOFILE= in the systemd \
     unit, `ulimit -n` in a shell, `--ulimit nofile=` for Docker), and start the broker again";
-const FULL: &str = "the disk of the data folder is full. The log's files are allocated in advance, but \
+const FULL: &str = "the disk of the data directory is full. The log's files are allocated in advance, but \
     btrfs, ZFS and thin volumes need free space even to overwrite them. Free some space (snapshots \
-    hold it too) or enlarge the disk, and start the broker again. Delete nothing in the data folder. \
+    hold it too) or enlarge the disk, and start the broker again. Delete nothing in the data directory. \
     A higher disk_reserve_bytes makes the broker refuse records before the disk is full";
 const QUOTA: &str =
-    "the disk quota of the data folder is used up. Raise the quota, or move other \
-    files that count towards it elsewhere, and start the broker again. Delete nothing in the data folder";
+    "the disk quota of the data directory is used up. Raise the quota, or move other \
+    files that count towards it elsewhere, and start the broker again. Delete nothing in the data directory";
 const READ_ONLY: &str =
-    "the file system of the data folder has become read-only, as it does after an \
+    "the file system of the data directory has become read-only, as it does after an \
     error of its device, and btrfs also when it is full. `dmesg` shows the reason. Correct that, \
     mount the file system for writing, and start the broker again";
-const BROKEN: &str = "the disk or the file system of the data folder has failed. `dmesg` shows the \
-    reason. Repair or replace it, check the folder with `chronik-server doctor`, and start the broker \
+const BROKEN: &str = "the disk or the file system of the data directory has failed. `dmesg` shows the \
+    reason. Repair or replace it, check the directory with `chronik-server doctor`, and start the broker \
     again";
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ pub enum StartError {
     #[error(transparent)]
     Metadata(#[from] ControllerError),
     #[error(
-        "the metadata log is missing from the data folder of a node that belongs to a cluster; run \
-         `chronik-server repair`, or restore the folder from a backup"
+        "the metadata log is missing from the data directory of a node that belongs to a cluster; run \
+         `chronik-server repair`, or restore the directory from a backup"
     )]
     MetadataMissing,
     #[error("the metadata log is damaged: {damage}; {remedy}")]
@@ -43,12 +43,12 @@ impl StartError {
                                       good, start a node with `--force-bootstrap`"
                 .to_owned(),
             Some(_) => format!(
-                "if the original of this data folder still exists, start that instead. Otherwise, if the other nodes \
+                "if the original of this data directory still exists, start that instead. Otherwise, if the other nodes \
                  serve, {}. If none of them does, start one with `--force-bootstrap`",
                 replacement(nodes.own())
             ),
             None => {
-                "run `chronik-server repair`, or restore the data folder from a backup".to_owned()
+                "run `chronik-server repair`, or restore the data directory from a backup".to_owned()
             }
         };
         StartError::MetadataDamaged { damage: damage.to_string(), remedy }

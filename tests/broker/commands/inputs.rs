@@ -125,7 +125,7 @@ fn no_new_reading_leads_a_node_away_from_its_records() {
         let ended =
             output(chronik().arg("inspect").envs(variables.iter().copied()).current_dir(&folder));
         assert!(
-            !String::from_utf8_lossy(&ended.stderr).contains("there is no data folder"),
+            !String::from_utf8_lossy(&ended.stderr).contains("there is no data directory"),
             "{place}"
         );
     }

@@ -55,7 +55,9 @@ impl Installation {
         let listed = succeeds(self.host(), &["config", "check"]);
         assert!(listed.contains(&format!("\ndata_dir = \"{folder}\"")), "{listed}");
         let said = succeeds(self.host(), &["doctor", "--disk-reserve-bytes", "0"]);
-        assert_eq!(line(&said, "data folder"), format!("data folder ok {folder}"));
+        assert_eq!(line(&said, "data directory"), format!("data directory ok {folder}"));
+        let json = succeeds(self.host(), &["doctor", "--disk-reserve-bytes=0", "--output=json"]);
+        assert!(json.contains("\"data folder\""), "a released name has changed: {json}");
         assert!(succeeds(self.host(), &["inspect"]).contains("kept"));
         fs::remove_file(Path::new(folder).join("lock")).unwrap();
         succeeds(self.host(), &["repair", "--yes"]);
@@ -97,7 +99,7 @@ fn a_node_stays_with_its_records_until_they_are_moved_as_it_says() {
     assert!(Command::new("sh").args(["-c", copy]).status().unwrap().success());
     // The copy could be incomplete or stale, so the broker does not guess.
     assert_eq!(broker.try_restart().and_then(|status| status.code()), Some(4));
-    broker.wait_for_line("two folders hold data");
+    broker.wait_for_line("two directories hold data");
     fs::rename(&default, installation.path("elsewhere")).unwrap();
     installation.assert_commands_use(&nvme);
     broker.restart();

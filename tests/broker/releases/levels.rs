@@ -86,7 +86,7 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
-    refuses(&[], "node 3 does not answer");
+    refuses(&[], "node 3 does not respond");
     assert!(Mock::connect(&mut cluster, 1, 1).is_ok(), "an old release is welcome at level 0");
     cluster.node(3).restart();
     assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
@@ -174,7 +174,7 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
         (200, &[], "unknown kind 200"),
         (24, &[4; 9], "needs format level 4"),
         (17, &[10, 0], "format level 10"),
-        (17, &[1, 0], "node 3 does not answer"),
+        (17, &[1, 0], "node 3 does not respond"),
         (9, &[99, 0], "feature level 99"),
     ];
     for node in [1, 2] {

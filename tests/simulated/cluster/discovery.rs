@@ -189,7 +189,7 @@ fn a_node_gives_up_if_that_is_wanted() {
     publish(&cluster.world, &ALL[..2]);
     let reason = cluster.await_refusal_of(1);
     assert!(cluster.world.now() >= rt::Instant::from_nanos(0) + LIMIT / 2);
-    for part in ["belongs to no cluster after 30s", "no node answers at broker2:9093"] {
+    for part in ["belongs to no cluster after 30s", "no node responds at broker2:9093"] {
         assert!(reason.contains(part), "{reason}");
     }
 }

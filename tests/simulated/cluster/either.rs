@@ -81,7 +81,7 @@ fn a_silent_address_keeps_the_gate_closed_and_is_named() {
     };
     let cluster = Cluster::with_options(2, &[Duration::ZERO; 3], options);
     let reason = cluster.await_refusal_of(1);
-    assert!(reason.contains("neither gossip nor a Raft port answers at broker9:7946"), "{reason}");
+    assert!(reason.contains("neither gossip nor a Raft port responds at broker9:7946"), "{reason}");
     assert!(!reason.contains("broker2:7946") && !cluster.serves(), "{reason}");
 }
 

@@ -188,7 +188,7 @@ fn a_node_finds_out_that_it_was_removed() {
         }
         let reason = cluster.await_refusal_of(3);
         // Some hear it from the metadata themselves.
-        assert!(reason.contains("with an empty data folder"), "{reason}");
+        assert!(reason.contains("with an empty data directory"), "{reason}");
     }
 }
 

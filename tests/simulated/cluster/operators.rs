@@ -202,7 +202,7 @@ fn a_removed_node_says_what_to_do() {
     cluster.client(|client| async move { client.unregister(1, 3).await });
     cluster.restart(3);
     let reason = cluster.await_refusal_of(3);
-    assert!(reason.contains("start it with an empty data folder"), "{reason}");
+    assert!(reason.contains("start it with an empty data directory"), "{reason}");
 }
 
 /// A node whose log takes long to read lives from the first second on, and says how far it is.

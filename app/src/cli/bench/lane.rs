@@ -218,7 +218,7 @@ async fn limited<T>(
         |reason: String| Failure::new(Exit::Failed, format!("broker {address}: {reason}"));
     let outcome = match shard.timeout(limit, call).await {
         Ok(outcome) => outcome.map_err(|error| failure(error.to_string())),
-        Err(_) => Err(failure(format!("no answer within {} s", limit.as_secs()))),
+        Err(_) => Err(failure(format!("no response within {} s", limit.as_secs()))),
     };
     outcome.map_err(|failure| failure.hint("the broker's log may say why"))
 }

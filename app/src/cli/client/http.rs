@@ -79,7 +79,7 @@ pub async fn request(
     let answer = String::from_utf8_lossy(&answer);
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
     let status = head.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-    let no_http = || std::io::Error::other(format!("{address} does not answer HTTP requests"));
+    let no_http = || std::io::Error::other(format!("{address} does not respond to HTTP requests"));
     Ok(Answer { status: status.ok_or_else(no_http)?, body: body.to_owned() })
 }
 
@@ -105,7 +105,7 @@ pub async fn of_any(
         // A token that cannot be read is not the fault of a broker.
         authorization().map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
     }
-    let mut tried = Failure::new(Exit::Failed, "no broker has answered").hint(NO_BROKER);
+    let mut tried = Failure::new(Exit::Failed, "no broker has responded").hint(NO_BROKER);
     for place in bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty()) {
         let secure = place.strip_prefix("https://");
         let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
@@ -126,7 +126,7 @@ pub async fn of_any(
                     continue;
                 }
                 Err(_) => {
-                    tried = tried.detail(format!("{place}: no answer"));
+                    tried = tried.detail(format!("{place}: no response"));
                     continue;
                 }
             }
@@ -134,7 +134,7 @@ pub async fn of_any(
             let ask = async |method: &str, path: &str| {
                 let asked = shard.timeout(limit, request(shard, address, tls_name, method, path));
                 let silence =
-                    |_| std::io::Error::other(format!("no answer within {} s", limit.as_secs()));
+                    |_| std::io::Error::other(format!("no response within {} s", limit.as_secs()));
                 asked.await.map_err(silence)?
             };
             // A change, and the token with it, goes only to a port that has answered HTTP.

@@ -33,7 +33,7 @@ impl Profiles {
         let base =
             path::of_variable("XDG_CONFIG_HOME").filter(|it| it.is_absolute()).or_else(in_home);
         let unknown = || {
-            Failure::new(Exit::Usage, "there is no folder for profiles")
+            Failure::new(Exit::Usage, "there is no directory for profiles")
                 .hint("set HOME or XDG_CONFIG_HOME")
         };
         Ok(Profiles(base.ok_or_else(unknown)?.join("chronik/profiles")))

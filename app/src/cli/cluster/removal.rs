@@ -108,7 +108,7 @@ impl Outcome {
         text += &match self {
             Outcome::Stays => format!("node {node} stays in the cluster\n"),
             Outcome::Replaced => format!(
-                "node {node} is removed: start a node with this id and an empty data folder in its place\n"
+                "node {node} is removed: start a node with this id and an empty data directory in its place\n"
             ),
             Outcome::Leaving => format!("node {node} is leaving: `cluster status` shows how far it is\n"),
             Outcome::Left => format!("node {node} has left the cluster: its process ends\n"),

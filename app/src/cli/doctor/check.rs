@@ -44,8 +44,14 @@ impl Check {
     }
 
     pub fn json(&self) -> Value {
+        // Scripts select checks by their released names.
+        let name = match self.what {
+            "data directory" => "data folder",
+            "more directories" => "more folders",
+            name => name,
+        };
         json!({
-            "check": self.what,
+            "check": name,
             "verdict": self.verdict.name().to_ascii_lowercase(),
             "found": self.found,
             "change": Some(&self.change).filter(|change| !change.is_empty()),

@@ -70,7 +70,7 @@ fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
         Err(RepairError::Layout(LayoutError::Folder(error))) => Check::bad(
             WHAT,
             Verdict::Fail,
-            "the data folders do not belong together",
+            "the data directories do not belong together",
             error.to_string(),
         ),
         Err(error) => Check::bad(WHAT, Verdict::Warn, error.to_string(), REPAIR),

@@ -54,7 +54,7 @@ pub fn file_system(folder: &Path) -> Check {
 /// The warning that a broker logs about the file system of its data folder, if there is one.
 pub fn file_system_warning(folder: &Path) -> Option<String> {
     let check = file_system(folder);
-    let text = format!("data folder on {}; {}", check.found, check.change);
+    let text = format!("data directory on {}; {}", check.found, check.change);
     (check.verdict != Verdict::Ok).then_some(text)
 }
 
@@ -125,18 +125,18 @@ fn judge_file_system(mount: &Mount) -> Check {
         "" => Check::ok("file system", "unknown"),
         _ if mount.root.to_string_lossy().contains("/systemd-private-") => bad(
             "a private /tmp, which systemd deletes when the service stops".into(),
-            "name a folder outside /tmp and /var/tmp with data_dir",
+            "name a directory outside /tmp and /var/tmp with data_dir",
         ),
         _ if VOLATILE.contains(&kind) => bad(
             format!("{kind}: all data is lost when the machine restarts"),
-            "name a folder on a disk with --data-dir",
+            "name a directory on a disk with --data-dir",
         ),
         _ if REMOTE.contains(&family) => bad(
             format!("{kind}: another machine or program decides when a write is durable"),
-            "name a folder on a disk of this machine with --data-dir",
+            "name a directory on a disk of this machine with --data-dir",
         ),
         "overlay" => bad(
-            "overlay: the folder is deleted together with the container".into(),
+            "overlay: the directory is deleted together with the container".into(),
             "mount a volume and name it with --data-dir",
         ),
         "btrfs" | "zfs" | "bcachefs" => bad(

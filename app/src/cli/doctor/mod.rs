@@ -145,14 +145,14 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
     };
     let Some(backend) = backend else {
         let found = "not checked, because no shard can run on this machine";
-        return vec![Check::ok("data folder", at), Check::bad("disk", Verdict::Warn, found, "")];
+        return vec![Check::ok("data directory", at), Check::bad("disk", Verdict::Warn, found, "")];
     };
     match measure(backend, place.clone()) {
         Ok((probe, space)) => {
             let is_new = place != data;
             let needed = if is_new { config.wal_budget_bytes } else { 0 };
             let mut checks = vec![
-                Check::ok("data folder", at),
+                Check::ok("data directory", at),
                 machine::file_system(&place),
                 disk(&probe),
                 free_space(space.available_bytes, config.disk_reserve_bytes, needed),
@@ -160,7 +160,7 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
             if crate::offline_dirs::is_degraded(config) || !config.offline_data_dirs.is_empty() {
                 let detail = "a data directory is offline, so the further ones and the partitions are not checked";
                 let hint = "the broker starts without it; bring its disk back, or replace it";
-                checks.push(Check::bad("more folders", Verdict::Warn, detail, hint));
+                checks.push(Check::bad("more directories", Verdict::Warn, detail, hint));
                 return checks;
             }
             checks.extend(further_folders(config, backend));
@@ -170,17 +170,17 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
             checks
         }
         Err(failure) => vec![Check::bad(
-            "data folder",
+            "data directory",
             Verdict::Fail,
             format!("{at}: {}", failure.message),
-            "make it writable by this user, or name another folder with --data-dir",
+            "make it writable by this user, or name another directory with --data-dir",
         )],
     }
 }
 
 /// The same checks of the disk for each of `more_data_dirs`.
 fn further_folders(config: &Config, backend: IoBackend) -> Vec<Check> {
-    const WHAT: &str = "more folders";
+    const WHAT: &str = "more directories";
     let failed =
         |it: Failure| Check::bad(WHAT, Verdict::Fail, it.message, it.hint.unwrap_or_default());
     let mut checks: Vec<Check> = match crate::further_folders::check(config) {

@@ -108,7 +108,7 @@ fn answered<T>(
     let reason = match outcome {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("{address} does not answer"),
+        Err(_) => format!("{address} does not respond"),
     };
     Err(Failure::new(Exit::Failed, reason))
 }

@@ -166,7 +166,7 @@ impl Job {
         view: &mut dyn View,
     ) -> Result<(), Failure> {
         let data =
-            shard.open_dir(folder).await.map_err(|error| unreadable("data folder", error))?;
+            shard.open_dir(folder).await.map_err(|error| unreadable("data directory", error))?;
         let layout = Layout::load(&data).await.map_err(|error| unreadable("layout", error))?;
         if self.parts != ["node"] {
             super::old_folder::refuse(&data).await?;
@@ -226,7 +226,7 @@ impl Job {
 
 fn unreadable(what: &str, error: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::DataFolder, format!("{what}: {error}"))
-        .hint("is this the data folder of a broker of this version, and readable by this user?")
+        .hint("is this the data directory of a broker of this version, and readable by this user?")
 }
 
 async fn subfolder(dir: &Dir, name: &str) -> Result<Option<Dir>, Failure> {

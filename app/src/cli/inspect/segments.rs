@@ -166,7 +166,7 @@ async fn open(dir: &Dir, name: &str) -> Result<Dir, Failure> {
 
 /// The folders within a folder, by name; numbers by value.
 async fn folders(dir: &Dir) -> Result<Vec<String>, Failure> {
-    let entries = dir.list().await.map_err(|error| unreadable("folder", error))?;
+    let entries = dir.list().await.map_err(|error| unreadable("directory", error))?;
     let folders = entries.into_iter().filter(|entry| entry.is_dir);
     let mut names: Vec<String> = folders.map(|entry| entry.name).collect();
     names.sort_by_key(|name| (name.parse::<i64>().unwrap_or(i64::MAX), name.clone()));

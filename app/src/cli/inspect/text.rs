@@ -41,7 +41,7 @@ fn describe(finding: Finding<'_>) -> String {
         Finding::Metadata(found) => describe_metadata(found),
         Finding::Wal(shard) => format!("shard {shard}\n"),
         Finding::WalLine(line) => format!("  {line}\n"),
-        Finding::Folder(path) => format!("data folder {}\n", path.display()),
+        Finding::Folder(path) => format!("data directory {}\n", path.display()),
         Finding::SegmentBegins(replica, base) => format!("{} segment {base}\n", place(replica)),
         Finding::Kept(kept) if kept.links == 0 => String::new(),
         Finding::Kept(kept) => {

@@ -107,7 +107,7 @@ fn describe(partitions: &[StalledPartition]) -> String {
             let (node, state) = (replica.node.to_string(), plain(&replica.state));
             let (end, epoch) = (or_dash(replica.high_watermark), or_dash(replica.leader_epoch));
             let _ = match state.as_str() {
-                "silent" => writeln!(notes, "  node {node} does not answer: make sure that it has stopped. If it returns later, its replica is deleted"),
+                "silent" => writeln!(notes, "  node {node} does not respond: make sure that it has stopped. If it returns later, its replica is deleted"),
                 "offline" => writeln!(
                     notes,
                     "  the replica on node {node} is deleted, and `chronik-server repair` there may save records of it: {}",

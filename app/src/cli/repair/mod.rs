@@ -29,8 +29,8 @@ use findings::{count, Findings, Repairable};
 
 /// What is left to do when not even the metadata can be repaired.
 pub const WITHOUT_METADATA: &str =
-    "nobody knows the partitions without it: restore the data folder from a backup. If there is none, start \
-     a broker with another --data-dir, create the topics, and copy the records from the old folder: the files \
+    "nobody knows the partitions without it: restore the data directory from a backup. If there is none, start \
+     a broker with another --data-dir, create the topics, and copy the records from the old directory: the files \
      topics/TOPIC-ID/PARTITION/*/*.log are segments as Kafka has them, which `kafka-dump-log.sh \
      --print-data-log --files FILE` prints";
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -78,7 +78,7 @@ struct Job {
 impl Job {
     async fn run(&self, shard: &Shard) -> Result<(), Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
-            Failure::new(Exit::DataFolder, format!("the data folder cannot be read: {error}"))
+            Failure::new(Exit::DataFolder, format!("the data directory cannot be read: {error}"))
         };
         let data = shard.open_dir(&self.folder).await.map_err(|error| unusable(&error))?;
         super::old_folder::refuse(&data).await?;
@@ -93,7 +93,7 @@ impl Job {
         };
         let (Some(node), Some(site)) = (node, site.map_err(failed)?) else {
             self.format
-                .show("the data folder has no partitions yet\n", &Findings::default().json());
+                .show("the data directory has no partitions yet\n", &Findings::default().json());
             return Ok(());
         };
         let damaged = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;

@@ -59,7 +59,7 @@ fn write_pages(command: &Command, folder: &Path) -> Result<usize, Failure> {
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Exit::Failed, format!("{} cannot be written: {error}", path.display()))
-        .hint("name a folder in which you can write with --dir")
+        .hint("name a directory in which you can write with --dir")
 }
 
 fn title(command: &Command) -> &str {

@@ -75,7 +75,7 @@ async fn refuse_if_any_answers(
             let connected = shard.timeout(CONNECT_LIMIT, shard.connect(at)).await;
             if matches!(connected, Ok(Ok(_))) {
                 let message =
-                    format!("node {node} answers at {address}, so the cluster is not lost");
+                    format!("node {node} responds at {address}, so the cluster is not lost");
                 return Err(Failure::new(Exit::Failed, message).hint(
                     "start without --force-bootstrap; `chronik-server cluster status` shows what is missing",
                 ));

@@ -329,7 +329,7 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let has_left = reason.is_some() && broker.controller().has_left_as_ordered(broker.node_id());
     if has_left {
         tracing::info!(
-            "this node has left the cluster as ordered, and its data folder can be deleted"
+            "this node has left the cluster as ordered, and its data directory can be deleted"
         );
     }
     let reason = reason.filter(|_| !has_left);
@@ -665,10 +665,10 @@ fn refused(options: &Options, error: &StartError) -> Failure {
     };
     let data = options.data_dir.display();
     let failure = Failure::new(exit, format!("the broker cannot start: {error}"))
-        .detail(format!("data folder {data}"));
+        .detail(format!("data directory {data}"));
     match error.is_no_space() {
         true => failure.hint(
-            "free some space, or name a folder on a larger disk with --data-dir; for a new folder, \
+            "free some space, or name a directory on a larger disk with --data-dir; for a new directory, \
              a smaller wal_budget_bytes also helps",
         ),
         false if is_denial(&failure.message) && exit == Exit::DataFolder => failure.hint(DENIAL_HINT),

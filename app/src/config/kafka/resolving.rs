@@ -109,7 +109,7 @@ impl Resolver {
         };
         let doubt = format!(
             "{origin}: `data_dir`: it is ambiguous whether the node is to leave its records in {}, and it stays \
-             there; remove the variable, or name the folder in CHRONIK_DATA_DIR",
+             there; remove the variable, or name the directory in CHRONIK_DATA_DIR",
             before.display()
         );
         self.doubts.insert("data_dir", doubt);
@@ -125,7 +125,7 @@ impl Resolver {
             folder.filter(|it| Path::new(&it.0.text()).join("meta.properties").exists())
         {
             self.mistakes.push(Mistake::Contradiction(format!(
-                "{origin}: {value} holds the logs of Kafka, which this broker cannot read\n  hint: name an empty folder"
+                "{origin}: {value} holds the logs of Kafka, which this broker cannot read\n  hint: name an empty directory"
             )));
         }
         let is_own = |name: &&str| self.chosen.contains_key(name) && !self.of_kafka.contains(name);

@@ -419,11 +419,11 @@ fn strangers_and_wrong_addresses_are_named() {
     let (mut two, _) = Founding::start(config(2, LIST, 0, 0), None).unwrap();
     let answer = two.receive(founding.message(NodeId(3), Body::Hello)).reply.unwrap();
     let effects = founding.receive(answer);
-    let text = "node 2 answers at the address of node 3";
+    let text = "node 2 responds at the address of node 3";
     assert!(effects.log.iter().any(|line| line.text.contains(text)), "{:?}", effects.log);
     let own = founding.message(NodeId(2), Body::Hello);
     let effects = founding.receive(own);
-    assert!(effects.log[0].text.contains("node 1 answers at the address of node 2"));
+    assert!(effects.log[0].text.contains("node 1 responds at the address of node 2"));
 }
 
 #[test]

@@ -89,7 +89,7 @@ pub async fn describe(call: Call) -> Result<Reply> {
         );
     }
     if visible(&call, &found.summary).any(|it| it.is_partial) {
-        notes.push("A partition does not answer, so the lag may be higher. Its history pauses.");
+        notes.push("A partition does not respond, so the lag may be higher. Its history pauses.");
     }
     let operations = [Operation::Read, Operation::Delete];
     let mut group = summary(&call, node, &found.summary);

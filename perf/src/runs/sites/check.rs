@@ -112,7 +112,7 @@ impl Check<'_> {
         self.passed("fra is killed, and writes go on");
         self.fra_is_missed()?;
         for node in others(FRA) {
-            self.wait_for_log(node, "does not answer gossip any more")?;
+            self.wait_for_log(node, "does not respond to gossip any more")?;
         }
         self.passed("gossip notices the loss");
         self.sites.cluster.begin_again(FRA)?;

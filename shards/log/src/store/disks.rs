@@ -40,7 +40,7 @@ pub(crate) struct Home {
 
 impl Disks {
     pub fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
-        assert!(!roots.is_empty(), "a node has a data folder");
+        assert!(!roots.is_empty(), "a node has a data directory");
         Disks {
             roots,
             topics: RefCell::default(),
@@ -91,7 +91,7 @@ impl Disks {
         if let [one, other, ..] = own[..] {
             let [one, other] = [one, other].map(|at| found[at].partition.path().display());
             let what = format!(
-                "both {one} and {other} have its files; move the wrong one out of the data folders"
+                "both {one} and {other} have its files; move the wrong one out of the data directories"
             );
             return Err(io::Error::other(what));
         }

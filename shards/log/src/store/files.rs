@@ -269,7 +269,7 @@ impl Files {
             let (topic, partition) = (identity.topic_folder(), identity.partition_folder());
             io::Error::new(
                 io::ErrorKind::NotFound,
-                format!("the folder topics/{topic}/{partition} is missing"),
+                format!("the directory topics/{topic}/{partition} is missing"),
             )
         })?;
         let dir = partition.open_subdir(&identity.replica_folder()).await?;

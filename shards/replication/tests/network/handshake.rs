@@ -54,7 +54,7 @@ fn both_logs_say_why_a_node_is_refused() {
         ),
         (
             |other| other.uuid = NodeUuid([99; 16]),
-            ["node id 2 belongs to another node", "was the data folder of this node deleted?"],
+            ["node id 2 belongs to another node", "was the data directory of this node deleted?"],
         ),
         (
             |other| other.node = NodeId(1),
@@ -62,7 +62,7 @@ fn both_logs_say_why_a_node_is_refused() {
         ),
         (
             |other| other.uuid = uuid(1),
-            ["data folder of node 2 is a copy", "data folder of node 1 is a copy"],
+            ["data directory of node 2 is a copy", "data directory of node 1 is a copy"],
         ),
     ];
     for (change, wanted) in cases {

@@ -78,7 +78,7 @@ fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
             let answering = quotas::charge_mutations(broker, request);
             return Box::pin(async move {
                 let Answer::Message(mut response) = answering.await else {
-                    return Answer::Close { reason: "an answer cannot be filtered" };
+                    return Answer::Close { reason: "a response cannot be filtered" };
                 };
                 amend(&mut response);
                 Answer::Message(response)

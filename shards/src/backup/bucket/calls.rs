@@ -130,7 +130,7 @@ pub(crate) async fn upload(
         _ => Ok(Err(NoUpload::OtherCatalog)),
     };
     let outcome = answer.and_then(|answer| read_all(&answer, read).ok());
-    outcome.unwrap_or_else(|| Err(NoUpload::Failed("it does not answer".to_owned())))
+    outcome.unwrap_or_else(|| Err(NoUpload::Failed("it does not respond".to_owned())))
 }
 
 /// What all nodes that answer have done for a restore.

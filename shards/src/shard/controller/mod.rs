@@ -387,8 +387,8 @@ pub enum ControllerError {
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     #[error(
-        "this node was removed from the cluster {0}: to let it join as a new node, move its data folder aside, \
-         and start it with an empty data folder"
+        "this node was removed from the cluster {0}: to let it join as a new node, move its data directory aside, \
+         and start it with an empty data directory"
     )]
     Removed(String),
     #[error("{0}")]

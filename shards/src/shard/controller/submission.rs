@@ -166,7 +166,7 @@ async fn propose_at(
     let place = Place::Shard(META_SHARD);
     match network.call(node, place, PROPOSE, command, patience).await {
         Ok(answer) => decode_placed(&answer).unwrap_or_else(|error| {
-            let error = format!("node {node} gave a malformed answer: {error}");
+            let error = format!("node {node} gave a malformed response: {error}");
             Err(Unplaced::Failed(SubmitError::Unavailable(error)))
         }),
         Err(CallError::Long(..)) => Err(Unplaced::Failed(SubmitError::TooLarge)),

@@ -113,7 +113,7 @@ async fn tell_isolated(broker: Broker, partitions: Vec<PartitionRef>) {
     let more = names.len().saturating_sub(NAMED_MAX);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     tracing::warn!(
-        "a majority of the replicas does not answer: this node takes no more records for {}{more}",
+        "a majority of the replicas does not respond: this node takes no more records for {}{more}",
         names[..names.len().min(NAMED_MAX)].join(", ")
     );
 }

@@ -92,8 +92,8 @@ pub fn raft_address(host: &str, port: u16) -> String {
 /// forgotten votes and acknowledged records, which the others count on.
 pub fn replacement(node: NodeId) -> String {
     format!(
-        "stop this node, move its data folder aside, and start it with an empty data folder. Keep the old folder until \
-         all replicas are in sync. If the cluster refuses the node, run `chronik-server cluster remove {} --replace` first; never restore the folder of a cluster's node from a backup",
+        "stop this node, move its data directory aside, and start it with an empty data directory. Keep the old directory until \
+         all replicas are in sync. If the cluster refuses the node, run `chronik-server cluster remove {} --replace` first; never restore the directory of a cluster's node from a backup",
         node.0
     )
 }

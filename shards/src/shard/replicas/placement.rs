@@ -451,12 +451,12 @@ impl PartitionTable {
             ),
             None if broker.data_folders().nth(1).is_some() => {
                 "stop the broker and run `chronik-server repair` with its --data-dir and --more-data-dirs, or restore \
-                 all data folders from one backup"
+                 all data directories from one backup"
                     .to_owned()
             }
             None => format!(
                 "stop the broker and run `chronik-server repair --data-dir {}`, or restore the data \
-                 folder from a backup",
+                 directory from a backup",
                 broker.data().path().display()
             ),
         };
@@ -589,7 +589,7 @@ impl PartitionTable {
         if recovered.is_none() {
             let found = context.has_segments(&identity).await.map_err(|error| error.to_string())?;
             if found {
-                return Err(format!("{MISSING}, and its folder has segments"));
+                return Err(format!("{MISSING}, and its directory has segments"));
             }
         }
         let segments = segment_config(config);

@@ -99,7 +99,8 @@ impl Replicas for OtherReplicas {
     fn producers(&self, of: Owner, after: Index) -> ChangesRead {
         let answer = self.ask(of, PRODUCERS, &[after.0]);
         Box::pin(async move {
-            decode(&answer.await?).map_err(|error| format!("{of} gave a malformed answer: {error}"))
+            decode(&answer.await?)
+                .map_err(|error| format!("{of} gave a malformed response: {error}"))
         })
     }
 

@@ -127,7 +127,7 @@ fn a_restored_node_exits_although_its_metadata_is_corrupt() {
         for _ in 0..2 {
             cluster.restart(3);
             let said = cluster.await_refusal_of(3);
-            assert!(said.contains("if the original of this data folder still exists"), "{said}");
+            assert!(said.contains("if the original of this data directory still exists"), "{said}");
             cluster.crash(3, CrashKind::Kill);
         }
         assert_eq!(cluster.starts_of(3), 1);

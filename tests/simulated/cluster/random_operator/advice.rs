@@ -18,7 +18,7 @@ impl Operator {
             let is_pod =
                 self.settings.borrow().are_pods && said.contains("was removed from the cluster");
             self.note(format!("node {node} has ended: {said}"));
-            if said.contains("with an empty data folder") {
+            if said.contains("with an empty data directory") {
                 self.settings.borrow_mut().joins.insert(node);
                 if !is_pod {
                     self.stage.cluster.wipe(node);
