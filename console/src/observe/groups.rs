@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use net::ErrorCode;
-use rt::Notify;
+use rt::{Notify, Shard};
 use shards::coordinators::consumer_groups::overview::Overview;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::Image;
@@ -121,21 +121,21 @@ impl Lags {
     }
 
     /// The same, and waits a little for that round.
-    async fn ask(&self, console: &Console) {
+    async fn ask(&self, shard: &Shard) {
         self.note_question();
         if self.is_stale.get() {
-            let _ = console.shard().timeout(FRESH_ROUND_WAIT, self.measured.notified()).await;
+            let _ = shard.timeout(FRESH_ROUND_WAIT, self.measured.notified()).await;
         }
     }
 
     /// Waits until the next round is due. `offsets` is the number of offsets in the last round.
-    async fn pause(&self, console: &Console, offsets: usize) {
+    async fn pause(&self, shard: &Shard, offsets: usize) {
         let usual = (PAUSE_PER_OFFSET * offsets as u32).clamp(PAUSE_MIN, PAUSE_MAX);
-        console.shard().sleep(usual).await;
+        shard.sleep(usual).await;
         let more = super::unasked_pause(offsets).saturating_sub(usual);
         if !self.is_asked.take() && !more.is_zero() {
             self.is_stale.set(true);
-            let _ = console.shard().timeout(more, self.asked.notified()).await;
+            let _ = shard.timeout(more, self.asked.notified()).await;
         }
     }
 }
@@ -174,7 +174,7 @@ impl Summary {
 /// The groups as they are now, with the lag of the last round, and notes on what is missing.
 pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) {
     let lags = &console.observed.lags;
-    lags.ask(console).await;
+    lags.ask(console.shard()).await;
     let (groups, is_whole) = list(&console.broker, false).await;
     let (mut all, mut pace) = (Vec::new(), Pace::on(console.shard()));
     for group in groups {
@@ -235,7 +235,7 @@ pub(super) async fn record(console: Console) {
     let lags = &console.observed.lags;
     let mut offsets = 0;
     for round in 0.. {
-        lags.pause(&console, offsets).await;
+        lags.pause(console.shard(), offsets).await;
         let (mut groups, _) = list(&console.broker, true).await;
         groups.retain(|group| !group.offsets.is_empty());
         offsets = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
@@ -361,6 +361,26 @@ impl Question for AboutGroup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_lags_are_measured_seldom_unless_somebody_asks() {
+        rt::sim::run(1, |shard| async move {
+            let lags = Lags::default();
+            let seconds = async |offsets| {
+                let began = shard.now();
+                lags.pause(&shard, offsets).await;
+                shard.now().saturating_since(began).as_secs()
+            };
+            assert_eq!([seconds(1).await, seconds(900).await], [10, 45]);
+            let question = async {
+                shard.sleep(Duration::from_secs(23)).await;
+                lags.ask(&shard).await;
+            };
+            let first = rt::either(question, seconds(900)).await;
+            assert!(matches!(first, rt::Either::Right(23)), "a question waits for a new round");
+            assert_eq!([seconds(900).await, seconds(900).await], [10, 45]);
+        });
+    }
 
     #[test]
     fn an_unknown_age_is_not_shown_as_zero() {

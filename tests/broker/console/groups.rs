@@ -51,31 +51,6 @@ fn the_slowest_group_comes_first_also_after_a_restart() {
 }
 
 #[test]
-#[ignore = "long: .ci/run broker-long runs it"]
-fn a_node_that_nobody_asks_measures_many_lags_seldom_but_answers_with_fresh_ones() {
-    let broker = Broker::start();
-    let api = Api::at(broker.port());
-    api.create("t", 900);
-    let at_start = |partition| json!({ "topic": "t", "partition": partition, "offset": 0 });
-    api.expect(
-        204,
-        "PUT /groups/g/offsets",
-        json!({ "offsets": Vec::from_iter((0..900).map(at_start)) }),
-    );
-    // The first round comes within 10 s, and the next one 45 s after it.
-    std::thread::sleep(Duration::from_secs(33));
-    api.write("t", json!([{ "value": "new" }]));
-    assert_eq!(column(&api.get("/groups")["items"], "/lag_records"), [1]);
-    assert_eq!(column(&api.get("/groups/g")["lag_history"], "/records"), [0, 1, 1]);
-    // An open page of the group keeps the rounds frequent too.
-    for _ in 0..8 {
-        std::thread::sleep(Duration::from_secs(3));
-        api.get("/groups/g");
-    }
-    assert_eq!(column(&api.get("/groups/g")["lag_history"], "/records"), [0, 1, 1, 1, 1]);
-}
-
-#[test]
 fn a_preview_changes_nothing_and_members_block_a_reset() {
     let broker = Broker::start();
     let api = Api::at(broker.port());
