@@ -196,8 +196,7 @@ impl Producer {
                     Ok(()) => {
                         self.written += batch.records as u64;
                         let next = self.sequences.entry(*number).or_default();
-                        // After the last sequence number comes 0.
-                        *next = next.wrapping_add(batch.records) & i32::MAX;
+                        *next = sequence_after(*next, batch.records);
                         batches.remove(number);
                     }
                     Err(Error::Unreachable { .. } | Error::UnknownBroker(_)) => {}
@@ -242,4 +241,13 @@ impl Producer {
         };
         Ok(numbers.iter().map(result).collect())
     }
+}
+
+fn sequence_after(first: i32, records: i32) -> i32 {
+    first.wrapping_add(records) & i32::MAX
+}
+
+#[test]
+fn after_the_last_sequence_number_comes_zero() {
+    assert_eq!(sequence_after(i32::MAX, 5), 4);
 }

@@ -148,6 +148,58 @@ fn idle_and_offline_partitions_delay_no_other() {
     job.finish(&cluster.world, 2 * LIMIT);
 }
 
+/// Each node is paused in one run, so each coordinator is too.
+#[test]
+fn a_paused_broker_delays_neither_other_partitions_nor_the_exit() {
+    for paused in 1..=3 {
+        let cluster = cluster_with_topic(1, 3);
+        let is_warm = Rc::new(Cell::new(false));
+        let warm = is_warm.clone();
+        let job = cluster.job(async move |client| {
+            let shard = &client.shard;
+            let group = (GROUP_RESOURCE, "workers");
+            assert_eq!(client.alter(1, group, "share.auto.offset.reset", "earliest").await, 0);
+            let leaders = client.leaders(1, TOPIC).await;
+            let busy = leaders.iter().position(|it| *it != paused as i32).unwrap() as i32;
+            let mut producer = Producer::open(metadata(&client).await, ACKS_ALL).await.unwrap();
+            let mut consumer = Consumer::new(metadata(&client).await);
+            let mut member = Member::new(metadata(&client).await, "readers");
+            let mut successor = Member::new(metadata(&client).await, "readers");
+            member.join().await.unwrap();
+            let processed = Rc::new(Cell::new(0));
+            let seen = processed.clone();
+            let process: Process = Box::new(move |_, _, offsets, _| {
+                seen.set(offsets.end);
+                offsets.end
+            });
+            let worker = Worker::new(metadata(&client).await, "workers", u64::MAX, process);
+            let seen = processed.clone();
+            let working = shard.spawn(worker.run(move || seen.get() == 12));
+            for offset in 0..12 {
+                let began = shard.now();
+                producer.next_partition().await;
+                write(&mut producer, &[busy], offset).await;
+                member.beside(consumer.read(offset + 1)).await.unwrap();
+                member.advance((TOPIC.to_owned(), busy), offset + 1);
+                while processed.get() <= offset {
+                    shard.sleep(SECOND / 100).await;
+                }
+                let delay = shard.now().saturating_since(began);
+                assert!(!warm.replace(true) || delay < 5 * SECOND, "{offset} took {delay:?}");
+                shard.sleep(SECOND).await;
+            }
+            shard.timeout(15 * SECOND, working).await.unwrap().unwrap();
+            shard.timeout(15 * SECOND, member.leave()).await.unwrap().unwrap();
+            assert_eq!(successor.join().await.unwrap()[busy as usize].1, Some(12));
+        });
+        for _ in (0..600).take_while(|_| !is_warm.get()) {
+            cluster.world.run_for(SECOND / 10);
+        }
+        cluster.world.pause(cluster.node(paused));
+        job.finish(&cluster.world, 2 * LIMIT);
+    }
+}
+
 #[test]
 fn no_offset_reaches_a_new_topic_of_the_same_name() {
     cluster_with_topic(1, 3).client(|client| async move {

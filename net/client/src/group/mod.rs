@@ -2,8 +2,10 @@
 
 mod assignor;
 mod member;
+mod membership;
 mod share;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId};
@@ -12,6 +14,7 @@ use net::ErrorCode::{FencedMemberEpoch, IllegalGeneration, RebalanceInProgress, 
 pub use self::member::Member;
 pub use self::share::{Process, Worker};
 use crate::metadata::Metadata;
+use crate::session::CONNECT_LIMIT;
 use crate::{checked, text, Error, Sent, Session};
 
 const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
@@ -22,12 +25,16 @@ struct Coordinator {
     session: Session,
     group_id: GroupId,
     /// None until it is found, while a request is in flight, and after an error.
-    broker: Option<i32>,
+    broker: Cell<Option<i32>>,
 }
 
 impl Coordinator {
     fn new(metadata: &Metadata, group: &str) -> Coordinator {
-        Coordinator { session: metadata.session.fork(), group_id: text(group), broker: None }
+        Coordinator {
+            session: metadata.session.fork(),
+            group_id: text(group),
+            broker: Cell::new(None),
+        }
     }
 
     /// The group as a message names it.
@@ -35,23 +42,24 @@ impl Coordinator {
         format!("group `{}`", self.group_id.0)
     }
 
-    async fn send<R: Sent>(&mut self, request: &R, limit: Duration) -> Result<R::Response, Error> {
+    async fn send<R: Sent>(&self, request: &R, limit: Duration) -> Result<R::Response, Error> {
         let broker = match self.broker.take() {
             Some(broker) => broker,
-            None => self.find().await.inspect_err(|_| self.session.prefer_another_broker())?,
+            None => self.find().await?,
         };
         let response = self.session.send(Some(broker), request, R::SENT_VERSIONS, limit).await?;
-        self.broker = Some(broker);
+        self.broker.set(Some(broker));
         Ok(response)
     }
 
-    fn check(&mut self, code: i16) -> Result<(), Error> {
-        checked(&self.what(), code, None).inspect_err(|_| self.broker = None)
+    fn check(&self, code: i16) -> Result<(), Error> {
+        checked(&self.what(), code, None).inspect_err(|_| self.broker.set(None))
     }
 
     async fn find(&self) -> Result<i32, Error> {
-        // The coordinator may have a new address.
-        self.session.metadata_within(Some(&[]), false, RESPONSE_LIMIT).await?;
+        // The broker that was asked last may be paused, and the coordinator may have a new address.
+        self.session.prefer_another_broker();
+        self.session.metadata_within(Some(&[]), false, CONNECT_LIMIT).await?;
         let request = FindCoordinatorRequest::default().with_key(self.group_id.0.clone());
         let found = crate::Cluster::request(&self.session, None, request).await?;
         checked(&self.what(), found.error_code, found.error_message.as_ref())?;

@@ -3,7 +3,7 @@
 //! It acquires no more records than the caller will process, because each delivery counts towards
 //! the group's limit. A record whose acceptance fails is delivered again.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
@@ -16,11 +16,11 @@ use kafka_protocol::messages::share_acknowledge_request::{
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{
-    GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use net::schema::newer::FIRST_FIELD;
 use net::StrBytes;
-use rt::Instant;
+use rt::{Either, Instant};
 use uuid::Uuid;
 
 use super::{must_rejoin, Coordinator, RESPONSE_LIMIT};
@@ -33,6 +33,7 @@ const WAIT_MS: i32 = 400;
 const SHORT_WAIT_MS: i32 = 50;
 const RECORDS_MAX: u64 = 500;
 const RESPONSE_BYTES: i32 = 8 << 20;
+const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 const ACCEPT: i8 = 1;
 /// The acquire mode that never exceeds the number of records (KIP-1206).
 const RECORD_LIMIT: &[u8] = &[1];
@@ -42,20 +43,17 @@ const RECORD_LIMIT: &[u8] = &[1];
 pub type Process = Box<dyn Fn(&Partition, Bytes, Range<i64>, &Cell<u64>) -> i64>;
 
 pub struct Worker {
-    coordinator: Coordinator,
     shared: Rc<Shared>,
-    epoch: i32,
-    next_heartbeat: Instant,
-    assigned: BTreeSet<(Uuid, i32)>,
     in_flight: InFlight<Result<(), Error>>,
-    /// The most records that each request in flight acquires.
+    /// The most records that each broker's last request acquires.
     reserved: BTreeMap<i32, u64>,
 }
 
 /// What the requests in flight need.
 struct Shared {
     metadata: Rc<Metadata>,
-    group_id: GroupId,
+    coordinator: Coordinator,
+    assigned: RefCell<BTreeSet<(Uuid, i32)>>,
     member_id: StrBytes,
     process: Process,
     left: Cell<u64>,
@@ -65,101 +63,67 @@ impl Worker {
     pub fn new(metadata: Rc<Metadata>, group: &str, records: u64, process: Process) -> Worker {
         let member_id = text(&Uuid::from_bytes(metadata.shard().entropy()).to_string());
         let left = Cell::new(records);
+        let coordinator = Coordinator::new(&metadata, group);
+        let assigned = RefCell::default();
         Worker {
-            coordinator: Coordinator::new(&metadata, group),
             in_flight: InFlight::new(metadata.clone()),
-            shared: Rc::new(Shared { metadata, group_id: text(group), member_id, process, left }),
-            epoch: 0,
-            next_heartbeat: Instant::ZERO,
-            assigned: BTreeSet::new(),
+            shared: Rc::new(Shared { metadata, coordinator, assigned, member_id, process, left }),
             reserved: BTreeMap::new(),
         }
     }
 
     /// Works until it has all its records or must stop, and leaves the group.
     pub async fn run(mut self, must_stop: impl Fn() -> bool) -> Result<(), Error> {
-        let shard = self.shared.metadata.shard().clone();
-        let mut outcome = Ok(());
-        // For the coordinator, and for the leaders together.
-        let mut failing_since = [None; 2];
-        while outcome.is_ok() && self.shared.left.get() > 0 && !must_stop() {
-            let is_heartbeat = shard.now() >= self.next_heartbeat;
-            let result = if is_heartbeat {
-                self.heartbeat(self.epoch).await
-            } else {
-                self.start_requests();
-                match self.in_flight.next().await {
-                    Ok(Some((_, result))) => result,
-                    other => {
-                        outcome = other.map(drop);
-                        continue;
-                    }
-                }
-            };
-            let since = &mut failing_since[usize::from(!is_heartbeat)];
-            let has_time = shard.now() < *since.get_or_insert(shard.now()) + OUTAGE_LIMIT;
-            match result {
-                Ok(()) => *since = None,
-                Err(error) if must_rejoin(&error) => self.epoch = 0,
-                Err(error) if error.is_transient() && has_time => {}
-                failed => outcome = failed,
-            }
+        let shared = self.shared.clone();
+        let (Either::Left(outcome) | Either::Right(outcome)) =
+            rt::either(shared.send_heartbeats(), self.work(must_stop)).await;
+        // The requests in flight may have acquired records, or be about to accept some.
+        while self.reserved_records() > 0 {
+            shared.metadata.expire();
+            let _ = self.in_flight.next().await;
         }
-        // These may have acquired records, or be about to accept some.
-        self.in_flight.requests.retain(|leader, _| self.reserved.contains_key(leader));
-        rt::join_all(self.in_flight.requests.values_mut()).await;
-        if self.epoch > 0 {
-            // Otherwise the group removes the member after its session timeout.
-            let _ = self.heartbeat(-1).await;
-        }
+        // If this fails, the group removes the member after its session timeout.
+        let _ = shared.metadata.shard().timeout(LEAVE_LIMIT, shared.heartbeat(&mut -1)).await;
         outcome
     }
 
-    async fn heartbeat(&mut self, epoch: i32) -> Result<(), Error> {
-        let Shared { metadata, group_id, member_id, .. } = &*self.shared;
-        let request = ShareGroupHeartbeatRequest::default()
-            .with_group_id(group_id.clone())
-            .with_member_id(member_id.clone())
-            .with_member_epoch(epoch)
-            .with_subscribed_topic_names(Some(metadata.topics.iter().map(|it| text(it)).collect()));
-        let response = self.coordinator.send(&request, RESPONSE_LIMIT).await;
-        self.next_heartbeat = metadata.shard().now() + BACKOFF;
-        let response = response?;
-        checked(&self.coordinator.what(), response.error_code, response.error_message.as_ref())
-            .inspect_err(|_| self.coordinator.broker = None)?;
-        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
-        self.next_heartbeat = metadata.shard().now() + interval;
-        self.epoch = response.member_epoch;
-        if let Some(assignment) = response.assignment {
-            self.assigned.clear();
-            for topic in assignment.topic_partitions {
-                self.assigned.extend(topic.partitions.iter().map(|it| (topic.topic_id, *it)));
+    async fn work(&mut self, must_stop: impl Fn() -> bool) -> Result<(), Error> {
+        let mut failing_since = None;
+        while self.shared.left.get() > 0 && !must_stop() {
+            self.start_requests();
+            if let Some((_, result)) = self.in_flight.next().await? {
+                self.shared.tolerate(result, &mut failing_since)?;
             }
         }
         Ok(())
     }
 
+    /// The records that the requests in flight may acquire.
+    fn reserved_records(&self) -> u64 {
+        let routes = self.shared.metadata.routes.borrow();
+        // A broker that has lost all leaderships may be paused, and can deliver nothing.
+        let leads = |broker: &&i32| routes.values().any(|it| it.leader == Some(**broker));
+        self.in_flight.requests.keys().filter(leads).map(|it| self.reserved[it]).sum()
+    }
+
     fn start_requests(&mut self) {
-        let Shared { metadata, left, .. } = &*self.shared;
+        let Shared { metadata, left, assigned, .. } = &*self.shared;
+        let assigned = assigned.borrow();
         let routes = metadata.routes.borrow();
-        let own = routes.iter().filter(|(it, to)| self.assigned.contains(&(to.topic_id, it.1)));
+        let own = routes.iter().filter(|(it, to)| assigned.contains(&(to.topic_id, it.1)));
         let own = own.filter_map(|(it, to)| Some((to.leader?, (to.topic_id, it.clone()))));
         let mut led = Vec::from_iter(grouped(own));
-        if led.iter().map(|it| it.1.len()).sum::<usize>() < self.assigned.len() {
+        if led.iter().map(|it| it.1.len()).sum::<usize>() < assigned.len() {
             metadata.expire();
         }
         // All leaders share the limit, so that a slow caller lets no acquisition lock expire.
         let records = (left.get().min(RECORDS_MAX) / led.len().max(1) as u64).max(1);
         let wait_ms =
             if left.get() < RECORDS_MAX && led.len() > 1 { SHORT_WAIT_MS } else { WAIT_MS };
-        // A broker that has lost all leaderships may be paused, and can deliver nothing.
-        let leads = |broker| routes.values().any(|it| it.leader == Some(broker));
-        let requests = &self.in_flight.requests;
-        self.reserved.retain(|broker, _| requests.contains_key(broker) && leads(*broker));
-        led.retain(|(leader, _)| !requests.contains_key(leader));
+        led.retain(|(leader, _)| !self.in_flight.requests.contains_key(leader));
         rotate(&mut led, metadata.shard().random());
         for (leader, mut partitions) in led {
-            if self.reserved.values().sum::<u64>() + records > left.get() {
+            if self.reserved_records() + records > left.get() {
                 break;
             }
             self.reserved.insert(leader, records);
@@ -179,6 +143,59 @@ impl Worker {
 }
 
 impl Shared {
+    /// Ends only with an error.
+    async fn send_heartbeats(&self) -> Result<(), Error> {
+        let mut epoch = 0;
+        let mut failing_since = None;
+        loop {
+            let result = self.heartbeat(&mut epoch).await;
+            let pause = *result.as_ref().unwrap_or(&BACKOFF);
+            if result.as_ref().is_err_and(must_rejoin) {
+                epoch = 0;
+            }
+            self.tolerate(result.map(drop), &mut failing_since)?;
+            self.metadata.shard().sleep(pause).await;
+        }
+    }
+
+    /// Returns the time until the next one.
+    async fn heartbeat(&self, epoch: &mut i32) -> Result<Duration, Error> {
+        let Shared { metadata, coordinator, member_id, .. } = self;
+        let request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(coordinator.group_id.clone())
+            .with_member_id(member_id.clone())
+            .with_member_epoch(*epoch)
+            .with_subscribed_topic_names(Some(metadata.topics.iter().map(|it| text(it)).collect()));
+        let response = coordinator.send(&request, RESPONSE_LIMIT).await?;
+        checked(&coordinator.what(), response.error_code, response.error_message.as_ref())
+            .inspect_err(|_| coordinator.broker.set(None))?;
+        *epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
+            let mut assigned = self.assigned.borrow_mut();
+            assigned.clear();
+            for topic in assignment.topic_partitions {
+                assigned.extend(topic.partitions.iter().map(|it| (topic.topic_id, *it)));
+            }
+        }
+        Ok(Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64))
+    }
+
+    /// Ignores retriable errors until they have lasted too long.
+    fn tolerate(
+        &self,
+        result: Result<(), Error>,
+        since: &mut Option<Instant>,
+    ) -> Result<(), Error> {
+        let now = self.metadata.shard().now();
+        let has_time = now < *since.get_or_insert(now) + OUTAGE_LIMIT;
+        match result {
+            Ok(()) => *since = None,
+            Err(error) if must_rejoin(&error) || error.is_transient() && has_time => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// Opens a share session, processes its records, and closes it, which releases the others.
     async fn work_at(
         &self,
@@ -193,7 +210,7 @@ impl Shared {
         let mut topics = Vec::from_iter(topics.map(topic));
         rotate(&mut topics, self.metadata.shard().random());
         let request = ShareFetchRequest::default()
-            .with_group_id(Some(self.group_id.clone()))
+            .with_group_id(Some(self.coordinator.group_id.clone()))
             .with_member_id(Some(self.member_id.clone()))
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
@@ -203,7 +220,7 @@ impl Shared {
             .with_topics(topics)
             .with_unknown_tagged_field(FIRST_FIELD, Bytes::from_static(RECORD_LIMIT));
         let response = self.metadata.session.request(Some(leader), request).await?;
-        checked(&format!("group `{}`", self.group_id.0), response.error_code, None)?;
+        checked(&self.coordinator.what(), response.error_code, None)?;
         let mut topics = Vec::new();
         let mut errors = Vec::new();
         for topic in response.responses {
@@ -244,7 +261,7 @@ impl Shared {
     /// Returns whether the leader has confirmed all acknowledgements.
     async fn close(&self, leader: i32, topics: Vec<AcknowledgeTopic>) -> bool {
         let request = ShareAcknowledgeRequest::default()
-            .with_group_id(Some(self.group_id.clone()))
+            .with_group_id(Some(self.coordinator.group_id.clone()))
             .with_member_id(Some(self.member_id.clone()))
             .with_share_session_epoch(-1)
             .with_topics(topics);
