@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use net::batch::sequence_after;
 use net::builder::BatchBuilder;
 use net::ErrorCode::{self, *};
 use rt::Instant;
@@ -241,13 +242,4 @@ impl Producer {
         };
         Ok(numbers.iter().map(result).collect())
     }
-}
-
-fn sequence_after(first: i32, records: i32) -> i32 {
-    first.wrapping_add(records) & i32::MAX
-}
-
-#[test]
-fn after_the_last_sequence_number_comes_zero() {
-    assert_eq!(sequence_after(i32::MAX, 5), 4);
 }
