@@ -25,6 +25,8 @@ const FILES_PER_STEP: usize = 4;
 /// While consumers read from the disk, filling pauses for this multiple of its own time.
 const PAUSE_BESIDE_READERS: u32 = 15;
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// A step with pauses starts no further segment after this time.
+const STEP_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl LogContext {
@@ -49,8 +51,10 @@ impl LogContext {
         let newest =
             self.files.usage.id_after(oldest, if is_short { 0 } else { FILES_PER_STEP - 1 });
         let mut has_filled = false;
+        let deadline = self.shard.now() + STEP_MAX;
         for (_, log, holes) in due.into_iter().filter(|it| it.0 <= newest) {
-            if self.closing.get() || (pause.is_some() && self.keeping.get().is_some()) {
+            let gives_way = self.keeping.get().is_some() || self.shard.now() > deadline;
+            if self.closing.get() || (pause.is_some() && gives_way) {
                 break;
             }
             match log.fill(&holes, newest, pause).await {
