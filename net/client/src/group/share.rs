@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use net::schema::newer::FIRST_FIELD;
 use net::StrBytes;
-use rt::{Either, Instant};
+use rt::{Either, Instant, Notify};
 use uuid::Uuid;
 
 use super::{must_rejoin, Coordinator, RESPONSE_LIMIT};
@@ -54,9 +54,19 @@ struct Shared {
     metadata: Rc<Metadata>,
     coordinator: Coordinator,
     assigned: RefCell<BTreeSet<(Uuid, i32)>>,
+    heartbeats: Heartbeats,
     member_id: StrBytes,
     process: Process,
     left: Cell<u64>,
+}
+
+#[derive(Default)]
+struct Heartbeats {
+    confirmed: Notify,
+    /// One is in flight, or has failed.
+    is_pending: Cell<bool>,
+    /// Since the last one, the caller has blocked the thread for so long that one could time out.
+    are_starved: Cell<bool>,
 }
 
 impl Worker {
@@ -64,10 +74,18 @@ impl Worker {
         let member_id = text(&Uuid::from_bytes(metadata.shard().entropy()).to_string());
         let left = Cell::new(records);
         let coordinator = Coordinator::new(&metadata, group);
-        let assigned = RefCell::default();
+        let (assigned, heartbeats) = Default::default();
         Worker {
             in_flight: InFlight::new(metadata.clone()),
-            shared: Rc::new(Shared { metadata, coordinator, assigned, member_id, process, left }),
+            shared: Rc::new(Shared {
+                metadata,
+                coordinator,
+                assigned,
+                heartbeats,
+                member_id,
+                process,
+                left,
+            }),
             reserved: BTreeMap::new(),
         }
     }
@@ -82,6 +100,7 @@ impl Worker {
             shared.metadata.expire();
             let _ = self.in_flight.next().await;
         }
+        self.in_flight.requests.clear();
         // If this fails, the group removes the member after its session timeout.
         let _ = shared.metadata.shard().timeout(LEAVE_LIMIT, shared.heartbeat(&mut -1)).await;
         outcome
@@ -90,8 +109,15 @@ impl Worker {
     async fn work(&mut self, must_stop: impl Fn() -> bool) -> Result<(), Error> {
         let mut failing_since = None;
         while self.shared.left.get() > 0 && !must_stop() {
-            self.start_requests();
-            if let Some((_, result)) = self.in_flight.next().await? {
+            if !(self.shared.heartbeats.is_pending.get()
+                && self.shared.heartbeats.are_starved.get())
+            {
+                self.start_requests();
+            }
+            let next =
+                rt::either(self.in_flight.next(), self.shared.heartbeats.confirmed.notified());
+            let Either::Left(next) = next.await else { continue };
+            if let Some((_, result)) = next? {
                 self.shared.tolerate(result, &mut failing_since)?;
             }
         }
@@ -166,10 +192,14 @@ impl Shared {
             .with_member_id(member_id.clone())
             .with_member_epoch(*epoch)
             .with_subscribed_topic_names(Some(metadata.topics.iter().map(|it| text(it)).collect()));
+        self.heartbeats.is_pending.set(true);
         let response = coordinator.send(&request, RESPONSE_LIMIT).await?;
         checked(&coordinator.what(), response.error_code, response.error_message.as_ref())
             .inspect_err(|_| coordinator.broker.set(None))?;
         *epoch = response.member_epoch;
+        self.heartbeats.is_pending.set(false);
+        self.heartbeats.are_starved.set(false);
+        self.heartbeats.confirmed.notify_all();
         if let Some(assignment) = response.assignment {
             let mut assigned = self.assigned.borrow_mut();
             assigned.clear();
@@ -223,6 +253,7 @@ impl Shared {
         checked(&self.coordinator.what(), response.error_code, None)?;
         let mut topics = Vec::new();
         let mut errors = Vec::new();
+        let began = self.metadata.shard().now();
         for topic in response.responses {
             let known = partitions.iter().find(|it| it.0 == topic.topic_id);
             let Some((id, (name, _))) = known else { continue };
@@ -233,6 +264,9 @@ impl Shared {
             });
             let topic = AcknowledgeTopic::default().with_topic_id(*id);
             topics.push(topic.with_partitions(accepted.collect()));
+        }
+        if self.metadata.shard().now() > began + BACKOFF {
+            self.heartbeats.are_starved.set(true);
         }
         let mut accepted = topics.iter().flat_map(|it| &it.partitions);
         let has_any = accepted.any(|it| !it.acknowledgement_batches.is_empty());
