@@ -58,7 +58,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} does not respond."
           action: Start the broker again. Its log says why it ended. Until it is back, one more failure may stop writes.
 
       - alert: ChronikNodeUnreachable

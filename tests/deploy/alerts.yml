@@ -224,7 +224,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
             exp_annotations:
-              summary: 'node1:9092 does not answer.'
+              summary: 'node1:9092 does not respond.'
               action: 'Start the broker again. Its log says why it ended. Until it is back, one more failure may stop writes.'
 
   - name: two of three nodes are down
