@@ -160,7 +160,7 @@ fn a_paused_broker_delays_neither_other_partitions_nor_the_exit() {
             let group = (GROUP_RESOURCE, "workers");
             assert_eq!(client.alter(1, group, "share.auto.offset.reset", "earliest").await, 0);
             let leaders = client.leaders(1, TOPIC).await;
-            let busy = leaders.iter().position(|it| *it != paused as i32).unwrap() as i32;
+            let busy = leaders.iter().position(|it| *it != paused).unwrap() as i32;
             let mut producer = Producer::open(metadata(&client).await, ACKS_ALL).await.unwrap();
             let mut consumer = Consumer::new(metadata(&client).await);
             let mut member = Member::new(metadata(&client).await, "readers");
