@@ -1,7 +1,7 @@
 //! A member of a consumer group, whose heartbeats never delay its fetches.
 //!
-//! It commits only the offsets that it is told: with each heartbeat, before it joins again, and
-//! when it leaves. Heartbeats start only while [`Member::beside`] waits.
+//! The member commits only the offsets passed to [`Member::advance`]. It commits them with each
+//! heartbeat, before a rejoin, and when it leaves. Only [`Member::beside`] starts heartbeats.
 
 use std::future::Future;
 use std::pin::pin;
