@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, MetadataRequest,
 };
 use net::ErrorCode;
 use security::sasl::{Hash, Mechanism};
@@ -99,6 +99,12 @@ async fn alter<C: Cluster>(
     request: AlterUserScramCredentialsRequest,
     what: &str,
 ) -> Result<(), C::Error> {
-    let result = only(what, cluster.request(None, request).await?.results)?;
+    let mut result = only(what, cluster.request(None, request.clone()).await?.results)?;
+    // With ZooKeeper, only the controller takes this request.
+    if result.error_code == ErrorCode::NotController.code() {
+        let no_topics = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let controller = cluster.request(None, no_topics).await?.controller_id.0;
+        result = only(what, cluster.request(Some(controller), request).await?.results)?;
+    }
     Ok(checked(what, result.error_code, result.error_message.as_ref())?)
 }
