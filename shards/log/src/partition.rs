@@ -86,6 +86,7 @@ pub(super) struct PartitionInner {
     dirty: Cell<Option<u64>>,
     /// It stays out of that list while its disk hangs.
     pub is_deferred: Cell<bool>,
+    pub is_mirror: Cell<bool>,
     /// Its entries that a round would free.
     pub crowd: Crowd,
     /// Segment files that no checkpoint names. They are removed before anything is written.
@@ -228,6 +229,7 @@ impl PartitionLog {
             removed: Cell::new(false),
             dirty: Cell::new(None),
             is_deferred: Cell::new(false),
+            is_mirror: Cell::new(false),
             crowd: Crowd::of(&context.crowding),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
@@ -290,6 +292,11 @@ impl PartitionLog {
     /// The settings of new segments, from now on.
     pub fn set_config(&self, config: SegmentConfig) {
         *self.inner.config.borrow_mut() = config;
+    }
+
+    /// A mirror does not roll small segments by the time of old batches.
+    pub fn set_mirror(&self, is_mirror: bool) {
+        self.inner.is_mirror.set(is_mirror);
     }
 
     /// Which partition it is.

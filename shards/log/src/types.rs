@@ -306,6 +306,8 @@ pub(super) type Reader = Rc<dyn EntryReader>;
 /// The inputs of a plan besides the state.
 pub(super) struct PlanInput<'a> {
     pub config: &'a SegmentConfig,
+    /// See [`crate::PartitionLog::set_mirror`].
+    pub is_mirror: bool,
     pub now_ms: i64,
     /// For the jitter of new segments.
     pub random: u64,

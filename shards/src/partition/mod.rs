@@ -175,6 +175,7 @@ impl Partition {
         elections: Option<Elections>,
     ) -> Partition {
         let allowances = Allowances::of(groups.shard());
+        log.set_mirror(config.link.is_some());
         Partition {
             producers_share: allowances.producers.share(0),
             aborted_share: allowances.aborted.share(0),
@@ -347,6 +348,7 @@ impl Partition {
             segments.segment_bytes = segments.segment_bytes.min(INTERNAL_SEGMENT_MAX_BYTES);
         }
         self.log.set_config(segments);
+        self.log.set_mirror(config.link.is_some());
         self.is_imported = config.is_imported();
         let was_tiered = std::mem::replace(&mut self.config, config).tiering.is_enabled;
         self.follow_tiering(was_tiered);

@@ -90,7 +90,12 @@ pub(super) async fn write_partition(
 fn plan_step(partition: &PartitionInner, progress: &mut Progress) -> Vec<SegmentWrite> {
     let (context, config) = (&partition.context, partition.config.borrow());
     let shard = &context.shard;
-    let input = PlanInput { config: &config, now_ms: shard.wall_ms(), random: shard.random() };
+    let input = PlanInput {
+        config: &config,
+        is_mirror: partition.is_mirror.get(),
+        now_ms: shard.wall_ms(),
+        random: shard.random(),
+    };
     let mut state = partition.state.borrow_mut();
     let Some(to) = progress.next_step(&state, context.options.step_batches) else {
         return Vec::new();

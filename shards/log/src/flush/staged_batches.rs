@@ -237,7 +237,12 @@ impl PartitionInner {
         act: impl FnOnce(&mut crate::state::LogState, &PlanInput<'_>) -> T,
     ) -> T {
         let config = self.config.borrow();
-        let input = PlanInput { config: &config, now_ms, random: self.context.shard.random() };
+        let input = PlanInput {
+            config: &config,
+            is_mirror: self.is_mirror.get(),
+            now_ms,
+            random: self.context.shard.random(),
+        };
         act(&mut self.state.borrow_mut(), &input)
     }
 

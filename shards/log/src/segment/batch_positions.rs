@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use wal::Index;
 
-use super::roll::{draw_jitter, must_roll, NextBatch, SegmentFill};
+use super::roll::{draw_jitter, is_sparse_history, must_roll, NextBatch, SegmentFill};
 use crate::types::{CommittedBatch, Offset, PlanInput, Position, StagedAt};
 
 /// The properties of a batch that determine its position.
@@ -232,7 +232,13 @@ impl BatchPositions {
         // The first staged batch that is not before this one.
         match self.pins.iter().find(|pin| pin.base_offset >= batch.base_offset) {
             Some(pin) if pin.at.segment <= batch.base_offset => pin.at.segment == batch.base_offset,
-            _ => must_roll(input.config, open, &batch.next(input.now_ms)),
+            _ => {
+                let mut next = batch.next(input.now_ms);
+                if input.is_mirror && is_sparse_history(open, &next, input.now_ms) {
+                    next.timestamp = open.first_timestamp;
+                }
+                must_roll(input.config, open, &next)
+            }
         }
     }
 
@@ -260,7 +266,7 @@ mod tests {
     }
 
     fn input(config: &SegmentConfig) -> PlanInput<'_> {
-        PlanInput { config, now_ms: 7, random: 0 }
+        PlanInput { config, is_mirror: false, now_ms: 7, random: 0 }
     }
 
     /// A batch of one record whose index is its offset + 10.

@@ -6,6 +6,8 @@ use crate::types::{Offset, SegmentConfig};
 const OFFSET_SPAN_MAX: i64 = i32::MAX as i64;
 /// The size of an index entry in Kafka, which counts for `segment.index.bytes`.
 const KAFKA_INDEX_ENTRY_BYTES: u64 = 8;
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
+const HISTORY_AGE_MS: i64 = 600_000;
 
 /// The facts about the active segment that the decision needs.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +45,12 @@ pub fn must_roll(config: &SegmentConfig, fill: &SegmentFill, batch: &NextBatch) 
         || age > config.segment_ms.saturating_sub(fill.jitter_ms)
         || fill.index_entries >= (config.segment_index_bytes / KAFKA_INDEX_ENTRY_BYTES).max(1)
         || batch.next_offset.0 - fill.base_offset.0 > OFFSET_SPAN_MAX
+}
+
+/// Whether an old batch follows a small segment. The source of a mirror has merged such segments
+/// by compaction, and rolling by time would make one for each `segment.ms` of its history.
+pub(crate) fn is_sparse_history(fill: &SegmentFill, batch: &NextBatch, now_ms: i64) -> bool {
+    fill.bytes < SMALL_SEGMENT_BYTES && batch.timestamp < now_ms - HISTORY_AGE_MS
 }
 
 /// The jitter of a new segment, from a random number.
