@@ -12,6 +12,7 @@
 pub mod builder;
 pub mod compress;
 pub mod decompress;
+pub mod legacy;
 pub mod record_scan;
 pub mod record_summary;
 pub mod records;
