@@ -284,6 +284,8 @@ impl Client {
     }
 
     async fn fill(&mut self, bytes: usize) -> Result<(), ClientError> {
+        // Growing step by step would copy a long response several times.
+        self.buffer.reserve(bytes.saturating_sub(self.buffer.len()));
         while self.buffer.len() < bytes {
             if self.stream.read_into(&mut self.buffer).await? == 0 {
                 return Err(ClientError::Closed);

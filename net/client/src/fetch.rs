@@ -18,7 +18,7 @@ use crate::error::refusal;
 use crate::in_flight::InFlight;
 use crate::metadata::{grouped, leaderless, named, Metadata, Offsets, Partition};
 use crate::session::RESPONSE_LIMIT;
-use crate::{text, Error, BACKOFF, OUTAGE_LIMIT};
+use crate::{text, Error, Session, BACKOFF, OUTAGE_LIMIT};
 
 /// Kafka 3.0 has only version 12, which lacks topic ids.
 const VERSIONS: RangeInclusive<i16> = 12..=13;
@@ -42,8 +42,9 @@ pub struct Fetcher {
     outages: BTreeMap<Partition, Outage>,
 }
 
+/// The partitions that one broker remembers.
 #[derive(Default)]
-struct FetchSession {
+pub struct FetchSession {
     /// 0 if the broker has created none.
     id: i32,
     epoch: i32,
@@ -75,6 +76,15 @@ pub fn request<'a>(
         .with_max_bytes(max_bytes)
         .with_isolation_level(reads_committed.into())
         .with_topics(topics.collect())
+}
+
+/// An older broker finds the topics by name, and responds without ids.
+pub async fn send(
+    session: &Session,
+    leader: i32,
+    request: &FetchRequest,
+) -> Result<FetchResponse, Error> {
+    session.send(Some(leader), request, VERSIONS, RESPONSE_LIMIT).await
 }
 
 pub fn partition(number: i32, offset: i64, max_bytes: i32) -> FetchPartition {
@@ -128,8 +138,7 @@ impl Fetcher {
             }
         }
         if response.session_id != 0 {
-            session.id = response.session_id;
-            session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+            session.advance(response.session_id);
             self.sessions.insert(leader, session);
         }
         Ok(responses)
@@ -154,12 +163,12 @@ impl Fetcher {
             }
         }
         for (leader, wanted) in led {
-            let request = self.sessions.entry(leader).or_default().next(wanted);
+            let request =
+                self.sessions.entry(leader).or_default().next(wanted.into_iter().collect());
             let request = request.with_isolation_level(self.reads_committed.into());
             let metadata = self.metadata.clone();
-            self.in_flight.start(leader, async move {
-                metadata.session.send(Some(leader), &request, VERSIONS, RESPONSE_LIMIT).await
-            });
+            self.in_flight
+                .start(leader, async move { send(&metadata.session, leader, &request).await });
         }
         Ok(())
     }
@@ -195,10 +204,25 @@ impl Fetcher {
 }
 
 impl FetchSession {
-    /// The request that lists the differences from the last one.
-    fn next(&mut self, wanted: Wanted) -> FetchRequest {
-        let before = std::mem::replace(&mut self.wanted, wanted);
-        let changed = self.wanted.iter().filter(|(key, it)| before.get(*key) != Some(*it));
+    /// To be called with the session id of each response.
+    pub fn advance(&mut self, id: i32) {
+        self.id = id;
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        if id == 0 {
+            self.restart();
+        }
+    }
+
+    /// The next request replaces the session, and its response has all partitions.
+    pub fn restart(&mut self) {
+        self.epoch = 0;
+        self.wanted.clear();
+    }
+
+    /// The request that lists the differences from the last one, in this order.
+    pub fn next(&mut self, wanted: Vec<(Partition, (Uuid, FetchPartition))>) -> FetchRequest {
+        let before = std::mem::replace(&mut self.wanted, wanted.iter().cloned().collect());
+        let changed = wanted.iter().filter(|(key, it)| before.get(key) != Some(it));
         let changed = changed.map(|(key, (id, it))| ((&*key.0, *id), it.clone()));
         let gone = before.iter().filter(|(key, _)| !self.wanted.contains_key(*key));
         let gone = grouped(gone.map(|(key, (id, _))| ((&key.0, *id), key.1))).into_iter();

@@ -116,7 +116,7 @@ impl<E: ClusterError> Session<E> {
     }
 
     /// Sends a request in the highest of these versions that the broker serves.
-    pub(crate) async fn send<R: Sent>(
+    pub async fn send<R: Sent>(
         &self,
         broker: Option<i32>,
         request: &R,
@@ -193,8 +193,11 @@ impl<E: ClusterError> Session<E> {
         let mut connection = self.find_and_take(broker).await?;
         let served = connection.versions_of(&self.shard, api as i16, limit).await?;
         let is_served = |version: &i16| served.as_ref().is_some_and(|it| it.contains(version));
-        let unsupported = || Error::Unsupported { address: connection.address.clone(), api };
-        let version = sent.rev().find(is_served).ok_or_else(unsupported)?;
+        let Some(version) = sent.rev().find(is_served) else {
+            let address = connection.address.clone();
+            self.connections.borrow_mut().insert(broker, connection);
+            return Err(Error::Unsupported { address, api }.into());
+        };
         Ok((connection, version))
     }
 
