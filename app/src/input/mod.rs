@@ -6,6 +6,7 @@
 pub mod moment;
 pub mod path;
 pub mod properties;
+pub mod providers;
 pub mod text;
 pub mod word;
 

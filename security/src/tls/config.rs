@@ -154,8 +154,24 @@ impl Trust {
 
     /// The same for connections to brokers, whose certificates are often made by hand.
     pub fn of_brokers(trusted: &Authorities, own: Option<&Keystore>) -> io::Result<Trust> {
+        Trust::verifying(trusted, own, true)
+    }
+
+    /// The same without hostname verification, so any certificate of these authorities is accepted.
+    pub fn of_brokers_with_any_name(
+        trusted: &Authorities,
+        own: Option<&Keystore>,
+    ) -> io::Result<Trust> {
+        Trust::verifying(trusted, own, false)
+    }
+
+    fn verifying(
+        trusted: &Authorities,
+        own: Option<&Keystore>,
+        checks_name: bool,
+    ) -> io::Result<Trust> {
         let (roots, trusted) = (trusted.issuers(), trusted.certificates.clone());
-        let verifier = Arc::new(BrokerVerifier { roots, trusted });
+        let verifier = Arc::new(BrokerVerifier { roots, trusted, checks_name });
         let builder = client_builder()?.dangerous().with_custom_certificate_verifier(verifier);
         Ok(Trust::showing(builder, own))
     }

@@ -21,6 +21,7 @@ use super::version_one::{algorithms, readable};
 pub(super) struct BrokerVerifier {
     pub roots: Arc<RootCertStore>,
     pub trusted: Arc<[CertificateDer<'static>]>,
+    pub checks_name: bool,
 }
 
 pub(super) fn check_name(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
@@ -54,7 +55,10 @@ impl ServerCertVerifier for BrokerVerifier {
             let own = ParsedCertificate::try_from(&own)?;
             verify_server_cert_signed_by_trust_anchor(&own, &self.roots, intermediates, now, all)?;
         }
-        check_name(own, name).map(|()| ServerCertVerified::assertion())
+        if self.checks_name {
+            check_name(own, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

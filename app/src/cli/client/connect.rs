@@ -113,7 +113,7 @@ impl From<Error> for Failure {
             Error::Connection { error: ClientError::Io(_), .. } => return failure,
             Error::Connection { error: ClientError::Closed, .. } => {
                 "the broker may still wait for its cluster, or for a restore: see `cluster status` and its log. This \
-                 command needs Kafka 3.0 or newer, and --command-config for TLS or SASL"
+                 command needs Kafka 2.8 or newer, and --command-config for TLS or SASL"
             }
             Error::Connection { .. } => "check that this is the Kafka port of a broker",
             Error::Timeout { .. } => "the request may or may not have taken effect; check the broker's log",

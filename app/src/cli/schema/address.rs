@@ -115,6 +115,9 @@ impl Login {
         let (header, needs_tls) =
             match (own, &credentials::of_process().sasl, target::admin_token_file()) {
                 (Some(own), ..) => (own, self.file_has_https.unwrap_or(self.has_tls)),
+                (_, Some((security::sasl::Mechanism::OauthBearer, _, token)), _) => {
+                    (Secret::new(format!("Bearer {}", token.reveal())), self.has_tls)
+                }
                 (_, Some((_, user, password)), _) => {
                     (basic(&format!("{user}:{}", password.reveal())), self.has_tls)
                 }
@@ -146,16 +149,20 @@ fn basic(user_info: &str) -> Secret {
     Secret::new(format!("Basic {}", BASE64.encode(user_info.as_bytes())))
 }
 
-/// The properties `schema.registry.ssl.*`, or else those for the brokers, or else this machine's authorities.
+/// The properties `schema.registry.ssl.*`, or else those for the brokers with hostname verification,
+/// or else this machine's authorities.
 fn trust() -> Result<Trust, Failure> {
     let own = property(|file| {
         let mut own = file.clone();
         own.all.retain(|it| it.name.starts_with("schema.registry.ssl."));
         own.all.iter_mut().for_each(|it| it.name = it.name.replacen("schema.registry.", "", 1));
+        if own.all.is_empty() && credentials::of_process().tls.is_some() {
+            return file.tls_with(Trust::of_brokers).map(Some);
+        }
         (!own.all.is_empty()).then(|| own.tls()).transpose()
     })?;
     let of_machine = || Trust::of_brokers(&Authorities::of_machine()?, None);
-    let trust = own.or(credentials::of_process().tls.clone()).map_or_else(of_machine, Ok);
+    let trust = own.map_or_else(of_machine, Ok);
     trust.map_err(|error| Failure::new(Exit::Failed, error.to_string()))
 }
 

@@ -1,21 +1,21 @@
 //! How commands use TLS and SASL: a file of client properties, as for Kafka's tools or for kcat.
 //!
 //! It is read once, before the command connects. It may name the brokers and the schema registry too; other
-//! properties are ignored.
+//! properties are ignored, with a warning if they concern TLS or SASL.
 
+mod sasl;
+mod tls;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use client::Credentials;
-use security::sasl::Mechanism;
-use security::tls::{Authorities, Trust};
-use security::Secret;
 
 use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 use crate::input::properties::{self, Property, ESCAPE_ADVICE};
-use crate::input::{path, text, word};
-use crate::secrets::{open_keystore, parsed, with_advice};
+use crate::input::{path, providers, text, word};
 
 /// Only kcat has these keys, and it knows no escapes.
 const OF_KCAT: [&str; 5] = [
@@ -59,15 +59,33 @@ pub fn of_process() -> Arc<Credentials> {
 #[derive(Clone)]
 pub struct Properties {
     pub all: Vec<Property>,
+    /// By line: why a variable cannot be resolved. That matters only if the property is used.
+    unresolved: BTreeMap<usize, String>,
     file: PathBuf,
     folder: PathBuf,
 }
 
 impl Properties {
     fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
-        let empty = Properties { all: Vec::new(), file: file.into(), folder: folder.into() };
+        let empty = Properties {
+            all: Vec::new(),
+            unresolved: BTreeMap::new(),
+            file: file.into(),
+            folder: folder.into(),
+        };
         let bytes = text::bytes(file).map_err(|error| empty.wrong(error.to_string()))?;
-        Ok(Properties { all: properties::parse(&bytes), ..empty })
+        let written = properties::parse(&bytes);
+        let mut all = written.clone();
+        let mut unresolved = BTreeMap::new();
+        for property in &mut all {
+            for value in property.value.iter_mut().chain(&mut property.literal) {
+                match providers::resolved(value, &written, &file.with_file_name("")) {
+                    Ok(resolved) => *value = resolved,
+                    Err(why) => drop(unresolved.insert(property.line, why)),
+                }
+            }
+        }
+        Ok(Properties { all, unresolved, ..empty })
     }
 
     pub fn wrong(&self, reason: String) -> Failure {
@@ -109,7 +127,13 @@ impl Properties {
         if protocol.is_none()
             && self.all.iter().any(|it| it.name.starts_with("sasl.") || it.name.starts_with("ssl."))
         {
-            note(&format!("warning: {} sets no security.protocol, so its TLS and SASL settings have no effect", self.file.display()));
+            self.warn("sets no security.protocol, so its TLS and SASL settings have no effect");
+        }
+        let known = [tls::KEYS, sasl::KEYS].concat().concat();
+        for it in self.all.iter().filter(|it| has_prefix(it, &["ssl.", "sasl.", "enable.ssl."])) {
+            if !known.contains(&&*key(it)) {
+                self.warn(&format!("sets {}, which is not supported and has no effect", key(it)));
+            }
         }
         let (tls, sasl) = match protocol.as_deref().unwrap_or("PLAINTEXT") {
             "PLAINTEXT" => (None, None),
@@ -126,54 +150,35 @@ impl Properties {
         Ok(Credentials { client_id: CLIENT_ID, tls, sasl })
     }
 
-    pub fn tls(&self) -> Result<Trust, String> {
-        let names = ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"];
-        // Java and kcat read a backslash differently, and each password is tried.
-        let written =
-            names.iter().filter_map(|it| self.find(&[it])).flat_map(|it| [&it.value, &it.literal]);
-        let mut passwords = Vec::from_iter(written.flatten());
-        passwords.dedup();
-        let passwords = Vec::from_iter(passwords.into_iter().map(Secret::new));
-        let trusted = match self.path(&["ssl.truststore.location", "ssl.ca.location"])? {
-            Some(path) => parsed(&path, |file| Authorities::open(file, &passwords))?,
-            None => Authorities::of_machine().map_err(|error| error.to_string())?,
-        };
-        let key = self.path(&["ssl.key.location"])?;
-        let own = self.path(&["ssl.keystore.location", "ssl.certificate.location"])?.map(|path| {
-            open_keystore(&path, key.as_deref(), &passwords).map_err(|(reason, is_locked)| {
-                with_advice(reason, is_locked, "ssl.keystore.password")
-            })
-        });
-        Trust::of_brokers(&trusted, own.transpose()?.as_ref()).map_err(|error| error.to_string())
+    /// Only once, because a link reads its file for each session.
+    fn warn(&self, what: &str) {
+        static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+        let warning = format!("warning: {} {what}", self.file.display());
+        if WARNED.lock().is_ok_and(|mut it| it.insert(warning.clone())) {
+            note(&net::text::line(&warning));
+        }
     }
 
-    fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
-        let names = ["sasl.mechanism", "sasl.mechanisms"];
-        let mechanism =
-            self.word(&names)?.and_then(|it| Mechanism::named(&it.to_ascii_uppercase()));
-        let mechanism = mechanism.ok_or_else(|| {
-            self.at(&names, "set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
-        })?;
-        let jaas = ["sasl.jaas.config"];
-        let field = |name: &str| {
-            let in_jaas = self.value(&jaas)?.and_then(|line| properties::jaas_option(line, name));
-            let own = self.value(&[&format!("sasl.{name}")])?.map(str::to_owned);
-            own.or(in_jaas).ok_or_else(|| {
-                self.at(&jaas, &format!("set sasl.{name}, or {name}=\"...\" in sasl.jaas.config"))
-            })
-        };
-        Ok((mechanism, field("username")?, Secret::new(field("password")?)))
+    /// For settings without which the client would trust other brokers, or be somebody else.
+    fn refuse(&self, names: &[&str]) -> Result<(), String> {
+        match names.iter().find(|it| self.word(&[it]) != Ok(None)) {
+            Some(name) => Err(self.at(&[name], &format!("{name} is not supported; remove it"))),
+            None => Ok(()),
+        }
     }
 
-    /// The first of these that is set. A name may also be spelled as a variable.
+    /// The first of these that is set.
     fn find(&self, names: &[&str]) -> Option<&Property> {
-        let spelled = |it: &&Property, name: &str| {
-            it.name.replace(['_', '-'], ".").eq_ignore_ascii_case(name)
-        };
-        names.iter().find_map(|name| self.all.iter().rfind(|it| spelled(it, name)))
+        names.iter().find_map(|name| self.all.iter().rfind(|it| key(it) == *name))
+    }
+
+    fn check_resolved(&self, names: &[&str]) -> Result<(), String> {
+        let why = self.find(names).and_then(|it| self.unresolved.get(&it.line));
+        why.map_or(Ok(()), |why| Err(self.at(names, why)))
     }
 
     pub fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
+        self.check_resolved(names)?;
         let Some(property) = self.find(names) else { return Ok(None) };
         let literal =
             property.literal.as_deref().filter(|_| OF_KCAT.contains(&property.name.as_str()));
@@ -195,4 +200,13 @@ impl Properties {
     fn at(&self, names: &[&str], advice: &str) -> String {
         self.find(names).map_or(advice.into(), |it| format!("line {}: {advice}", it.line))
     }
+}
+
+/// A name may also be spelled as a variable.
+fn key(property: &Property) -> String {
+    property.name.replace(['_', '-'], ".").to_ascii_lowercase()
+}
+
+fn has_prefix(property: &Property, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|it| key(property).starts_with(it))
 }

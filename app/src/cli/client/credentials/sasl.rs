@@ -1,0 +1,96 @@
+//! The `sasl.*` client properties of Java and of librdkafka.
+//!
+//! An OAuth token is requested whenever the file is read: once for a command, and again after a
+//! link's source has rejected the last one.
+
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use percent_encoding::{utf8_percent_encode, NON_ALPHANUMERIC};
+use security::sasl::Mechanism;
+use security::tls::{explain, Trust};
+use security::Secret;
+
+use super::Properties;
+use crate::cli::client::connect::on_shard;
+use crate::input::{properties, text};
+
+const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
+const JAAS: &[&str] = &["sasl.jaas.config"];
+const USER: &[&str] = &["sasl.username"];
+const PASSWORD: &[&str] = &["sasl.password"];
+const ENDPOINT: &[&str] = &["sasl.oauthbearer.token.endpoint.url"];
+const CLIENT_ID: &[&str] =
+    &["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"];
+const CLIENT_SECRET: &[&str] =
+    &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
+const SCOPE: &[&str] = &["sasl.oauthbearer.scope"];
+/// With these, other clients select the grant that is always used here.
+const METHOD: &[&str] = &["sasl.login.callback.handler.class", "sasl.oauthbearer.method"];
+
+pub(super) const KEYS: &[&[&str]] =
+    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, METHOD];
+
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Properties {
+    pub(super) fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
+        let advice = "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+        let mechanism = self.word(MECHANISM)?.and_then(|it| Mechanism::named(&it.to_uppercase()));
+        let mechanism = mechanism.ok_or_else(|| self.at(MECHANISM, advice))?;
+        if self.option(&[], "tokenauth")?.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            return Err(self.at(JAAS, "tokenauth is not supported; use a user's password"));
+        }
+        // A password is a token too.
+        if mechanism == Mechanism::OauthBearer && self.option(PASSWORD, "password")?.is_none() {
+            self.refuse(&["sasl.oauthbearer.extensions"])?;
+            if self.value(JAAS)?.is_some_and(|it| it.contains(" extension_")) {
+                return Err(self.at(JAAS, "the options extension_* are not supported"));
+            }
+            return Ok((mechanism, String::new(), Secret::new(self.token()?)));
+        }
+        let user = self.required(USER, "username")?;
+        Ok((mechanism, user, Secret::new(self.required(PASSWORD, "password")?)))
+    }
+
+    /// From a file, or with the client credentials grant (RFC 6749, 4.4).
+    fn token(&self) -> Result<String, String> {
+        let url = self.required(ENDPOINT, "oauth.token.endpoint.uri")?;
+        let failed = |why: String| self.at(ENDPOINT, &format!("cannot get an OAuth token: {why}"));
+        if let Some(path) = url.strip_prefix("file:") {
+            let token = text::read(path.as_ref()).map_err(|it| failed(it.to_string()))?;
+            return Ok(token.trim().to_owned());
+        }
+        let id = self.required(CLIENT_ID, "clientId")?;
+        let login = format!("{id}:{}", self.required(CLIENT_SECRET, "clientSecret")?);
+        let mut form = "grant_type=client_credentials".to_owned();
+        if let Some(scope) = self.option(SCOPE, "scope")? {
+            form += &format!("&scope={}", utf8_percent_encode(&scope, NON_ALPHANUMERIC));
+        }
+        let request = hyper::Request::post(url)
+            .header("authorization", format!("Basic {}", BASE64.encode(login.as_bytes())))
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(form.into())
+            .map_err(|error| failed(error.to_string()))?;
+        let response = on_shard(async move |shard| {
+            let trust = Trust::of_machine(&shard).await.ok();
+            Ok(net::http_client::send(&shard, request, trust.as_ref(), TOKEN_TIMEOUT).await)
+        });
+        let body = response.map_err(|it| it.message)?.and_then(|it| it.success());
+        let body = body.map_err(|error| failed(explain(&error)))?;
+        let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let token = document["access_token"].as_str().map(str::to_owned);
+        token.ok_or_else(|| failed("the response has no access_token".to_owned()))
+    }
+
+    /// One of these properties, or else an option of the JAAS line.
+    fn option(&self, names: &[&str], in_jaas: &str) -> Result<Option<String>, String> {
+        let option = self.value(JAAS)?.and_then(|line| properties::jaas_option(line, in_jaas));
+        Ok(self.value(names)?.map(str::to_owned).or(option))
+    }
+
+    fn required(&self, names: &[&str], in_jaas: &str) -> Result<String, String> {
+        let advice = format!("set {}, or {in_jaas}=\"...\" in sasl.jaas.config", names[0]);
+        self.option(names, in_jaas)?.ok_or_else(|| self.at(JAAS, &advice))
+    }
+}

@@ -1,0 +1,86 @@
+//! The `ssl.*` client properties of Java and of librdkafka, with files or with inline PEM.
+
+use security::tls::{Authorities, Keystore, Trust};
+use security::Secret;
+
+use super::Properties;
+use crate::secrets::{open_keystore, parsed, with_advice};
+
+const PASSWORDS: &[&str] =
+    &["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"];
+const TRUSTED_FILE: &[&str] = &["ssl.truststore.location", "ssl.ca.location"];
+const TRUSTED_PEM: &[&str] = &["ssl.truststore.certificates", "ssl.ca.pem"];
+const CHAIN_FILE: &[&str] = &["ssl.keystore.location", "ssl.certificate.location"];
+const CHAIN_PEM: &[&str] = &["ssl.keystore.certificate.chain", "ssl.certificate.pem"];
+const KEY_FILE: &[&str] = &["ssl.key.location"];
+const KEY_PEM: &[&str] = &["ssl.keystore.key", "ssl.key.pem"];
+const NAME_CHECK: &[&str] = &["ssl.endpoint.identification.algorithm"];
+/// The content of a store shows its type.
+const TYPES: &[&str] = &["ssl.keystore.type", "ssl.truststore.type"];
+
+pub(super) const KEYS: &[&[&str]] = &[
+    PASSWORDS,
+    TRUSTED_FILE,
+    TRUSTED_PEM,
+    CHAIN_FILE,
+    CHAIN_PEM,
+    KEY_FILE,
+    KEY_PEM,
+    NAME_CHECK,
+    TYPES,
+];
+
+impl Properties {
+    pub fn tls(&self) -> Result<Trust, String> {
+        let algorithm = self.word(NAME_CHECK)?.unwrap_or("none");
+        let skips_name = self.find(NAME_CHECK).is_some() && algorithm.eq_ignore_ascii_case("none");
+        self.tls_with(if skips_name { Trust::of_brokers_with_any_name } else { Trust::of_brokers })
+    }
+
+    pub fn tls_with(
+        &self,
+        trust: fn(&Authorities, Option<&Keystore>) -> std::io::Result<Trust>,
+    ) -> Result<Trust, String> {
+        PASSWORDS.iter().try_for_each(|it| self.check_resolved(&[it]))?;
+        self.refuse(&["ssl.crl.location", "ssl.engine.factory.class"])?;
+        // Java and kcat read a backslash differently, and each password is tried.
+        let written = PASSWORDS.iter().filter_map(|it| self.find(&[it]));
+        let mut passwords =
+            Vec::from_iter(written.flat_map(|it| [&it.value, &it.literal]).flatten());
+        passwords.dedup();
+        let passwords = Vec::from_iter(passwords.into_iter().map(Secret::new));
+        let trusted = match (self.path(TRUSTED_FILE)?, self.pem(TRUSTED_PEM)?) {
+            (Some(path), _) => parsed(&path, |file| Authorities::open(file, &passwords))?,
+            (_, Some(pem)) => {
+                Authorities::parse(&pem).map_err(|it| self.at(TRUSTED_PEM, &it.to_string()))?
+            }
+            _ => Authorities::of_machine().map_err(|error| error.to_string())?,
+        };
+        trust(&trusted, self.keystore(&passwords)?.as_ref()).map_err(|error| error.to_string())
+    }
+
+    fn keystore(&self, passwords: &[Secret]) -> Result<Option<Keystore>, String> {
+        let key = self.path(KEY_FILE)?;
+        let chain = self.path(CHAIN_FILE)?;
+        let mut parts = Vec::from_iter(self.pem(KEY_PEM)?.into_iter().chain(self.pem(CHAIN_PEM)?));
+        if parts.is_empty() {
+            let opened = chain.map(|it| open_keystore(&it, key.as_deref(), passwords)).transpose();
+            return opened.map_err(|(why, is_locked)| with_advice(why, is_locked, PASSWORDS[0]));
+        }
+        for path in key.iter().chain(&chain) {
+            parts.push(parsed(path, |file| Ok(file.to_vec()))?);
+        }
+        let opened = Keystore::open(&Vec::from_iter(parts.iter().map(Vec::as_slice)), passwords);
+        opened.map(Some).map_err(|it| self.at(&[KEY_PEM, CHAIN_PEM].concat(), &it.to_string()))
+    }
+
+    /// Restores the line breaks, which continued lines of a properties file lose.
+    fn pem(&self, names: &[&str]) -> Result<Option<Vec<u8>>, String> {
+        let line = |part: &str| match part.split_once(' ') {
+            Some(("BEGIN" | "END", _)) => format!("\n-----{part}-----\n"),
+            _ => part.split_whitespace().collect(),
+        };
+        let value = self.value(names)?.filter(|it| !it.is_empty());
+        Ok(value.map(|it| String::from_iter(it.split("-----").map(line)).into()))
+    }
+}
