@@ -276,6 +276,24 @@ groups:
           summary: "A link of {{ $labels.job }} does not copy all that it should."
           action: Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.
 
+      - alert: ChronikLinkLags
+        expr: max by (job, link) (chronik_link_lag_seconds unless chronik_link_paused == 1) > 300
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A link of {{ $labels.job }} is more than five minutes behind its source."
+          action: Run "chronik-server link status". Check its rate, the quotas of the source, and the network.
+
+      - alert: ChronikLinkPaused
+        expr: max by (job, link) (chronik_link_paused) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A link of {{ $labels.job }} has been paused for an hour."
+          action: Run "chronik-server link resume" before retention in the source deletes what it has not copied.
+
   - name: chronik-backup
     rules:
       - alert: ChronikBackupIsOld

@@ -138,6 +138,8 @@ tests:
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikLinkLags, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikLinkPaused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBucketRequestsFail, exp_alerts: []}
 
@@ -761,6 +763,31 @@ tests:
             exp_annotations:
               summary: 'A link of chronik does not copy all that it should.'
               action: 'Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.'
+
+  - name: one link lags, and another is paused
+    interval: 1m
+    input_series:
+      - {series: 'chronik_link_lag_seconds{job="chronik",instance="node1:9092",link="slow"}', values: '0+60x70'}
+      - {series: 'chronik_link_paused{job="chronik",instance="node1:9092",link="slow"}', values: '0x70'}
+      - {series: 'chronik_link_lag_seconds{job="chronik",instance="node1:9092",link="forgotten"}', values: '0+60x70'}
+      - {series: 'chronik_link_paused{job="chronik",instance="node1:9092",link="forgotten"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ChronikLinkLags, exp_alerts: []}
+      - eval_time: 18m
+        alertname: ChronikLinkLags
+        exp_alerts:
+          - exp_labels: {job: chronik, link: slow, severity: warning}
+            exp_annotations:
+              summary: 'A link of chronik is more than five minutes behind its source.'
+              action: 'Run "chronik-server link status". Check its rate, the quotas of the source, and the network.'
+      - {eval_time: 58m, alertname: ChronikLinkPaused, exp_alerts: []}
+      - eval_time: 62m
+        alertname: ChronikLinkPaused
+        exp_alerts:
+          - exp_labels: {job: chronik, link: forgotten, severity: warning}
+            exp_annotations:
+              summary: 'A link of chronik has been paused for an hour.'
+              action: 'Run "chronik-server link resume" before retention in the source deletes what it has not copied.'
 
   - name: the backup has never begun, and one node has no bucket yet
     interval: 1m

@@ -20,7 +20,8 @@ need_node_modules
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
 . "$links/../clients/three-brokers.sh"
-suite=links page=$links/../../docs/migrating.md franz=$folder/bin/links
+. "$links/guide.sh"
+suite=links franz=$folder/bin/links
 readers=(java librdkafka franz-go)
 export CHRONIK_LINK_SOURCES_DIR=$folder/sources CHRONIK_ADMIN_TOKEN_FILE=$folder/token CHRONIK_ACLS_ENABLED=true CHRONIK_SUPER_USERS=User:ANONYMOUS
 tries go -C "$here/go" mod download && go -C "$here/go" build -o "$folder/bin/" . ./links || exit 1
@@ -154,7 +155,8 @@ create_link() {
 
     check "the link is created, and copy-access copies ACLs and quotas"
     step 2
-    lacks '^warning'
+    prints_count 2 '^warning'
+    prints_count 2 '^warning: .*ACLs.*copy-access'
     step 3
     prints 'no password here.*: admin,alice,link$'
     eventually is "$(in_kafka acl list)" chronik acl list
@@ -251,6 +253,7 @@ move_producer() {
     fails "$binary" link promote kafka --topic orders --timeout 1s
     prints '^error: the promotion is not finished: .*orders'
     stop TERM load || wrong "the producer has failed: $(tail -n 3 load.log)"
+    run "$binary" acl create -b "$kafka" --principal '*' --deny --operation write --topic orders
     step 6
     batches orders >"$out"
     for name in 0 1 2 3 4; do prints "codec=$name marker=false"; done
@@ -327,10 +330,6 @@ finish() {
     for name in 1 2 3; do start_node $name; done
     for name in 1 2 3; do eventually is_ready $name; done
 }
-
-# block N prints the page's Nth block, and step N runs it.
-block() { awk -v wanted="$1" '/^```/ { inside = /sh$/ && ++seen == wanted; next } inside' "$page" | sed "s/kafka1:9093/$secured/"; }
-step() { run env "PATH=$folder/bin:$PATH" bash -euc "$(block "$1" | grep . || echo false)"; }
 
 in_kafka() { chronik "$@" -b "$kafka"; }
 batches() { "$franz" batches kafka[12]/"$1"-*/*.log; }

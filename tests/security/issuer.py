@@ -58,6 +58,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
+    def do_POST(self):
+        self.server.asked.append((self.rfile.read(int(self.headers["Content-Length"])), self.headers["Authorization"]))
+        body = json.dumps({"access_token": self.server.token()}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
     def do_CONNECT(self):
         self.server.asked.append(self.path)
         with socket.create_connection(("127.0.0.1", int(self.path.split(":")[1]))) as far, contextlib.suppress(OSError):
@@ -124,6 +132,31 @@ class Issuer(unittest.TestCase):
                 connection.sendall(struct.pack(">ihhih", 10 + len(body), api, 1, 0, -1) + body)
                 answer = answers.read(struct.unpack(">i", answers.read(4))[0])
         return answer[4:6] == b"\0\0" and b"invalid_token" not in answer
+
+    def test_commands_and_links_get_tokens_and_a_link_replaces_a_rejected_one(self):
+        self.start(more="--super-users User:alice")
+        self.issuer.token = lambda: self.token("first")
+        pathlib.Path("old.properties").write_text(f"""bootstrap.servers=127.0.0.1:{self.port}
+            security.protocol=SASL_PLAINTEXT
+            sasl.mechanism=OAUTHBEARER
+            sasl.oauthbearer.token.endpoint.url=https://127.0.0.1:{self.issuer.server_port}/token
+            sasl.jaas.config=Module required clientId="al" clientSecret="s" scope="a b";""")
+        trust, port = {"SSL_CERT_FILE": "ca.crt"}, free_port()
+
+        def run(words):
+            return subprocess.run([BINARY, *words.split()], input="job", capture_output=True, text=True, env=trust, timeout=60, check=False)
+
+        self.assertEqual(run("produce jobs --command-config old.properties").returncode, 0)
+        self.assertIn((b"grant_type=client_credentials&scope=a%20b", "Basic YWw6cw=="), self.issuer.asked)
+        flags = f"--bind-addr 127.0.0.1 --kafka-port {port} --data-dir new --link-sources-dir . --disk-reserve-bytes 0 --wal-budget-bytes 128MiB --shards 1"
+        self.enterContext(broker(BINARY, *flags.split(), log="new.log", env=trust)).await_ready()
+        audiences = ["other"] * 3 + ["kafka"]
+        self.issuer.token = lambda: self.token("first", aud=audiences.pop() if audiences else "kafka")
+        self.assertIn("new mirror: jobs", run(f"link create old -b 127.0.0.1:{port}").stdout)
+        deadline = time.monotonic() + 60
+        while run(f"consume jobs --from-beginning --until-end -b 127.0.0.1:{port}").stdout != "job\n":
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.2)
 
     def test_a_new_key_is_fetched_at_once_and_within_a_rate(self):
         self.start()

@@ -72,6 +72,15 @@ impl Acl {
         }
     }
 
+    /// Kafka stores a host name, and never matches it. Such an ACL still closes its resource under
+    /// `allow.everyone.if.no.acl.found`, so its copy gets an address that no client has.
+    pub fn with_valid_host(self) -> Acl {
+        match Host::parse(&self.host) {
+            Some(_) => self,
+            None => Acl { host: "0.0.0.0".to_owned(), ..self },
+        }
+    }
+
     /// An ACL that allows nothing is soon noticed, but one that denies nothing is not.
     fn check_denies(&self) -> Result<(), Useless> {
         let user = self.principal.strip_prefix(USER_PREFIX).unwrap_or_default();

@@ -83,6 +83,13 @@ pub async fn list<C: Cluster>(cluster: &C, broker: i32) -> Result<Vec<ListedGrou
     Ok(response.groups)
 }
 
+/// Whether the user may not Describe it. Any broker knows that, also for a group that does not exist.
+pub async fn is_denied<C: Cluster>(cluster: &C, group: &str) -> Result<bool, C::Error> {
+    let request = DescribeGroupsRequest::default().with_groups(vec![text(group)]);
+    let groups = cluster.request(None, request).await?.groups;
+    Ok(groups.iter().any(|it| it.error_code == ErrorCode::GroupAuthorizationFailed.code()))
+}
+
 /// Each protocol has its own request, which does not find the groups of the others.
 pub async fn describe<C: Cluster>(
     cluster: &C,

@@ -5,6 +5,7 @@
 //! call 0x8009  report   how far the partitions of a link are; it also closes those that are promoted (`copy/report.rs`)
 //! call 0x800a  offsets  for a coordinator, after the fields of `leader_calls` (`control/groups.rs`)
 //! call 0x800b  probe    why the node cannot reach the brokers of a source, if it cannot
+//! call 0x800e  space    the bytes that new replicas can use on the node
 //! ```
 
 use std::time::Duration;
@@ -25,13 +26,25 @@ pub(crate) const ORDER: u16 = 0x8008;
 pub(crate) const REPORT: u16 = 0x8009;
 pub(crate) const OFFSETS: u16 = 0x800a;
 pub(crate) const PROBE: u16 = 0x800b;
+pub(crate) const SPACE: u16 = 0x800e;
 
 pub(crate) const CALLS: &[Call] = shards::calls! { broker, body;
     ORDER, Meta => Some(encode(&orders::carry_out(&broker, &decode(&body)?).await));
     REPORT, Meta => Some(encode(&report::of_node(&broker, decode(&body)?).await));
     OFFSETS, Any => coordinator::respond(&broker, &body).await;
     PROBE, Meta => Some(encode(&source::probe(&broker, decode(&body)?).await.err()));
+    SPACE, Meta => Some(encode(&free_bytes(&broker, decode(&body)?).await?));
 };
+
+/// Replicas are spread over the data directories, so the fullest one sets the limit.
+async fn free_bytes(broker: &Broker, (): ()) -> Option<u64> {
+    let options = broker.options();
+    let least = broker.space().await.ok()?.available_bytes;
+    Some(
+        least.saturating_sub(options.disk_reserve_bytes)
+            * (1 + options.more_data_dirs.len() as u64),
+    )
+}
 
 pub(crate) fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("the keys of all maps are strings").into()

@@ -1,5 +1,7 @@
 //! The JSON responses of `/links/*`, which `docs/reference/http.md` describes. Readers ignore unknown fields.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// `GET /links/status`.
@@ -25,6 +27,11 @@ pub struct LinkStatus {
     /// Topics that match the filter, and have no mirror.
     pub skipped: Vec<Skipped>,
     pub groups: Vec<GroupStatus>,
+    /// What the source has and this cluster lacks, perhaps on purpose.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    #[serde(default)]
+    pub syncs_acls: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -74,15 +81,24 @@ pub struct Skipped {
 #[non_exhaustive]
 pub struct GroupStatus {
     pub group: String,
-    /// `active` in the source, `behind` (an offset was lowered or is pending), `can_move`, `moved` or `failed`.
+    /// `active` in the source, `behind` (an offset was lowered or is pending), `incomplete`, `can_move`,
+    /// `moved`, `conflict` or `failed`.
     pub state: String,
     pub problem: Option<String>,
     /// When the source was asked for this state.
     pub checked_ms: i64,
+    /// An offset or a configuration of the group that is not copied.
+    pub missing: Option<String>,
+    /// Those in which it has offsets, if they are known.
+    #[serde(skip)]
+    pub(crate) topics: BTreeSet<String>,
+    /// In a conflict that an acknowledgement ends: the sum of its offsets in the source.
+    #[serde(skip)]
+    pub(crate) acceptable_progress: Option<i64>,
 }
 
 /// `POST /links/create`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Plan {
     pub source_cluster_id: String,
@@ -92,6 +108,13 @@ pub struct Plan {
     pub adopted: Vec<String>,
     pub skipped: Vec<Skipped>,
     pub groups: Vec<String>,
+    /// For all replicas of the new mirrors, without the source's tiered storage.
+    pub needed_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+    #[serde(default)]
+    pub different_defaults: Vec<String>,
+    #[serde(default)]
+    pub syncs_acls: bool,
     pub warnings: Vec<String>,
 }
 

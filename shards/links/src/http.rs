@@ -3,8 +3,8 @@
 //! ```text
 //! GET  /links/status   name=LINK
 //! POST /links/create   name=LINK, topics=REGEX, exclude_topics, groups, exclude_groups, bytes_per_second=N;
-//!                      and with true or false: adopt, dry_run
-//! POST /links/pause, /links/resume, /links/delete   name=LINK
+//!                      and with true or false: adopt, dry_run, sync_acls
+//! POST /links/pause, /links/resume, /links/acknowledge, /links/delete   name=LINK
 //! POST /links/promote  name=LINK, topics=NAME,NAME; and with true or false: force, accept_loss
 //! ```
 //! Status 503 says that the same request may succeed in a moment.
@@ -36,6 +36,7 @@ pub(crate) enum Verb {
     Resume,
     Delete,
     Promote,
+    Acknowledge,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,6 +50,7 @@ pub(crate) const ROUTES: &[Route] = shards::routes! { broker, request;
     POST "/links/create" => pass_on(&broker, Verb::Create, &request).await;
     POST "/links/pause" => pass_on(&broker, Verb::Pause, &request).await;
     POST "/links/resume" => pass_on(&broker, Verb::Resume, &request).await;
+    POST "/links/acknowledge" => pass_on(&broker, Verb::Acknowledge, &request).await;
     POST "/links/delete" => pass_on(&broker, Verb::Delete, &request).await;
     POST "/links/promote" => pass_on(&broker, Verb::Promote, &request).await;
 };
@@ -90,6 +92,7 @@ impl Order {
                 "bytes_per_second",
                 "adopt",
                 "dry_run",
+                "sync_acls",
             ],
             Verb::Promote => &["name", "topics", "force", "accept_loss"],
             _ => &["name"],

@@ -9,6 +9,7 @@ mod copy;
 pub mod documents;
 mod http;
 mod metrics;
+mod notes;
 mod source;
 
 use std::cell::RefCell;

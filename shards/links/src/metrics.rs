@@ -26,6 +26,8 @@ pub(crate) fn add(broker: &Broker, links: &Links, samples: &mut Samples) {
     }
     for link in links.views.borrow().values().filter_map(|view| status::of(broker, view)) {
         let (labels, mirrors) = (&Labels::of(&[("link", &link.name)]), link.mirrors.iter());
+        let help = "1 while the link is paused. Only the controller reports it.";
+        samples.gauge("chronik_link_paused", help, labels, f64::from(link.paused));
         let lag: i64 = mirrors.clone().filter_map(|it| it.lag).fold(0, i64::saturating_add);
         let help = "Offsets that the source has and the link's mirrors lack. Only the controller reports it.";
         samples.gauge("chronik_link_lag_offsets", help, labels, lag as f64);

@@ -19,9 +19,12 @@ use shards::metadata::TopicId;
 use shards::Broker;
 
 /// For all requests but Fetch.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+const LOGIN_BACKOFF: Duration = Duration::from_secs(3);
 /// Of the text of an error, parts of which come from the source.
 const TEXT_MAX_CHARS: usize = 500;
+const CLUSTER_ADVICE: &str =
+    ": allow the link's user to Describe and DescribeConfigs the cluster there";
 
 /// A link's name is also the stem of a file name.
 pub fn is_link_name(name: &str) -> bool {
@@ -37,6 +40,8 @@ pub(crate) struct Source {
     known: RefCell<Vec<(String, u16)>>,
     /// Each session begins with another address, since a broker that hangs still accepts connections.
     sessions: Cell<usize>,
+    /// After a refused login. Each attempt may cost a request for an OAuth token.
+    login_at: Cell<Option<rt::Instant>>,
 }
 
 /// One Metadata response.
@@ -49,6 +54,8 @@ pub(crate) struct Described {
 
 pub(crate) struct SourceTopic {
     pub id: TopicId,
+    /// Of the partition with the fewest, because a reassignment adds some.
+    pub replicas: usize,
     /// By partition.
     pub leaders: Vec<Option<Leader>>,
 }
@@ -72,8 +79,8 @@ pub(crate) enum Trouble {
 
 impl Source {
     pub fn new(broker: &Broker, link: Arc<str>) -> Source {
-        let (session, known, sessions) = Default::default();
-        Source { broker: broker.clone(), link, session, known, sessions }
+        let (session, known, sessions, login_at) = Default::default();
+        Source { broker: broker.clone(), link, session, known, sessions, login_at }
     }
 
     /// Describes the named topics, or all, if the source has this cluster id; an empty one stands for any. Other
@@ -119,6 +126,7 @@ impl Source {
                 "node {node} has no link_sources_dir: set it to a directory with {link}.properties"
             ));
         };
+        shard.sleep_until(self.login_at.take().unwrap_or(shard.now())).await;
         let loaded =
             shard.blocking(move || sources.load(&link)).await.map_err(|it| it.to_string())?;
         let (mut addresses, credentials) =
@@ -160,6 +168,7 @@ impl Source {
         let (what, advice) = match error {
             Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.is_login) => {
                 self.session.take();
+                self.login_at.set(Some(self.broker.shard().now() + LOGIN_BACKOFF));
                 let refused = attempts.iter().find(|it| it.is_login).map(|it| it.reason.clone());
                 (
                     refused.unwrap_or_default(),
@@ -182,7 +191,10 @@ impl Source {
                 format!("; if this lasts, check the port and security.protocol in {file}"),
             ),
             Error::Unsupported { .. } => {
-                (error.to_string(), "; a link needs Kafka 3.1 or later".to_owned())
+                (error.to_string(), "; a link needs Kafka 2.8 or later".to_owned())
+            }
+            _ if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                (error.to_string(), CLUSTER_ADVICE.to_owned())
             }
             _ => (error.to_string(), String::new()),
         };
@@ -244,9 +256,10 @@ fn topic_of(topic: &MetadataResponseTopic) -> Result<SourceTopic, i16> {
             *slot = Some(Leader { broker: it.leader_id.0, epoch: it.leader_epoch })
         });
     }
+    let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0);
     match topic.error_code {
         0 if topic.topic_id.is_nil() => Err(ErrorCode::UnsupportedVersion.code()),
-        0 => Ok(SourceTopic { id: TopicId(topic.topic_id), leaders }),
+        0 => Ok(SourceTopic { id: TopicId(topic.topic_id), replicas, leaders }),
         code => Err(code),
     }
 }
@@ -284,9 +297,10 @@ pub(crate) fn refusal(code: i16) -> String {
             ": allow the link's user to Read, Describe and DescribeConfigs the topic there"
         }
         Some(ErrorCode::GroupAuthorizationFailed) => {
-            ": allow the link's user to Describe the group there"
+            ": allow the link's user to Describe and DescribeConfigs the group there, or use --exclude-groups"
         }
-        Some(ErrorCode::UnsupportedVersion) => ": a link needs Kafka 3.1 or later, with topic ids",
+        Some(ErrorCode::ClusterAuthorizationFailed) => CLUSTER_ADVICE,
+        Some(ErrorCode::UnsupportedVersion) => ": a link needs Kafka 2.8 or later, with topic ids",
         _ => "",
     };
     let name = known.map_or(format!("error {code}"), |it| it.name().to_owned());

@@ -47,13 +47,23 @@ fn a_topic_moves_with_its_group_and_each_mistake_is_explained() {
     allow("--topic orders --operation DescribeConfigs --operation Describe");
     allow("--group billing --operation Describe");
     assert!(warnings().contains("may not Read the records for 1 topic, such as orders"));
-    allow("--topic orders --operation Read");
+    assert!(warnings().contains("the sizes are not checked"));
+    let file = sources.path().join("old.properties");
+    for created in [7, 0] {
+        let done = source.json(&["link", "grant", file.to_str().unwrap(), "--principal", "link"]);
+        assert_eq!(
+            [&done["acls"], &done["topics_without_acls"]],
+            [&json!(created), &json!("closed")]
+        );
+    }
 
     let plan = target.json(&words("link create old"));
-    assert_eq!(
-        [&plan["topics"], &plan["groups"], &plan["warnings"]],
-        [&json!(["orders"]), &json!(["billing"]), &json!([])]
+    assert_eq!([&plan["topics"], &plan["groups"]], [&json!(["orders"]), &json!(["billing"])]);
+    assert!(
+        matches!(&plan["warnings"].as_array().unwrap()[..], [only] if only.to_string().contains("copy-access")),
+        "{plan}"
     );
+    assert!(plan["needed_bytes"].as_u64() > Some(0), "{plan}");
     eventually("the group can move", || {
         target.run(&words("link status")).contains("billing  can_move")
     });
@@ -67,6 +77,37 @@ fn a_topic_moves_with_its_group_and_each_mistake_is_explained() {
     assert!(target.run(&words("topic describe orders")).contains("1234567890"));
     target.run(&words("link delete old"));
     assert_eq!(target.run(&words("link status")), "no links\n");
+}
+
+#[test]
+fn a_client_setting_takes_effect_or_is_named() {
+    let source = Subject::secured(&[]);
+    let other = Subject::secured(&[]);
+    let list = |trusted: &Subject, more: &str| {
+        let pem = std::fs::read_to_string(trusted.folder.path().join("certs/ca.pem")).unwrap();
+        let text = format!(
+            "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\n\
+             sasl.password=${{file:admin.properties:sasl.password}}\nssl.truststore.certificates={}\n{more}",
+            pem.trim().replace('\n', " \\\n")
+        );
+        let file = source.file("inline", text.as_bytes());
+        // The certificate lacks this spelling of the address.
+        let address = format!("[::ffff:127.0.0.1]:{}", source.broker.port());
+        let flags = ["topic", "list", "-b", &address, "--command-config", file.to_str().unwrap()];
+        source.feed(&flags, b"")
+    };
+    let any_name = "ssl.endpoint.identification.algorithm=\n";
+    printed(list(&source, any_name));
+    for (trusted, more, reason) in [
+        (&source, "", "for another name"),
+        (&other, any_name, "unknown authority"),
+        (&source, "ssl.crl.location=x", "ssl.crl.location is not supported"),
+        (&source, "ssl.cipher.suites=x", "ssl.cipher.suites, which is not supported"),
+        (&source, "sasl.password=${file:gone:key}", "cannot resolve ${file:gone:key}"),
+    ] {
+        let (_, said) = super::refusal(list(trusted, more));
+        assert!(said.contains(reason), "{said}");
+    }
 }
 
 #[test]

@@ -9,18 +9,20 @@ use std::sync::Arc;
 use admin::acls::{self, Acl, DENY};
 use admin::{quotas, users};
 use clap::{Arg, ArgMatches, Command};
+use client::Error;
 use net::text::counted;
 use net::ErrorCode;
 use serde_json::json;
+use shards::metadata::access::Host;
 
 use super::{sources, switch};
 use crate::cli::client::connect::{in_session, Session};
-use crate::cli::output::list;
+use crate::cli::output::{list, note, plain};
 use crate::cli::report::Format;
 use crate::failure::Failure;
 use crate::input::path;
 
-const ACLS_AT_ONCE: usize = 200;
+pub(super) const ACLS_AT_ONCE: usize = 200;
 
 pub fn command() -> Command {
     let file = Arg::new("source").value_name("FILE").required(true).value_parser(path::parser());
@@ -34,22 +36,15 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (addresses, credentials) =
         sources::read(matches.get_one::<PathBuf>("source").expect("it is required"))?;
     let is_dry = matches.get_flag("dry-run");
-    let (acls, quotas, missing) = in_session(async move |target: Session| {
-        let of_source = |failure: Failure| Failure {
-            message: format!("the source: {}", failure.message),
-            ..failure
-        };
-        let source = Session::open(target.shard().clone(), addresses, Arc::new(credentials))
-            .await
-            .map_err(of_source)?;
-        let theirs = match acls::list(&source).await {
-            Err(failure) if failure.code == Some(ErrorCode::SecurityDisabled) => Vec::new(),
-            listed => listed.map_err(of_source)?,
-        };
-        let limits = quotas::list(&source).await.map_err(of_source)?;
-        let mut missing = BTreeSet::from_iter(
-            users::describe(&source, &[]).await.map_err(of_source)?.into_keys(),
-        );
+    let (acls, quotas, missing, failures) = in_session(async move |target: Session| {
+        let source =
+            client::Session::open(target.shard().clone(), addresses, Arc::new(credentials));
+        let source = source.await.map_err(of_source)?;
+        let mut failures = Vec::new();
+        let theirs = available("ACLs", acls::list(&source).await, &mut failures);
+        let limits = available("quotas", quotas::list(&source).await, &mut failures);
+        let users = available("SCRAM users", users::describe(&source, &[]).await, &mut failures);
+        let mut missing = BTreeSet::from_iter(users.into_keys());
         missing.extend(
             theirs.iter().filter_map(|acl| acl.principal.strip_prefix("User:")).map(str::to_owned),
         );
@@ -57,11 +52,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         missing.retain(|user| {
             !known.contains_key(user) && !["*", "ANONYMOUS"].contains(&user.as_str())
         });
-        Ok((
-            copy_acls(&target, theirs, is_dry).await?,
-            copy_quotas(&target, limits, is_dry).await?,
-            missing,
-        ))
+        let acls = copy_acls(&target, theirs, is_dry, &mut failures).await;
+        let acls = acls.map_err(|it| failures.push(it)).unwrap_or(0);
+        Ok((acls, copy_quotas(&target, limits, is_dry, &mut failures).await?, missing, failures))
     })?;
     let done = if is_dry { "would be copied" } else { "copied" };
     let mut text = format!("{} and {} {done}\n", counted(acls, "ACL"), counted(quotas, "quota"));
@@ -75,23 +68,63 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         &text,
         &json!({ "acls": acls, "quotas": quotas, "missing_users": missing, "dry_run": is_dry }),
     );
-    Ok(())
+    failures.into_iter().reduce(|first, next| first.detail(next.message)).map_or(Ok(()), Err)
 }
 
-/// Returns how many were missing. No Allow is copied before every Deny is, so a failure opens nothing.
-async fn copy_acls(target: &Session, mut wanted: Vec<Acl>, is_dry: bool) -> Result<usize, Failure> {
+fn of_source(error: Error) -> Failure {
+    let failure = Failure::from(error);
+    Failure { message: format!("the source: {}", failure.message), ..failure }
+}
+
+/// A list that the source does not give is empty, so that the others are still copied.
+fn available<T: Default>(what: &str, list: Result<T, Error>, failures: &mut Vec<Failure>) -> T {
+    list.unwrap_or_else(|error| {
+        match (error.code(), error) {
+            (Some(ErrorCode::SecurityDisabled), _) => {}
+            (Some(ErrorCode::UnsupportedVersion), _) | (_, Error::Unsupported { .. }) => {
+                note(&format!("warning: the source has no API that lists its {what}"))
+            }
+            (_, error) => failures.push(of_source(error)),
+        }
+        T::default()
+    })
+}
+
+/// Returns how many are copied. No Allow is copied before every Deny is, so a failure opens nothing.
+async fn copy_acls(
+    target: &Session,
+    mut wanted: Vec<Acl>,
+    is_dry: bool,
+    failures: &mut Vec<Failure>,
+) -> Result<usize, Failure> {
+    for Acl { principal, name, host, .. } in
+        wanted.iter().filter(|it| Host::parse(&it.host).is_none())
+    {
+        note(&plain(&format!(
+            "warning: an ACL of `{principal}` on `{name}` never matches, because `{host}` is no IP address; its copy has the host 0.0.0.0"
+        )));
+    }
+    wanted = wanted.into_iter().map(Acl::with_valid_host).collect();
     if !wanted.is_empty() {
         let known = acls::list(target).await?;
         wanted.retain(|acl| known.binary_search(acl).is_err());
     }
+    if is_dry {
+        return Ok(wanted.len());
+    }
     let (denying, allowing): (Vec<_>, Vec<_>) =
         wanted.into_iter().partition(|acl| acl.permission == DENY);
-    for some in
-        denying.chunks(ACLS_AT_ONCE).chain(allowing.chunks(ACLS_AT_ONCE)).filter(|_| !is_dry)
-    {
-        acls::create(target, some).await?.into_iter().collect::<Result<(), _>>()?;
+    for some in denying.chunks(ACLS_AT_ONCE) {
+        let created = acls::create(target, some).await?.into_iter().collect::<Result<(), _>>();
+        created.map_err(|it| Failure::from(it).detail("without this Deny, no Allow is copied"))?;
     }
-    Ok(denying.len() + allowing.len())
+    let mut count = denying.len();
+    for some in allowing.chunks(ACLS_AT_ONCE) {
+        for result in acls::create(target, some).await? {
+            count += result.map_err(|it| failures.push(it.into())).map_or(0, |()| 1);
+        }
+    }
+    Ok(count)
 }
 
 /// Returns how many limits were missing. One that is set here stays.
@@ -99,21 +132,21 @@ async fn copy_quotas(
     target: &Session,
     wanted: Vec<quotas::Quotas>,
     is_dry: bool,
+    failures: &mut Vec<Failure>,
 ) -> Result<usize, Failure> {
     let (known, mut count) = (quotas::list(target).await?, 0);
     for quotas::Quotas { entity, mut limits } in wanted {
         let is_same =
             |it: &&quotas::Quotas| BTreeSet::from_iter(&it.entity) == BTreeSet::from_iter(&entity);
         limits.retain(|key, _| !known.iter().filter(is_same).any(|it| it.limits.contains_key(key)));
-        count += limits.len();
+        let limits = Vec::from_iter(limits.into_iter().map(|(key, it)| (key, Some(it))));
         if !is_dry && !limits.is_empty() {
-            quotas::alter(
-                target,
-                &entity,
-                &Vec::from_iter(limits.into_iter().map(|(key, it)| (key, Some(it)))),
-            )
-            .await?;
+            if let Err(failure) = quotas::alter(target, &entity, &limits).await {
+                failures.push(failure);
+                continue;
+            }
         }
+        count += limits.len();
     }
     Ok(count)
 }

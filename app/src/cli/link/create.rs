@@ -7,10 +7,11 @@ use serde_json::json;
 
 use super::{ask, name, name_argument, path, switch};
 use crate::cli::client::connect::on_shard;
+use crate::cli::cluster::progress::bytes;
 use crate::cli::cluster::rebalance::rate;
 use crate::cli::output::{note, plain};
 use crate::cli::report::Format;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 
 /// The text names so many topics or groups, and the JSON all.
 const NAMED_MAX: usize = 20;
@@ -37,6 +38,7 @@ pub fn command() -> Command {
             "adopt",
             "Turn existing topics into mirrors if the source continues their records, as for a failback; needs --topics",
         ))
+        .arg(switch("sync-acls", "Until the first promotion, replace this cluster's ACLs on topics, groups and transactional ids with those of the source"))
         .arg(switch("dry-run", "Check the source and show what would be copied, without creating the link"))
 }
 
@@ -51,10 +53,15 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ("exclude_groups", text("exclude-groups")),
         ("bytes_per_second", matches.get_one::<u64>("rate").map(u64::to_string)),
         ("adopt", Some(matches.get_flag("adopt").to_string())),
+        ("sync_acls", matches.get_flag("sync-acls").then(|| true.to_string())),
         ("dry_run", Some(is_dry.to_string())),
     ];
     let path = path("create", &parameters);
     let plan = on_shard(async move |shard| ask::<Plan>(&shard, "POST", &path).await)?;
+    if matches.get_flag("sync-acls") && !plan.syncs_acls {
+        let failure = Failure::new(Exit::Failed, "the controller has ignored --sync-acls");
+        return Err(failure.hint("upgrade all nodes, and repeat the command"));
+    }
     for skipped in &plan.skipped {
         note(&format!(
             "warning: topic {} is not copied: {}",
@@ -70,6 +77,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         out += &listed("existing topic", &plan.adopted);
     }
     out += &listed("group", &plan.groups);
+    if let Some((needed, free)) = plan.needed_bytes.zip(plan.free_bytes) {
+        out += &format!("  {} with all replicas; {} are free\n", bytes(needed), bytes(free));
+    }
+    for default in &plan.different_defaults {
+        out += &format!("  another default: {}\n", plain(default));
+    }
     if !is_dry {
         out += &format!("`chronik-server link status {name} --watch` shows the progress\n");
     }

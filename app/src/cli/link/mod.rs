@@ -1,9 +1,10 @@
 //! `chronik-server link`: follows another cluster at the same offsets, and promotes the copies.
 //!
-//! All but `copy-access` ask a node over HTTP, so they need no credentials of the source.
+//! All but `grant` and `copy-access` ask a node over HTTP, so they need no credentials of the source.
 
 mod access;
 mod create;
+mod grant;
 mod promote;
 pub mod sources;
 mod status;
@@ -20,7 +21,7 @@ use shards::http::documents::Verbatim;
 
 use super::client::connect::{bootstrap, on_shard, with_bootstrap};
 use super::client::http;
-use super::output::format_flag;
+use super::output::{format_flag, note, plain};
 use super::report::Format;
 use crate::failure::{Exit, Failure};
 
@@ -33,10 +34,12 @@ pub fn command() -> Command {
         Command::new(name).about(about).arg(name_argument())
     };
     let commands = [
+        grant::command(),
         create::command(),
         status::command(),
         named("pause", "Stop all requests to the source until the link is resumed"),
         named("resume", "Resume a paused link, and retry its stopped mirrors"),
+        named("acknowledge", "Accept the losses and conflicts that the status shows, so that it reports only new ones"),
         promote::command(),
         named("delete", "Delete a link that has no mirrors left; its promoted topics stay"),
         access::command(),
@@ -53,12 +56,16 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
+        Some(("grant", matches)) => grant::run(matches),
+        Some(("acknowledge", matches)) => {
+            change(matches, "acknowledge", "reports only new losses and conflicts from now on")
+        }
         Some(("create", matches)) => create::run(matches),
         Some(("status", matches)) => status::run(matches),
         Some(("pause", matches)) => change(matches, "pause", "is paused"),
         Some(("resume", matches)) => change(matches, "resume", "is running"),
         Some(("promote", matches)) => promote::run(matches),
-        Some(("delete", matches)) => change(matches, "delete", "is deleted"),
+        Some(("delete", matches)) => delete(matches),
         Some(("copy-access", matches)) => access::run(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }
@@ -109,6 +116,23 @@ async fn ask<T: DeserializeOwned>(
             _ => return Err(answer.refusal()),
         }
     }
+}
+
+/// Nothing reports the link's losses and conflicts afterwards, so this repeats them.
+fn delete(matches: &ArgMatches) -> Result<(), Failure> {
+    let path = path("status", &[("name", Some(name(matches)))]);
+    let before = on_shard(async move |shard| ask::<AllLinks>(&shard, "GET", &path).await)?;
+    change(matches, "delete", "is deleted")?;
+    for link in &before.links {
+        let topics = link.mirrors.iter().map(|it| ("topic", &it.topic, &it.problem));
+        let groups = link.groups.iter().map(|it| ("group", &it.group, &it.problem));
+        for (kind, name, problem) in topics.chain(groups) {
+            if let Some(problem) = problem {
+                note(&plain(&format!("warning: {kind} {name} still had a problem: {problem}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn change(matches: &ArgMatches, verb: &str, outcome: &str) -> Result<(), Failure> {

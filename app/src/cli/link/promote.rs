@@ -37,7 +37,7 @@ pub fn command() -> Command {
             "force",
             "Do not ask the source: give up what is not copied yet, and abort open transactions",
         ))
-        .arg(switch("accept-loss", "Promote compacted mirrors that may have keys which the source has deleted"))
+        .arg(switch("accept-loss", "Promote mirrors that have missed records, or may have keys which the source has deleted"))
         .arg(timeout.default_value("2m").help("How long to wait"))
 }
 
@@ -55,10 +55,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (order, status) = (path("promote", &parameters), path("status", &parameters[..1]));
     let patience =
         Duration::from_millis(matches.get_one::<i64>("timeout").map_or(0, |ms| *ms.max(&0) as u64));
-    let (before, done) = on_shard(async move |shard| {
+    let (before, done, after) = on_shard(async move |shard| {
         let before = ask::<AllLinks>(&shard, "GET", &status).await?;
-        Ok((before, promote(&shard, &order, patience).await?))
+        let done = promote(&shard, &order, patience).await?;
+        Ok((before, done, ask::<AllLinks>(&shard, "GET", &status).await.ok()))
     })?;
+    after.as_ref().unwrap_or(&before).links.iter().for_each(warn);
     let (mut text, mut document) = (String::new(), json!(done));
     for link in &before.links {
         for skipped in link.skipped.iter().filter(|_| topics.is_none()) {
@@ -89,6 +91,20 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     );
     format.show(&text, &document);
     Ok(())
+}
+
+/// Names what applications would miss after they move.
+fn warn(link: &LinkStatus) {
+    super::status::warn(link);
+    let promoted = link.mirrors.iter().filter(|it| it.state == "promoted");
+    let topics = promoted.map(|it| ("topic", &it.topic, it.problem.as_ref()));
+    let groups = link
+        .groups
+        .iter()
+        .map(|it| ("group", &it.group, it.problem.as_ref().or(it.missing.as_ref())));
+    for (kind, name, why) in topics.chain(groups) {
+        why.inspect(|why| note(&plain(&format!("warning: {kind} {name}: {why}"))));
+    }
 }
 
 async fn promote(

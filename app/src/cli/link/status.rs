@@ -47,11 +47,18 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let all = on_shard(async move |shard| ask::<AllLinks>(&shard, "GET", &path).await)?;
     let text = Vec::from_iter(all.links.iter().map(describe)).join("\n");
     format.show(if all.links.is_empty() { "no links\n" } else { &text }, &json!(all));
+    all.links.iter().for_each(warn);
     let problem = all
         .links
         .iter()
         .find_map(|link| Some(format!("link {}: {}", link.name, link.problem.as_ref()?)));
     problem.map_or(Ok(()), |problem| Err(Failure::new(Exit::Failed, plain(&problem))))
+}
+
+pub(super) fn warn(link: &LinkStatus) {
+    for warning in &link.warnings {
+        note(&plain(&format!("warning: link {}: {warning}", link.name)));
+    }
 }
 
 fn describe(link: &LinkStatus) -> String {
@@ -88,7 +95,12 @@ fn describe(link: &LinkStatus) -> String {
     let mut groups = Table::new(&["GROUP", "STATE", "CHECKED", "PROBLEM"]);
     for it in &link.groups {
         let checked = format!("{} s ago", (now_ms() - it.checked_ms).max(0) / 1000);
-        groups.row([it.group.clone(), it.state.clone(), checked, or_dash(it.problem.as_ref())]);
+        groups.row([
+            it.group.clone(),
+            it.state.clone(),
+            checked,
+            or_dash(it.problem.as_ref().or(it.missing.as_ref())),
+        ]);
     }
     let groups = if link.groups.is_empty() { String::new() } else { format!("\n{groups}") };
     format!("{out}\n\n{topics}{}{groups}", late_writes(link))

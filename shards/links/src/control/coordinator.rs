@@ -16,6 +16,9 @@ use crate::calls;
 pub(super) struct Copy {
     pub group: String,
     pub is_share: bool,
+    /// The controller knows [`Outcome::Behind`].
+    #[serde(default)]
+    pub compares: bool,
     pub positions: Vec<Position>,
 }
 
@@ -30,11 +33,14 @@ pub(super) struct Position {
     pub metadata: String,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+/// Of several for one group, the greatest counts.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Outcome {
     Taken,
     /// The group has members or offsets of its own here.
     InUse,
+    /// The same, and one of its offsets here is missing or lower.
+    Behind,
     Failed(String),
 }
 
@@ -42,8 +48,13 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
     let (partition, rest) = addressed(broker, body)?;
     let (home, copies) =
         (partition.borrow().identity().partition, calls::decode::<Vec<Copy>>(rest)?);
-    let one = async |copy: Copy| match store(broker, home, copy).await {
+    let one = async |copy: Copy| match store(broker, home, &copy).await {
         Ok(true) => Outcome::Taken,
+        Ok(false) | Err(GroupError::NonEmptyGroup)
+            if copy.compares && is_behind(broker, home, &copy) =>
+        {
+            Outcome::Behind
+        }
         Ok(false) | Err(GroupError::NonEmptyGroup) => Outcome::InUse,
         Err(GroupError::GroupIdNotFound) => Outcome::Failed(
             "a group of another type has its name here: delete that one, or exclude it".to_owned(),
@@ -51,6 +62,15 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
         Err(error) => Outcome::Failed(format!("its coordinator here refuses: {error}")),
     };
     Some(calls::encode(&rt::join_all(copies.into_iter().map(one)).await))
+}
+
+fn is_behind(broker: &Broker, home: i32, copy: &Copy) -> bool {
+    let group = broker.coordinators().portrait(home, &copy.group).ok().flatten();
+    let topics = group.map(|it| it.overview.offsets).unwrap_or_default();
+    copy.positions.iter().any(|position| {
+        let mut offsets = topics.iter().filter(|it| it.0 == position.topic).flat_map(|it| &it.1);
+        offsets.find(|it| it.0 == position.partition).map_or(0, |it| it.1) < position.offset
+    })
 }
 
 fn mirror_of<'a>(image: &'a Image, position: &Position) -> Result<&'a Mirror, GroupError> {
@@ -65,7 +85,7 @@ fn mirror_of<'a>(image: &'a Image, position: &Position) -> Result<&'a Mirror, Gr
 async fn store(
     broker: &Broker,
     home: i32,
-    Copy { group, is_share, positions }: Copy,
+    Copy { group, is_share, positions, .. }: &Copy,
 ) -> Result<bool, GroupError> {
     let image = broker.image();
     let copy = |position: Position| {
@@ -76,9 +96,9 @@ async fn store(
             CommittedOffset { topic, topic_id, partition, offset, leader_epoch: -1, metadata };
         // A window has no time, so those that an adopted topic had are only replaced while it is a mirror.
         let replaces_before_ms =
-            if is_share && !mirror.stage.is_mirror() { 0 } else { mirror.adopted_ms };
+            if *is_share && !mirror.stage.is_mirror() { 0 } else { mirror.adopted_ms };
         Ok(CopiedOffset { offset, replaces_before_ms })
     };
-    let copies = positions.into_iter().map(copy).collect::<Result<_, GroupError>>()?;
-    broker.coordinators().copy_offsets(home, (group, is_share), copies).await
+    let copies = positions.iter().cloned().map(copy).collect::<Result<_, GroupError>>()?;
+    broker.coordinators().copy_offsets(home, (group.clone(), *is_share), copies).await
 }

@@ -1,28 +1,21 @@
 //! Creates a link or replaces its filters, after a look at the source that a dry run shows too.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use client::text;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::MetadataRequest;
 use net::text::counted;
 use shards::metadata::{Image, Link, LinkStep, Mirror, Stage, LINKED_PRODUCER_IDS};
 use shards::Broker;
 
-use super::topics::{self, AllConfigs};
-use super::{groups, submit, Selection};
-use crate::calls;
+use super::survey::Survey;
+use super::{acls, submit, topics, Selection};
 use crate::documents::{Plan, Skipped};
 use crate::http::{Order, Refusal};
-use crate::source::{Described, Source};
+use crate::notes::{self, Note};
+use crate::source::Source;
 
 const LINKS_MAX: usize = 16;
 const EXPRESSION_MAX_BYTES: usize = 4096;
 const RATE_MIN: u64 = 1024;
-const PROBE_PATIENCE: Duration = Duration::from_secs(15);
-/// The bit of Read among the authorized operations.
-const READ: i32 = 1 << 3;
 /// With this many blocks, producer ids stay exact in JavaScript.
 const PRODUCER_ID_BLOCKS: u64 = 1 << 12;
 
@@ -52,29 +45,74 @@ pub(super) async fn order(broker: &Broker, order: &Order) -> Result<Plan, Refusa
         false
     });
     skipped.extend(topics::create(broker, name, (&new, &configs), true).await);
-    let (groups, warnings) = survey(broker, &source, (name, &link), (&described, &configs)).await;
-    let adopted_names = adopted.iter().map(|mirror| mirror.name.to_string()).collect();
-    if !is_dry {
-        let first_producer_id =
-            (1 + broker.shard().random() % PRODUCER_ID_BLOCKS) as i64 * LINKED_PRODUCER_IDS;
-        let put = LinkStep::Put { name: name.to_owned(), link, first_producer_id };
-        let adoptions = adopted.chunks(100).map(|some| LinkStep::Adopt(some.to_vec()));
-        for step in [put].into_iter().chain(adoptions) {
-            submit(broker, step).await.map_err(|why| (503, why))?;
-        }
-    }
-    Ok(Plan {
-        topics: new
-            .iter()
-            .map(|(name, _)| name.to_string())
-            .filter(|it| !skipped.contains_key(it))
-            .collect(),
+    let topics = new.iter().map(|it| it.0.to_owned()).filter(|it| !skipped.contains_key(it));
+    let syncs_acls = order.flag("sync_acls")?;
+    let mut plan = Plan {
+        topics: topics.collect(),
         skipped: skipped.into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect(),
         source_cluster_id: described.cluster_id.clone(),
-        adopted: adopted_names,
-        groups,
-        warnings,
-    })
+        adopted: adopted.iter().map(|mirror| mirror.name.to_string()).collect(),
+        warnings: Vec::from_iter(
+            check_acls(broker, &source, name, syncs_acls).await.map_err(never)?,
+        ),
+        syncs_acls,
+        ..Plan::default()
+    };
+    let survey = Survey { broker, source: &source, name, link: &link, described: &described };
+    survey.complete(&mut plan, &configs).await;
+    if !is_dry {
+        store(broker, (name, link), &adopted, syncs_acls).await.map_err(|why| (503, why))?;
+    }
+    Ok(plan)
+}
+
+async fn store(
+    broker: &Broker,
+    (name, link): (&str, Link),
+    adopted: &[Mirror],
+    syncs_acls: bool,
+) -> Result<(), String> {
+    notes::prune(broker).await?;
+    let note = Note::SyncsAcls(name);
+    notes::store(broker, vec![if syncs_acls { note.set(true) } else { note.removal() }]).await?;
+    let first_producer_id =
+        (1 + broker.shard().random() % PRODUCER_ID_BLOCKS) as i64 * LINKED_PRODUCER_IDS;
+    submit(broker, LinkStep::Put { name: name.to_owned(), link, first_producer_id }).await?;
+    for some in adopted.chunks(100) {
+        submit(broker, LinkStep::Adopt(some.to_vec())).await?;
+    }
+    Ok(())
+}
+
+/// Returns a warning.
+async fn check_acls(
+    broker: &Broker,
+    source: &Source,
+    name: &str,
+    syncs: bool,
+) -> Result<Option<String>, String> {
+    let image = broker.image();
+    let syncing = image.links().by_name.keys().find(|it| acls::are_synced(&image, it));
+    match (syncing, syncs) {
+        (Some(other), true) if **other != *name => {
+            Err(format!("link {other} syncs the ACLs, and only one link can"))
+        }
+        (_, true) if acls::has_promoted(&image, name) => {
+            Err("--sync-acls ends with the first promotion: use `link copy-access`".to_owned())
+        }
+        (Some(own), false) if **own == *name => {
+            Ok(Some("without --sync-acls, the ACLs are no longer synced".to_owned()))
+        }
+        (_, false) => Ok(acls::warning(broker, source).await),
+        (_, true) => {
+            let planned = acls::plan(broker, source).await;
+            let count =
+                planned.map_err(|why| format!("--sync-acls is not possible: {why}"))?.deletions();
+            Ok((count > 0).then(|| {
+                format!("--sync-acls deletes {} that the source lacks", counted(count, "ACL"))
+            }))
+        }
+    }
 }
 
 fn wanted(order: &Order) -> Result<Link, String> {
@@ -107,7 +145,7 @@ fn wanted(order: &Order) -> Result<Link, String> {
 fn check(broker: &Broker, image: &Image, (name, link): (&str, &Link)) -> Result<(), String> {
     let (links, cluster) = (&image.links().by_name, &link.source_cluster);
     Err(match links.get(name) {
-        _ if cluster.is_empty() => "the source has no cluster id: a link needs Kafka 3.1 or later".to_owned(),
+        _ if cluster.is_empty() => "the source has no cluster id: a link needs Kafka 2.8 or later".to_owned(),
         _ if *cluster == image.cluster_id() => format!("{name}.properties leads to this cluster itself: correct its bootstrap.servers"),
         _ if image.restore().is_some() || broker.keeps_clients_out() => "wait until the restore has ended".to_owned(),
         Some(known) if known.source_cluster != *cluster => format!(
@@ -139,73 +177,4 @@ fn adoption(
         fits.then_some(mirror)
             .ok_or_else(|| "it has more partitions here than in the source".to_owned()),
     )
-}
-
-/// The groups that match, and what the operator should know before clients move.
-async fn survey(
-    broker: &Broker,
-    source: &Source,
-    (name, link): (&str, &Link),
-    (described, configs): (&Described, &AllConfigs),
-) -> (Vec<String>, Vec<String>) {
-    let (mut warnings, mut groups) = (BTreeSet::new(), BTreeSet::new());
-    for (node, failure) in
-        calls::ask_all(broker, calls::PROBE, &(name, &link.source_cluster), PROBE_PATIENCE).await
-    {
-        let failure: Option<String> = failure.unwrap_or(Some("it does not respond".to_owned()));
-        warnings.extend(failure.map(|why| format!("node {node} cannot copy: {why}")));
-    }
-    for listed in
-        rt::join_all(described.brokers.iter().map(|id| groups::list(source, link, *id))).await
-    {
-        match listed {
-            Ok(listed) => groups.extend(listed.into_iter().map(|group| group.name)),
-            Err(why) => drop(warnings.insert(format!("some groups cannot be listed: {why}"))),
-        }
-    }
-    if groups.is_empty() && !link.groups.is_empty() {
-        warnings.insert(
-            "no group matches; a filter is a regular expression, and the source hides groups that the link's user may not Describe"
-                .to_owned(),
-        );
-    }
-    if configs.is_empty() && broker.image().links().of(name).next().is_none() {
-        warnings.insert(
-            "no topic matches; a filter is a regular expression, and the source hides topics that the link's user may not Describe"
-                .to_owned(),
-        );
-    }
-    if broker.image().links().by_name.get(name).is_some_and(|it| it.is_paused) {
-        warnings.insert(format!("the link stays paused until `link resume {name}`"));
-    }
-    let mut affected = BTreeMap::<String, Vec<&str>>::new();
-    for (topic, configs) in configs {
-        for key in configs.iter().flat_map(|it| &it.left_out) {
-            affected.entry(format!("{key} is not copied")).or_default().push(topic);
-        }
-    }
-    let unreadable = unreadable(source, configs).await;
-    let denied = "the link's user may not Read the records".to_owned();
-    affected.extend(
-        (!unreadable.is_empty()).then(|| (denied, unreadable.iter().map(String::as_str).collect())),
-    );
-    warnings.extend(affected.iter().map(|(what, all)| {
-        format!("{what} for {}, such as {}", counted(all.len(), "topic"), all[0])
-    }));
-    (groups.into_iter().collect(), warnings.into_iter().collect())
-}
-
-async fn unreadable(source: &Source, configs: &AllConfigs) -> Vec<String> {
-    let topics =
-        configs.keys().map(|name| MetadataRequestTopic::default().with_name(Some(text(name))));
-    let request = MetadataRequest::default()
-        .with_topics(Some(topics.collect()))
-        .with_allow_auto_topic_creation(false);
-    let response =
-        source.request(None, request.with_include_topic_authorized_operations(true)).await;
-    let topics = response.into_iter().flat_map(|response| response.topics);
-    let denied = topics.filter(|it| {
-        it.topic_authorized_operations >= 0 && it.topic_authorized_operations & READ == 0
-    });
-    denied.filter_map(|topic| Some(topic.name?.to_string())).collect()
 }

@@ -1,64 +1,30 @@
-//! Reads the committed offsets of the source's groups, and sends them to our coordinators (`coordinator.rs`).
+//! Sends the offsets of the source's groups to our coordinators, and compares both sides of each.
 //!
 //! An offset beyond the end of its mirror is lowered, since a consumer would reset it. A later pass raises it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::text;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest};
-use net::ErrorCode;
 use shards::api::topics::mirrors::ensure_coordinators;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
-use shards::metadata::{Link, Mirror, Stage};
+use shards::metadata::{ConfigChange, ConfigResource, Image, Link, Mirror, Stage};
 use shards::shard::leader_calls::{ask, home_of};
 use shards::Broker;
 
 use super::coordinator::{Copy, Outcome, Position};
-use super::{reports_of, Selection};
+use super::reports_of;
+use super::source_groups::{self, SourceGroup};
 use crate::calls;
 use crate::copy::report::Reports;
 use crate::documents::GroupStatus;
+use crate::notes::{self, Note};
 use crate::source::{refusal, shortened, Described, Source};
 
-/// The first version for several groups.
-const OFFSET_FETCH_VERSION: i16 = 8;
-const GROUPS_AT_ONCE: usize = 100;
 /// In one call to a coordinator.
 const OFFSETS_AT_ONCE: usize = 1000;
 
-/// Each with its topic, partition and metadata. One that a transaction is about to change is missing.
-type Offsets = Result<Vec<(String, i32, Option<i64>, String)>, String>;
-
-pub(super) struct SourceGroup {
-    pub name: String,
-    is_share: bool,
-    has_members: bool,
-    offsets: Offsets,
-}
-
-/// The matching groups that one broker coordinates, without their offsets.
-pub(super) async fn list(
-    source: &Source,
-    link: &Link,
-    broker: i32,
-) -> Result<Vec<SourceGroup>, String> {
-    let response = source.request(Some(broker), ListGroupsRequest::default()).await?;
-    (response.error_code == 0).then_some(()).ok_or_else(|| refusal(response.error_code))?;
-    let selection = Selection::new(&link.groups, &link.excluded_groups)?;
-    let groups =
-        response.groups.iter().filter(|it| selection.has(&it.group_id)).map(|it| SourceGroup {
-            name: it.group_id.to_string(),
-            is_share: it.group_type.eq_ignore_ascii_case("share"),
-            has_members: !["empty", "dead"]
-                .iter()
-                .any(|state| it.group_state.eq_ignore_ascii_case(state)),
-            offsets: Err("the source does not give its offsets".to_owned()),
-        });
-    Ok(groups.collect())
-}
+/// The attempt and the ends of each mirror whose offsets are copied.
+type Ends<'a> = BTreeMap<&'a str, (u64, Vec<Option<i64>>)>;
 
 /// Fails unless each partition of the source's offsets topic still has its described leader. No
 /// broker lists the groups of a partition without one, and none reports an error for them.
@@ -79,133 +45,169 @@ pub(super) async fn confirm_coordinators(
     })
 }
 
-/// The offsets are read after the states, so those of a group without members are its last.
-async fn read(source: &Source, link: &Link, broker: i32) -> Result<Vec<SourceGroup>, String> {
-    let (session, groups) = (source.session()?, list(source, link, broker).await?);
-    let (mut shared, mut others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|it| it.is_share);
-    for some in others.chunks_mut(GROUPS_AT_ONCE) {
-        let group = |it: &SourceGroup| {
-            OffsetFetchRequestGroup::default().with_group_id(text(&it.name)).with_topics(None)
-        };
-        let request = OffsetFetchRequest::default()
-            .with_groups(some.iter().map(group).collect())
-            .with_require_stable(true);
-        for found in source
-            .in_time(session.exchange(Some(broker), &request, OFFSET_FETCH_VERSION))
-            .await?
-            .groups
-        {
-            some.iter_mut()
-                .filter(|it| it.name == found.group_id.as_str())
-                .for_each(|it| it.offsets = offsets_of(&found));
-        }
-    }
-    for group in &mut shared {
-        let progress =
-            source.in_time(admin::share_groups::progress(&*session, broker, &group.name)).await;
-        let start = |((topic, number), it): (_, admin::share_groups::Progress)| {
-            (topic, number, Some(it.start_offset), String::new())
-        };
-        group.offsets = progress.map(|all| all.into_iter().map(start).collect());
-    }
-    others.append(&mut shared);
-    Ok(others)
-}
-
-fn offsets_of(group: &OffsetFetchResponseGroup) -> Offsets {
-    (group.error_code == 0).then_some(()).ok_or_else(|| refusal(group.error_code))?;
-    let mut offsets = Vec::new();
-    for (topic, it) in
-        group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
-    {
-        let offset = match it.error_code {
-            0 if it.committed_offset < 0 => continue,
-            0 => Some(it.committed_offset),
-            code if code == ErrorCode::UnstableOffsetCommit.code() => None,
-            code => return Err(refusal(code)),
-        };
-        let metadata = it.metadata.as_deref().unwrap_or_default().to_owned();
-        offsets.push((topic.name.to_string(), it.partition_index, offset, metadata));
-    }
-    Ok(offsets)
-}
-
-/// Copies the offsets in these mirrors. Returns the groups that have any, and why others may be missing.
+/// Copies offsets and configurations. Returns the groups that read a mirror, and why others may be missing.
 pub(super) async fn copy(
     broker: &Broker,
     source: &Source,
-    (link, described): (&Link, &Described),
-    (mirrors, reports): (&[Arc<Mirror>], &Reports),
+    (name, link, described): (&str, &Link, &Described),
+    reports: &Reports,
 ) -> Result<(Vec<GroupStatus>, Option<String>), String> {
     let (image, checked_ms) = (broker.image(), broker.shard().wall_ms());
     let is_copied = |mirror: &&Arc<Mirror>| {
         // The offsets of a log that has diverged mean other records.
-        matches!(mirror.stage, Stage::Following | Stage::Halted | Stage::Promoted)
+        !matches!(mirror.stage, Stage::Adopting | Stage::Refused | Stage::Diverged)
             && mirror.stopped.is_none()
             && image.topic_by_id(mirror.topic).is_some()
             && described.topic(&mirror.name, mirror.source).is_ok()
     };
     let ends = |mirror: &Mirror| match mirror.stage {
+        Stage::Forced | Stage::Closing => Vec::new(),
         Stage::Promoted => Vec::from_iter(mirror.ends.iter().copied().map(Some)),
         _ => {
             reports_of(&image, mirror, reports).into_iter().map(|it| it.map(|it| it.end)).collect()
         }
     };
     let ends = BTreeMap::from_iter(
-        mirrors.iter().filter(is_copied).map(|it| (&*it.name, (it.attempt, ends(it)))),
+        image.links().of(name).filter(is_copied).map(|it| (&*it.name, (it.attempt, ends(it)))),
     );
-    let (mut statuses, mut copies, mut failure) = (Vec::new(), Vec::new(), None);
-    for groups in rt::join_all(described.brokers.iter().map(|id| read(source, link, *id))).await {
-        for group in groups.map_err(|why| failure = Some(why)).unwrap_or_default() {
-            let (mut positions, mut is_behind) = (Vec::new(), false);
-            for (topic, partition, offset, metadata) in group.offsets.iter().flatten().cloned() {
-                let Some((attempt, ends)) = ends.get(topic.as_str()) else { continue };
-                let known =
-                    offset.zip(usize::try_from(partition).ok().and_then(|at| *ends.get(at)?));
-                is_behind |= known.is_none_or(|(offset, end)| offset > end);
-                let position = |(offset, end): (i64, i64)| Position {
-                    topic,
-                    attempt: *attempt,
-                    partition,
-                    offset: offset.min(end),
-                    metadata,
-                };
-                positions.extend(known.map(position));
-            }
-            let state = match (&group.offsets, group.has_members, is_behind) {
-                (Err(_), ..) => "failed",
-                _ if positions.is_empty() && !is_behind => continue,
-                (_, true, _) => "active",
-                (_, _, true) => "behind",
-                _ => "can_move",
-            };
-            let copy = |some: &[Position]| Copy {
-                group: group.name.clone(),
-                is_share: group.is_share,
-                positions: some.to_vec(),
-            };
-            copies.extend(
-                positions.chunks(OFFSETS_AT_ONCE / 10).map(|some| (statuses.len(), copy(some))),
-            );
-            statuses.push(GroupStatus {
-                group: group.name,
-                state: state.to_owned(),
-                problem: group.offsets.err(),
-                checked_ms,
-            });
+    let (groups, failure) = source_groups::read(source, link, described).await;
+    let copies = groups
+        .iter()
+        .enumerate()
+        .flat_map(|(at, it)| copies(it, &ends).into_iter().map(move |it| (at, it)));
+    let outcomes = client::metadata::grouped(send(broker, copies.collect()).await?);
+    let mut statuses = Vec::new();
+    let mut changes = Vec::new();
+    for (at, group) in groups.iter().enumerate() {
+        let outcome = outcomes.get(&at).and_then(|it| it.iter().max());
+        let unconfigured = copy_configs(broker, group, outcome).await;
+        let is_copied = |topic: &str| ends.contains_key(topic);
+        if !group.is_affected(is_copied, unconfigured.is_some()) {
+            continue;
         }
+        let missing = group.missing_topic(described, is_copied);
+        let is_behind = is_behind(group, &ends);
+        let is_whole = missing.is_none() && !is_behind;
+        // Only those of a share group decide which records it gets.
+        let is_complete = missing.is_none() && (unconfigured.is_none() || !group.is_share);
+        let mut status = GroupStatus {
+            group: group.name.clone(),
+            state: state(group, is_complete, is_behind).to_owned(),
+            problem: group.offsets.as_ref().err().cloned(),
+            checked_ms,
+            missing: missing.or(unconfigured),
+            topics: group.offsets.iter().flatten().map(|it| it.topic.clone()).collect(),
+            acceptable_progress: None,
+        };
+        changes.extend(
+            outcome
+                .and_then(|it| compare(&broker.image(), name, group, (it, is_whole), &mut status)),
+        );
+        statuses.push(status);
     }
-    send(broker, copies).await?.into_iter().for_each(|(at, it)| note(&mut statuses[at], it));
-    Ok((statuses, failure))
+    Ok((statuses, failure.or(notes::store(broker, changes).await.err())))
 }
 
-fn note(status: &mut GroupStatus, outcome: Outcome) {
-    match outcome {
-        Outcome::Failed(why) => {
-            (status.state, status.problem) = ("failed".to_owned(), Some(shortened(&why)))
+fn end_of(ends: &Ends<'_>, topic: &str, partition: i32) -> Option<i64> {
+    *ends.get(topic)?.1.get(usize::try_from(partition).ok()?)?
+}
+
+fn copies(group: &SourceGroup, ends: &Ends<'_>) -> Vec<Copy> {
+    let positions = Vec::from_iter(group.offsets.iter().flatten().filter_map(|it| {
+        Some(Position {
+            offset: it.offset.min(end_of(ends, &it.topic, it.partition)?),
+            attempt: ends[&*it.topic].0,
+            topic: it.topic.clone(),
+            partition: it.partition,
+            metadata: it.metadata.clone(),
+        })
+    }));
+    let copy = |some: &[Position]| Copy {
+        group: group.name.clone(),
+        is_share: group.is_share,
+        compares: true,
+        positions: some.to_vec(),
+    };
+    positions.chunks(OFFSETS_AT_ONCE / 10).map(copy).collect()
+}
+
+/// Returns why one is missing. A group that runs here keeps its own.
+async fn copy_configs(
+    broker: &Broker,
+    group: &SourceGroup,
+    outcome: Option<&Outcome>,
+) -> Option<String> {
+    let (mut wanted, missing) = group.checked_configs(broker);
+    let resource = ConfigResource::Group(group.name.clone());
+    let own = broker.image().configs(&resource).cloned().unwrap_or_default();
+    wanted.retain(|key, value| match outcome {
+        Some(Outcome::Taken) => own.get(key) != Some(value),
+        // It has no start offset yet, and this decides where it will begin.
+        None => !own.contains_key(key) && group.offsets.as_ref().is_ok_and(Vec::is_empty),
+        Some(_) => false,
+    });
+    if wanted.is_empty() {
+        return missing;
+    }
+    let changes = wanted.into_iter().map(|(name, it)| ConfigChange { name, value: Some(it) });
+    notes::configure(broker, resource, changes.collect()).await.err().or(missing)
+}
+
+fn is_behind(group: &SourceGroup, ends: &Ends<'_>) -> bool {
+    let mut copied = group.offsets.iter().flatten().filter(|it| ends.contains_key(&*it.topic));
+    copied.any(|it| end_of(ends, &it.topic, it.partition) < Some(it.offset))
+}
+
+/// As far as the source decides it.
+fn state(group: &SourceGroup, is_complete: bool, is_behind: bool) -> &'static str {
+    match (group.has_members, is_complete, is_behind || group.is_pending) {
+        _ if group.offsets.is_err() => "failed",
+        (true, ..) => "active",
+        (_, false, _) => "incomplete",
+        (.., true) => "behind",
+        _ => "can_move",
+    }
+}
+
+/// Adds our side to the status, and returns the group's new note. The outcome proves little
+/// unless it `is_whole`: it covers all offsets of the source, and none was lowered.
+fn compare(
+    image: &Image,
+    link: &str,
+    group: &SourceGroup,
+    (outcome, is_whole): (&Outcome, bool),
+    status: &mut GroupStatus,
+) -> Option<ConfigChange> {
+    let note = Note::Moved(link, &group.name);
+    let progress = group.progress();
+    let at_move = note.number(image);
+    let conflict = match (outcome, at_move) {
+        (Outcome::Taken, _) => return is_whole.then(|| note.removal()),
+        (Outcome::Failed(why), _) => {
+            status.state = "failed".to_owned();
+            status.problem = Some(shortened(why));
+            return None;
         }
-        Outcome::InUse if status.problem.is_none() => status.state = "moved".to_owned(),
-        Outcome::InUse | Outcome::Taken => {}
+        _ if group.has_members => Some("it has members in the source"),
+        (_, Some(at_move)) if progress > at_move => Some("it has continued in the source since"),
+        // Once it has moved, an operator may rewind it.
+        (Outcome::Behind, None) => Some("the source has higher ones"),
+        _ => None,
+    };
+    status.state = conflict.map_or("moved", |_| "conflict").to_owned();
+    status.acceptable_progress = conflict.and((!group.has_members).then_some(progress));
+    status.problem = conflict.map(|what| {
+        format!(
+            "it has members or offsets of its own here, but {what}. To continue at the source's offsets, stop it \
+             here and run `group delete` here. To keep these, stop it there and run `link acknowledge {link}`"
+        )
+    });
+    match at_move {
+        // The sum falls when the source deletes a topic.
+        Some(at_move) => is_whole.then(|| note.set(at_move.min(progress))),
+        None if is_whole && *outcome == Outcome::InUse => Some(note.set(progress)),
+        // It runs on both sides, so the conflict must outlast its members in the source.
+        None => group.has_members.then(|| note.set(-1)),
     }
 }
 

@@ -4,12 +4,16 @@
 //! (`promotion.rs`), so that a source that hangs cannot delay a forced promotion. All that must survive the controller
 //! is in `__meta`, and each update names the attempt that it has seen.
 
+mod acls;
 pub(crate) mod coordinator;
 mod creation;
 mod groups;
+mod losses;
 pub(crate) mod orders;
 mod promotion;
+mod source_groups;
 pub(crate) mod status;
+mod survey;
 mod topics;
 mod watch;
 
@@ -26,6 +30,7 @@ use shards::Broker;
 
 use crate::copy::report::{Report, Reports};
 use crate::documents::GroupStatus;
+use crate::source::Described;
 use crate::Links;
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -52,9 +57,17 @@ struct Seen {
     sources: BTreeMap<TopicId, Ends>,
     groups: BTreeMap<String, GroupStatus>,
     reports: Reports,
+    /// Of the last pass.
+    described: Option<Described>,
+    warnings: Vec<String>,
+    /// The partitions that are behind, and have not moved since the previous measurement.
+    waiting: u32,
+    /// When the ACLs were compared, and the warning.
+    acls: Option<(Instant, Option<String>)>,
 }
 
 /// The end offsets of a mirror's source.
+#[derive(Default)]
 struct Ends {
     /// The last ones that were seen, by partition.
     offsets: Vec<Option<i64>>,
@@ -67,6 +80,16 @@ struct Ends {
     may_lack_tombstones: bool,
     /// Earlier ends with their time, which becomes `synced_ms` when the mirror reaches them.
     goal: Option<(i64, Vec<Option<i64>>)>,
+    /// See [`crate::notes::Note::Begun`].
+    has_begun: bool,
+    /// An accepted doubt, after which the mirror was behind for too long again.
+    outdated_acceptance: Option<i64>,
+    /// The measurements in a row that have failed although the topic exists.
+    failures: u32,
+    /// After a promotion: they belong to a new topic of the same name.
+    is_recreated: bool,
+    /// By partition: our end, and for how many measurements it has stayed behind without moving.
+    stalls: Vec<(Option<i64>, u32)>,
 }
 
 /// Runs for as long as shard 0 lives.
@@ -151,7 +174,5 @@ fn tombstones_kept_ms(broker: &Broker, mirror: &Mirror) -> Option<i64> {
 }
 
 async fn submit(broker: &Broker, step: LinkStep) -> Result<(), String> {
-    let submitting =
-        shards::api::Admin::submit(broker, Command::Link { step }, Duration::from_secs(20));
-    submitting.await.map(drop).map_err(|error| error.to_string())
+    crate::notes::commit(broker, Command::Link { step }).await
 }

@@ -4,7 +4,7 @@ use serde::Serialize;
 use shards::metadata::LinkStep;
 use shards::Broker;
 
-use super::{creation, promotion, status, submit, View};
+use super::{creation, losses, promotion, status, submit, View};
 use crate::copy::report::gather;
 use crate::documents::{AllLinks, LinkStatus};
 use crate::http::{Order, Refusal, Verb};
@@ -43,10 +43,15 @@ pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, 
             }
             None => Some(LinkStep::Delete { name: name.clone() }),
         },
+        Verb::Acknowledge => {
+            losses::acknowledge(broker, &view).await.map(|()| None).map_err(|why| (503, why))?
+        }
         Verb::Status | Verb::Create => None,
     };
     if let Some(step) = step {
         submit(broker, step).await.map_err(|why| (503, why))?;
+        // If this fails, the next creation does it.
+        let _ = crate::notes::prune(broker).await;
     }
     Ok(json(AllLinks { links: describe(broker, &view).await.into_iter().collect() }))
 }

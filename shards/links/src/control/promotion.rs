@@ -1,6 +1,7 @@
 //! Takes mirrors through the stages of a promotion or an adoption.
 //!
-//! Mirrors that were ordered together have one attempt and change their stage together, since a transaction may span them.
+//! Mirrors that were ordered together have one attempt and are checked together, since a transaction may span them.
+//! Once there is no way back, each continues alone, so that an offline partition holds up no other topic.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,10 +13,10 @@ use shards::metadata::{Image, Link, LinkStep, Mirror, Stage};
 use shards::Broker;
 
 use super::{
-    done, groups, reports_of, status, submit, tombstones_kept_ms, topics, watch, Seen, View, PAUSE,
+    done, groups, losses, reports_of, submit, tombstones_kept_ms, topics, watch, Seen, View, PAUSE,
 };
 use crate::copy::report::{gather, is_changing, Reports};
-use crate::documents::Promotion;
+use crate::documents::{GroupStatus, Promotion};
 use crate::http::{Order, Refusal};
 use crate::source::Source;
 
@@ -65,9 +66,11 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
         }
         let (reports, mut updates) = (gather(&broker, link, true).await, Vec::new());
         for (from, to) in [(Stage::Forced, Stage::Closing), (Stage::Closing, Stage::Promoted)] {
-            updates.extend(
-                sets(&image, link, from).filter_map(|set| advanced(&image, &set, &reports, to)),
+            let each = sets(&image, link, from).flatten();
+            let ready = Vec::from_iter(
+                each.filter_map(|it| advanced(&image, &[it], &reports, to)).flatten(),
             );
+            updates.extend((!ready.is_empty()).then_some(ready));
         }
         let adopting = sets(&image, link, Stage::Adopting).flatten();
         let decided = Vec::from_iter(
@@ -115,8 +118,7 @@ pub(super) async fn check_halted(broker: &Broker, source: &Source, view: &View, 
             view.seen.borrow_mut().reports.extend(reports);
             continue;
         };
-        let checked =
-            finish_copying(broker, source, (view, link), (&set, &reports), &closing).await;
+        let checked = finish_copying(broker, source, (view, link), &reports, &closing).await;
         let following = || {
             set.iter().map(|it| Mirror { stage: Stage::Following, ..Mirror::clone(it) }).collect()
         };
@@ -131,7 +133,7 @@ async fn finish_copying(
     broker: &Broker,
     source: &Source,
     (view, link): (&View, &Link),
-    (set, reports): (&[Arc<Mirror>], &Reports),
+    reports: &Reports,
     closing: &[Mirror],
 ) -> Result<(), String> {
     (!link.is_paused).then_some(()).ok_or("the link is paused")?;
@@ -144,12 +146,18 @@ async fn finish_copying(
         return Err(format!("topic {}: {why}", mirror.name));
     }
     groups::confirm_coordinators(source, &described).await?;
+    let mut all = view.seen.borrow().reports.clone();
+    all.extend(reports.clone());
     let (groups, failure) =
-        groups::copy(broker, source, (link, &described), (set, reports)).await?;
+        groups::copy(broker, source, (&view.name, link, &described), &all).await?;
+    view.seen.borrow_mut().groups.extend(groups.iter().map(|it| (it.group.clone(), it.clone())));
     failure.map_or(Ok(()), Err)?;
     groups::confirm_coordinators(source, &described).await?;
-    if let Some((group, why)) = groups.iter().find_map(|it| Some((&it.group, it.problem.as_ref()?)))
-    {
+    let is_affected = |it: &&GroupStatus| {
+        it.topics.is_empty() || closing.iter().any(|mirror| it.topics.contains(&*mirror.name))
+    };
+    let mut failed = groups.iter().filter(|it| it.state == "failed").filter(is_affected);
+    if let Some((group, why)) = failed.find_map(|it| Some((&it.group, it.problem.as_ref()?))) {
         return Err(format!("the offsets of group {group:.200} are not copied: {why}"));
     }
     watch::measure(broker, source, view, link).await?;
@@ -213,6 +221,9 @@ pub(super) async fn order(
     }
     next.retain(|_| waiting.is_none());
     if !next.is_empty() {
+        let accepted = next.iter().filter(|_| accepts_loss);
+        let accepted = accepted.flat_map(|it| losses::acceptance(broker, &view.seen.borrow(), it));
+        crate::notes::store(broker, accepted.collect()).await.map_err(|why| (503, why))?;
         submit(broker, LinkStep::Update(next)).await.map_err(|why| (503, why))?;
     }
     let under_way = || {
@@ -223,7 +234,7 @@ pub(super) async fn order(
             reports.find_map(|it| it.problem.clone()).or(seen.setback.clone().filter(|_| !forces));
         let remark =
             problem.map_or(String::new(), |why| format!("; the last attempt has failed: {why}"));
-        format!("the leaders of all partitions finish copying{remark}")
+        format!("the leaders of all partitions of topic {} finish copying{remark}", open[0].name)
     };
     Ok(Promotion { waiting: waiting.or_else(|| (!open.is_empty()).then(under_way)), promoted })
 }
@@ -239,11 +250,10 @@ fn check_possible(
     let refusal = match &mirror.stopped {
         _ if link.is_paused => "the link is paused: resume it, or use --force".to_owned(),
         Some(why) => format!("topic {topic} has stopped, so only --force promotes it: {why}"),
-        None if status::may_lack_tombstones(broker, seen, mirror) && !accepts_loss => format!(
-            "topic {topic} was behind for longer than delete.retention.ms, so it may have deleted keys or aborted \
-             records: delete it here, so that it is copied again, or use --accept-loss"
-        ),
-        None => return Ok(()),
+        None => match losses::unacknowledged(broker, seen, mirror).filter(|_| !accepts_loss) {
+            Some(loss) => format!("topic {topic} needs --accept-loss: {loss}"),
+            None => return Ok(()),
+        },
     };
     Err((409, refusal))
 }

@@ -5,11 +5,14 @@ use std::time::Duration;
 use shards::metadata::{Image, Link, Mirror, Stage};
 use shards::Broker;
 
-use super::{reports_of, Ends, Seen, View};
+use super::{acls, losses, reports_of, Ends, Seen, View};
 use crate::documents::{Filter, LinkStatus, MirrorStatus, PartitionStatus, Skipped};
 
 /// A shorter failure of the source is no problem.
 const FAILURE_SHOWN_AFTER: Duration = Duration::from_secs(5);
+/// In measurements, which are at least a second apart.
+const STALLED_AFTER: u32 = 60;
+const UNWATCHED_AFTER: u32 = 10;
 
 /// `None` if the link was deleted.
 pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
@@ -60,6 +63,13 @@ pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
             .map(|it| net::text::line(&it).into_owned()),
         skipped: skipped.collect(),
         groups: seen.groups.values().cloned().collect(),
+        warnings: seen
+            .warnings
+            .iter()
+            .chain(seen.acls.iter().flat_map(|it| &it.1))
+            .cloned()
+            .collect(),
+        syncs_acls: acls::are_synced(&image, &view.name),
         mirrors,
     })
 }
@@ -84,6 +94,7 @@ fn of_mirror(
     let partition = |number: usize| {
         let report = reports.get(number).copied().flatten();
         let end = match number < reports.len().max(mirror.ends.len()) {
+            _ if source.is_some_and(|it| it.is_recreated) => Some(0),
             true => mirror.ends.get(number).copied().or(report.map(|it| it.end)),
             false => Some(0),
         };
@@ -99,17 +110,13 @@ fn of_mirror(
     let lag_of = |it: &PartitionStatus| Some(it.source_end?.saturating_sub(it.end?).max(0));
     let lag = details.iter().try_fold(0, |sum: i64, it| Some(sum.saturating_add(lag_of(it)?)));
     details.retain(|it| lag_of(it).is_some_and(|lag| lag > 0) || !it.open_transactions.is_empty());
-    let late = details.iter().find(|_| mirror.stage == Stage::Promoted).and_then(|it| {
-        let (number, first, last) = (it.partition, it.end?, it.source_end? - 1);
-        Some(format!(
-            "the source has records that were not copied, such as the offsets {first} to {last} of partition {number}: \
-             stop their producer, and save them with `consume`"
-        ))
-    });
+    let loss = losses::unacknowledged(broker, seen, mirror);
+    let loss = loss.map(|it| format!("{it}. `link acknowledge {}` accepts that", mirror.link));
     let of_leaders = || reports.iter().find_map(|it| it.as_ref()?.problem.clone());
     let of_copying = || {
         of_leaders()
             .or_else(|| seen.outdated.get(&mirror.topic).cloned())
+            .or_else(|| stall(source.filter(|_| !link.is_paused)?, seen.waiting))
             .filter(|_| mirror.stage.is_mirror())
     };
     let synced_ms = source.map_or(mirror.synced_ms, |it| it.synced_ms);
@@ -123,11 +130,30 @@ fn of_mirror(
             .is_mirror()
             .then(|| (broker.shard().wall_ms() - synced_ms).max(0) / 1000),
         may_lack_tombstones: may_lack_tombstones(broker, seen, mirror),
-        problem: late
-            .or(mirror.stopped.clone().filter(|_| mirror.stage != Stage::Promoted))
-            .or_else(of_copying),
+        problem: mirror
+            .stopped
+            .clone()
+            .filter(|_| mirror.stage != Stage::Promoted)
+            .or(loss)
+            .or_else(of_copying)
+            .or_else(|| unwatched(source, mirror)),
         details,
     }
+}
+
+fn unwatched(source: Option<&Ends>, mirror: &Mirror) -> Option<String> {
+    let source =
+        source.filter(|it| mirror.stage == Stage::Promoted && it.failures >= UNWATCHED_AFTER)?;
+    Some(format!("writes in the source would not be noticed: {}", source.failure.as_ref()?))
+}
+
+/// Partitions are served round-robin, so each one that waits too adds a second.
+fn stall(source: &Ends, waiting: u32) -> Option<String> {
+    let number = source.stalls.iter().position(|it| it.1 >= STALLED_AFTER + waiting)?;
+    Some(match source.stalls[number].0 {
+        None => format!("partition {number} has had no leader here for over a minute"),
+        Some(end) => format!("partition {number} has stayed at offset {end} for over a minute: check the source's quotas, and --rate"),
+    })
 }
 
 fn state(link: &Link, mirror: &Mirror) -> &'static str {

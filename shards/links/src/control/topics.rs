@@ -1,7 +1,6 @@
 //! Gives the mirrors of a link the topics, partitions and configurations of the source. It never deletes a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use client::text;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -9,13 +8,15 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use shards::api::topics::mirrors;
 use shards::api::Admin;
-use shards::config::{topic, BrokerView};
+use shards::config::group_settings::DEAD_LETTERS_ENABLE;
+use shards::config::{topic, BrokerConfig, BrokerView};
 use shards::metadata::{
-    AlteredResource, Command, ConfigChange, ConfigResource, Configs, Image, Link, Mirror, Stage,
+    is_internal, ConfigChange, ConfigResource, Configs, Image, Link, Mirror, Stage,
 };
 use shards::Broker;
 
-use super::{Selection, View};
+use super::{acls, Selection, View};
+use crate::notes::{self, Note};
 use crate::source::{refusal, shortened, Described, Source, SourceTopic};
 
 /// In DescribeConfigs.
@@ -26,6 +27,8 @@ const TOPICS_AT_ONCE: usize = 50;
 const PARTITIONS_AT_ONCE: usize = 2000;
 /// Kafka before 4.0 allows shorter segments.
 const SEGMENT_MIN_BYTES: i64 = 1 << 20;
+/// Before Kafka 3.6, it limits timestamps in both directions.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 #[derive(Default)]
 pub(super) struct SourceConfigs {
@@ -49,9 +52,10 @@ pub(super) fn unmirrored<'a>(
     let selection = Selection::new(&link.topics, &link.excluded_topics)?;
     let taken = image.links().of(name).filter(|it| it.stage != Stage::Refused);
     let taken = BTreeSet::from_iter(taken.map(|it| &*it.name));
-    // Brokers and their plugins keep their state in topics with this prefix.
-    let is_new =
-        |topic: &str| !topic.starts_with("__") && !taken.contains(topic) && selection.has(topic);
+    // Brokers and their plugins keep their state in topics with this prefix, so a filter must name it.
+    let is_hidden =
+        |topic: &str| is_internal(topic) || topic.starts_with("__") && !link.topics.contains("__");
+    let is_new = |topic: &str| !is_hidden(topic) && !taken.contains(topic) && selection.has(topic);
     Ok(described
         .topics
         .iter()
@@ -67,7 +71,9 @@ pub(super) async fn configs(
     finds_left_out: bool,
 ) -> Result<AllConfigs, String> {
     let resource = |name: &&str| {
-        let keys = (!finds_left_out).then(|| topic::MIRRORED_KEYS.into_iter().map(text).collect());
+        let keys =
+            topic::MIRRORED_KEYS.into_iter().chain([TIMESTAMP_DIFFERENCE, DEAD_LETTERS_ENABLE]);
+        let keys = (!finds_left_out).then(|| keys.map(text).collect());
         let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
         resource.with_resource_name(text(name)).with_configuration_keys(keys)
     };
@@ -98,8 +104,11 @@ fn read_configs<'a>(
     pairs: impl Iterator<Item = (&'a str, Option<&'a str>, i8)>,
 ) -> Result<SourceConfigs, String> {
     let mut configs = SourceConfigs::default();
+    let mut difference = None;
     for (name, value, set_by) in pairs {
-        match topic::definition(name).filter(|_| topic::MIRRORED_KEYS.contains(&name)).zip(value) {
+        let is_copied = topic::MIRRORED_KEYS.contains(&name)
+            || (name, set_by) == (DEAD_LETTERS_ENABLE, SET_ON_TOPIC);
+        match topic::definition(name).filter(|_| is_copied).zip(value) {
             Some((definition, value)) => {
                 let is_short = name == "segment.bytes"
                     && value.parse().is_ok_and(|it: i64| it < SEGMENT_MIN_BYTES);
@@ -109,8 +118,16 @@ fn read_configs<'a>(
                     definition.check(&value).map_err(|it| shortened(&it.to_string()))?,
                 );
             }
+            None if name == TIMESTAMP_DIFFERENCE => {
+                difference = value.and_then(|it| it.parse::<i64>().ok())
+            }
             None if set_by == SET_ON_TOPIC => configs.left_out.push(shortened(name)),
             None => {}
+        }
+    }
+    for key in ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"] {
+        if configs.copied.get(key).is_none_or(|it| it.parse() == Ok(i64::MAX)) {
+            configs.copied.extend(difference.map(|it| (key.to_owned(), it.max(0).to_string())));
         }
     }
     // With our defaults, the promotion could delete what the source keeps.
@@ -127,9 +144,9 @@ pub(super) async fn create(
     (topics, configs): (&[Named<'_>], &AllConfigs),
     only_checks: bool,
 ) -> BTreeMap<String, String> {
-    let (image, mut skipped, mut wanted) = (broker.image(), BTreeMap::new(), Vec::new());
+    let (mut skipped, mut wanted) = (BTreeMap::new(), Vec::new());
     for (name, topic) in topics {
-        match creatable(&image, name, (topic, &configs[*name])) {
+        match creatable(broker, name, (topic, &configs[*name])) {
             Ok(topic) => wanted.push(topic),
             Err(why) => drop(skipped.insert(shortened(name), why)),
         }
@@ -154,11 +171,19 @@ pub(super) async fn create(
     skipped
 }
 
+/// Those of the source or the default, whichever is more, as far as there are nodes.
+pub(super) fn replicas(broker: &Broker, source: &SourceTopic) -> usize {
+    let default =
+        BrokerConfig::resolve(broker.settings(), &broker.image()).default_replication_factor;
+    source.replicas.max(default as usize).min(broker.image().staying().count())
+}
+
 fn creatable(
-    image: &Image,
+    broker: &Broker,
     name: &str,
     (topic, configs): (&Result<SourceTopic, i16>, &Result<SourceConfigs, String>),
 ) -> Result<(shards::metadata::TopicId, CreatableTopic), String> {
+    let image = broker.image();
     if let Some(own) = image.topic(name) {
         return Err(match image.mirror(own.id) {
             Some(mirror) => format!("it is a mirror of link {} here", mirror.link),
@@ -169,7 +194,9 @@ fn creatable(
     let config = |(name, value): (&String, &String)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     };
-    let new = CreatableTopic::default().with_name(text(name)).with_replication_factor(-1);
+    let new = CreatableTopic::default()
+        .with_name(text(name))
+        .with_replication_factor(replicas(broker, topic) as i16);
     let new = new.with_num_partitions(topic.leaders.len() as i32);
     Ok((topic.id, new.with_configs(configs.copied.iter().map(config).collect())))
 }
@@ -189,6 +216,13 @@ pub(super) async fn follow(
     let mut new = unmirrored(&image, (&view.name, link), described)?;
     let refused = BTreeSet::from_iter(image.links().of(&view.name).map(|it| &*it.name));
     new.retain(|(name, _)| !refused.contains(name));
+    // A topic must not be readable here before its ACLs have arrived.
+    let mut unsynced = None;
+    let is_due = !new.is_empty() || !acls::has_promoted(&image, &view.name);
+    if is_due && Note::SyncsAcls(&view.name).exists(&image) {
+        unsynced = acls::sync(broker, source, &view.name).await.err();
+        new.retain(|_| unsynced.is_none());
+    }
     let names = Vec::from_iter(new.iter().map(|(name, _)| *name));
     let skipped =
         create(broker, &view.name, (&new, &configs(source, &names, false).await?), false).await;
@@ -201,7 +235,8 @@ pub(super) async fn follow(
         update(broker, source, described, &Vec::from_iter(following.map(|it| &**it))).await?;
     view.seen.borrow_mut().outdated =
         outdated.into_iter().map(|(mirror, why)| (mirror.topic, why)).collect();
-    Ok(())
+    unsynced
+        .map_or(Ok(()), |why| Err(format!("the ACLs are not synced, so new topics wait: {why}")))
 }
 
 /// Adds partitions and copies configurations. Returns the mirrors for which that has failed.
@@ -252,9 +287,5 @@ async fn update_one(
     checked.map_err(|error| {
         format!("the configurations of the source are not possible here: {error}")
     })?;
-    let resources =
-        vec![AlteredResource { resource: ConfigResource::Topic(own.id), replace: false, changes }];
-    let altering =
-        Admin::submit(broker, Command::AlterConfigs { resources }, Duration::from_secs(20));
-    altering.await.map(drop).map_err(|error| error.to_string())
+    notes::configure(broker, ConfigResource::Topic(own.id), changes).await
 }

@@ -1,20 +1,26 @@
-//! Asks the source of a link for its end offsets every second, and for its topics and groups every five.
+//! Finds the end offsets of a link's source every second, and its topics and groups every five.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::offsets::LATEST;
-use shards::metadata::{Link, LinkStep, Mirror, Stage};
+use shards::metadata::{Image, Link, LinkStep, Mirror, Stage};
 use shards::Broker;
 
-use super::{groups, promotion, reports_of, submit, tombstones_kept_ms, topics, Ends, View, PAUSE};
-use crate::copy::report::gather;
-use crate::source::Source;
+use super::survey::Survey;
+use super::{
+    acls, groups, losses, promotion, reports_of, submit, tombstones_kept_ms, topics, Ends, View,
+    PAUSE,
+};
+use crate::copy::report::{gather, Report, Reports};
+use crate::notes::{self, Note};
+use crate::source::{shortened, Described, Source, Trouble};
 
 const ENDS_INTERVAL: Duration = Duration::from_secs(1);
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
+const ACLS_INTERVAL: Duration = Duration::from_secs(15);
 /// How often `synced_ms` is stored, unless tombstones are kept for less than four times as long.
 const STORED_EVERY_MS: i64 = 600_000;
 const STORED_AT_ONCE: usize = 100;
@@ -47,12 +53,19 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
 async fn pass(broker: &Broker, source: &Source, view: &View, link: &Link) -> Result<(), String> {
     let described = source.describe(&link.source_cluster, None).await?;
     let followed = topics::follow(broker, source, view, (link, &described)).await;
-    let mirrors = Vec::from_iter(broker.image().links().of(&view.name).cloned());
     let reports = view.seen.borrow().reports.clone();
-    let copied = groups::copy(broker, source, (link, &described), (&mirrors, &reports)).await;
+    let copied = groups::copy(broker, source, (&view.name, link, &described), &reports).await;
     let stored = store_progress(broker, view).await;
-    let (groups, failure) = copied?;
+    let now = broker.shard().now();
+    if view.seen.borrow().acls.as_ref().is_none_or(|it| it.0 + ACLS_INTERVAL <= now) {
+        let warning = acls::warning(broker, source).await.map(|it| shortened(&it));
+        view.seen.borrow_mut().acls = Some((now, warning));
+    }
     let mut seen = view.seen.borrow_mut();
+    seen.warnings =
+        Survey { broker, source, name: &view.name, link, described: &described }.left_behind();
+    seen.described = Some(described);
+    let (groups, failure) = copied?;
     if failure.is_none() {
         seen.groups.clear();
     }
@@ -70,68 +83,109 @@ pub(super) async fn measure(
     let (image, began, began_ms) = (broker.image(), broker.shard().now(), broker.shard().wall_ms());
     let mirrors =
         Vec::from_iter(image.links().of(&view.name).filter(|it| it.stage != Stage::Refused));
-    let names = Vec::from_iter(BTreeSet::from_iter(mirrors.iter().map(|it| it.name.to_string())));
+    let mut reports = gather(broker, &view.name, false).await;
+    let heard = |it| fetched_ends(&image, it, &reports, view.seen.borrow().described.as_ref()?);
+    let mut heard =
+        BTreeMap::from_iter(mirrors.iter().filter_map(|it| Some((it.topic, heard(it)?))));
+    let asked = Vec::from_iter(mirrors.iter().filter(|it| !heard.contains_key(&it.topic)));
+    let names = Vec::from_iter(BTreeSet::from_iter(asked.iter().map(|it| it.name.to_string())));
     let described = source.describe(&link.source_cluster, Some(&names)).await?;
-    let topic = |mirror: &Mirror| described.topic(&mirror.name, mirror.source);
-    let led = mirrors.iter().flat_map(|mirror| {
+    let topic = |mirror: &Mirror| match described.topics.get(&*mirror.name) {
+        // An overlooked producer may have created it again.
+        Some(Ok(topic)) if mirror.stage == Stage::Promoted => Ok(topic),
+        _ => described.topic(&mirror.name, mirror.source),
+    };
+    let led = asked.iter().flat_map(|mirror| {
         let leaders = topic(mirror).into_iter().flat_map(|topic| (0..).zip(&topic.leaders));
         leaders.filter_map(|(number, leader)| Some((&*mirror.name, number, (*leader)?)))
     });
     let (found, failure) = source.offsets(led, LATEST).await;
-    let (ended, reports) = (broker.shard().now(), gather(broker, &view.name, false).await);
+    let ended = broker.shard().now();
+    if !asked.is_empty() {
+        reports = gather(broker, &view.name, false).await;
+    }
     let mut seen = view.seen.borrow_mut();
     seen.sources.retain(|id, _| image.links().mirrors.contains_key(id));
     for mirror in mirrors {
         let ends = seen.sources.entry(mirror.topic).or_insert_with(|| Ends::new(mirror));
         let count = topic(mirror).map_or(0, |topic| topic.leaders.len() as i32);
-        let offsets =
-            Vec::from_iter((0..count).map(|it| found.get(&(mirror.name.to_string(), it)).copied()));
+        let is_heard = heard.contains_key(&mirror.topic);
+        let listed = (0..count).map(|it| found.get(&(mirror.name.to_string(), it)).copied());
+        let offsets = heard.remove(&mirror.topic).unwrap_or_else(|| listed.collect());
         ends.failure = match topic(mirror) {
-            Err(trouble) => Some(trouble.text().to_owned()),
-            Ok(_) if offsets.contains(&None) => {
+            Err(trouble) if !is_heard => Some(trouble.text().to_owned()),
+            _ if offsets.contains(&None) => {
                 failure.clone().or(Some("a partition has no leader in the source".into()))
             }
-            Ok(_) => None,
+            _ => None,
         };
+        let is_unwatched =
+            ends.failure.is_some() && !matches!(topic(mirror), Err(Trouble::Fatal(_)));
+        ends.failures = if is_unwatched { ends.failures.saturating_add(1) } else { 0 };
         if ends.failure.is_some() {
             continue;
         }
+        ends.is_recreated = topic(mirror).is_ok_and(|it| it.id != mirror.source);
         let since =
             ends.still.filter(|_| ends.offsets == offsets).map_or(ended, |(_, since)| since);
         (ends.still, ends.offsets) = (Some((began, since)), offsets);
         let own = Vec::from_iter(
             reports_of(&image, mirror, &reports).into_iter().map(|it| it.map(|it| it.end)),
         );
-        ends.may_lack_tombstones = ends.may_lack_tombstones(broker, mirror);
+        ends.note_lateness(broker, mirror);
         ends.note_progress(&own, began_ms);
     }
     seen.reports = reports;
+    let stalls = seen.sources.values().flat_map(|it| &it.stalls);
+    seen.waiting = stalls.filter(|it| it.0.is_some() && it.1 > 0).count() as u32;
     Ok(())
+}
+
+/// The source's ends, as all our leaders have just seen them. This makes idle partitions cheap.
+fn fetched_ends(
+    image: &Image,
+    mirror: &Mirror,
+    reports: &Reports,
+    described: &Described,
+) -> Option<Vec<Option<i64>>> {
+    let leaders = &described.topic(&mirror.name, mirror.source).ok()?.leaders;
+    let reports = reports_of(image, mirror, reports);
+    (mirror.stage == Stage::Following && reports.len() == leaders.len()).then_some(())?;
+    // A leader that was replaced may still respond, with an old end.
+    let end =
+        |report: &Report, epoch| report.source.filter(|it| it.0 == epoch).map(|it| Some(it.1));
+    reports.into_iter().zip(leaders).map(|(it, leader)| end(it?, leader.as_ref()?.epoch)).collect()
 }
 
 impl Ends {
     pub(super) fn new(mirror: &Mirror) -> Ends {
         let (synced_ms, may_lack_tombstones) = (mirror.synced_ms, mirror.may_lack_tombstones);
-        Ends {
-            offsets: Vec::new(),
-            still: None,
-            failure: None,
-            synced_ms,
-            may_lack_tombstones,
-            goal: None,
-        }
+        Ends { synced_ms, may_lack_tombstones, ..Ends::default() }
     }
 
     pub(super) fn may_lack_tombstones(&self, broker: &Broker, mirror: &Mirror) -> bool {
-        let behind_ms = broker.shard().wall_ms() - self.synced_ms;
-        let is_late = tombstones_kept_ms(broker, mirror).is_some_and(|kept_ms| behind_ms > kept_ms);
         self.may_lack_tombstones
             || mirror.may_lack_tombstones
-            || (is_late && mirror.stage.is_mirror())
+            || is_late(broker, mirror, self.synced_ms)
+    }
+
+    fn note_lateness(&mut self, broker: &Broker, mirror: &Mirror) {
+        self.may_lack_tombstones = self.may_lack_tombstones(broker, mirror);
+        let accepted_ms = Note::AcceptedDoubt(mirror).number(&broker.image());
+        let outdated = accepted_ms.filter(|it| is_late(broker, mirror, self.synced_ms.max(*it)));
+        self.outdated_acceptance = outdated.or(self.outdated_acceptance);
     }
 
     /// The source had its present `offsets` at this time or later.
     fn note_progress(&mut self, own: &[Option<i64>], asked_ms: i64) {
+        self.stalls.resize(own.len(), (None, 0));
+        for ((stall, own), theirs) in self.stalls.iter_mut().zip(own).zip(&self.offsets) {
+            *stall =
+                (*own, if stall.0 == *own && own < theirs { stall.1.saturating_add(1) } else { 0 });
+        }
+        // An empty partition that is behind has not reached the source's log start yet.
+        self.has_begun |= own.len() == self.offsets.len()
+            && own.iter().zip(&self.offsets).all(|(own, theirs)| *own > Some(0) || own == theirs);
         let has = |goal: &[Option<i64>]| {
             own.len() >= goal.len() && own.iter().zip(goal).all(|(own, goal)| own >= goal)
         };
@@ -142,6 +196,11 @@ impl Ends {
             self.synced_ms = reached.map_or(self.synced_ms, |(at_ms, _)| at_ms);
         }
     }
+}
+
+fn is_late(broker: &Broker, mirror: &Mirror, since_ms: i64) -> bool {
+    let behind_ms = broker.shard().wall_ms() - since_ms;
+    mirror.stage.is_mirror() && tombstones_kept_ms(broker, mirror).is_some_and(|it| behind_ms > it)
 }
 
 /// The next controller must know for how long each mirror has been behind.
@@ -163,5 +222,7 @@ async fn store_progress(broker: &Broker, view: &View) -> Result<(), String> {
     for some in changed.chunks(STORED_AT_ONCE) {
         submit(broker, LinkStep::Update(some.to_vec())).await?;
     }
-    Ok(())
+    let image = broker.image();
+    let finding = |it: &Arc<Mirror>| losses::finding(&image, &view.seen.borrow(), it);
+    notes::store(broker, image.links().of(&view.name).filter_map(finding).collect()).await
 }

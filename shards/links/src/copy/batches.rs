@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use net::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
+use net::batch::{legacy, Batch, BatchError, BatchHeader, HEADER_BYTES};
 use net::builder::Marker;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
@@ -16,6 +16,10 @@ pub(super) const OFFSET_MAX: i64 = 1 << 62;
 pub(super) fn next(records: &mut Bytes) -> Option<Result<Batch, String>> {
     match Batch::split_from(records) {
         Err(BatchError::Truncated) => None,
+        Err(BatchError::OldMagic(_)) => {
+            let converted = legacy::split_from(records)?.map_err(|error| error.to_string());
+            Some(converted.and_then(|batch| check(&batch).map(|()| batch)))
+        }
         Err(error) => Some(Err(error.to_string())),
         Ok(batch) => Some(check(&batch).map(|()| batch)),
     }
@@ -83,7 +87,11 @@ pub(super) fn agree(ours: &Batch, theirs: &Batch) -> bool {
             ours.get(&it.offset).is_none_or(|own| *own == (it.timestamp, it.key, it.value))
         })
     };
-    identity(&ours.header) == identity(&theirs.header)
+    // A converted message has no leader epoch, and compaction can remove its first offsets.
+    let is_rest = theirs.header.partition_leader_epoch < 0
+        && theirs.header.base_offset > ours.header.base_offset
+        && theirs.header.next_offset() == ours.header.next_offset();
+    (is_rest || identity(&ours.header) == identity(&theirs.header))
         && (ours.header.crc == theirs.header.crc || have_equal_records())
 }
 

@@ -3,7 +3,8 @@
 //! Nothing is appended or deleted before our last batch has been found unchanged at the source's present leader. That
 //! check is repeated after every election and every failure, on either side.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use wal::{GroupId, Term};
 use super::batches;
 use crate::control::TOMBSTONES_MIN_MS;
 use crate::metrics::Counts;
+use crate::notes::{self, Note};
 use crate::source::{shortened, Leader, Trouble};
 use crate::Links;
 
@@ -34,6 +36,8 @@ const SHOWN_AFTER: Duration = Duration::from_secs(5);
 const STOP_AFTER: Duration = Duration::from_secs(10);
 /// A partition whose log has no room for so long makes way for the others of its response.
 const APPEND_PATIENCE: Duration = Duration::from_secs(1);
+/// For so long, the high watermark in a response counts as the source's end.
+const END_VALID_FOR: Duration = Duration::from_secs(1);
 /// It takes 8,192 fillers.
 const GAP_MAX: i64 = 1 << 44;
 /// How many batches without records are passed in the search for our last one.
@@ -47,6 +51,8 @@ pub(crate) struct Mirrored {
     pub group: GroupId,
     pub number: i32,
     pub mirror: Arc<Mirror>,
+    /// When a response last had a whole batch for it.
+    pub served_at: Cell<Instant>,
     partition: PartitionRef,
     term: Term,
     state: RefCell<State>,
@@ -58,6 +64,8 @@ struct State {
     check: Check,
     /// The source has no records below it.
     source_start: i64,
+    /// The source's high watermark, and when a response has last confirmed it.
+    source_end: Option<(Instant, i64)>,
     /// The last log start that was proposed.
     own_start: i64,
     retry_at: Option<Instant>,
@@ -113,7 +121,15 @@ impl Mirrored {
     pub(super) fn new(partition: PartitionRef, term: Term, mirror: Arc<Mirror>) -> Mirrored {
         let identity = partition.borrow().identity().clone();
         let (group, number) = (identity.owner.group, identity.partition);
-        Mirrored { group, number, mirror, partition, term, state: RefCell::default() }
+        Mirrored {
+            group,
+            number,
+            mirror,
+            served_at: Cell::new(Instant::ZERO),
+            partition,
+            term,
+            state: RefCell::default(),
+        }
     }
 
     pub(super) fn is_current(&self, broker: &Broker) -> bool {
@@ -139,6 +155,20 @@ impl Mirrored {
 
     pub(super) fn is_verified(&self) -> bool {
         matches!(self.state.borrow().check, Check::Passed)
+    }
+
+    /// The source's leader epoch and end, if a fetch has just shown them.
+    pub(super) fn source_end(&self, now: Instant) -> Option<(i32, i64)> {
+        let (at, end) = self.state.borrow().source_end.filter(|_| self.is_verified())?;
+        (now <= at + END_VALID_FOR).then_some((self.leader()?.epoch, end))
+    }
+
+    /// A response has arrived, with this end unless it is unchanged. Returns whether the source
+    /// had records at the offset that was asked for.
+    pub(super) fn confirm_end(&self, now: Instant, asked: Asked, end: Option<i64>) -> bool {
+        let known = &mut self.state.borrow_mut().source_end;
+        *known = end.or(known.map(|it| it.1)).map(|end| (now, end));
+        known.is_none_or(|it| it.1 > asked.offset)
     }
 
     pub(super) fn behind_since_ms(&self) -> Option<i64> {
@@ -462,8 +492,11 @@ impl Mirrored {
                 "the source has no records from offset {end} to {offset}, which is too large a gap"
             )));
         }
-        let lost = if end > 0 { offset.min(source_start) - end } else { 0 };
+        let deleted = offset.min(source_start) - end;
+        let has_begun = || end > 0 || Note::Begun(&self.mirror).exists(&import.broker.image());
+        let lost = if deleted > 0 && has_begun() { deleted } else { 0 };
         if lost > 0 {
+            self.note_loss(import.broker, end..end + lost).await?;
             // Their markers may be gone.
             let aborting =
                 import.broker.shard().timeout(APPEND_PATIENCE, import.abort_open(end + lost));
@@ -482,6 +515,23 @@ impl Mirrored {
             self.count(import.broker, |counts| counts.lost_offsets += lost as u64);
         }
         Ok(())
+    }
+
+    /// This precedes the gap, which no later leader could tell from one of compaction.
+    async fn note_loss(&self, broker: &Broker, offsets: Range<i64>) -> Result<(), Trouble> {
+        let note = Note::Loss(&self.mirror);
+        if note.exists(&broker.image()) {
+            return Ok(());
+        }
+        let text = format!(
+            "the source has deleted records before they were copied, such as the offsets {} to {} of partition {}",
+            offsets.start, offsets.end - 1, self.number
+        );
+        let stored = broker
+            .shard()
+            .timeout(APPEND_PATIENCE, notes::store(broker, vec![note.set(&text)]))
+            .await;
+        stored.is_ok_and(|it| it.is_ok()).then_some(()).ok_or(Trouble::Passing(text))
     }
 
     /// A gap may have had the marker of an open transaction. The controller judges that by the lag, which it does not

@@ -27,6 +27,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// A leader that hangs does not say that it was replaced.
 const METADATA_INTERVAL: Duration = Duration::from_secs(5);
+/// Metadata grow with the partitions, so many that are all served ask less often.
+const INTERVAL_PER_PARTITION: Duration = Duration::from_millis(250);
+const METADATA_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn run(broker: Broker) {
@@ -99,13 +102,17 @@ impl Links {
 async fn follow(broker: Broker, link: Arc<str>) {
     let (links, shard) = (Links::of(&broker), broker.shard());
     let (source, mut fetchers) = (Rc::new(Source::new(&broker, link.clone())), BTreeMap::new());
-    let mut refresh_at = shard.now();
+    let mut refreshed_at = shard.now();
     loop {
         let partitions = links.partitions_of(&link);
         let lacks_leader = |it: &Rc<Mirrored>| it.leader().is_none() && it.is_due(shard.now());
-        if shard.now() >= refresh_at || partitions.iter().any(lacks_leader) {
+        let served = partitions.iter().filter(|it| it.source_end(shard.now()).is_some()).count();
+        let served = if served == partitions.len() { served as u32 } else { 0 };
+        let interval =
+            (INTERVAL_PER_PARTITION * served).clamp(METADATA_INTERVAL, METADATA_INTERVAL_MAX);
+        if shard.now() >= refreshed_at + interval || partitions.iter().any(lacks_leader) {
             find_leaders(&broker, &source, &link, &partitions).await;
-            refresh_at = shard.now() + METADATA_INTERVAL;
+            refreshed_at = shard.now();
         }
         let leaders =
             BTreeSet::from_iter(partitions.iter().filter_map(|it| Some(it.leader()?.broker)));

@@ -38,6 +38,9 @@ pub(crate) struct Report {
     /// The leader has done what the mirror's stage asks of it.
     #[serde(rename = "d")]
     pub is_done: bool,
+    /// The leader epoch and the high watermark of the source in a recent fetch.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<(i32, i64)>,
     /// The first offsets of open transactions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open: Vec<i64>,
@@ -103,6 +106,7 @@ async fn of_shard(broker: Broker, (link, only_changing): Question) -> Vec<Report
             term: term.0,
             attempt: mirror.attempt,
             end: partition.high_watermark(),
+            source: copied.as_ref().and_then(|it| it.source_end(broker.shard().now())),
             is_done: step == Ok(true),
             open: partition
                 .producers()

@@ -62,7 +62,8 @@ fn names(image: &Image, kind: i8) -> Vec<String> {
             .filter_map(|(resource, _)| match (kind, resource) {
                 (resource_type::GROUP, ConfigResource::Group(name))
                 | (resource_type::CLIENT_METRICS, ConfigResource::ClientMetrics(name)) => {
-                    Some(name.clone())
+                    // The group without a name has the notes of links.
+                    (!name.is_empty()).then(|| name.clone())
                 }
                 _ => None,
             })

@@ -173,10 +173,15 @@ fn a_compacted_mirror_that_was_behind_for_too_long_needs_consent() {
         target.link_order("create", "").await;
         target.shard.sleep(Duration::from_secs(70)).await;
         assert!(!target.link_status().await.unwrap().mirrors[0].may_lack_tombstones);
-        target.link_order("pause", "").await;
-        target.shard.sleep(Duration::from_secs(61)).await;
-        target.link_order("resume", "").await;
-        target.caught_up().await;
+        for _ in 0..2 {
+            target.link_order("acknowledge", "").await;
+            target.until(|it| it.problem.is_none()).await;
+            target.link_order("pause", "").await;
+            target.shard.sleep(Duration::from_secs(61)).await;
+            target.link_order("resume", "").await;
+            target.caught_up().await;
+            target.until(|it| problem(it).contains("delete.retention.ms")).await;
+        }
         assert!(target.try_promotion("").await.unwrap_err().contains("--accept-loss"));
         target.promote("&accept_loss=true").await;
     });

@@ -14,9 +14,9 @@ use crate::cluster::transactional::{Producer, INPUT};
 
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const POLICY_VIOLATION: i16 = 44;
-const PASS: Duration = Duration::from_secs(7);
+pub(super) const PASS: Duration = Duration::from_secs(7);
 
-async fn linked(source: &ClusterClient, target: &ClusterClient, records: usize) {
+pub(super) async fn linked(source: &ClusterClient, target: &ClusterClient, records: usize) {
     assert_eq!(source.create(1, INPUT, 1, 1).await, 0);
     for number in 0..records {
         source.put(INPUT, &format!("old {number}")).await;
@@ -25,7 +25,7 @@ async fn linked(source: &ClusterClient, target: &ClusterClient, records: usize) 
     target.caught_up().await;
 }
 
-async fn commit(client: &ClusterClient, group: &str, offset: i64) {
+pub(super) async fn commit(client: &ClusterClient, group: &str, offset: i64) {
     let mut request = commit_request(group, INPUT, offset);
     request.topics[0].partitions[0].committed_leader_epoch = 77;
     let coordinator = client.coordinator(1, group).await;
@@ -35,7 +35,7 @@ async fn commit(client: &ClusterClient, group: &str, offset: i64) {
 }
 
 /// The offset and its leader epoch.
-async fn committed(client: &ClusterClient, group: &str) -> (i64, i32) {
+pub(super) async fn committed(client: &ClusterClient, group: &str) -> (i64, i32) {
     let coordinator = client.coordinator(1, group).await;
     let found = client
         .call(coordinator, &committed_request(group, INPUT), 7)
@@ -47,7 +47,7 @@ async fn committed(client: &ClusterClient, group: &str) -> (i64, i32) {
     (found.committed_offset, found.committed_leader_epoch)
 }
 
-fn state_of<'a>(status: &'a LinkStatus, group: &str) -> &'a str {
+pub(super) fn state_of<'a>(status: &'a LinkStatus, group: &str) -> &'a str {
     status.groups.iter().find(|it| it.group == group).map_or("", |it| &it.state)
 }
 

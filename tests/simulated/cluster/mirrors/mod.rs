@@ -5,6 +5,7 @@ mod events;
 mod following;
 mod schemas;
 mod scripted;
+mod status;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -64,7 +65,8 @@ impl ClusterClient {
         loop {
             let address = SocketAddr::new(self.addresses[self.any_node() - 1], PORT);
             let head = format!(
-                "{method} /links/{verb}?name={OTHER}{parameters} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+                "{method} /links/{verb}?name={OTHER}{parameters} HTTP/1.1\r\nHost: {address}\r\n\
+                 Authorization: Bearer token\r\nConnection: close\r\n\r\n"
             );
             let asking = async {
                 let (stream, mut response) =

@@ -24,6 +24,8 @@ struct Script {
     batches: Vec<Batch>,
     /// One in so many responses gets a random change; 0 for none.
     spoiled_one_in: u64,
+    /// As with a quota in Kafka, a longer response is throttled and has no records.
+    quota_bytes: Option<i32>,
     apis: Vec<i16>,
 }
 
@@ -98,9 +100,15 @@ impl Script {
                     .into()
             }
             ApiKey::Fetch => {
-                let from = FetchRequest::decode(&mut body, version).unwrap().topics[0].partitions
-                    [0]
-                .fetch_offset;
+                let request = FetchRequest::decode(&mut body, version).unwrap();
+                if self.quota_bytes.is_some_and(|it| it < request.max_bytes) {
+                    return FetchResponse::default().with_throttle_time_ms(500).into();
+                }
+                // A spoiled session id makes the next request incremental.
+                let Some(topic) = request.topics.first() else {
+                    return FetchResponse::default().into();
+                };
+                let from = topic.partitions[0].fetch_offset;
                 let batches =
                     self.batches.iter().filter(|it| it.header.next_offset() > from).take(2);
                 let records = Bytes::from_iter(batches.flat_map(|it| it.bytes.clone()));
@@ -200,7 +208,7 @@ fn a_batch_that_cannot_be_copied_stops_the_mirror_and_is_named() {
         BatchBuilder::new().record(0, None, None).record(0, None, None).build().unwrap();
     let cases = [
         (with_byte(64, 0x7f), "offset 1 cannot be copied: the record batch has checksum"),
-        (with_byte(16, 1), "offset 1 cannot be copied: record format 1"),
+        (with_byte(16, 1), "offset 1 cannot be copied: a message of format 0 or 1"),
         (record(1 << 45), "too large a gap"),
         (overlapping, "diverged"),
     ];
@@ -224,6 +232,16 @@ fn a_batch_that_cannot_be_copied_stops_the_mirror_and_is_named() {
             assert_eq!(client.committed_records(TOPIC, 0).await.len(), 2);
         });
     }
+}
+
+#[test]
+fn a_quota_slows_the_link_down_and_a_stall_is_a_problem() {
+    let (cluster, script) = linked(3, (0..10).map(record).collect());
+    script.borrow_mut().quota_bytes = Some(0);
+    cluster.world.run_for(Duration::from_secs(60));
+    cluster.ask(async |client| client.until(|it| problem(it).contains("stayed at offset")).await);
+    script.borrow_mut().quota_bytes = Some(20_000);
+    cluster.ask(async |client| client.caught_up().await);
 }
 
 /// No checksum covers a base offset, so a changed one is believed. But it must not end a node.

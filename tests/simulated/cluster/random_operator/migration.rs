@@ -3,7 +3,7 @@
 //! Each move is a link, a planned promotion and an adoption by the former owner. So the operator's cluster is in turn
 //! the source and the target. The second cluster has one node, which only crashes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
@@ -82,6 +82,26 @@ impl Operator {
     }
 }
 
+/// A group that can move has the same offset on both sides. Its producer must have stopped.
+async fn check_group_state(source: &ClusterClient, target: &ClusterClient) -> Result<(), String> {
+    let theirs = source.stable_offset(GROUP).await;
+    // The first check is an old one, and the second may have begun before that commit.
+    let mut checks = BTreeSet::new();
+    for _ in 0..40 {
+        target.shard.sleep(PAUSE).await;
+        let Some(group) = target.link_status().await.and_then(|mut it| it.groups.pop()) else {
+            continue;
+        };
+        if checks.insert(group.checked_ms) && checks.len() > 2 && group.state == "can_move" {
+            let ours = target.stable_offset(GROUP).await;
+            return (ours == theirs)
+                .then_some(())
+                .ok_or(format!("the group can move from {theirs} to {ours}"));
+        }
+    }
+    Ok(())
+}
+
 struct Mover {
     /// The one that has the topic, and the one that is to get it.
     sides: [ClusterClient; 2],
@@ -98,6 +118,7 @@ impl Mover {
         self.write(&source).await;
         self.follow(&target).await;
         self.write(&source).await;
+        check_group_state(&source, &target).await?;
         self.promote(&target).await;
         let (theirs, ours) =
             (source.committed_records(INPUT, 0).await, target.committed_records(INPUT, 0).await);
@@ -117,6 +138,12 @@ impl Mover {
         let (theirs, ours) = (source.stable_offset(GROUP).await, target.stable_offset(GROUP).await);
         if ours != theirs && self.trusts_clocks {
             return Err(format!("the group has stopped at {theirs}, and continues at {ours}"));
+        }
+        let status = target.link_status().await.ok_or("the link is gone")?;
+        let of_groups = status.groups.iter().filter(|_| self.trusts_clocks).map(|it| &it.problem);
+        let mut problems = status.mirrors.iter().map(|it| &it.problem).chain(of_groups).flatten();
+        if let Some(problem) = problems.find(|it| it.contains("link acknowledge")) {
+            return Err(format!("nothing is lost, but the status says: {problem}"));
         }
         while target.link_status().await.is_some() {
             target.link("delete", "").await;

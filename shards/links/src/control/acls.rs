@@ -1,0 +1,135 @@
+//! Compares the ACLs that protect the copied data with the source's, and can keep them in sync.
+//!
+//! ACLs on the cluster, users and tokens are left alone, so a link cannot lock out administrators.
+
+use std::collections::BTreeSet;
+
+use admin::acls::{ALLOW, PREFIXED};
+use net::text::counted;
+use net::ErrorCode;
+use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
+use shards::metadata::{Command, Image, Stage};
+use shards::Broker;
+
+use crate::notes::{self, Note};
+use crate::source::Source;
+
+const CHANGES_AT_ONCE: usize = 500;
+
+/// What would make our ACLs equal to the source's. No prefix of it allows what both sides deny.
+pub(super) struct Difference(Vec<Change>);
+
+/// After a promotion, this cluster has clients of its own, and the source may be dismantled.
+pub(super) fn are_synced(image: &Image, link: &str) -> bool {
+    Note::SyncsAcls(link).exists(image) && !has_promoted(image, link)
+}
+
+pub(super) fn has_promoted(image: &Image, link: &str) -> bool {
+    let is_final = |stage| matches!(stage, Stage::Forced | Stage::Closing | Stage::Promoted);
+    image.links().of(link).any(|it| is_final(it.stage))
+}
+
+/// `None` if the source has no authorizer.
+pub(super) async fn compare(
+    broker: &Broker,
+    source: &Source,
+) -> Result<Option<Difference>, String> {
+    let session = source.session()?;
+    let listing = async {
+        match admin::acls::list(&*session).await {
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+            listed => listed.map(Some),
+        }
+    };
+    let Some(listed) = source.in_time(listing).await? else { return Ok(None) };
+    let is_compared = |acl: &Acl| is_compared(acl, broker.options().security.allows_without_acl);
+    let theirs = BTreeSet::from_iter(listed.into_iter().filter_map(stored).filter(is_compared));
+    let ours = BTreeSet::from_iter(broker.image().access().acls.iter().filter(is_compared));
+    let mut changes = Vec::new();
+    for allows in [false, true] {
+        let added = theirs.difference(&ours).filter(|it| it.grant.allows == allows);
+        changes.extend(added.cloned().map(Change::AddAcl));
+    }
+    for allows in [true, false] {
+        let removed = ours.difference(&theirs).filter(|it| it.grant.allows == allows);
+        changes.extend(removed.cloned().map(Change::RemoveAcl));
+    }
+    Ok(Some(Difference(changes)))
+}
+
+/// As [`compare`], for a link that is to apply the result.
+pub(super) async fn plan(broker: &Broker, source: &Source) -> Result<Difference, String> {
+    broker.options().security.has_acls.then_some(()).ok_or("set acls_enabled in this cluster")?;
+    compare(broker, source).await?.ok_or_else(|| "the source has no authorizer".to_owned())
+}
+
+/// The warning of a link that does not sync them.
+pub(super) async fn warning(broker: &Broker, source: &Source) -> Option<String> {
+    let Difference(changes) = match compare(broker, source).await {
+        Ok(difference) => difference?,
+        Err(why) => return Some(format!("the ACLs cannot be compared: {why}")),
+    };
+    let missing = changes.iter().filter(|it| matches!(it, Change::AddAcl(_))).count();
+    let example = match changes.first()? {
+        Change::AddAcl(acl) => {
+            format!("this cluster lacks {} of the source, such as {acl}", counted(missing, "ACL"))
+        }
+        Change::RemoveAcl(acl) => {
+            return Some(format!(
+                "the source lacks {} of this cluster, such as {acl}",
+                counted(changes.len(), "ACL")
+            ))
+        }
+        _ => return None,
+    };
+    Some(format!("{example}: run `link copy-access`, or create the link with --sync-acls"))
+}
+
+/// After a promotion it changes nothing, and fails if a Deny is missing.
+pub(super) async fn sync(broker: &Broker, source: &Source, link: &str) -> Result<(), String> {
+    let Difference(changes) = plan(broker, source).await?;
+    let lacks_deny = matches!(changes.first(), Some(Change::AddAcl(it)) if !it.grant.allows);
+    if lacks_deny && has_promoted(&broker.image(), link) {
+        return Err("that has ended with the first promotion; run `link copy-access`".to_owned());
+    }
+    for some in changes.chunks(CHANGES_AT_ONCE) {
+        // A slow source may respond after a forced promotion.
+        if are_synced(&broker.image(), link) {
+            notes::commit(broker, Command::ChangeAccess { changes: some.to_vec() }).await?;
+            tracing::info!("link {link}: {} synced", counted(some.len(), "ACL"));
+        }
+    }
+    Ok(())
+}
+
+impl Difference {
+    pub fn deletions(&self) -> usize {
+        self.0.iter().filter(|it| matches!(it, Change::RemoveAcl(_))).count()
+    }
+}
+
+/// A Deny of all writes seals the source before a promotion, and must not seal the promoted topic.
+/// An open cluster has no seals, because they would lock out consumers too.
+fn is_compared(acl: &Acl, is_open: bool) -> bool {
+    let Grant { principal, host, operation, allows } = &acl.grant;
+    let is_seal = !is_open
+        && !allows
+        && *operation == Operation::Write
+        && principal == "User:*"
+        && host.text() == "*";
+    !is_seal
+        && matches!(acl.resource, Resource::Topic | Resource::Group | Resource::TransactionalId)
+}
+
+/// `None` for an unknown operation or resource type.
+fn stored(acl: admin::acls::Acl) -> Option<Acl> {
+    let acl = acl.with_valid_host();
+    let grant = Grant {
+        principal: acl.principal,
+        host: Host::parse(&acl.host)?,
+        operation: Operation::from_code(acl.operation)?,
+        allows: acl.permission == ALLOW,
+    };
+    let resource = Resource::from_code(acl.resource)?;
+    Some(Acl { resource, is_prefix: acl.pattern == PREFIXED, name: acl.name, grant })
+}

@@ -1,0 +1,81 @@
+//! Keeps each loss a problem until an operator acknowledges it.
+//!
+//! Leaders note the offsets that retention has deleted (`copy/mirrored.rs`). The controller notes
+//! writes after a promotion, because the source may delete them before anybody looks.
+
+use shards::metadata::{ConfigChange, Image, Mirror, Stage};
+use shards::Broker;
+
+use super::{status, Seen, View};
+use crate::notes::{self, Note};
+
+const DOUBT: &str =
+    "it was behind for longer than delete.retention.ms, so it may have deleted keys or aborted \
+     records; before a promotion, deleting it here copies it again";
+
+pub(super) fn unacknowledged(broker: &Broker, seen: &Seen, mirror: &Mirror) -> Option<String> {
+    let image = broker.image();
+    let is_doubted = mirror.stage != Stage::Refused
+        && status::may_lack_tombstones(broker, seen, mirror)
+        && Note::AcceptedDoubt(mirror).number(&image)
+            <= seen.sources.get(&mirror.topic).and_then(|it| it.outdated_acceptance);
+    let noted = Note::Loss(mirror).read(&image).or(is_doubted.then_some(DOUBT));
+    late_writes(&image, seen, mirror).map(|it| it.1).or(noted.map(str::to_owned))
+}
+
+/// The number of offsets that only the source of a promoted topic has, and their description.
+fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(i64, String)> {
+    let source = seen.sources.get(&mirror.topic).filter(|_| mirror.stage == Stage::Promoted)?;
+    let mut late = source.offsets.iter().enumerate().filter_map(|(number, end)| {
+        let copied = mirror.ends.get(number).filter(|_| !source.is_recreated).map_or(0, |it| *it);
+        Some((number, copied, end.filter(|it| *it > copied)?))
+    });
+    let count = late.clone().map(|(_, first, end)| end - first).fold(0, i64::saturating_add);
+    let (number, first, end) = late.next()?;
+    let text = format!(
+        "the source has records that were not copied, such as the offsets {first} to {} of partition {number}: \
+         stop their producer, and save them with `consume`",
+        end - 1
+    );
+    (Note::AcceptedWrites(mirror).number(image) != Some(count)).then_some((count, text))
+}
+
+/// What the next controller must know about this mirror.
+pub(super) fn finding(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<ConfigChange> {
+    let source = seen.sources.get(&mirror.topic)?;
+    let doubt = Note::AcceptedDoubt(mirror);
+    if doubt.exists(image) && doubt.number(image) == source.outdated_acceptance {
+        return Some(doubt.removal());
+    }
+    if mirror.stage == Stage::Following && source.has_begun {
+        return Some(Note::Begun(mirror).set(true));
+    }
+    let (_, text) = late_writes(image, seen, mirror)?;
+    (!Note::Loss(mirror).exists(image)).then(|| Note::Loss(mirror).set(text))
+}
+
+pub(super) fn acceptance(broker: &Broker, seen: &Seen, mirror: &Mirror) -> Vec<ConfigChange> {
+    let late = late_writes(&broker.image(), seen, mirror);
+    let mut changes = Vec::from_iter(late.map(|it| Note::AcceptedWrites(mirror).set(it.0)));
+    if status::may_lack_tombstones(broker, seen, mirror) {
+        changes.push(Note::AcceptedDoubt(mirror).set(broker.shard().wall_ms()));
+    }
+    changes.push(Note::Loss(mirror).removal());
+    changes
+}
+
+/// Accepts all losses of a link, and the offsets that its conflicting groups have here.
+pub(super) async fn acknowledge(broker: &Broker, view: &View) -> Result<(), String> {
+    let mut changes = Vec::new();
+    for mirror in broker.image().links().of(&view.name) {
+        changes.extend(acceptance(broker, &view.seen.borrow(), mirror));
+    }
+    for group in view.seen.borrow_mut().groups.values_mut() {
+        if let Some(progress) = group.acceptable_progress.take() {
+            changes.push(Note::Moved(&view.name, &group.group).set(progress));
+            group.state = "moved".to_owned();
+            group.problem = None;
+        }
+    }
+    notes::store(broker, changes).await
+}
