@@ -294,7 +294,8 @@ impl PartitionLog {
         *self.inner.config.borrow_mut() = config;
     }
 
-    /// A mirror does not roll small segments by the time of old batches.
+    /// A mirror does not roll small segments by the time of old batches, except for its last one.
+    /// So its history does not stay in the active segment, which is never compacted.
     pub fn set_mirror(&self, is_mirror: bool) {
         self.inner.is_mirror.set(is_mirror);
     }

@@ -306,8 +306,8 @@ pub(super) type Reader = Rc<dyn EntryReader>;
 /// The inputs of a plan besides the state.
 pub(super) struct PlanInput<'a> {
     pub config: &'a SegmentConfig,
-    /// See [`crate::PartitionLog::set_mirror`].
-    pub is_mirror: bool,
+    /// For a mirror: the end of its last known batch. See [`crate::PartitionLog::set_mirror`].
+    pub mirror_end: Option<Offset>,
     pub now_ms: i64,
     /// For the jitter of new segments.
     pub random: u64,

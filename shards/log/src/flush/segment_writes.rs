@@ -92,7 +92,7 @@ fn plan_step(partition: &PartitionInner, progress: &mut Progress) -> Vec<Segment
     let shard = &context.shard;
     let input = PlanInput {
         config: &config,
-        is_mirror: partition.is_mirror.get(),
+        mirror_end: partition.is_mirror.get().then(|| partition.state.borrow().next_offset),
         now_ms: shard.wall_ms(),
         random: shard.random(),
     };

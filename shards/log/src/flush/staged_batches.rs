@@ -147,7 +147,7 @@ impl PartitionLog {
         let inner = &self.inner;
         let now_ms = inner.context.shard.wall_ms();
         inner.asked.set(Some((next.index, now_ms)));
-        let at = inner.with_input(now_ms, |state, input| {
+        let at = inner.with_input(next, now_ms, |state, input| {
             let cursor = state.place_before(next.index, before, input)?;
             Some(state.positions.peek(&cursor, next, input))
         });
@@ -169,7 +169,7 @@ impl PartitionLog {
         // A moment later, a batch without timestamps might begin a segment that has no room yet.
         let asked = inner.asked.take().filter(|(index, _)| *index == next.index);
         let now_ms = asked.map_or_else(|| inner.context.shard.wall_ms(), |(_, now_ms)| now_ms);
-        let at = inner.with_input(now_ms, |state, input| {
+        let at = inner.with_input(next, now_ms, |state, input| {
             let mut cursor = state.place_before(next.index, before, input)?;
             let at = state.positions.step(&mut cursor, next, input);
             state.positions.cursor = Some(cursor);
@@ -233,13 +233,14 @@ impl PartitionLog {
 impl PartitionInner {
     fn with_input<T>(
         &self,
+        next: &Upcoming,
         now_ms: i64,
         act: impl FnOnce(&mut crate::state::LogState, &PlanInput<'_>) -> T,
     ) -> T {
         let config = self.config.borrow();
         let input = PlanInput {
             config: &config,
-            is_mirror: self.is_mirror.get(),
+            mirror_end: self.is_mirror.get().then_some(next.base_offset),
             now_ms,
             random: self.context.shard.random(),
         };

@@ -234,7 +234,8 @@ impl BatchPositions {
             Some(pin) if pin.at.segment <= batch.base_offset => pin.at.segment == batch.base_offset,
             _ => {
                 let mut next = batch.next(input.now_ms);
-                if input.is_mirror && is_sparse_history(open, &next, input.now_ms) {
+                let is_followed = input.mirror_end > Some(next.next_offset);
+                if is_followed && is_sparse_history(open, &next, input.now_ms) {
                     next.timestamp = open.first_timestamp;
                 }
                 must_roll(input.config, open, &next)
@@ -266,7 +267,7 @@ mod tests {
     }
 
     fn input(config: &SegmentConfig) -> PlanInput<'_> {
-        PlanInput { config, is_mirror: false, now_ms: 7, random: 0 }
+        PlanInput { config, mirror_end: None, now_ms: 7, random: 0 }
     }
 
     /// A batch of one record whose index is its offset + 10.
