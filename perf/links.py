@@ -3,6 +3,7 @@
 
     perf/links.py BINARY catch-up KAFKA_LIB   a backlog in Apache Kafka, in turns with MirrorMaker 2, which Maven fetches
     perf/links.py BINARY promotion            a planned and a forced promotion of 1,000 partitions on three nodes
+    perf/links.py BINARY idle                 the TCP payload for 1,000 idle partitions, in 1 to 1,000 topics; needs ss
     perf/links.py BINARY distant              one partition over a round trip of 80 ms, and a failback; needs root and /dev/net/tun
 
 KAFKA_LIB is a directory with the jars of Kafka 4.1.1, such as the one that perf/run fills. SCALE=0.01 shrinks all sizes, to try the script.
@@ -13,6 +14,7 @@ import contextlib
 import ctypes
 import json
 import os
+import re
 import signal
 import socket
 import statistics
@@ -29,6 +31,7 @@ SCALE = float(os.environ.get("SCALE", "1"))
 RECORD = b"x" * 1024 + b"\n"
 RECORDS_PER_MB = 1024
 BACKLOG_MB = int(700 * SCALE)
+IDLE_SECONDS = 60
 WARM_UP_TURNS, TURNS = 2, 3
 STEADY_MB_PER_SECOND, STEADY_SECONDS = 20 * SCALE, 40
 MIRROR_MAKER_PROPERTIES = f"""clusters=old,new
@@ -184,6 +187,25 @@ def promotion(lab: Lab) -> None:
         print(f"{topic} promotion of {partitions:,} partitions: {seconds:.1f} s")
 
 
+def idle(lab: Lab) -> None:
+    def carried() -> int:
+        sockets = subprocess.check_output(["ss", "-tin", f"sport = :{PORT}"], text=True)
+        return sum(map(int, re.findall(r"bytes_(?:acked|received):(\d+)", sockets)))
+
+    source, target = single(lab, 0), single(lab, 1)
+    for count in (1, 100, 1000):
+        names = " ".join(f"topic-{count}-{number}" for number in range(count))
+        source.run(f"topic create {names} --partitions {1000 // count}")
+        target.link(source)
+        wait_until(lambda: sum(int(str(it["partitions"])) for it in mirrors(target) if it["lag"] == 0) == 1000)
+        time.sleep(20)
+        before = carried()
+        time.sleep(IDLE_SECONDS)
+        print(f"1,000 idle partitions in {count:,} topics: {(carried() - before) / IDLE_SECONDS / 1000:.1f} KB/s")
+        for broker in (source, target):
+            broker.run(f"topic delete {names} --yes")
+
+
 def mirrors(target: Broker) -> list[dict[str, object]]:
     status = subprocess.run(target.command("link status --output json"), capture_output=True, check=False)
     return list(json.loads(status.stdout)["links"][0]["mirrors"])
@@ -265,6 +287,8 @@ def main() -> None:
                 catch_up(Lab(binary, stack), kafka_lib)
             case [binary, "promotion"]:
                 promotion(Lab(binary, stack))
+            case [binary, "idle"]:
+                idle(Lab(binary, stack))
             case [binary, "distant"]:
                 distant(Lab(binary, stack))
             case _:
