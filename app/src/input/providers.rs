@@ -37,7 +37,8 @@ fn lookup(variable: &str, all: &[Property], directory: &Path) -> Option<Result<S
             text::read(&path.join(key)).map(|it| Some(it.trim_end_matches(['\r', '\n']).into()))
         }
         "env" | "EnvVarConfigProvider" => Ok(std::env::var(key).ok()),
-        _ => return Some(Err(format!("{} is not supported; use file, dir or env", class?))),
+        _ if class.is_none() && !name.contains(':') => return None,
+        other => return Some(Err(format!("{other} is not supported; use file, dir or env"))),
     };
     Some(found.map_err(|it| it.to_string()).and_then(|it| it.ok_or(format!("{key} is not set"))))
 }
@@ -62,7 +63,7 @@ mod tests {
         assert_eq!(resolve("${dir:.:secrets}").unwrap(), "key = s3cret");
         assert_eq!(resolve("${env:PATH}").ok(), std::env::var("PATH").ok());
         assert_eq!(resolve("a${b}${c:d}${").unwrap(), "a${b}${c:d}${");
-        for wrong in ["${file:secrets:other}", "${file:gone:key}", "${v:a:b}"] {
+        for wrong in ["${file:secrets:other}", "${file:gone:key}", "${v:a}", "${vault:a:b}"] {
             assert!(resolve(wrong).unwrap_err().contains(wrong));
         }
     }

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct AllLinks {
     pub links: Vec<LinkStatus>,
+    /// After a deletion: the problems that the link still had.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -92,9 +95,9 @@ pub struct GroupStatus {
     /// Those in which it has offsets, if they are known.
     #[serde(skip)]
     pub(crate) topics: BTreeSet<String>,
-    /// In a conflict that an acknowledgement ends: the sum of its offsets in the source.
+    /// In a conflict that an acknowledgement ends: the new value of its note.
     #[serde(skip)]
-    pub(crate) acceptable_progress: Option<i64>,
+    pub(crate) acceptance: Option<String>,
 }
 
 /// `POST /links/create`.

@@ -9,6 +9,8 @@ use shards::api::Admin;
 use shards::metadata::{AlteredResource, Command, ConfigChange, ConfigResource, Image, Mirror};
 use shards::Broker;
 
+use crate::documents::GroupStatus;
+
 const RESOURCE: ConfigResource = ConfigResource::Group(String::new());
 const CHANGES_AT_ONCE: usize = 100;
 
@@ -21,10 +23,12 @@ pub(crate) enum Note<'a> {
     Begun(&'a Mirror),
     /// When an operator has accepted that it may lack tombstones.
     AcceptedDoubt(&'a Mirror),
-    /// The number of offsets that only the source had at the last acknowledgement.
+    /// The number of offsets that only the source had at the last acknowledgement, and its topic id.
     AcceptedWrites(&'a Mirror),
-    /// For a link and a group: the sum of its offsets in the source when it began to run here.
+    /// For a link and a group: a summary of its offsets in the source when it began to run here.
     Moved(&'a str, &'a str),
+    /// For a link and a group: its status, for a controller that cannot reach the source.
+    Conflict(&'a str, &'a str),
     SyncsAcls(&'a str),
 }
 
@@ -57,9 +61,17 @@ impl Note<'_> {
             Note::AcceptedDoubt(mirror) => of("accepted-doubt", mirror),
             Note::AcceptedWrites(mirror) => of("accepted-writes", mirror),
             Note::Moved(link, group) => format!("{link} moved {group:.1000}"),
+            Note::Conflict(link, group) => format!("{link} conflict {group:.1000}"),
             Note::SyncsAcls(link) => format!("{link} syncs-acls"),
         }
     }
+}
+
+pub(crate) fn conflicts(image: &Image, link: &str) -> Vec<GroupStatus> {
+    let prefix = Note::Conflict(link, "").key();
+    let notes = image.configs(&RESOURCE).into_iter().flat_map(|it| it.iter());
+    let own = notes.filter(|(key, _)| key.starts_with(&prefix));
+    own.filter_map(|(_, value)| serde_json::from_str(value).ok()).collect()
 }
 
 /// Commits those that change anything.

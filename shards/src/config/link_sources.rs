@@ -9,4 +9,9 @@ pub trait LinkSources: std::fmt::Debug + Send + Sync {
     /// May block. It is called for each new session, so a changed password needs no restart. The name consists of
     /// letters, digits, `-` and `_`.
     fn load(&self, link: &str) -> Result<LinkSource, String>;
+
+    /// May block. Names the settings that have no effect.
+    fn warnings(&self, _link: &str) -> Vec<String> {
+        Vec::new()
+    }
 }

@@ -13,7 +13,7 @@ use client::Error;
 use net::text::counted;
 use net::ErrorCode;
 use serde_json::json;
-use shards::metadata::access::Host;
+use shards::metadata::access::{Host, Operation};
 
 use super::{sources, switch};
 use crate::cli::client::connect::{in_session, Session};
@@ -108,6 +108,12 @@ async fn copy_acls(
     if !wanted.is_empty() {
         let known = acls::list(target).await?;
         wanted.retain(|acl| known.binary_search(acl).is_err());
+    }
+    let is_seal = |it: &&Acl| {
+        (it.permission, it.operation, &*it.principal) == (DENY, Operation::Write as i8, "User:*")
+    };
+    for Acl { name, .. } in wanted.iter().filter(is_seal) {
+        note(&plain(&format!("warning: a copied ACL denies all writes to `{name}`; if it only seals the source, delete it here")));
     }
     if is_dry {
         return Ok(wanted.len());

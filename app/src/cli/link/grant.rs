@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin::acls::{self, Acl, ALLOW, LITERAL};
 use clap::{Arg, ArgMatches, Command};
-use client::Cluster;
 use net::text::counted;
 use net::ErrorCode;
 use serde_json::json;
@@ -22,6 +22,8 @@ use crate::cli::client::connect::{in_session, Session};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::input::path;
+
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn command() -> Command {
     let file = Arg::new("source").value_name("FILE").required(true).value_parser(path::parser());
@@ -55,6 +57,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         for some in wanted.chunks(super::access::ACLS_AT_ONCE).filter(|_| !is_dry) {
             acls::create(&admin, some).await?.into_iter().collect::<Result<(), _>>()?;
         }
+        if !is_dry {
+            confirm(&admin, &link).await?;
+        }
         let is_closed = is_closed[0] || has_wildcard(&known, Resource::Topic);
         Ok((if is_closed { "closed" } else { "open" }, wanted.len()))
     })?;
@@ -85,6 +90,26 @@ async fn is_closed(admin: &Session, link: &Session, known: &[Acl]) -> Result<[bo
         admin::groups::is_denied(link, name).await?,
         cluster == Some(ErrorCode::ClusterAuthorizationFailed),
     ])
+}
+
+/// A link cannot report a topic that the source hides from it.
+async fn confirm(admin: &Session, link: &Session) -> Result<(), Failure> {
+    let deadline = link.shard().now() + PROPAGATION_TIMEOUT;
+    loop {
+        let all = admin.metadata(None, false).await?.topics.into_iter().filter_map(|it| it.name);
+        let visible = link.metadata(None, false).await?.topics.into_iter().filter_map(|it| it.name);
+        let hidden = &BTreeSet::from_iter(all) - &BTreeSet::from_iter(visible);
+        let Some(topic) = hidden.first() else { return Ok(()) };
+        if link.shard().now() >= deadline {
+            let message = format!(
+                "the ACLs exist, but the file's user cannot see topic {:?}",
+                topic.as_str()
+            );
+            let hint = "check that --principal names that user, and that no ACL denies it";
+            return Err(Failure::new(Exit::Failed, message).hint(hint));
+        }
+        link.shard().sleep(super::RETRY_PAUSE).await;
+    }
 }
 
 fn has_wildcard(known: &[Acl], resource: Resource) -> bool {

@@ -65,7 +65,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("pause", matches)) => change(matches, "pause", "is paused"),
         Some(("resume", matches)) => change(matches, "resume", "is running"),
         Some(("promote", matches)) => promote::run(matches),
-        Some(("delete", matches)) => delete(matches),
+        Some(("delete", matches)) => change(matches, "delete", "is deleted"),
         Some(("copy-access", matches)) => access::run(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }
@@ -118,26 +118,10 @@ async fn ask<T: DeserializeOwned>(
     }
 }
 
-/// Nothing reports the link's losses and conflicts afterwards, so this repeats them.
-fn delete(matches: &ArgMatches) -> Result<(), Failure> {
-    let path = path("status", &[("name", Some(name(matches)))]);
-    let before = on_shard(async move |shard| ask::<AllLinks>(&shard, "GET", &path).await)?;
-    change(matches, "delete", "is deleted")?;
-    for link in &before.links {
-        let topics = link.mirrors.iter().map(|it| ("topic", &it.topic, &it.problem));
-        let groups = link.groups.iter().map(|it| ("group", &it.group, &it.problem));
-        for (kind, name, problem) in topics.chain(groups) {
-            if let Some(problem) = problem {
-                note(&plain(&format!("warning: {kind} {name} still had a problem: {problem}")));
-            }
-        }
-    }
-    Ok(())
-}
-
 fn change(matches: &ArgMatches, verb: &str, outcome: &str) -> Result<(), Failure> {
     let path = path(verb, &[("name", Some(name(matches)))]);
     let links = on_shard(async move |shard| ask::<AllLinks>(&shard, "POST", &path).await)?;
     Format::of(matches).show(&format!("link {} {outcome}\n", name(matches)), &json!(links));
+    links.warnings.iter().for_each(|it| note(&plain(&format!("warning: {it}"))));
     Ok(())
 }

@@ -19,6 +19,11 @@ impl LinkSources for SourceFiles {
     fn load(&self, link: &str) -> Result<LinkSource, String> {
         read(&self.0.join(format!("{link}.properties"))).map_err(|failure| failure.message)
     }
+
+    fn warnings(&self, link: &str) -> Vec<String> {
+        let file = self.0.join(format!("{link}.properties"));
+        credentials::Properties::read(&file, &self.0).map(|it| it.warnings()).unwrap_or_default()
+    }
 }
 
 /// A relative path in the file starts at its directory.

@@ -8,11 +8,11 @@ use admin::acls::{ALLOW, PREFIXED};
 use net::text::counted;
 use net::ErrorCode;
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
-use shards::metadata::{Command, Image, Stage};
+use shards::metadata::{is_internal, Command, Image, Stage};
 use shards::Broker;
 
 use crate::notes::{self, Note};
-use crate::source::Source;
+use crate::source::{Described, Source};
 
 const CHANGES_AT_ONCE: usize = 500;
 
@@ -57,14 +57,32 @@ pub(super) async fn compare(
     Ok(Some(Difference(changes)))
 }
 
-/// As [`compare`], for a link that is to apply the result.
-pub(super) async fn plan(broker: &Broker, source: &Source) -> Result<Difference, String> {
+/// As [`compare`], for a link that is to apply the result. A topic that only this cluster has
+/// keeps the ACLs that protect it.
+pub(super) async fn plan(
+    broker: &Broker,
+    source: &Source,
+    described: &Described,
+) -> Result<Difference, String> {
     broker.options().security.has_acls.then_some(()).ok_or("set acls_enabled in this cluster")?;
-    compare(broker, source).await?.ok_or_else(|| "the source has no authorizer".to_owned())
+    let mut difference = compare(broker, source).await?.ok_or("the source has no authorizer")?;
+    let image = broker.image();
+    let mut own = Vec::from_iter(image.topics().map(|it| &*it.name));
+    own.retain(|it| !is_internal(it) && !described.topics.contains_key(*it));
+    let is_kept =
+        |acl: &Acl| protects_topics(broker, acl) && own.iter().any(|it| acl.applies_to(it));
+    difference.0.retain(|it| !matches!(it, Change::RemoveAcl(acl) if is_kept(acl)));
+    Ok(difference)
 }
 
-/// The warning of a link that does not sync them.
-pub(super) async fn warning(broker: &Broker, source: &Source) -> Option<String> {
+/// In an open cluster, an Allow denies all other users.
+fn protects_topics(broker: &Broker, acl: &Acl) -> bool {
+    acl.resource == Resource::Topic
+        && (!acl.grant.allows || broker.options().security.allows_without_acl)
+}
+
+/// Names a difference.
+pub(super) async fn warning(broker: &Broker, source: &Source, link: &str) -> Option<String> {
     let Difference(changes) = match compare(broker, source).await {
         Ok(difference) => difference?,
         Err(why) => return Some(format!("the ACLs cannot be compared: {why}")),
@@ -82,24 +100,36 @@ pub(super) async fn warning(broker: &Broker, source: &Source) -> Option<String> 
         }
         _ => return None,
     };
-    Some(format!("{example}: run `link copy-access`, or create the link with --sync-acls"))
+    // `copy-access` would copy the seals too.
+    let advice = match has_promoted(&broker.image(), link) {
+        true => "add those that should apply here with `acl create`",
+        false => "run `link copy-access`, or create the link with --sync-acls",
+    };
+    Some(format!("{example}: {advice}"))
 }
 
-/// After a promotion it changes nothing, and fails if a Deny is missing.
-pub(super) async fn sync(broker: &Broker, source: &Source, link: &str) -> Result<(), String> {
-    let Difference(changes) = plan(broker, source).await?;
-    let lacks_deny = matches!(changes.first(), Some(Change::AddAcl(it)) if !it.grant.allows);
-    if lacks_deny && has_promoted(&broker.image(), link) {
-        return Err("that has ended with the first promotion; run `link copy-access`".to_owned());
-    }
+/// After a promotion it changes nothing, and returns the missing ACLs that protect topics.
+pub(super) async fn sync(
+    broker: &Broker,
+    source: &Source,
+    link: &str,
+    described: &Described,
+) -> Result<Vec<Acl>, String> {
+    let Difference(changes) = plan(broker, source, described).await?;
+    let mut missing = Vec::new();
     for some in changes.chunks(CHANGES_AT_ONCE) {
         // A slow source may respond after a forced promotion.
         if are_synced(&broker.image(), link) {
             notes::commit(broker, Command::ChangeAccess { changes: some.to_vec() }).await?;
             tracing::info!("link {link}: {} synced", counted(some.len(), "ACL"));
+            continue;
         }
+        missing.extend(some.iter().filter_map(|change| match change {
+            Change::AddAcl(acl) if protects_topics(broker, acl) => Some(acl.clone()),
+            _ => None,
+        }));
     }
-    Ok(())
+    Ok(missing)
 }
 
 impl Difference {

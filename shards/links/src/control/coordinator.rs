@@ -19,6 +19,9 @@ pub(super) struct Copy {
     /// The controller knows [`Outcome::Behind`].
     #[serde(default)]
     pub compares: bool,
+    /// The controller asks for [`Outcome::Stored`].
+    #[serde(default)]
+    pub counts: bool,
     pub positions: Vec<Position>,
 }
 
@@ -37,6 +40,8 @@ pub(super) struct Position {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Outcome {
     Taken,
+    /// The same, with the number of offsets that the group has here for each topic.
+    Stored(Vec<(String, usize)>),
     /// The group has members or offsets of its own here.
     InUse,
     /// The same, and one of its offsets here is missing or lower.
@@ -49,6 +54,10 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
     let (home, copies) =
         (partition.borrow().identity().partition, calls::decode::<Vec<Copy>>(rest)?);
     let one = async |copy: Copy| match store(broker, home, &copy).await {
+        Ok(true) if copy.counts => {
+            let topics = own_offsets(broker, home, &copy).into_iter();
+            Outcome::Stored(topics.map(|(topic, offsets)| (topic, offsets.len())).collect())
+        }
         Ok(true) => Outcome::Taken,
         Ok(false) | Err(GroupError::NonEmptyGroup)
             if copy.compares && is_behind(broker, home, &copy) =>
@@ -64,9 +73,13 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
     Some(calls::encode(&rt::join_all(copies.into_iter().map(one)).await))
 }
 
-fn is_behind(broker: &Broker, home: i32, copy: &Copy) -> bool {
+fn own_offsets(broker: &Broker, home: i32, copy: &Copy) -> Vec<(String, Vec<(i32, i64)>)> {
     let group = broker.coordinators().portrait(home, &copy.group).ok().flatten();
-    let topics = group.map(|it| it.overview.offsets).unwrap_or_default();
+    group.map(|it| it.overview.offsets).unwrap_or_default()
+}
+
+fn is_behind(broker: &Broker, home: i32, copy: &Copy) -> bool {
+    let topics = own_offsets(broker, home, copy);
     copy.positions.iter().any(|position| {
         let mut offsets = topics.iter().filter(|it| it.0 == position.topic).flat_map(|it| &it.1);
         offsets.find(|it| it.0 == position.partition).map_or(0, |it| it.1) < position.offset

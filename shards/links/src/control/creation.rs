@@ -52,13 +52,16 @@ pub(super) async fn order(broker: &Broker, order: &Order) -> Result<Plan, Refusa
         skipped: skipped.into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect(),
         source_cluster_id: described.cluster_id.clone(),
         adopted: adopted.iter().map(|mirror| mirror.name.to_string()).collect(),
-        warnings: Vec::from_iter(
-            check_acls(broker, &source, name, syncs_acls).await.map_err(never)?,
-        ),
         syncs_acls,
         ..Plan::default()
     };
     let survey = Survey { broker, source: &source, name, link: &link, described: &described };
+    plan.warnings.extend(check_acls(&survey, syncs_acls).await.map_err(never)?);
+    if syncs_acls && broker.options().security.allows_without_acl {
+        let warning = "everyone may use a mirror without ACLs here: unless the source has \
+                       allow.everyone.if.no.acl.found too, switch it off";
+        plan.warnings.push(warning.to_owned());
+    }
     survey.complete(&mut plan, &configs).await;
     if !is_dry {
         store(broker, (name, link), &adopted, syncs_acls).await.map_err(|why| (503, why))?;
@@ -78,6 +81,8 @@ async fn store(
     let first_producer_id =
         (1 + broker.shard().random() % PRODUCER_ID_BLOCKS) as i64 * LINKED_PRODUCER_IDS;
     submit(broker, LinkStep::Put { name: name.to_owned(), link, first_producer_id }).await?;
+    // The deletion of another link may have pruned it.
+    notes::store(broker, Vec::from_iter(syncs_acls.then(|| note.set(true)))).await?;
     for some in adopted.chunks(100) {
         submit(broker, LinkStep::Adopt(some.to_vec())).await?;
     }
@@ -85,12 +90,8 @@ async fn store(
 }
 
 /// Returns a warning.
-async fn check_acls(
-    broker: &Broker,
-    source: &Source,
-    name: &str,
-    syncs: bool,
-) -> Result<Option<String>, String> {
+async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Option<String>, String> {
+    let Survey { broker, source, name, described, .. } = *survey;
     let image = broker.image();
     let syncing = image.links().by_name.keys().find(|it| acls::are_synced(&image, it));
     match (syncing, syncs) {
@@ -98,14 +99,14 @@ async fn check_acls(
             Err(format!("link {other} syncs the ACLs, and only one link can"))
         }
         (_, true) if acls::has_promoted(&image, name) => {
-            Err("--sync-acls ends with the first promotion: use `link copy-access`".to_owned())
+            Err("--sync-acls ends with the first promotion: leave it out".to_owned())
         }
         (Some(own), false) if **own == *name => {
             Ok(Some("without --sync-acls, the ACLs are no longer synced".to_owned()))
         }
-        (_, false) => Ok(acls::warning(broker, source).await),
+        (_, false) => Ok(acls::warning(broker, source, name).await),
         (_, true) => {
-            let planned = acls::plan(broker, source).await;
+            let planned = acls::plan(broker, source, described).await;
             let count =
                 planned.map_err(|why| format!("--sync-acls is not possible: {why}"))?.deletions();
             Ok((count > 0).then(|| {

@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use shards::api::topics::mirrors::ensure_coordinators;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
-use shards::metadata::{ConfigChange, ConfigResource, Image, Link, Mirror, Stage};
+use shards::metadata::{ConfigChange, ConfigResource, Link, Mirror, Stage};
 use shards::shard::leader_calls::{ask, home_of};
 use shards::Broker;
 
 use super::coordinator::{Copy, Outcome, Position};
-use super::reports_of;
 use super::source_groups::{self, SourceGroup};
+use super::{conflicts, reports_of};
 use crate::calls;
 use crate::copy::report::Reports;
 use crate::documents::GroupStatus;
-use crate::notes::{self, Note};
-use crate::source::{refusal, shortened, Described, Source};
+use crate::notes;
+use crate::source::{refusal, Described, Source};
 
 /// In one call to a coordinator.
 const OFFSETS_AT_ONCE: usize = 1000;
@@ -85,7 +85,7 @@ pub(super) async fn copy(
         if !group.is_affected(is_copied, unconfigured.is_some()) {
             continue;
         }
-        let missing = group.missing_topic(described, is_copied);
+        let missing = group.missing_topic(described, is_copied).or(surplus(group, outcome, &ends));
         let is_behind = is_behind(group, &ends);
         let is_whole = missing.is_none() && !is_behind;
         // Only those of a share group decide which records it gets.
@@ -97,12 +97,11 @@ pub(super) async fn copy(
             checked_ms,
             missing: missing.or(unconfigured),
             topics: group.offsets.iter().flatten().map(|it| it.topic.clone()).collect(),
-            acceptable_progress: None,
+            acceptance: None,
         };
-        changes.extend(
-            outcome
-                .and_then(|it| compare(&broker.image(), name, group, (it, is_whole), &mut status)),
-        );
+        changes.extend(outcome.and_then(|it| {
+            conflicts::compare(&broker.image(), name, group, (it, is_whole), &mut status)
+        }));
         statuses.push(status);
     }
     Ok((statuses, failure.or(notes::store(broker, changes).await.err())))
@@ -122,13 +121,14 @@ fn copies(group: &SourceGroup, ends: &Ends<'_>) -> Vec<Copy> {
             metadata: it.metadata.clone(),
         })
     }));
-    let copy = |some: &[Position]| Copy {
+    let copy = |(at, some): (usize, &[Position])| Copy {
+        counts: at == 0 && !group.is_share,
         group: group.name.clone(),
         is_share: group.is_share,
         compares: true,
         positions: some.to_vec(),
     };
-    positions.chunks(OFFSETS_AT_ONCE / 10).map(copy).collect()
+    positions.chunks(OFFSETS_AT_ONCE / 10).enumerate().map(copy).collect()
 }
 
 /// Returns why one is missing. A group that runs here keeps its own.
@@ -141,7 +141,7 @@ async fn copy_configs(
     let resource = ConfigResource::Group(group.name.clone());
     let own = broker.image().configs(&resource).cloned().unwrap_or_default();
     wanted.retain(|key, value| match outcome {
-        Some(Outcome::Taken) => own.get(key) != Some(value),
+        Some(Outcome::Taken | Outcome::Stored(_)) => own.get(key) != Some(value),
         // It has no start offset yet, and this decides where it will begin.
         None => !own.contains_key(key) && group.offsets.as_ref().is_ok_and(Vec::is_empty),
         Some(_) => false,
@@ -169,46 +169,15 @@ fn state(group: &SourceGroup, is_complete: bool, is_behind: bool) -> &'static st
     }
 }
 
-/// Adds our side to the status, and returns the group's new note. The outcome proves little
-/// unless it `is_whole`: it covers all offsets of the source, and none was lowered.
-fn compare(
-    image: &Image,
-    link: &str,
-    group: &SourceGroup,
-    (outcome, is_whole): (&Outcome, bool),
-    status: &mut GroupStatus,
-) -> Option<ConfigChange> {
-    let note = Note::Moved(link, &group.name);
-    let progress = group.progress();
-    let at_move = note.number(image);
-    let conflict = match (outcome, at_move) {
-        (Outcome::Taken, _) => return is_whole.then(|| note.removal()),
-        (Outcome::Failed(why), _) => {
-            status.state = "failed".to_owned();
-            status.problem = Some(shortened(why));
-            return None;
-        }
-        _ if group.has_members => Some("it has members in the source"),
-        (_, Some(at_move)) if progress > at_move => Some("it has continued in the source since"),
-        // Once it has moved, an operator may rewind it.
-        (Outcome::Behind, None) => Some("the source has higher ones"),
-        _ => None,
-    };
-    status.state = conflict.map_or("moved", |_| "conflict").to_owned();
-    status.acceptable_progress = conflict.and((!group.has_members).then_some(progress));
-    status.problem = conflict.map(|what| {
-        format!(
-            "it has members or offsets of its own here, but {what}. To continue at the source's offsets, stop it \
-             here and run `group delete` here. To keep these, stop it there and run `link acknowledge {link}`"
-        )
-    });
-    match at_move {
-        // The sum falls when the source deletes a topic.
-        Some(at_move) => is_whole.then(|| note.set(at_move.min(progress))),
-        None if is_whole && *outcome == Outcome::InUse => Some(note.set(progress)),
-        // It runs on both sides, so the conflict must outlast its members in the source.
-        None => group.has_members.then(|| note.set(-1)),
-    }
+/// A trial, or a reset in the source, can leave offsets here that the source does not have.
+fn surplus(group: &SourceGroup, outcome: Option<&Outcome>, ends: &Ends<'_>) -> Option<String> {
+    let Outcome::Stored(own) = outcome? else { return None };
+    let theirs =
+        client::metadata::grouped(group.offsets.iter().flatten().map(|it| (&it.topic, ())));
+    let (topic, _) = own.iter().find(|(topic, count)| {
+        ends.contains_key(&**topic) && *count > theirs.get(topic).map_or(0, Vec::len)
+    })?;
+    Some(format!("it has offsets of {topic} only here: `group delete` here takes the source's"))
 }
 
 /// Each copy has a number, which its outcome gets too.

@@ -6,7 +6,7 @@
 use shards::metadata::{ConfigChange, Image, Mirror, Stage};
 use shards::Broker;
 
-use super::{status, Seen, View};
+use super::{conflicts, status, Seen, View};
 use crate::notes::{self, Note};
 
 const DOUBT: &str =
@@ -23,21 +23,24 @@ pub(super) fn unacknowledged(broker: &Broker, seen: &Seen, mirror: &Mirror) -> O
     late_writes(&image, seen, mirror).map(|it| it.1).or(noted.map(str::to_owned))
 }
 
-/// The number of offsets that only the source of a promoted topic has, and their description.
-fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(i64, String)> {
+/// For the offsets that only the source of a promoted topic has: the note that accepts them, and
+/// their description.
+fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(String, String)> {
     let source = seen.sources.get(&mirror.topic).filter(|_| mirror.stage == Stage::Promoted)?;
     let mut late = source.offsets.iter().enumerate().filter_map(|(number, end)| {
-        let copied = mirror.ends.get(number).filter(|_| !source.is_recreated).map_or(0, |it| *it);
+        let copied =
+            mirror.ends.get(number).filter(|_| source.recreated.is_none()).map_or(0, |it| *it);
         Some((number, copied, end.filter(|it| *it > copied)?))
     });
     let count = late.clone().map(|(_, first, end)| end - first).fold(0, i64::saturating_add);
     let (number, first, end) = late.next()?;
     let text = format!(
-        "the source has records that were not copied, such as the offsets {first} to {} of partition {number}: \
-         stop their producer, and save them with `consume`",
+        "the source has records that were not copied, such as the offsets {first} to {} of partition {number} \
+         ({count} in all): stop their producer, and save them with `consume`",
         end - 1
     );
-    (Note::AcceptedWrites(mirror).number(image) != Some(count)).then_some((count, text))
+    let note = format!("{count} {}", source.recreated.unwrap_or(mirror.source).0);
+    (Note::AcceptedWrites(mirror).read(image) != Some(&note)).then_some((note, text))
 }
 
 /// What the next controller must know about this mirror.
@@ -70,12 +73,6 @@ pub(super) async fn acknowledge(broker: &Broker, view: &View) -> Result<(), Stri
     for mirror in broker.image().links().of(&view.name) {
         changes.extend(acceptance(broker, &view.seen.borrow(), mirror));
     }
-    for group in view.seen.borrow_mut().groups.values_mut() {
-        if let Some(progress) = group.acceptable_progress.take() {
-            changes.push(Note::Moved(&view.name, &group.group).set(progress));
-            group.state = "moved".to_owned();
-            group.problem = None;
-        }
-    }
+    changes.extend(conflicts::acceptance(&view.name, &mut view.seen.borrow_mut()));
     notes::store(broker, changes).await
 }

@@ -5,6 +5,7 @@
 //! is in `__meta`, and each update names the attempt that it has seen.
 
 mod acls;
+mod conflicts;
 pub(crate) mod coordinator;
 mod creation;
 mod groups;
@@ -57,6 +58,8 @@ struct Seen {
     sources: BTreeMap<TopicId, Ends>,
     groups: BTreeMap<String, GroupStatus>,
     reports: Reports,
+    /// A deletion waits for a full pass that begins after this time.
+    awaited_since: Option<Instant>,
     /// Of the last pass.
     described: Option<Described>,
     warnings: Vec<String>,
@@ -86,8 +89,10 @@ struct Ends {
     outdated_acceptance: Option<i64>,
     /// The measurements in a row that have failed although the topic exists.
     failures: u32,
-    /// After a promotion: they belong to a new topic of the same name.
-    is_recreated: bool,
+    /// After a promotion: the new topic of the same name, to which they belong.
+    recreated: Option<TopicId>,
+    /// When its configurations were copied.
+    configured_at: Option<Instant>,
     /// By partition: our end, and for how many measurements it has stayed behind without moving.
     stalls: Vec<(Option<i64>, u32)>,
 }
@@ -147,7 +152,11 @@ async fn publish_problems(broker: &Broker, views: impl Iterator<Item = &Rc<View>
 
 impl View {
     fn of(broker: &Broker, name: &Arc<str>) -> Rc<View> {
-        let new = || Rc::new(View { name: name.clone(), seen: RefCell::default() });
+        let new = || {
+            let noted = crate::notes::conflicts(&broker.image(), name).into_iter();
+            let groups = noted.map(|it| (it.group.clone(), it)).collect();
+            Rc::new(View { name: name.clone(), seen: Seen { groups, ..Seen::default() }.into() })
+        };
         Links::of(broker).views.borrow_mut().entry(name.clone()).or_insert_with(new).clone()
     }
 }

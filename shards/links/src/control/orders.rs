@@ -1,13 +1,17 @@
 //! Carries out the requests of operators, on the controller.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use shards::metadata::LinkStep;
 use shards::Broker;
 
-use super::{creation, losses, promotion, status, submit, View};
+use super::{creation, losses, promotion, status, submit, View, PAUSE};
 use crate::copy::report::gather;
 use crate::documents::{AllLinks, LinkStatus};
 use crate::http::{Order, Refusal, Verb};
+
+const LAST_PASS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the JSON of the response.
 pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, Refusal> {
@@ -21,13 +25,17 @@ pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, 
     if order.verb == Verb::Status && order.text("name").is_none() {
         let views = Vec::from_iter(image.links().by_name.keys().map(|name| View::of(broker, name)));
         let links = rt::join_all(views.iter().map(|view| describe(broker, view))).await;
-        return Ok(json(AllLinks { links: links.into_iter().flatten().collect() }));
+        return Ok(json(AllLinks {
+            links: links.into_iter().flatten().collect(),
+            warnings: Vec::new(),
+        }));
     }
     let name = order.name()?.to_owned();
     let Some((key, link)) = image.links().by_name.get_key_value(&*name) else {
         return Err((409, format!("there is no link {name}; `link status` lists the links")));
     };
     let view = View::of(broker, key);
+    let mut warnings = Vec::new();
     let step = match order.verb {
         Verb::Promote => return promotion::order(broker, &view, link, order).await.map(json),
         Verb::Pause | Verb::Resume => {
@@ -41,7 +49,10 @@ pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, 
                     format!("link {name} still copies topics, such as {}: {remedy}", mirror.name),
                 ));
             }
-            None => Some(LinkStep::Delete { name: name.clone() }),
+            None => {
+                warnings = last_problems(broker, &view, link.is_paused).await;
+                Some(LinkStep::Delete { name: name.clone() })
+            }
         },
         Verb::Acknowledge => {
             losses::acknowledge(broker, &view).await.map(|()| None).map_err(|why| (503, why))?
@@ -53,7 +64,30 @@ pub(crate) async fn carry_out(broker: &Broker, order: &Order) -> Result<String, 
         // If this fails, the next creation does it.
         let _ = crate::notes::prune(broker).await;
     }
-    Ok(json(AllLinks { links: describe(broker, &view).await.into_iter().collect() }))
+    Ok(json(AllLinks { links: describe(broker, &view).await.into_iter().collect(), warnings }))
+}
+
+/// Has the offsets copied and the ends compared once more, since nothing does so after a deletion.
+async fn last_problems(broker: &Broker, view: &View, is_paused: bool) -> Vec<String> {
+    let (shard, began) = (broker.shard(), broker.shard().now());
+    let is_awaited = || view.seen.borrow().awaited_since.is_some();
+    view.seen.borrow_mut().awaited_since = Some(began);
+    while !is_paused && is_awaited() && shard.now() < began + LAST_PASS_TIMEOUT {
+        shard.sleep(PAUSE).await;
+    }
+    let Some(link) = status::of(broker, view) else { return Vec::new() };
+    let topics = link.mirrors.into_iter().map(|it| ("topic", it.topic, it.problem));
+    let groups = link.groups.into_iter().map(|it| ("group", it.group, it.problem));
+    let text = |(kind, name, problem): (_, _, Option<String>)| {
+        Some(format!("{kind} {name:.250}: {}", problem?))
+    };
+    let is_unchecked = is_awaited() || view.seen.borrow().failure.is_some();
+    let unchecked = "the source was not checked for writes and commits since the last contact";
+    topics
+        .chain(groups)
+        .filter_map(text)
+        .chain(is_unchecked.then(|| unchecked.to_owned()))
+        .collect()
 }
 
 /// With the present reports of the leaders, which a source that hangs would keep from being renewed.

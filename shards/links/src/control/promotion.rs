@@ -80,7 +80,13 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
         view.seen.borrow_mut().reports.extend(reports);
         for mirrors in updates {
             let promoted = mirrors.iter().filter(|it| it.stage == Stage::Promoted).count();
+            // Only this controller may know what a dead source had.
+            let lost =
+                mirrors.iter().filter_map(|it| losses::finding(&image, &view.seen.borrow(), it));
             // After a failure, the next round decides anew.
+            if crate::notes::store(&broker, lost.collect()).await.is_err() {
+                continue;
+            }
             if submit(&broker, LinkStep::Update(mirrors)).await.is_ok() && promoted > 0 {
                 tracing::info!("link {link}: {} promoted", counted(promoted, "topic"));
             }

@@ -184,11 +184,6 @@ impl SourceGroup {
         }
     }
 
-    /// Grows when the group consumes in the source.
-    pub fn progress(&self) -> i64 {
-        self.offsets.iter().flatten().map(|it| it.offset).fold(0, i64::saturating_add)
-    }
-
     /// Whether it may read a copied topic. A share group without start offsets does not say which.
     pub fn is_affected(&self, is_copied: impl Fn(&str) -> bool, lacks_configs: bool) -> bool {
         let Ok(offsets) = &self.offsets else { return true };

@@ -94,7 +94,7 @@ fn of_mirror(
     let partition = |number: usize| {
         let report = reports.get(number).copied().flatten();
         let end = match number < reports.len().max(mirror.ends.len()) {
-            _ if source.is_some_and(|it| it.is_recreated) => Some(0),
+            _ if source.is_some_and(|it| it.recreated.is_some()) => Some(0),
             true => mirror.ends.get(number).copied().or(report.map(|it| it.end)),
             false => Some(0),
         };

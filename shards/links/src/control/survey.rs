@@ -67,6 +67,11 @@ impl Survey<'_> {
         if broker.image().links().by_name.get(name).is_some_and(|it| it.is_paused) {
             plan.warnings.push(format!("the link stays paused until `link resume {name}`"));
         }
+        if let Some(sources) = broker.options().link_sources.clone() {
+            let name = name.to_owned();
+            let warnings = broker.shard().blocking(move || sources.warnings(&name)).await;
+            plan.warnings.extend(warnings.unwrap_or_default());
+        }
         self.check_topics(plan, configs).await;
         self.check_groups(plan).await;
         plan.warnings.extend(self.left_behind());

@@ -25,6 +25,8 @@ const SET_ON_TOPIC: i8 = 1;
 /// The limits of one request or command.
 const TOPICS_AT_ONCE: usize = 50;
 const PARTITIONS_AT_ONCE: usize = 2000;
+/// The configurations of a topic take about 1 KB.
+const IDLE_TOPICS_AT_ONCE: usize = 20;
 /// Kafka before 4.0 allows shorter segments.
 const SEGMENT_MIN_BYTES: i64 = 1 << 20;
 /// Before Kafka 3.6, it limits timestamps in both directions.
@@ -217,26 +219,54 @@ pub(super) async fn follow(
     let refused = BTreeSet::from_iter(image.links().of(&view.name).map(|it| &*it.name));
     new.retain(|(name, _)| !refused.contains(name));
     // A topic must not be readable here before its ACLs have arrived.
-    let mut unsynced = None;
-    let is_due = !new.is_empty() || !acls::has_promoted(&image, &view.name);
-    if is_due && Note::SyncsAcls(&view.name).exists(&image) {
-        unsynced = acls::sync(broker, source, &view.name).await.err();
-        new.retain(|_| unsynced.is_none());
+    let is_synced = acls::are_synced(&image, &view.name);
+    let mut missing = Ok(Vec::new());
+    if is_synced || !new.is_empty() && Note::SyncsAcls(&view.name).exists(&image) {
+        missing = acls::sync(broker, source, &view.name, described).await;
     }
+    let missing = missing.map_err(|why| format!("the ACLs are not synced: {why}"));
+    let mut skipped = BTreeMap::from_iter(new.iter().filter_map(|(name, _)| {
+        let why = match &missing {
+            Ok(acls) => format!(
+                "add its ACL with `acl create`: {}",
+                acls.iter().find(|it| it.applies_to(name))?
+            ),
+            Err(why) => why.clone(),
+        };
+        Some((name.to_string(), shortened(&why)))
+    }));
+    new.retain(|(name, _)| !skipped.contains_key(*name));
     let names = Vec::from_iter(new.iter().map(|(name, _)| *name));
-    let skipped =
-        create(broker, &view.name, (&new, &configs(source, &names, false).await?), false).await;
+    skipped.extend(
+        create(broker, &view.name, (&new, &configs(source, &names, false).await?), false).await,
+    );
     view.seen.borrow_mut().skipped = skipped;
-    let following = image
-        .links()
-        .of(&view.name)
-        .filter(|it| it.stage == Stage::Following && it.stopped.is_none());
-    let outdated =
-        update(broker, source, described, &Vec::from_iter(following.map(|it| &**it))).await?;
-    view.seen.borrow_mut().outdated =
-        outdated.into_iter().map(|(mirror, why)| (mirror.topic, why)).collect();
-    unsynced
-        .map_or(Ok(()), |why| Err(format!("the ACLs are not synced, so new topics wait: {why}")))
+    let (due, began) = (due(&image, view, described), broker.shard().now());
+    let outdated = update(broker, source, described, &due).await?;
+    let mut seen = view.seen.borrow_mut();
+    seen.outdated = outdated.into_iter().map(|(mirror, why)| (mirror.topic, why)).collect();
+    for mirror in due {
+        seen.sources.entry(mirror.topic).and_modify(|it| it.configured_at = Some(began));
+    }
+    missing.err().filter(|_| is_synced).map_or(Ok(()), Err)
+}
+
+/// The mirrors whose configurations are copied in this pass. Idle ones take turns.
+fn due<'a>(image: &'a Image, view: &'a View, described: &Described) -> Vec<&'a Mirror> {
+    let seen = view.seen.borrow();
+    let idle_since = |mirror: &&Mirror| {
+        let ends = seen.sources.get(&mirror.topic)?;
+        let partitions = described.topic(&mirror.name, mirror.source).ok()?.leaders.len();
+        let is_current = partitions == image.topic_by_id(mirror.topic)?.partitions.len()
+            && !seen.outdated.contains_key(&mirror.topic)
+            && ends.goal.is_none();
+        ends.configured_at.filter(|at| is_current && ends.still.is_some_and(|it| it.1 <= *at))
+    };
+    let mut mirrors = Vec::from_iter(image.links().of(&view.name).map(|it| &**it));
+    mirrors.retain(|it| it.stage == Stage::Following && it.stopped.is_none());
+    mirrors.sort_by_cached_key(idle_since);
+    mirrors.truncate(mirrors.partition_point(|it| idle_since(it).is_none()) + IDLE_TOPICS_AT_ONCE);
+    mirrors
 }
 
 /// Adds partitions and copies configurations. Returns the mirrors for which that has failed.

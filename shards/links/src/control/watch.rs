@@ -11,8 +11,8 @@ use shards::Broker;
 
 use super::survey::Survey;
 use super::{
-    acls, groups, losses, promotion, reports_of, submit, tombstones_kept_ms, topics, Ends, View,
-    PAUSE,
+    acls, conflicts, groups, losses, promotion, reports_of, submit, tombstones_kept_ms, topics,
+    Ends, View, PAUSE,
 };
 use crate::copy::report::{gather, Report, Reports};
 use crate::notes::{self, Note};
@@ -21,6 +21,9 @@ use crate::source::{shortened, Described, Source, Trouble};
 const ENDS_INTERVAL: Duration = Duration::from_secs(1);
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 const ACLS_INTERVAL: Duration = Duration::from_secs(15);
+/// Promoted topics have no fetches, so many of them are asked for less often.
+const INTERVAL_PER_PROMOTED: Duration = Duration::from_millis(20);
+const PROMOTED_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// How often `synced_ms` is stored, unless tombstones are kept for less than four times as long.
 const STORED_EVERY_MS: i64 = 600_000;
 const STORED_AT_ONCE: usize = 100;
@@ -33,7 +36,8 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
         shard.sleep(PAUSE).await;
         let Some(link) = broker.image().links().by_name.get(&view.name).cloned() else { continue };
         promotion::check_halted(&broker, &source, &view, &link).await;
-        let is_new = before.replace(link.clone()).is_none_or(|it| it != link);
+        let awaited = view.seen.borrow().awaited_since;
+        let is_new = before.replace(link.clone()).is_none_or(|it| it != link) || awaited.is_some();
         if link.is_paused || (shard.now() < ends_at && !is_new) {
             continue;
         }
@@ -45,6 +49,7 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
             pass_at = if outcome.is_ok() { began + PASS_INTERVAL } else { began };
         }
         let mut seen = view.seen.borrow_mut();
+        seen.awaited_since.take_if(|it| Some(*it) == awaited);
         let since = seen.failure.take().map_or(shard.now(), |(since, _)| since);
         seen.failure = outcome.err().map(|why| (since, why));
     }
@@ -55,22 +60,39 @@ async fn pass(broker: &Broker, source: &Source, view: &View, link: &Link) -> Res
     let followed = topics::follow(broker, source, view, (link, &described)).await;
     let reports = view.seen.borrow().reports.clone();
     let copied = groups::copy(broker, source, (&view.name, link, &described), &reports).await;
+    let copied = copied.and_then(|(groups, failure)| {
+        let known = &mut view.seen.borrow_mut().groups;
+        known.retain(|_, _| failure.is_some());
+        known.extend(groups.into_iter().map(|it| (it.group.clone(), it)));
+        failure.map_or(Ok(()), Err)
+    });
     let stored = store_progress(broker, view).await;
     let now = broker.shard().now();
     if view.seen.borrow().acls.as_ref().is_none_or(|it| it.0 + ACLS_INTERVAL <= now) {
-        let warning = acls::warning(broker, source).await.map(|it| shortened(&it));
+        let warning = acls::warning(broker, source, &view.name).await.map(|it| shortened(&it));
         view.seen.borrow_mut().acls = Some((now, warning));
     }
     let mut seen = view.seen.borrow_mut();
     seen.warnings =
         Survey { broker, source, name: &view.name, link, described: &described }.left_behind();
     seen.described = Some(described);
-    let (groups, failure) = copied?;
-    if failure.is_none() {
-        seen.groups.clear();
-    }
-    seen.groups.extend(groups.into_iter().map(|it| (it.group.clone(), it)));
-    followed.and(stored).and(failure.map_or(Ok(()), Err))
+    copied.and(followed).and(stored)
+}
+
+/// The mirrors whose ends are to be found now.
+fn due<'a>(image: &'a Image, view: &'a View, now: rt::Instant) -> Vec<&'a Arc<Mirror>> {
+    let mirrors = || image.links().of(&view.name);
+    let promoted: u32 = mirrors().map(|it| it.ends.len() as u32).sum();
+    let interval = (INTERVAL_PER_PROMOTED * promoted).min(PROMOTED_INTERVAL_MAX);
+    let seen = view.seen.borrow();
+    let is_due = |mirror: &&Arc<Mirror>| match mirror.stage {
+        Stage::Promoted if seen.awaited_since.is_none() => {
+            let last = seen.sources.get(&mirror.topic).and_then(|it| it.still);
+            last.is_none_or(|(asked, _)| asked + interval <= now)
+        }
+        stage => stage != Stage::Refused,
+    };
+    mirrors().filter(is_due).collect()
 }
 
 /// Finds the ends of both sides.
@@ -81,8 +103,7 @@ pub(super) async fn measure(
     link: &Link,
 ) -> Result<(), String> {
     let (image, began, began_ms) = (broker.image(), broker.shard().now(), broker.shard().wall_ms());
-    let mirrors =
-        Vec::from_iter(image.links().of(&view.name).filter(|it| it.stage != Stage::Refused));
+    let mirrors = due(&image, view, began);
     let mut reports = gather(broker, &view.name, false).await;
     let heard = |it| fetched_ends(&image, it, &reports, view.seen.borrow().described.as_ref()?);
     let mut heard =
@@ -125,7 +146,7 @@ pub(super) async fn measure(
         if ends.failure.is_some() {
             continue;
         }
-        ends.is_recreated = topic(mirror).is_ok_and(|it| it.id != mirror.source);
+        ends.recreated = topic(mirror).ok().map(|it| it.id).filter(|it| *it != mirror.source);
         let since =
             ends.still.filter(|_| ends.offsets == offsets).map_or(ended, |(_, since)| since);
         (ends.still, ends.offsets) = (Some((began, since)), offsets);
@@ -224,5 +245,7 @@ async fn store_progress(broker: &Broker, view: &View) -> Result<(), String> {
     }
     let image = broker.image();
     let finding = |it: &Arc<Mirror>| losses::finding(&image, &view.seen.borrow(), it);
-    notes::store(broker, image.links().of(&view.name).filter_map(finding).collect()).await
+    let mut findings = conflicts::findings(&image, &view.name, &view.seen.borrow());
+    findings.extend(image.links().of(&view.name).filter_map(finding));
+    notes::store(broker, findings).await
 }

@@ -524,7 +524,8 @@ impl Mirrored {
             return Ok(());
         }
         let text = format!(
-            "the source has deleted records before they were copied, such as the offsets {} to {} of partition {}",
+            "the source has deleted records before they were copied, such as the offsets {} to {} of partition {}; the \
+             logs of the nodes name all of them",
             offsets.start, offsets.end - 1, self.number
         );
         let stored = broker

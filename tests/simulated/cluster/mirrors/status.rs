@@ -46,10 +46,62 @@ fn a_rehearsed_group_is_in_conflict_whether_the_trial_has_read_less_or_more() {
         target.link_order("acknowledge", "").await;
         target.shard.sleep(PASS).await;
         assert_eq!(problem(&target.link_status().await.unwrap()), "");
-        commit(&source, "less", 6).await;
+        commit(&source, "less", 4).await;
         target.until(|it| problem(it).starts_with("group less")).await;
         assert_eq!(committed(&target, "less").await.0, 2);
+        target.shard.sleep(PASS).await;
+        target.link_order("pause", "").await;
     });
+    cut_power(&pair);
+    pair.run(async |_, target| drop(target.until(|it| problem(it).contains("rewound")).await));
+}
+
+#[test]
+fn a_trial_shows_beside_an_excluded_topic_and_on_a_topic_that_the_group_has_not_read() {
+    Pair::new(10).run(async |source, target| {
+        for topic in ["__excluded", "unread"] {
+            assert_eq!(source.create(1, topic, 1, 1).await, 0);
+        }
+        linked(&source, &target, 10).await;
+        commit(&source, "g", 1).await;
+        commit(&source, "h", 1).await;
+        source.call(1, &commit_request("g", "__excluded", 0), 7).await;
+        commit(&target, "g", 9).await;
+        let node = target.coordinator(1, "h").await;
+        target.call(node, &commit_request("h", "unread", 7), 7).await;
+        target.until(|it| [state_of(it, "g"), state_of(it, "h")] == ["moved", "incomplete"]).await;
+        commit(&source, "g", 2).await;
+        target.until(|it| state_of(it, "g") == "conflict").await;
+    });
+}
+
+#[test]
+fn a_deletion_copies_the_last_commit_and_names_the_last_write() {
+    Pair::new(11).run(async |source, target| {
+        linked(&source, &target, 10).await;
+        target.promote("").await;
+        commit(&source, "g", 7).await;
+        source.put(INPUT, "late").await;
+        assert!(target.link_order("delete", "").await.contains("offsets 10 to 10"));
+        assert_eq!(committed(&target, "g").await.0, 7);
+    });
+}
+
+#[test]
+fn the_loss_of_a_forced_promotion_outlives_its_controller() {
+    let pair = Pair::new(12);
+    pair.run(async |source, target| {
+        linked(&source, &target, 1).await;
+        target.link_order("create", "&bytes_per_second=1024").await;
+        for _ in 0..3 {
+            source.put(INPUT, &"x".repeat(100_000)).await;
+        }
+        target.until(|it| it.mirrors[0].lag > Some(0)).await;
+        target.link_order("pause", "").await;
+        target.promote("&force=true").await;
+    });
+    cut_power(&pair);
+    pair.run(async |_, target| drop(target.until(|it| problem(it).contains("not copied")).await));
 }
 
 #[test]
@@ -195,14 +247,18 @@ fn a_sparse_history_takes_few_segments() {
         assert_eq!(source.create(1, INPUT, 1, 1).await, 0);
         source.set(1, INPUT, "retention.ms", "-1").await;
         for minute in 0..200 {
-            let batch = BatchBuilder::new().record(minute * 60_000, None, Some(&[0; 100]));
+            // A segment gets its file with its first whole block.
+            let value = vec![0; if minute == 199 { 5000 } else { 100 }];
+            let batch = BatchBuilder::new().record(minute * 60_000, None, Some(&value));
             assert_eq!(source.produce_batch(1, INPUT, 0, batch).await.0, 0);
         }
         source.set(1, INPUT, "segment.ms", "1000").await;
         target.link_order("create", "").await;
         target.shard.sleep(3 * PASS).await;
     });
-    assert_eq!(pair.cluster.damage_segments(1), 1);
+    pair.cluster.stop(1);
+    let count = pair.cluster.damage_segments(1);
+    assert!((2..10).contains(&count), "{count}");
 }
 
 #[test]
@@ -233,12 +289,20 @@ fn acls_are_compared_or_synced_until_the_promotion() {
             host: "*".into(),
         };
         acls::create(&theirs, &[write("analyst", DENY), write("*", DENY)]).await.unwrap();
-        acls::create(&ours, &[write("revoked", ALLOW)]).await.unwrap();
+        let deny_on = |topic: &str| Acl { name: topic.into(), ..write("analyst", DENY) };
+        assert_eq!(target.create(1, "own", 1, 1).await, 0);
+        acls::create(&ours, &[write("revoked", ALLOW), deny_on("own")]).await.unwrap();
         target.until(|it| it.warnings.concat().contains("lacks 1 ACL of the source")).await;
         assert!(target.link_order("create", "&sync_acls=true").await.contains("deletes 1 ACL"));
         target.promote("").await;
         acls::delete(&theirs, &[write("analyst", DENY)]).await.unwrap();
         target.shard.sleep(PASS).await;
-        assert_eq!(acls::list(&ours).await.unwrap(), [write("analyst", DENY)]);
+        assert_eq!(acls::list(&ours).await.unwrap(), [write("analyst", DENY), deny_on("own")]);
+        acls::create(&theirs, &[deny_on("secret")]).await.unwrap();
+        for topic in ["public", "secret"] {
+            assert_eq!(source.create(1, topic, 1, 1).await, 0);
+        }
+        target.until(|it| it.mirrors.len() == 2 && problem(it).starts_with("topic secret")).await;
+        target.promote("").await;
     });
 }

@@ -66,7 +66,7 @@ pub struct Properties {
 }
 
 impl Properties {
-    fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
+    pub fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
         let empty = Properties {
             all: Vec::new(),
             unresolved: BTreeMap::new(),
@@ -124,15 +124,11 @@ impl Properties {
     fn credentials(&self) -> Result<Credentials, String> {
         let names = ["security.protocol"];
         let protocol = self.word(&names)?.map(str::to_ascii_uppercase);
-        if protocol.is_none()
-            && self.all.iter().any(|it| it.name.starts_with("sasl.") || it.name.starts_with("ssl."))
-        {
-            self.warn("sets no security.protocol, so its TLS and SASL settings have no effect");
-        }
-        let known = [tls::KEYS, sasl::KEYS].concat().concat();
-        for it in self.all.iter().filter(|it| has_prefix(it, &["ssl.", "sasl.", "enable.ssl."])) {
-            if !known.contains(&&*key(it)) {
-                self.warn(&format!("sets {}, which is not supported and has no effect", key(it)));
+        // Only once, because a link reads its file for each session.
+        static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+        for warning in self.warnings() {
+            if WARNED.lock().is_ok_and(|mut it| it.insert(warning.clone())) {
+                note(&format!("warning: {warning}"));
             }
         }
         let (tls, sasl) = match protocol.as_deref().unwrap_or("PLAINTEXT") {
@@ -150,13 +146,21 @@ impl Properties {
         Ok(Credentials { client_id: CLIENT_ID, tls, sasl })
     }
 
-    /// Only once, because a link reads its file for each session.
-    fn warn(&self, what: &str) {
-        static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-        let warning = format!("warning: {} {what}", self.file.display());
-        if WARNED.lock().is_ok_and(|mut it| it.insert(warning.clone())) {
-            note(&net::text::line(&warning));
+    /// Names the TLS and SASL settings that have no effect.
+    pub fn warnings(&self) -> Vec<String> {
+        let known = [tls::KEYS, sasl::KEYS].concat().concat();
+        let mut own =
+            self.all.iter().filter(|it| has_prefix(it, &["ssl.", "sasl.", "enable.ssl."]));
+        let unused =
+            own.clone().filter(|it| !known.contains(&&*key(it)) && !sasl::selects_oauth(it));
+        let mut all = Vec::from_iter(
+            unused.map(|it| format!("{}, which is not supported and has no effect", key(it))),
+        );
+        if self.word(&["security.protocol"]) == Ok(None) && own.next().is_some() {
+            all.push("no security.protocol, so its TLS and SASL settings have no effect".into());
         }
+        let line = |it| net::text::line(&format!("{} sets {it}", self.file.display())).into_owned();
+        all.iter().map(line).collect()
     }
 
     /// For settings without which the client would trust other brokers, or be somebody else.

@@ -25,13 +25,20 @@ const CLIENT_ID: &[&str] =
 const CLIENT_SECRET: &[&str] =
     &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
 const SCOPE: &[&str] = &["sasl.oauthbearer.scope"];
-/// With these, other clients select the grant that is always used here.
-const METHOD: &[&str] = &["sasl.login.callback.handler.class", "sasl.oauthbearer.method"];
 
 pub(super) const KEYS: &[&[&str]] =
-    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, METHOD];
+    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE];
 
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// With these, other clients select the grant that is always used here.
+pub(super) fn selects_oauth(property: &properties::Property) -> bool {
+    let value = property.value.as_deref().unwrap_or_default().to_ascii_lowercase();
+    match &*super::key(property) {
+        "sasl.login.callback.handler.class" => value.contains("oauth"),
+        key => key == "sasl.oauthbearer.method",
+    }
+}
 
 impl Properties {
     pub(super) fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
