@@ -11,6 +11,7 @@ use super::{BrokerView, Settings};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const DEAD_LETTERS_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 /// The topic configuration that allows dead letters.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
@@ -64,7 +65,7 @@ impl<'a> GroupSettings<'a> {
     }
 
     pub fn copies_dead_letters(&self) -> bool {
-        self.text("errors.deadletterqueue.copy.record.enable") == Some("true")
+        self.text(DEAD_LETTERS_COPY) == Some("true")
     }
 
     pub fn dead_letter_prefix(&self) -> &'a str {

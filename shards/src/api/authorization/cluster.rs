@@ -14,10 +14,15 @@ const CLUSTER_TEXT: &str = "Cluster authorization failed.";
 
 /// Removes the resources that are denied from a request, and returns a result for each.
 macro_rules! denied_resources {
-    ($caller:ident, $request:ident, $result:ty) => {{
+    ($caller:ident, $request:ident, $result:ty $(, $changes:ident)?) => {{
         let mut denied = Vec::new();
         $request.resources.retain(|asked| {
             let found = denial(&$caller, asked.resource_type, &asked.resource_name);
+            $(let found = found.or_else(|| {
+                let changes = asked.$changes.iter().filter(|_| asked.resource_type == GROUP);
+                let changes = changes.filter_map(|it| Some((&*it.name, it.value.as_deref()?)));
+                super::share::dead_letter_denial(&$caller, &asked.resource_name, changes)
+            });)?
             denied.extend(found.map(|(code, text)| {
                 <$result>::default()
                     .with_resource_type(asked.resource_type)
@@ -48,7 +53,7 @@ pub(super) fn describe_configs(caller: Caller, request: &mut DescribeConfigsRequ
 
 pub(super) fn alter_configs(caller: Caller, request: &mut AlterConfigsRequest) -> Verdict {
     use alter_configs_response::AlterConfigsResourceResponse;
-    let denied = denied_resources!(caller, request, AlterConfigsResourceResponse);
+    let denied = denied_resources!(caller, request, AlterConfigsResourceResponse, configs);
     amend!(AlterConfigs, |answer| answer.responses.extend(denied))
 }
 
@@ -57,7 +62,7 @@ pub(super) fn alter_configs_incrementally(
     request: &mut IncrementalAlterConfigsRequest,
 ) -> Verdict {
     use incremental_alter_configs_response::AlterConfigsResourceResponse;
-    let denied = denied_resources!(caller, request, AlterConfigsResourceResponse);
+    let denied = denied_resources!(caller, request, AlterConfigsResourceResponse, configs);
     amend!(IncrementalAlterConfigs, |answer| answer.responses.extend(denied))
 }
 

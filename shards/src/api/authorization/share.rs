@@ -9,6 +9,28 @@ use net::schema::newer::FIRST_FIELD;
 
 use super::caller::{GROUP_DENIED, TOPIC_DENIED};
 use super::{take_denied, Caller, Verdict};
+use crate::config::group_settings::{GroupSettings, DEAD_LETTERS_COPY, DEAD_LETTER_TOPIC};
+
+/// The broker writes dead letters for the user who names their topic, or has records copied to it.
+pub(super) fn dead_letter_denial<'a>(
+    caller: &Caller,
+    group: &str,
+    changes: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Option<(i16, &'static str)> {
+    let settings = GroupSettings::of(&caller.broker.options().settings, &caller.image, group);
+    // The handler refuses a key that occurs twice.
+    let changes = BTreeMap::from_iter(changes.map(|(key, value)| (key, value.trim())));
+    let before = settings.dead_letter_topic();
+    let topic = changes.get(DEAD_LETTER_TOPIC).copied().or(before).filter(|it| !it.is_empty())?;
+    let copies = changes.get(DEAD_LETTERS_COPY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    (Some(topic) != before || copies && !settings.copies_dead_letters()).then_some(())?;
+    if !caller.asking(net::ApiKey::Produce).may(Topic, topic) {
+        return Some((TOPIC_DENIED, "The dead-letter topic needs the Write permission."));
+    }
+    let is_created = settings.creates_dead_letter_topics() && caller.image.topic(topic).is_none();
+    (is_created && !caller.asking(net::ApiKey::CreateTopics).may_use_cluster_or_topic(topic))
+        .then_some((TOPIC_DENIED, "A missing dead-letter topic needs the Create permission."))
+}
 
 pub(super) fn heartbeat(caller: Caller, request: &ShareGroupHeartbeatRequest) -> Verdict {
     let mut topics = request.subscribed_topic_names.iter().flatten();

@@ -283,3 +283,30 @@ fn transactions_and_the_topics_of_a_pattern_are_hidden() {
         },
     );
 }
+
+#[test]
+fn whoever_configures_dead_letters_needs_the_permissions_to_write_them() {
+    run(
+        |_| {},
+        async |node| {
+            let set = async |user, resource, key: &str, value| {
+                let request =
+                    requests::set_config(resource, &format!("errors.deadletterqueue.{key}"), value);
+                node.client(user).await.call(&request, 1).await.unwrap().responses[0].error_code
+            };
+            let group = (32, "g");
+            let mut acls = vec![allow(Operation::All, Resource::Group, "g")];
+            node.set_acls(acls.clone()).await;
+            assert_eq!(set("admin", (4, ""), "auto.create.topics.enable", "true").await, 0);
+            assert_eq!(set("admin", group, "topic.name", "dlq.other").await, 0);
+            assert_eq!(set("alice", group, "copy.record.enable", " TRUE").await, 29);
+            for (operation, code) in
+                [(Operation::Read, 29), (Operation::Write, 29), (Operation::Create, 0)]
+            {
+                acls.push(allow(operation, Resource::Topic, "dlq.own"));
+                node.set_acls(acls.clone()).await;
+                assert_eq!(set("alice", group, "topic.name", "dlq.own ").await, code);
+            }
+        },
+    );
+}
