@@ -405,6 +405,26 @@ groups:
           summary: "The group {{ $labels.group }} is more than 15 minutes behind in {{ $value }} partitions of {{ $labels.topic }}."
           action: Check the group's consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").
 
+      - alert: ChronikDeadLettersIncomplete
+        expr: |
+          sum by (job, instance) (
+            increase(chronik_share_dead_letters_dropped_total[1h]) + increase(chronik_share_dead_letters_shortened_total[1h])
+          ) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has dropped dead letters, or has written them without their records."
+          action: The log of {{ $labels.instance }} names the group, and what to change.
+
+      - alert: ChronikShareRecordsSkipped
+        expr: |
+          sum by (job, instance) (increase(chronik_share_records_total{event=~"discarded|deleted"}[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A share group on {{ $labels.instance }} has skipped records that no worker has finished."
+          action: The log of {{ $labels.instance }} names the group. Give it a dead-letter topic, more workers or a longer retention.
+
       - alert: ChronikConsumersNotMonitored
         expr: chronik_consumer_lag_omitted_series > 0
         for: 1h

@@ -132,7 +132,7 @@ fn note_on_share_groups(key: ApiKey) -> &'static str {
         }
         ApiKey::ShareFetch => {
             "`MinBytes` is ignored. A session cannot be continued on another connection. The first fetch \
-             stores the start offset. No record below the log start offset is delivered."
+             stores the start offset. No transaction marker, compacted offset or deleted record is acquired."
         }
         _ => "",
     }

@@ -138,6 +138,8 @@ tests:
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkLags, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkPaused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
@@ -763,6 +765,31 @@ tests:
             exp_annotations:
               summary: 'A link of chronik does not copy all that it should.'
               action: 'Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.'
+
+  - name: a share group loses one record, and the copy of another
+    interval: 1m
+    input_series:
+      - {series: 'chronik_share_dead_letters_dropped_total{job="chronik",instance="node1:9092",shard="0"}', values: '0x20'}
+      - {series: 'chronik_share_dead_letters_shortened_total{job="chronik",instance="node1:9092",shard="0"}', values: '0x10 1x10'}
+      - {series: 'chronik_share_records_total{job="chronik",instance="node1:9092",shard="0",event="exhausted"}', values: '0+1x20'}
+      - {series: 'chronik_share_records_total{job="chronik",instance="node1:9092",shard="0",event="deleted"}', values: '0x10 1x10'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
+      - eval_time: 13m
+        alertname: ChronikDeadLettersIncomplete
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: 'node1:9092', severity: warning}
+            exp_annotations:
+              summary: 'node1:9092 has dropped dead letters, or has written them without their records.'
+              action: 'The log of node1:9092 names the group, and what to change.'
+      - {eval_time: 9m, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
+      - eval_time: 13m
+        alertname: ChronikShareRecordsSkipped
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: 'node1:9092', severity: warning}
+            exp_annotations:
+              summary: 'A share group on node1:9092 has skipped records that no worker has finished.'
+              action: 'The log of node1:9092 names the group. Give it a dead-letter topic, more workers or a longer retention.'
 
   - name: one link lags, and another is paused
     interval: 1m

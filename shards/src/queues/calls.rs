@@ -5,6 +5,7 @@
 //! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
 //! call 19      bounds                                             log start offset i64, high watermark i64
 //! call 20      open         the group's name                      empty
+//! call 21      lease        takes u8, id u64, member and group    whether it is granted u8
 //! call 0x8007  dead letters a record batch                        empty, once it is committed
 //! ```
 //! `leader_calls` adds the partition that is asked. A window has the form of its record (`share_protocol/records.rs`), and
@@ -30,6 +31,7 @@ const LOAD: u16 = 17;
 const STORE: u16 = 18;
 const BOUNDS: u16 = 19;
 const OPEN: u16 = 20;
+pub(super) const LEASE: u16 = 21;
 const DEAD_LETTERS: u16 = replication::BULK_KINDS + 7;
 
 /// The pause before a coordinator is asked again. It adds to the time of a failover.
@@ -43,6 +45,7 @@ pub(super) fn table() -> &'static [Call] {
         STORE, Any => respond_to_store(&broker, &body).await;
         BOUNDS, Any => respond_to_bounds(&broker, &body);
         OPEN, Any => respond_to_open(&broker, &body);
+        LEASE, Any => super::last_attempts::respond(&broker, &body);
         DEAD_LETTERS, Any => append(&broker, &body).await;
     }
 }

@@ -3,38 +3,27 @@
 //! A letter is written after the rejection is stored, and its offset is archived after the letter is committed. So a
 //! failover can repeat a letter, but never loses one. Only a wrong configuration archives an offset without a letter.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coordinators::consumer_groups::share_protocol::RecordState;
-use net::batch::{Batch, Batches};
-use net::builder::BatchBuilder;
-use net::records::DecompressedRecords;
+use net::batch::Batches;
 use net::ErrorCode;
 use wal::GroupId;
 
+use super::letter_batches::{copy, Copies, Letter, Letters, ROUND_BYTES};
 use super::queue::Queue;
 use super::{calls, delivery};
 use crate::config::group_settings::{takes_dead_letters, DEAD_LETTERS_ENABLE};
 use crate::fetch;
 use crate::shard::Broker;
 
-/// The most letters of a round, and the most bytes that it reads or copies before it stops.
+/// In one round.
 const LETTERS_MAX: usize = 500;
-const ROUND_BYTES: usize = 1 << 20;
-/// Records of a batch that is larger when it is decompressed are not copied.
-const DECOMPRESSED_MAX_BYTES: usize = 64 << 20;
 const BATCH_MAX_BYTES: usize = replication::BULK_MAX_BYTES - 1024;
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 const REMINDERS_AT_ONCE: usize = 64;
-
-/// An offset, why it is dead, and its delivery count.
-type Letter = (i64, RecordState, u8);
-/// Keys and values by offset.
-type Copies = BTreeMap<i64, [Option<Vec<u8>>; 2]>;
 
 enum Obstacle {
     Temporary,
@@ -102,19 +91,33 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
 
 /// Writes the first letters, at least one, and returns their number.
 async fn write(queue: &Queue, mut letters: &[Letter]) -> Result<usize, Obstacle> {
-    let (destination, mut copies) = (destination(queue).await?, Copies::new());
+    let destination = destination(queue).await?;
+    let mut copies = None;
     if queue.with_config(|config| config.copies_dead_letters()) {
-        let end;
-        (copies, end) = read_copies(queue, letters).await?;
+        let (found, end) = read_copies(queue, letters).await?;
+        copies = Some(found);
         letters = &letters[..letters.partition_point(|letter| letter.0 < end).max(1)];
     }
-    let Some(batch) = build(queue, letters, &copies, destination.batch_max_bytes) else {
+    let source = queue.partition.borrow().identity().clone();
+    let letters = Letters {
+        group: queue.group.clone(),
+        topic: source.topic.to_string(),
+        partition: source.partition,
+        now_ms: queue.broker.shard().wall_ms(),
+        letters: letters.to_vec(),
+        copies,
+    };
+    let building =
+        queue.broker.shard().blocking(move || letters.build(destination.batch_max_bytes));
+    let Some((batch, omissions)) = building.await.or(Err(Obstacle::Temporary))? else {
         return Err(Obstacle::Configuration(
             "raise max.message.bytes of the dead-letter topic".to_owned(),
         ));
     };
     let is_written = calls::write_dead_letters(&queue.broker, destination.partition, &batch).await;
-    is_written.then_some(batch.header.record_count as usize).ok_or(Obstacle::Temporary)
+    is_written.then_some(()).ok_or(Obstacle::Temporary)?;
+    omissions.iter().for_each(|reason| queue.queues.counts.shortened_dead_letter(queue, reason));
+    Ok(batch.header.record_count as usize)
 }
 
 async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
@@ -178,73 +181,4 @@ async fn read_copies(queue: &Queue, letters: &[Letter]) -> Result<(Copies, i64),
         .blocking(move || copy(batches, &offsets))
         .await
         .or(Err(Obstacle::Temporary))
-}
-
-fn copy(batches: impl Iterator<Item = Batch>, offsets: &[i64]) -> (Copies, i64) {
-    let (mut copies, mut end, mut bytes) = (Copies::new(), 0, 0);
-    for batch in batches {
-        end = batch.header.next_offset();
-        let next = offsets.get(offsets.partition_point(|it| *it < batch.header.base_offset));
-        if batch.header.is_control() || next.is_none_or(|next| *next >= end) {
-            continue;
-        }
-        let Ok(records) = DecompressedRecords::new(&batch, DECOMPRESSED_MAX_BYTES) else {
-            continue;
-        };
-        for record in
-            records.iter().flatten().filter(|it| offsets.binary_search(&it.offset).is_ok())
-        {
-            let fields = [record.key, record.value];
-            bytes += fields.iter().flatten().map(|field| field.len()).sum::<usize>();
-            copies.insert(record.offset, fields.map(|field| field.map(<[u8]>::to_vec)));
-            if bytes >= ROUND_BYTES {
-                return (copies, record.offset + 1);
-            }
-        }
-    }
-    (copies, end)
-}
-
-/// A batch of as many letters as fit. One that is too long by itself loses its key and value.
-fn build(queue: &Queue, letters: &[Letter], copies: &Copies, max_bytes: usize) -> Option<Batch> {
-    /// The most that a record takes besides its key, its value, and the values of its headers.
-    const OVERHEAD_BYTES: usize = 200;
-    let (source, now_ms) =
-        (queue.partition.borrow().identity().clone(), queue.broker.shard().wall_ms());
-    let mut builder = BatchBuilder::new();
-    for (offset, state, count) in letters {
-        let message = match state {
-            RecordState::Rejected => "Offset rejected by client.",
-            _ => "Offset delivery count exceeded the threshold.",
-        };
-        let [partition, at, count] =
-            [source.partition.into(), *offset, (*count).into()].map(|it| it.to_string());
-        let headers = [
-            ("__dlq.errors.topic", &*source.topic),
-            ("__dlq.errors.partition", &partition),
-            ("__dlq.errors.offset", &at),
-            ("__dlq.errors.group", &queue.group),
-            ("__dlq.errors.delivery.count", &count),
-            ("__dlq.errors.message", message),
-        ];
-        let bare = builder.size_bytes()
-            + OVERHEAD_BYTES
-            + headers.iter().map(|it| it.1.len()).sum::<usize>();
-        let mut fields = copies
-            .get(offset)
-            .map_or([None, None], |[key, value]| [key.as_deref(), value.as_deref()]);
-        if bare + fields.iter().flatten().map(|field| field.len()).sum::<usize>() > max_bytes {
-            if builder.record_count() > 0 || bare > max_bytes {
-                break;
-            }
-            fields = [None, None];
-        }
-        builder.push(
-            now_ms,
-            fields[0],
-            fields[1],
-            &headers.map(|(name, it)| (name, Some(it.as_bytes()))),
-        );
-    }
-    builder.build().ok()
 }

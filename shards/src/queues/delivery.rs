@@ -3,7 +3,6 @@
 //! An offset counts as a gap only if a batch that was read passes over it, or has nothing to deliver. A read that returns
 //! nothing, because it has failed or waits for the bucket, changes nothing.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -12,9 +11,10 @@ use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use wal::GroupId;
 
+use super::last_attempts::{self, Lease};
 use super::queue::Queue;
-use super::window::{Holder, Piece, Wanted};
-use super::Queues;
+use super::window::{Holder, Piece, Wanted, Window};
+use super::{gaps, Queues};
 use crate::fetch::sessions::Ask;
 use crate::fetch::{self, FetchedPartition, Item};
 use crate::shard::Broker;
@@ -75,6 +75,27 @@ async fn deliver(
 ) -> Result<Option<Delivery>, ErrorCode> {
     let _turn = queue.reading.acquire(1).await;
     let Some(from) = queue.next_offset()? else { return Ok(None) };
+    let rules = queue.settings().rules;
+    let count = queue.look(Window::next_count).unwrap_or(0);
+    if rules.isolates(count) && !room.is_empty {
+        return Ok(None);
+    }
+    if !rules.is_last_attempt(count) {
+        return read_and_acquire(queue, holder, (from, count), room).await;
+    }
+    let Some(lease) = Lease::take(queue, holder, from).await else { return Ok(None) };
+    let delivery = read_and_acquire(queue, holder, (from, count), room).await;
+    queue.broker.shard().spawn(lease.end()).detach();
+    delivery
+}
+
+/// The record at `from` has been delivered `count` times.
+async fn read_and_acquire(
+    queue: &Rc<Queue>,
+    holder: &Holder,
+    (from, count): (i64, u8),
+    room: &mut Room,
+) -> Result<Option<Delivery>, ErrorCode> {
     let settings = queue.settings();
     let records = room.wanted.records.min(settings.rules.window_limit) as usize;
     let expected = match queue.record_bytes.get() {
@@ -95,10 +116,12 @@ async fn deliver(
     let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(None) };
     let offsets = (last.header.next_offset() - first.header.base_offset).max(1) as usize;
     queue.record_bytes.set(found.bytes().div_ceil(offsets));
-    let (pieces, until) =
-        (pieces(from, &batches, &found), queue.broker.shard().now() + settings.lock_duration);
-    let acquired =
-        queue.change(|window, it| window.acquire(&pieces, (holder, until), room.wanted, it.rules));
+    let pieces = pieces(queue, from, &batches, &found, records).await?;
+    let until = queue.broker.shard().now() + settings.lock_duration;
+    let isolated = settings.rules.isolates(count).then_some(count);
+    let acquired = queue.change(|window, it| {
+        window.acquire(&pieces, (holder, until), (room.wanted, isolated), it.rules)
+    });
     let Some(acquired) = acquired.filter(|it| !it.is_empty()) else { return Ok(None) };
     let has_acquired = |batch: &Batch| {
         let at = acquired.partition_point(|it| it.offsets.end <= batch.header.base_offset);
@@ -108,6 +131,9 @@ async fn deliver(
     room.wanted.records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
     room.bytes = room.bytes.saturating_sub(records.iter().map(Bytes::len).sum());
     room.is_empty = false;
+    if isolated.is_some() {
+        room.wanted.records = 0;
+    }
     Ok(Some(Delivery { records, acquired }))
 }
 
@@ -131,32 +157,25 @@ pub(super) fn item(queue: &Queue, fetch_offset: i64, read_committed: bool) -> It
     Item { slot: 0, group, ask, read_committed, from_follower: false, may_be_outdated: false }
 }
 
-/// As in Kafka, transaction markers are delivered, and the client reports them as gaps.
-fn pieces(from: i64, batches: &[Batch], found: &FetchedPartition) -> Vec<Piece> {
-    let mut aborted = BTreeMap::new();
-    aborted.extend(
-        found.aborted.iter().map(|it| ((it.producer_id, it.first_offset), it.marker_offset)),
-    );
-    let (mut pieces, mut end) = (Vec::<Piece>::with_capacity(batches.len()), from);
-    for Batch { header, .. } in batches {
-        let (producer, offsets) = (header.producer_id, header.base_offset..header.next_offset());
-        let mut transactions = aborted.range((producer, i64::MIN)..=(producer, offsets.start));
-        let is_gap = match header.is_control() {
-            // The placeholder of a repair.
-            true => !header.has_producer(),
-            false if header.record_count == 0 => true,
-            false => {
-                header.is_transactional()
-                    && transactions.next_back().is_some_and(|(_, it)| offsets.start < *it)
-            }
-        };
-        pieces.extend(
-            (end < offsets.start).then_some(Piece { offsets: end..offsets.start, is_gap: true }),
-        );
-        end = offsets.end;
-        pieces.push(Piece { offsets, is_gap });
+async fn pieces(
+    queue: &Queue,
+    from: i64,
+    batches: &[Batch],
+    found: &FetchedPartition,
+    wanted: usize,
+) -> Result<Vec<Piece>, ErrorCode> {
+    let aborted = found
+        .aborted
+        .iter()
+        .map(|it| ((it.producer_id, it.first_offset), it.marker_offset))
+        .collect();
+    if !batches.iter().any(|it| gaps::is_sparse(&it.header)) {
+        return Ok(gaps::pieces(from, batches, &aborted, wanted));
     }
-    pieces
+    let batches = batches.to_vec();
+    let decoding =
+        queue.broker.shard().blocking(move || gaps::pieces(from, &batches, &aborted, wanted));
+    decoding.await.or(Err(ErrorCode::KafkaStorageError))
 }
 
 /// Waits until one of the partitions may have records for the group, or must be asked again for another reason.
@@ -168,7 +187,11 @@ pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupI
             Err(ErrorCode::UnknownTopicOrPartition) => continue,
             Err(_) => return,
         };
+        let count = queue.look(Window::next_count).unwrap_or(0);
         match queue.next_offset() {
+            Ok(Some(_)) if queue.settings().rules.is_last_attempt(count) => {
+                return broker.shard().sleep(last_attempts::RETRY).await
+            }
             Ok(from) => {
                 items.extend(from.map(|it| item(&queue, it, queue.settings().reads_committed)))
             }

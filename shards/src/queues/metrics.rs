@@ -19,6 +19,7 @@ pub(super) struct Counts {
     records: Cell<Tally>,
     dead_letters: Cell<u64>,
     dropped_letters: Cell<u64>,
+    shortened_letters: Cell<u64>,
     /// The last warning, and its time.
     warned: RefCell<Option<(String, Instant)>>,
     store_us: RefCell<Histogram<u64>>,
@@ -26,15 +27,29 @@ pub(super) struct Counts {
 
 impl Default for Counts {
     fn default() -> Counts {
-        let (records, dead_letters, dropped_letters, warned) = Default::default();
+        let (records, dead_letters, dropped_letters, shortened_letters, warned) =
+            Default::default();
         let store_us =
             Histogram::new_with_bounds(1, STORE_MAX_US, 1).expect("constant, legal bounds");
-        Counts { records, dead_letters, dropped_letters, warned, store_us: store_us.into() }
+        Counts {
+            records,
+            dead_letters,
+            dropped_letters,
+            shortened_letters,
+            warned,
+            store_us: store_us.into(),
+        }
     }
 }
 
 impl Counts {
-    pub fn add(&self, more: Tally) {
+    pub fn add(&self, queue: &Queue, more: Tally) {
+        if more.discarded > 0 {
+            self.warn(queue, "a share group discards records at its delivery count limit: set errors.deadletterqueue.topic.name to keep them");
+        }
+        if more.deleted > 0 {
+            self.warn(queue, "records were deleted before a share group had finished them: check its workers and the retention");
+        }
         self.records.update(|it| Tally {
             acquired: it.acquired + more.acquired,
             accepted: it.accepted + more.accepted,
@@ -42,6 +57,8 @@ impl Counts {
             rejected: it.rejected + more.rejected,
             expired: it.expired + more.expired,
             exhausted: it.exhausted + more.exhausted,
+            discarded: it.discarded + more.discarded,
+            deleted: it.deleted + more.deleted,
         });
     }
 
@@ -51,6 +68,11 @@ impl Counts {
 
     pub fn wrote_dead_letters(&self, count: usize) {
         self.dead_letters.update(|it| it + count as u64);
+    }
+
+    pub fn shortened_dead_letter(&self, queue: &Queue, reason: &str) {
+        self.shortened_letters.update(|it| it + 1);
+        self.warn(queue, &format!("a dead letter of a share group lacks its record: {reason}"));
     }
 
     pub fn dropped_dead_letters(&self, queue: &Queue, count: usize, remedy: &str) {
@@ -78,9 +100,12 @@ impl Counts {
             ("rejected", records.rejected),
             ("expired", records.expired),
             ("exhausted", records.exhausted),
+            ("discarded", records.discarded),
+            ("deleted", records.deleted),
         ] {
-            let help = "Records of share groups, by event: acquired, accepted, released, rejected, expired (the lock) or \
-                        exhausted (the delivery count limit).";
+            let help = "Records of share groups, by event: acquired, accepted, released, rejected, expired (the lock), \
+                        exhausted (the delivery count limit), discarded (exhausted without a dead-letter topic) or \
+                        deleted (offsets that were unfinished when the log start passed them).";
             let labels = Labels::of(&[("shard", &shard), ("event", event)]);
             samples.counter("chronik_share_records_total", help, &labels, count);
         }
@@ -95,6 +120,10 @@ impl Counts {
             labels,
             self.dropped_letters.get(),
         );
+        let help =
+            "Dead letters that lack the copy of their record, which was too large or deleted.";
+        let count = self.shortened_letters.get();
+        samples.counter("chronik_share_dead_letters_shortened_total", help, labels, count);
         let help =
             "Pairs of a share group and a partition whose delivery state the shard has loaded.";
         samples.gauge("chronik_share_partitions", help, labels, queues as f64);

@@ -7,6 +7,9 @@
 pub mod calls;
 mod dead_letters;
 pub mod delivery;
+mod gaps;
+mod last_attempts;
+mod letter_batches;
 mod metrics;
 mod queue;
 mod stores;
@@ -41,6 +44,7 @@ pub struct Queues {
     table: RefCell<BTreeMap<Key, Rc<Queue>>>,
     stores: stores::Stores,
     counts: metrics::Counts,
+    leases: last_attempts::Leases,
     create_topic: CreateTopic,
 }
 
@@ -76,8 +80,8 @@ impl Feature for Queues {
 
 impl Queues {
     pub fn new(create_topic: CreateTopic) -> Queues {
-        let (table, stores, counts) = Default::default();
-        Queues { table, stores, counts, create_topic }
+        let (table, stores, counts, leases) = Default::default();
+        Queues { table, stores, counts, leases, create_topic }
     }
 
     pub fn of(broker: &Broker) -> Rc<Queues> {

@@ -18,7 +18,7 @@ use wal::{GroupId, Term};
 use super::window::{Acknowledgement, Holder, Rules, Verdict, Window, RUN_BYTES};
 use super::{calls, dead_letters, Queues};
 use crate::config::group_settings::{GroupSettings, OffsetReset};
-use crate::partition::{confirm_leader, PartitionRef};
+use crate::partition::{confirm_leader, epoch_of, PartitionRef};
 use crate::shard::replicas::time_search::search;
 use crate::shard::Broker;
 
@@ -182,7 +182,7 @@ impl Queue {
         let window = window.as_mut().filter(|_| self.is_open())?;
         let outcome = event(window, self.settings());
         let (is_changed, tally) = window.take_changes();
-        self.queues.counts.add(tally);
+        self.queues.counts.add(self, tally);
         self.memory.borrow_mut().set(kept_bytes(&self.group, window.runs()));
         if is_changed {
             self.serial.update(|serial| serial + 1);
@@ -302,25 +302,15 @@ impl Queue {
     }
 
     async fn load(self: &Rc<Self>) -> Result<(), ErrorCode> {
-        let FencedWindow { token, mut window, .. } =
-            calls::load(&self.broker, self.named_window()).await?;
+        let FencedWindow { token, mut window, .. } = self.load_surviving().await?;
         let loaded = window.clone();
         // A leader that was replaced without knowing it lacks records that the group may have seen.
         let is_beyond = window.clone().truncate(self.partition.borrow().high_watermark());
         if (is_beyond || window.start.is_none()) && !confirm_leader(&self.partition).await {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let (identity, end) =
-            (self.partition.borrow().identity().clone(), self.partition.borrow().high_watermark());
-        if window.truncate(end) {
-            let (group, topic, partition) = (&*self.group, &*identity.topic, identity.partition);
-            tracing::warn!(
-                group,
-                topic,
-                partition,
-                "the share group was beyond the end of the log, and continues at offset {end}"
-            );
-        }
+        let end = self.partition.borrow().high_watermark();
+        self.truncate(&mut window, end);
         let start = match window.start {
             Some(start) => start,
             None => self.first_offset(end).await?,
@@ -334,6 +324,37 @@ impl Queue {
         }
         self.changed.notify_all();
         Ok(())
+    }
+
+    /// A leader delivers only offsets below the end of its epoch. If its window goes further, an
+    /// unclean election has given those offsets to new records, so the coordinator forgets them.
+    async fn load_surviving(&self) -> Result<FencedWindow, ErrorCode> {
+        let mut asked = self.named_window();
+        asked.fenced.serial = self.term.0;
+        asked.fenced.window.start = Some(self.partition.borrow().log_end());
+        loop {
+            let mut stored = calls::load(&self.broker, asked.clone()).await?;
+            if stored.term == self.term.0 {
+                return Ok(stored);
+            }
+            self.is_open().then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
+            let (_, end) = self.partition.borrow().end_of_epoch(epoch_of(Term(stored.term)));
+            self.truncate(&mut stored.window, end);
+            asked.fenced.serial = stored.term;
+            asked.fenced.window.start = Some(end);
+        }
+    }
+
+    fn truncate(&self, window: &mut stored::Window, end: i64) {
+        if window.truncate(end) {
+            let identity = self.partition.borrow().identity().clone();
+            tracing::warn!(
+                group = &*self.group,
+                topic = &*identity.topic,
+                partition = identity.partition,
+                "the share group was beyond the end of the log, and continues at offset {end}"
+            );
+        }
     }
 
     async fn first_offset(&self, end: i64) -> Result<i64, ErrorCode> {

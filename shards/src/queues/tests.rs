@@ -39,6 +39,8 @@ struct Model {
 
 impl Model {
     fn acquire(&mut self, session: u64, records: i64, is_exact: bool) -> usize {
+        self.window.follow_log_start(self.log_start);
+        let isolated = Some(self.window.next_count()).filter(|it| RULES.isolates(*it));
         let Some(from) = self.window.next_offset(RULES) else { return 0 };
         let pieces = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
         let (wanted, until) = (
@@ -46,7 +48,7 @@ impl Model {
             Instant::ZERO + Duration::from_secs(session),
         );
         let (acquired, mut count) =
-            (self.window.acquire(&pieces, (&holder(session), until), wanted, RULES), 0);
+            (self.window.acquire(&pieces, (&holder(session), until), (wanted, isolated), RULES), 0);
         for it in acquired {
             for offset in it.offsets {
                 assert!(
@@ -78,7 +80,7 @@ impl Model {
             Instant::ZERO + Duration::from_secs(session),
             RULES,
         );
-        let floor = before.start.unwrap().max(self.log_start);
+        let floor = before.start.unwrap();
         assert_eq!(
             outcome.is_ok(),
             offsets.iter().all(|it| *it < floor || self.held.get(it) == Some(&session))
@@ -131,7 +133,6 @@ impl Model {
             13 if number < 60 => {
                 self.log_start += i64::from(number % 10);
                 self.window.follow_log_start(self.log_start);
-                self.held.retain(|it, _| *it >= self.log_start);
             }
             _ => self.write_letters(),
         }

@@ -33,6 +33,17 @@ pub struct Rules {
     pub has_dead_letters: bool,
 }
 
+impl Rules {
+    /// Whether records that were delivered so often get a response without others.
+    pub fn isolates(self, count: u8) -> bool {
+        count >= self.delivery_limit.div_ceil(2).max(1)
+    }
+
+    pub fn is_last_attempt(self, count: u8) -> bool {
+        self.isolates(count) && count.saturating_add(1) >= self.delivery_limit
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The offset has no record.
@@ -56,7 +67,7 @@ pub struct Wanted {
     pub range_records: i64,
 }
 
-/// The offsets of a batch, or those that a read has shown to have nothing to deliver.
+/// Consecutive records of a batch, or offsets that a read has shown to have nothing to deliver.
 #[derive(Debug, Clone)]
 pub struct Piece {
     pub offsets: Range<i64>,
@@ -72,6 +83,10 @@ pub struct Tally {
     pub rejected: u64,
     pub expired: u64,
     pub exhausted: u64,
+    /// Exhausted in a group without dead letters.
+    pub discarded: u64,
+    /// By retention, before they were finished.
+    pub deleted: u64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -94,8 +109,6 @@ struct Run {
 pub struct Window {
     start: i64,
     runs: VecDeque<Run>,
-    /// Retention has deleted the records below it.
-    log_start: i64,
     /// Whether the stored form has changed since [`Window::take_changes`].
     is_changed: bool,
     tally: Tally,
@@ -145,6 +158,15 @@ impl Window {
         again.or((self.end() - self.start < rules.window_limit).then(|| self.end()))
     }
 
+    /// How often the record at [`Window::next_offset`] was delivered.
+    pub fn next_count(&self) -> u8 {
+        self.runs.iter().find(|run| run.is_free()).map_or(0, |run| run.delivery_count)
+    }
+
+    pub fn is_locked(&self, offset: i64) -> bool {
+        self.runs.iter().any(|run| run.offsets.contains(&offset) && run.lock.is_some())
+    }
+
     pub fn next_expiry(&self) -> Option<Instant> {
         self.runs.iter().filter_map(|run| Some(run.lock.as_ref()?.until)).min()
     }
@@ -155,25 +177,26 @@ impl Window {
         dead.flat_map(|run| run.offsets.clone().map(|it| (it, run.state, run.delivery_count)))
     }
 
-    /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces.
+    /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces. With
+    /// `isolated`, only records with that delivery count are acquired.
     pub fn acquire(
         &mut self,
         pieces: &[Piece],
         (holder, until): (&Holder, Instant),
-        wanted: Wanted,
+        (wanted, isolated): (Wanted, Option<u8>),
         rules: Rules,
     ) -> Vec<AcquiredRecords> {
         let lock = Rc::new(Lock { holder: holder.clone(), until });
-        let mut taking = Taking { lock, wanted, rules, isolated: None, acquired: Vec::new() };
+        let mut taking = Taking { lock, wanted, rules, isolated, left: 0, acquired: Vec::new() };
         for piece in pieces {
             // The window may have moved during the read.
             let offsets = piece.offsets.start.max(self.start)..piece.offsets.end;
-            if offsets.start > self.end() || taking.wanted.records <= 0 {
+            if offsets.start > self.end() || taking.wanted.records <= 0 && !piece.is_gap {
                 break;
             }
             match piece.is_gap {
                 _ if offsets.is_empty() => {}
-                true => self.finish_where(offsets, Run::is_free),
+                true => drop(self.finish_where(offsets, Run::is_free)),
                 false if self.take_batch(offsets, piece, &mut taking) => {}
                 false => break,
             }
@@ -227,11 +250,11 @@ impl Window {
         renewed: Instant,
         rules: Rules,
     ) -> Result<(), ErrorCode> {
-        let floor = self.start.max(self.log_start);
+        let floor = self.start;
         let open =
             acknowledgements.iter().map(|(it, verdict)| (it.start.max(floor)..it.end, *verdict));
         let open = open.filter(|(offsets, _)| !offsets.is_empty());
-        for (offsets, _) in open.clone() {
+        for (offsets, verdict) in open.clone() {
             if offsets.end > self.end() && !self.runs.is_empty() {
                 return Err(ErrorCode::InvalidRequest);
             }
@@ -239,7 +262,9 @@ impl Window {
             let mut runs = self.runs.range(at..).take_while(|run| run.offsets.start < offsets.end);
             let is_held =
                 |run: &Run| run.lock.as_ref().is_some_and(|it| it.holder.member == holder.member);
-            if self.runs.is_empty() || !runs.all(is_held) {
+            // A client may report the gaps between its records, which are finished already.
+            let is_gap = |run: &Run| verdict == Verdict::Gap && run.state == RecordState::Finished;
+            if self.runs.is_empty() || !runs.all(|run| is_held(run) || is_gap(run)) {
                 return Err(ErrorCode::InvalidRecordState);
             }
         }
@@ -250,9 +275,7 @@ impl Window {
                 let length = run.length() as u64;
                 match verdict {
                     Verdict::Renew => run.lock = Some(renewed.clone()),
-                    Verdict::Release => {
-                        run.release(rules, &mut tally.released, &mut tally.exhausted)
-                    }
+                    Verdict::Release => tally.released += run.release(rules, tally),
                     Verdict::Reject => run.give_up(RecordState::Rejected, rules),
                     Verdict::Accept | Verdict::Gap => run.finish(),
                 }
@@ -275,11 +298,11 @@ impl Window {
         self.tally.expired += self.unlock(|lock| lock.until <= now, rules);
     }
 
-    /// Event: the log begins at this offset. Dead letters below it are still written, without their records.
+    /// Event: the log begins at this offset. Members can still acknowledge what they hold below it,
+    /// and dead letters are still written, without their records.
     pub fn follow_log_start(&mut self, log_start: i64) {
-        if log_start > self.start.max(self.log_start) {
-            self.log_start = log_start;
-            self.finish_where(self.start..log_start, |run| !run.is_dead());
+        if log_start > self.start {
+            self.tally.deleted += self.finish_where(self.start..log_start, Run::is_free);
             self.tidy();
         }
     }
@@ -295,22 +318,26 @@ impl Window {
     fn unlock(&mut self, is_over: impl Fn(&Lock) -> bool, rules: Rules) -> u64 {
         let mut count = 0;
         for run in self.runs.iter_mut().filter(|run| run.lock.as_deref().is_some_and(&is_over)) {
-            run.release(rules, &mut count, &mut self.tally.exhausted);
+            count += run.release(rules, &mut self.tally);
             self.is_changed = true;
         }
         self.tidy();
         count
     }
 
-    fn finish_where(&mut self, offsets: Range<i64>, is_meant: impl Fn(&Run) -> bool) {
+    /// Returns the number of offsets.
+    fn finish_where(&mut self, offsets: Range<i64>, is_meant: impl Fn(&Run) -> bool) -> u64 {
+        let mut count = 0;
         self.extend_to(offsets.end);
         for at in self.split(offsets) {
             if is_meant(&self.runs[at]) {
+                count += self.runs[at].length() as u64;
                 self.runs[at].finish();
                 self.is_changed = true;
             }
         }
         self.advance();
+        count
     }
 
     fn end(&self) -> i64 {
@@ -389,13 +416,16 @@ impl Run {
         }
     }
 
-    fn release(&mut self, rules: Rules, released: &mut u64, exhausted: &mut u64) {
-        *released += self.length() as u64;
+    /// Returns its length.
+    fn release(&mut self, rules: Rules, tally: &mut Tally) -> u64 {
+        let length = self.length() as u64;
         self.lock = None;
         if self.delivery_count >= rules.delivery_limit {
-            *exhausted += self.length() as u64;
+            tally.exhausted += length;
+            tally.discarded += if rules.has_dead_letters { 0 } else { length };
             self.give_up(RecordState::Exhausted, rules);
         }
+        length
     }
 }
 
@@ -404,8 +434,9 @@ struct Taking {
     lock: Rc<Lock>,
     wanted: Wanted,
     rules: Rules,
-    /// Set if it has begun with failing records: their delivery count, and how many more may follow.
-    isolated: Option<(u8, i64)>,
+    /// For failing records: their delivery count, and how many more may follow.
+    isolated: Option<u8>,
+    left: i64,
     acquired: Vec<AcquiredRecords>,
 }
 
@@ -413,16 +444,14 @@ impl Taking {
     /// The most records with this delivery count that may be added. Records that keep failing are delivered without
     /// others, and half of `size` with each attempt, so that one bad record does not exhaust its neighbours.
     fn most(&mut self, count: u8, size: i64) -> i64 {
-        let limit = self.rules.delivery_limit;
-        let attempts = count.checked_sub(limit.div_ceil(2).max(2));
-        if let Some(attempts) = attempts.filter(|_| self.acquired.is_empty()) {
-            let is_last = count.saturating_add(1) >= limit;
-            self.isolated =
-                Some((count, if is_last { 1 } else { (size >> (attempts + 1)).max(1) }));
+        if self.acquired.is_empty() {
+            let halvings = 1 + count.saturating_sub(self.rules.delivery_limit.div_ceil(2));
+            self.left =
+                if self.rules.is_last_attempt(count) { 1 } else { (size >> halvings).max(1) };
         }
         let most = match self.isolated {
-            Some((isolated, left)) if isolated == count => left,
-            None if attempts.is_none() => i64::MAX,
+            Some(isolated) if isolated == count => self.left,
+            None if !self.rules.isolates(count) => i64::MAX,
             _ => 0,
         };
         if self.wanted.is_exact {
@@ -435,7 +464,7 @@ impl Taking {
     fn note(&mut self, run: &Run, begins_batch: bool) {
         let Run { offsets, delivery_count, .. } = run.clone();
         self.wanted.records -= run.length();
-        self.isolated.iter_mut().for_each(|(_, left)| *left -= run.length());
+        self.left -= run.length();
         let may_split = begins_batch && !self.wanted.is_exact;
         let continues = |last: &&mut AcquiredRecords| {
             (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count)

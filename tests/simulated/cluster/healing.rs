@@ -54,7 +54,7 @@ impl ClusterClient {
     }
 
     /// Recovers the topic as the command does. Gives the plan, and whether the recovery was confirmed.
-    async fn recover(&self, asked: usize) -> (String, bool) {
+    pub async fn recover(&self, asked: usize) -> (String, bool) {
         let path = "/admin/recover-partition?topic=spread";
         let plan = self.post(asked, path).await;
         let token = &plan.split_once(r#""confirm":""#).expect("a token").1[..8];

@@ -168,7 +168,7 @@ impl ClusterClient {
         requests::listed(&self.call(self.leader(topic).await, &request, 5).await).1
     }
 
-    async fn trim(&self, topic: &str, before: i64) -> i16 {
+    pub async fn trim(&self, topic: &str, before: i64) -> i16 {
         let request = requests::delete_records(topic, 0, before, 10_000);
         self.call(self.leader(topic).await, &request, 2).await.topics[0].partitions[0].error_code
     }

@@ -13,8 +13,11 @@ use crate::consumer_groups::coordinator::{Coordinator, Turn};
 use crate::consumer_groups::copies::CopiedOffset;
 use crate::consumer_groups::types::{GroupError, Now};
 
-/// The token of a window that a link has copied. All others are odd, or 0.
+/// The token of a window that a link has copied. That of a reset is odd.
 const COPIED: u64 = 2;
+/// The low bits of a token that a load has given. In 0.3.0, those are odd too.
+const LOADED: u64 = 0b100;
+const KIND_MASK: u64 = 0b111;
 
 const LETTERS_PENDING: &str =
     "The group still has dead letters to write. Try again, or unset errors.deadletterqueue.topic.name to drop them.";
@@ -42,6 +45,10 @@ impl Coordinator {
     }
 
     /// Gives a window to the leader with the term in `asked`, and fences its earlier writers.
+    ///
+    /// If `asked` has a start, that is where the epoch in its `serial` ends in the log. The window
+    /// of that epoch's leader is truncated there. That of another earlier leader is only returned,
+    /// with its term, so that the caller can ask again.
     pub fn load_window(
         &mut self,
         now: Now,
@@ -51,8 +58,17 @@ impl Coordinator {
         if term < stored.term {
             return Err(WindowError::Fenced);
         }
-        let window = stored.window.clone();
-        let fenced = FencedWindow { term, token: self.new_token(), serial: 0, window };
+        let mut window = stored.window.clone();
+        let is_of_leader = stored.serial > 0 || stored.token & KIND_MASK == LOADED;
+        if let Some(end) = asked.fenced.window.start.filter(|_| is_of_leader && stored.term < term)
+        {
+            if asked.fenced.serial != stored.term {
+                return Ok(NamedWindow { fenced: stored.clone(), ..asked });
+            }
+            window.truncate(end);
+        }
+        let token = self.new_token() << KIND_MASK.count_ones() | LOADED;
+        let fenced = FencedWindow { term, token, serial: 0, window };
         let loaded = NamedWindow { fenced, ..asked };
         self.write_window(now, loaded.clone());
         Ok(loaded)

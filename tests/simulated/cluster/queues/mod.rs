@@ -2,7 +2,9 @@
 //!
 //! A worker accepts, releases or rejects each record by its offset and delivery count, and sometimes drops its connection
 //! while it holds records. No record may return after a confirmed acceptance or rejection. In the end, each record was
-//! accepted or has a dead letter.
+//! accepted or has a dead letter. A worker is never given an offset without a record.
+
+mod jobs;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +21,17 @@ use rt::sim::CrashKind;
 
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::clients::{Broken, TOPIC};
+use crate::cluster::exactly_once::busy_options;
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::Cluster;
 use crate::cluster::history::Shared;
+use crate::cluster::transactional::Producer;
 use crate::seeds::for_seeds;
 
 const GROUP: &str = "workers";
 const LETTERS: &str = "dlq.history";
+const TABLE: &str = "table";
+const ABORTED: &str = "aborted";
 const WORKERS: usize = 3;
 const DELIVERY_LIMIT: i16 = 3;
 /// Longer than a broker waits for the store of an acknowledgement.
@@ -39,10 +45,15 @@ type Place = (i32, i64);
 
 #[derive(Default)]
 struct Ledger {
+    topic: &'static str,
+    /// The records that a compacted topic has kept. In another topic, each offset has one.
+    kept: Option<BTreeSet<Place>>,
     /// Acceptances that were sent, whether or not they took effect.
     accepted: BTreeSet<Place>,
     /// Acceptances and rejections that a broker has confirmed, with the order in which that happened.
     confirmed: BTreeMap<Place, usize>,
+    /// A worker has received a batch from which compaction has removed records.
+    has_seen_holes: bool,
     is_draining: bool,
     /// The nodes that were dead for good when the drain began. Their timeouts would use up [`PROGRESS_LIMIT`].
     dead: Vec<usize>,
@@ -59,30 +70,13 @@ pub struct Workers(Rc<RefCell<Ledger>>);
 
 impl Workers {
     pub fn start(stage: &Stage) -> Workers {
+        Workers::on(stage, TOPIC)
+    }
+
+    fn on(stage: &Stage, topic: &'static str) -> Workers {
         let replicas = stage.nodes.min(3) as i16;
-        stage.cluster.client(move |client| async move {
-            let letters = requests::new_topic(
-                LETTERS,
-                1,
-                replicas,
-                &[("errors.deadletterqueue.group.enable", "true")],
-            );
-            assert_eq!(
-                client.call(1, &requests::create_topics([letters], 30_000), 5).await.topics[0]
-                    .error_code,
-                0
-            );
-            for (key, value) in [
-                ("share.auto.offset.reset", "earliest"),
-                ("share.record.lock.duration.ms", "15000"),
-                ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
-                ("share.partition.max.record.locks", "100"),
-                ("errors.deadletterqueue.topic.name", LETTERS),
-            ] {
-                assert_eq!(client.alter(1, (32, GROUP), key, value).await, 0);
-            }
-        });
-        let ledger = Rc::<RefCell<Ledger>>::default();
+        stage.cluster.ask(async move |client| configure(&client, replicas).await);
+        let ledger = Rc::new(RefCell::new(Ledger { topic, ..Ledger::default() }));
         for number in 0..WORKERS {
             let ledger = ledger.clone();
             stage.add_client(move |client, history| {
@@ -120,10 +114,33 @@ impl Workers {
     }
 }
 
+async fn configure(client: &ClusterClient, replicas: i16) {
+    let letters = requests::new_topic(
+        LETTERS,
+        1,
+        replicas,
+        &[("errors.deadletterqueue.group.enable", "true")],
+    );
+    assert_eq!(
+        client.call(1, &requests::create_topics([letters], 30_000), 5).await.topics[0].error_code,
+        0
+    );
+    for (key, value) in [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.record.lock.duration.ms", "15000"),
+        ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
+        ("share.partition.max.record.locks", "100"),
+        ("errors.deadletterqueue.topic.name", LETTERS),
+    ] {
+        assert_eq!(client.alter(1, (32, GROUP), key, value).await, 0);
+    }
+}
+
 fn check(ledger: &Ledger, starts: &[(i64, i64)], letters: &BTreeSet<Place>) -> Result<(), String> {
     let mut all = (0..)
         .zip(starts)
-        .flat_map(|(partition, (end, _))| (0..*end).map(move |it| (partition, it)));
+        .flat_map(|(partition, (end, _))| (0..*end).map(move |it| (partition, it)))
+        .filter(|place| ledger.kept.as_ref().is_none_or(|it| it.contains(place)));
     match all.find(|place| !ledger.accepted.contains(place) && !letters.contains(place)) {
         Some(place) => Err(format!("LOST: {place:?} was not accepted, and has no dead letter")),
         None => Ok(()),
@@ -195,15 +212,16 @@ impl Worker {
     /// nodes lead, and keeps asking a leader that was replaced.
     async fn session(&self) -> Result<(), Broken> {
         let (client, shard) = (&self.client, &self.client.shard);
+        let topic = self.ledger.borrow().topic;
         let node = || self.ledger.borrow().random_node(client);
         client
             .ask(
                 coordinator(client, node()).await?,
-                &share::heartbeat(GROUP, &self.name, 0, TOPIC),
+                &share::heartbeat(GROUP, &self.name, 0, topic),
                 1,
             )
             .await?;
-        let topic = client.ask(node(), &requests::metadata(&[TOPIC]), 12).await?.topics.remove(0);
+        let topic = client.ask(node(), &requests::metadata(&[topic]), 12).await?.topics.remove(0);
         let partition = topic.partitions.get(shard.random() as usize % PARTITIONS).ok_or(Broken)?;
         let mut connection =
             client.connect(usize::try_from(partition.leader_id.0).or(Err(Broken))?).await?;
@@ -246,6 +264,9 @@ impl Worker {
                 let order = ledger.confirmed.len();
                 ledger.confirmed.entry((number, *offset)).or_insert(order);
             }
+            let mut batches = Batches::new(found.records.clone().unwrap_or_default()).flatten();
+            ledger.has_seen_holes |=
+                batches.any(|it| it.header.record_count <= it.header.last_offset_delta);
             next[number as usize] = self.judge(found, ledger.is_draining, |place| {
                 ledger.confirmed.get(&place).is_some_and(|it| *it < confirmed_before)
             });
@@ -259,18 +280,21 @@ impl Worker {
         is_draining: bool,
         was_confirmed: impl Fn(Place) -> bool,
     ) -> Vec<(i64, i8)> {
-        let batches =
-            Vec::from_iter(Batches::new(found.records.clone().unwrap_or_default()).flatten());
+        let mut received = BTreeSet::new();
+        let batches = Batches::new(found.records.clone().unwrap_or_default()).flatten();
+        for batch in batches.filter(|it| !it.header.is_control()) {
+            let records = DecompressedRecords::new(&batch, 1 << 20).unwrap();
+            let jobs = records.iter().flatten().filter(|it| it.value != Some(ABORTED.as_bytes()));
+            received.extend(jobs.map(|it| it.offset));
+        }
         let mut verdicts = Vec::new();
         for acquired in &found.acquired_records {
             for offset in acquired.first_offset..=acquired.last_offset {
                 let (place, count) = ((found.partition_index, offset), acquired.delivery_count);
-                let is_sent = batches
-                    .iter()
-                    .any(|it| (it.header.base_offset..it.header.next_offset()).contains(&offset));
+                let is_sent = received.contains(&offset);
                 if was_confirmed(place) || count > DELIVERY_LIMIT || !is_sent {
                     let what = format!(
-                        "REDELIVERED: {place:?} with count {count}, with its batch: {is_sent}"
+                        "REDELIVERED: {place:?} with count {count}, with its record: {is_sent}"
                     );
                     self.history.borrow_mut().violate(what);
                 }
@@ -285,6 +309,62 @@ impl Worker {
         }
         verdicts
     }
+}
+
+/// Compaction removes most records of these transactions, and a third of them is aborted.
+async fn write_table(client: ClusterClient) {
+    for round in 0..60 {
+        let mut producer = Producer::start(&client, TABLE, true).await;
+        let commits = round % 3 != 0;
+        let records = Vec::from_iter((0..12).map(|at| match (commits, client.one_in(4)) {
+            (false, _) => (format!("{at}"), Some(ABORTED.to_owned())),
+            (_, true) => (format!("{round}-{at}"), Some("unique".to_owned())),
+            _ => (format!("{at}"), Some("replaced".to_owned())),
+        }));
+        if producer.send(TABLE, &records).await.is_ok() {
+            let _ = producer.end(commits).await;
+        }
+        client.shard.sleep(4 * PAUSE).await;
+    }
+    // It ends an open transaction.
+    Producer::start(&client, TABLE, true).await;
+}
+
+fn run_on_table(seed: u64) -> Result<bool, String> {
+    let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], |node, nodes| {
+        busy_options(node, nodes, "3")
+    });
+    let stage = Stage::on(cluster, 3, 3);
+    stage.history.borrow_mut().is_light = true;
+    stage.cluster.ask(async |client| {
+        assert_eq!(client.create(1, TABLE, PARTITIONS, 3).await, 0);
+        client.set(1, TABLE, "cleanup.policy", "compact").await;
+        assert_eq!(
+            client.alter(1, (32, GROUP), "share.isolation.level", "read_committed").await,
+            0
+        );
+        client.transaction_coordinator(TABLE).await;
+    });
+    let writing = stage.cluster.job(write_table);
+    stage.run_for(5_000, 8_000)?;
+    let workers = Workers::on(&stage, TABLE);
+    (0..4).try_for_each(|_| stage.round().map(drop))?;
+    stage.settle()?;
+    writing.finish(&stage.cluster.world, 10 * PROGRESS_LIMIT);
+    let kept = stage.cluster.ask(async |client| {
+        // A replica that compacts later may have other records, but all keep the unique keys.
+        let kept = client.committed_records(TABLE, 0).await.into_iter();
+        BTreeSet::from_iter(kept.filter(|it| it.1 == "unique").map(|it| (0, it.0)))
+    });
+    assert!(kept.len() > 20, "{kept:?}");
+    workers.0.borrow_mut().kept = Some(kept);
+    workers.drain(&stage).map(|()| workers.0.borrow().has_seen_holes)
+}
+
+#[test]
+fn compacted_and_transactional_queues_survive_every_fault() {
+    let run = |seed| run_on_table(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
+    assert!(for_seeds(2, run).contains(&true));
 }
 
 fn run(seed: u64) -> Result<usize, String> {
