@@ -41,6 +41,10 @@ export function schemas({ cluster, tab, test, get }) {
     await tab.sees("From version 1 to 2: 6 lines added, 3 lines removed. The references differ.");
     await tab.sees('"name": "shop"', tab.page.locator("del"));
     await tab.inspect("subject");
+    const unchanged = tab.page.getByText('"name": "Sale"');
+    await tab.counts(unchanged, 0);
+    await tab.press("Show 11 unchanged lines");
+    await tab.counts(unchanged, 1);
     await tab.follow("money");
     await tab.sees('"name": "cents"');
   });

@@ -1,10 +1,19 @@
-// Compares two texts line by line, by their longest common subsequence.
+// Compares two texts by the longest common subsequence of their lines, and folds unchanged lines.
 
 export interface Line {
   change: "same" | "added" | "removed";
   text: string;
 }
 
+/** Consecutive lines that are shown or folded together. */
+export interface Section {
+  isFolded: boolean;
+  lines: Line[];
+}
+
+/** Unchanged lines that stay visible on each side of a change. */
+const CONTEXT_LINES = 3;
+const FOLDED_LINES_MIN = 4;
 /** If the table for the changed part would be larger, that part counts as replaced. */
 const CELLS_MAX = 4_000_000;
 
@@ -20,6 +29,19 @@ export function diffLines(before: string, after: string): Line[] {
     ...changes(old.slice(head, old.length - tail), now.slice(head, now.length - tail)),
     ...old.slice(old.length - tail).map(same),
   ];
+}
+
+export function foldUnchanged(all: Line[]): Section[] {
+  const sections: Section[] = [];
+  all.forEach((line, at) => {
+    const nearby = all.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1);
+    const isFolded = nearby.every(({ change }) => change === "same");
+    const last = sections.at(-1);
+    if (last?.isFolded === isFolded) last.lines.push(line);
+    else sections.push({ isFolded, lines: [line] });
+  });
+  for (const section of sections) section.isFolded &&= section.lines.length >= FOLDED_LINES_MIN;
+  return sections;
 }
 
 function* changes(old: string[], now: string[]): Generator<Line> {

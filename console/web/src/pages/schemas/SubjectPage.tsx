@@ -1,10 +1,10 @@
 // One version of a subject: its facts, its references, and its text or the changes since another one.
-import { useMemo } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { useResource } from "../../api/resource";
 import type { Subject } from "../../api/types";
 import { pathTo, setQuery, useQuery } from "../../lib/address";
 import { prettyJson } from "../../lib/content";
-import { diffLines } from "../../lib/diff";
+import { diffLines, foldUnchanged, type Section } from "../../lib/diff";
 import { count, plural } from "../../lib/format";
 import { Select } from "../../ui/form";
 import { Card, Figure, PageHeader } from "../../ui/layout";
@@ -132,8 +132,26 @@ function Changes({ older, newer }: { older: Subject; newer: Subject }) {
         {counted("removed")} removed.
         {references[0] !== references[1] && " The references differ."}
       </p>
-      <pre class="diff">
-        {lines.map(({ change, text }) => {
+      <pre class="diff" key={`${older.id} ${newer.id}`}>
+        {foldUnchanged(lines).map((section) => (
+          <Lines {...section} />
+        ))}
+      </pre>
+    </>
+  );
+}
+
+function Lines({ isFolded, lines }: Section) {
+  const [isOpen, setOpen] = useState(!isFolded);
+  return (
+    <>
+      {isFolded && (
+        <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+          {isOpen ? "Hide" : "Show"} {plural(lines.length, "unchanged line")}
+        </button>
+      )}
+      {isOpen &&
+        lines.map(({ change, text }) => {
           const Element = ELEMENTS[change];
           return (
             <Element>
@@ -141,7 +159,6 @@ function Changes({ older, newer }: { older: Subject; newer: Subject }) {
             </Element>
           );
         })}
-      </pre>
     </>
   );
 }
