@@ -2,6 +2,7 @@
 //!
 //! The logins of one address are checked one after the other. Otherwise many connections could all
 //! pass the limit before the first failure is counted. Other addresses do not wait for them.
+//! Repetitions of a wrong credential have their own queue, so that they delay no valid login.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,25 +14,30 @@ use net::ErrorCode;
 use rt::Semaphore;
 use shards::http::login_rate::LoginRate;
 
-use super::Login;
+use super::Proof;
 use crate::error::{Error, Result};
 use crate::Console;
 
-/// Only the addresses with a login in progress.
+/// The queues with a login in progress, by address and by whether they are for repetitions.
 #[derive(Default)]
-pub struct Attempts(RefCell<BTreeMap<IpAddr, Rc<Semaphore>>>);
+pub struct Attempts(RefCell<BTreeMap<(IpAddr, bool), Rc<Semaphore>>>);
 
 /// The future must run to its end, as every request of the console does.
-pub(super) async fn limited(
+pub(super) async fn limited<T>(
     console: &Console,
     address: IpAddr,
-    check: impl Future<Output = Result<Login>>,
-) -> Result<Login> {
-    let (all, address) = (&console.attempts.0, address.to_canonical());
-    let turns =
-        all.borrow_mut().entry(address).or_insert_with(|| Rc::new(Semaphore::new(1))).clone();
-    let _turn = turns.acquire(1).await;
+    proof: &Proof,
+    check: impl Future<Output = Result<T>>,
+) -> Result<T> {
     let rate = LoginRate::of(&console.broker, address);
+    let rate = match proof {
+        Proof::Password(user, password) => rate.for_credential((user, password.reveal())),
+        Proof::Token(token) => rate.for_credential(token.reveal()),
+    };
+    let all = &console.attempts.0;
+    let queue = (address.to_canonical(), rate.is_repetition());
+    let turns = all.borrow_mut().entry(queue).or_insert_with(|| Rc::new(Semaphore::new(1))).clone();
+    let _turn = turns.acquire(1).await;
     let result = match rate.delay_seconds() {
         None => check.await,
         Some(seconds) => {
@@ -47,7 +53,7 @@ pub(super) async fn limited(
     }
     // The map has one reference, and this login the other.
     if Rc::strong_count(&turns) == 2 {
-        all.borrow_mut().remove(&address);
+        all.borrow_mut().remove(&queue);
     }
     result
 }

@@ -119,18 +119,18 @@ pub async fn identify_application(console: &Console, visitor: &Visitor) -> Resul
     }
     let (broker, header) =
         (&console.broker, visitor.authorization.as_ref().ok_or_else(|| unknown(visitor))?);
-    let may_try = shards::http::login_rate::LoginRate::of(broker, visitor.peer.ip())
-        .delay_seconds()
-        .is_none();
-    if let Some(identity) = console.sessions.identity(broker, header).filter(|_| may_try) {
-        return Ok(identity);
-    }
-    let login =
-        verify(console, visitor, proof_in(header.reveal()).ok_or_else(|| unknown(visitor))?)
-            .await?;
-    let identity = login.identity.clone();
-    console.sessions.keep(broker, header.clone(), login, REMEMBERED);
-    Ok(identity)
+    let proof = proof_in(header.reveal()).ok_or_else(|| unknown(visitor))?;
+    // A remembered proof waits for its turn too, or concurrent guesses could find it uncounted.
+    let recall_or_check = async {
+        if let Some(identity) = console.sessions.identity(broker, header) {
+            return Ok(identity);
+        }
+        let login = check(console, visitor, &proof).await?;
+        let identity = login.identity.clone();
+        console.sessions.keep(broker, header.clone(), login, REMEMBERED);
+        Ok(identity)
+    };
+    attempts::limited(console, visitor.peer.ip(), &proof, recall_or_check).await
 }
 
 fn proof_in(header: &str) -> Option<Proof> {
@@ -146,21 +146,21 @@ fn proof_in(header: &str) -> Option<Proof> {
 
 /// Checks a proof, within the rate of failed logins.
 pub async fn verify(console: &Console, visitor: &Visitor, proof: Proof) -> Result<Login> {
-    attempts::limited(console, visitor.peer.ip(), check(console, visitor, proof)).await
+    attempts::limited(console, visitor.peer.ip(), &proof, check(console, visitor, &proof)).await
 }
 
-async fn check(console: &Console, visitor: &Visitor, proof: Proof) -> Result<Login> {
+async fn check(console: &Console, visitor: &Visitor, proof: &Proof) -> Result<Login> {
     let (broker, offers) = (&console.broker, |way| visitor.ways.contains(&way));
     let (mechanism, message, credential) = match proof {
         Proof::Token(token) if offers(ADMIN_TOKEN) => {
-            return verify_admin_token(broker, visitor, &token)
+            return verify_admin_token(broker, visitor, token)
         }
         Proof::Token(token) if offers(OAUTH) => {
             (Mechanism::OauthBearer, format!("n,,\x01auth=Bearer {}\x01\x01", token.reveal()), None)
         }
         Proof::Password(user, password) if offers(PASSWORD) => {
             let message = format!("\0{user}\0{}", password.reveal());
-            (Mechanism::Plain, message, broker.newest_credential(&user))
+            (Mechanism::Plain, message, broker.newest_credential(user))
         }
         _ => return Err(unknown(visitor)),
     };

@@ -3,8 +3,12 @@
 //! Each address has a token bucket that only failures draw on. While it is empty, no credential of
 //! that address is checked, because any response would tell a right one from a wrong one. All shards
 //! share the buckets, behind a lock that only requests with credentials take.
+//!
+//! Repeating a wrong credential is no further guess. It draws only on a bucket of its own, so an
+//! application with a stale password does not lock out the others at its address.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,14 +22,18 @@ const FAILURES_PER_SECOND: f64 = 2.0;
 const FAILURES_BURST: f64 = 20.0;
 /// However low the quota is, an address may try once a minute.
 const FAILURES_PER_SECOND_MIN: f64 = 1.0 / 60.0;
-/// One more address replaces the one whose bucket is full soonest.
-const ADDRESSES_MAX: usize = 10_000;
+/// Of addresses, and of wrong credentials. One more replaces the bucket that is full soonest.
+const BUCKETS_MAX: usize = 10_000;
+/// How long a wrong credential is recognized after its bucket has filled again.
+const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// The limit of one address. Call [`LoginRate::delay_seconds`] before checking a credential.
 pub struct LoginRate {
     shard: Shard,
     address: IpAddr,
     rate: Rate,
+    /// A salted hash of the address and the credential.
+    credential: Option<u64>,
 }
 
 impl LoginRate {
@@ -40,24 +48,59 @@ impl LoginRate {
             shard: shard.clone(),
             address: address.to_canonical(),
             rate: Rate::within(None),
+            credential: None,
         }
+    }
+
+    /// Names what is about to be checked. Without this, every failure counts as a new guess.
+    pub fn for_credential(self, credential: impl Hash) -> LoginRate {
+        let salt =
+            self.with(|failures, _| *failures.salt.get_or_insert_with(|| self.shard.entropy()));
+        let mut hasher = DefaultHasher::new();
+        (salt, self.address, credential).hash(&mut hasher);
+        LoginRate { credential: Some(hasher.finish()), ..self }
+    }
+
+    /// Whether this credential has recently failed from this address.
+    pub fn is_repetition(&self) -> bool {
+        self.with(|failures, now| {
+            let full_at = self.credential.and_then(|it| failures.credentials.0.get(&it));
+            full_at.is_some_and(|it| now < *it + REMEMBERED)
+        })
     }
 
     /// The whole seconds until the address may log in again. None if it may now.
     pub fn delay_seconds(&self) -> Option<u64> {
-        let delay = self.with(|buckets, now| buckets.delay(self.address, self.rate, now));
+        let delay = self.with(|failures, now| {
+            match (failures.addresses.delay(self.address, self.rate, now), self.credential) {
+                (Duration::ZERO, Some(it)) => failures.credentials.delay(it, self.rate, now),
+                (delay, _) => delay,
+            }
+        });
         (!delay.is_zero()).then(|| delay.as_secs_f64().ceil() as u64)
     }
 
     pub fn note_failure(&self) {
-        self.with(|buckets, now| buckets.draw(self.address, self.rate, now));
+        if !self.is_repetition() {
+            self.with(|failures, now| failures.addresses.draw(self.address, self.rate, now));
+        }
+        if let Some(credential) = self.credential {
+            self.with(|failures, now| failures.credentials.draw(credential, self.rate, now));
+        }
     }
 
-    fn with<T>(&self, action: impl FnOnce(&mut Buckets, Instant) -> T) -> T {
-        let shared = self.shard.common(Arc::<Mutex<Buckets>>::default);
-        let mut buckets = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        action(&mut buckets, self.shard.now())
+    fn with<T>(&self, action: impl FnOnce(&mut Failures, Instant) -> T) -> T {
+        let shared = self.shard.common(Arc::<Mutex<Failures>>::default);
+        let mut failures = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        action(&mut failures, self.shard.now())
     }
+}
+
+#[derive(Default)]
+struct Failures {
+    addresses: Buckets<IpAddr>,
+    credentials: Buckets<u64>,
+    salt: Option<[u8; 16]>,
 }
 
 #[derive(Clone, Copy)]
@@ -76,23 +119,28 @@ impl Rate {
     }
 }
 
-/// When the bucket of each address is full again.
-#[derive(Default)]
-struct Buckets(BTreeMap<IpAddr, Instant>);
+/// When each bucket is full again.
+struct Buckets<K>(BTreeMap<K, Instant>);
 
-impl Buckets {
-    fn delay(&self, address: IpAddr, rate: Rate, now: Instant) -> Duration {
-        let debt = self.0.get(&address).map(|full_at| full_at.saturating_since(now));
+impl<K> Default for Buckets<K> {
+    fn default() -> Self {
+        Buckets(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> Buckets<K> {
+    fn delay(&self, key: K, rate: Rate, now: Instant) -> Duration {
+        let debt = self.0.get(&key).map(|full_at| full_at.saturating_since(now));
         debt.unwrap_or_default().saturating_sub(rate.interval * (rate.burst - 1))
     }
 
-    fn draw(&mut self, address: IpAddr, rate: Rate, now: Instant) {
-        let full_at = self.0.remove(&address).unwrap_or(now).max(now) + rate.interval;
-        if self.0.len() >= ADDRESSES_MAX {
+    fn draw(&mut self, key: K, rate: Rate, now: Instant) {
+        let full_at = self.0.remove(&key).unwrap_or(now).max(now) + rate.interval;
+        if self.0.len() >= BUCKETS_MAX {
             let soonest = self.0.values().min().map_or(now, |soonest| now.max(*soonest));
             self.0.retain(|_, full_at| *full_at > soonest);
         }
-        self.0.insert(address, full_at);
+        self.0.insert(key, full_at);
     }
 }
 
@@ -122,9 +170,9 @@ mod tests {
     fn many_addresses_neither_exceed_the_limit_nor_free_a_blocked_one() {
         let (mut buckets, rate, now) = (Buckets::default(), Rate::within(None), Instant::ZERO);
         (0..20).for_each(|_| buckets.draw(address(0), rate, now));
-        for number in 1..3 * ADDRESSES_MAX as u32 {
+        for number in 1..3 * BUCKETS_MAX as u32 {
             buckets.draw(address(number), rate, now);
-            assert!(buckets.0.len() <= ADDRESSES_MAX);
+            assert!(buckets.0.len() <= BUCKETS_MAX);
         }
         assert!(!buckets.delay(address(0), rate, now).is_zero());
     }

@@ -183,6 +183,7 @@ pub(super) fn refusal(
 }
 
 fn check_token(token: &Secret, sent: &Secret, rate: LoginRate) -> Option<HttpAnswer> {
+    let rate = rate.for_credential(sent.reveal());
     if let Some(seconds) = rate.delay_seconds() {
         let text = format!("too many failed logins from this address: try again in {seconds} s\n");
         return Some(HttpAnswer::text(429, text));

@@ -142,16 +142,38 @@ fn statuses_from(address: &str, arguments: &[&str], url: &str) -> String {
     String::from_utf8(output(curl.args(arguments).arg(url)).stdout).unwrap()
 }
 
+/// Uses one of the three ways to send the admin token.
+fn try_token(port: u16, turn: usize, token: &str) -> u16 {
+    let header = format!("Authorization: Bearer {token}\r\n");
+    match turn % 3 {
+        0 => request_with(port, "POST", "/admin/rebalance", &header).status,
+        1 => request_with(port, "GET", "/api/v1/topics", &header).status,
+        _ => Api::at(port).raw("POST /session", json!({ "token": token })).status,
+    }
+}
+
+#[test]
+fn a_repeated_wrong_token_is_limited_without_locking_out_its_address() {
+    let file = secret_file();
+    let port = ports::reserve();
+    let _broker =
+        start(&format!("--admin-port {port} --admin-token-file {}", file.path().display()));
+    assert_limited(20, 2.0, || try_token(port, 0, "stale"));
+    for turn in 0..30 {
+        assert!([401, 429].contains(&try_token(port, turn, "stale")));
+        assert!(![401, 429].contains(&try_token(port, turn, PASSWORD)));
+    }
+}
+
 #[test]
 fn wrong_admin_tokens_have_one_rate_for_each_address() {
     let (file, port) = (secret_file(), ports::reserve());
     let _broker =
         start(&format!("--admin-port {port} --admin-token-file {}", file.path().display()));
-    let (wrong, turn) = ("Authorization: Bearer wrong\r\n", std::sync::atomic::AtomicUsize::new(0));
-    assert_limited(20, 2.0, || match turn.fetch_add(1, std::sync::atomic::Ordering::Relaxed) % 3 {
-        0 => request_with(port, "POST", "/admin/rebalance", wrong).status,
-        1 => request_with(port, "GET", "/api/v1/topics", wrong).status,
-        _ => Api::at(port).raw("POST /session", json!({ "token": "wrong" })).status,
+    let turns = std::sync::atomic::AtomicUsize::new(0);
+    assert_limited(20, 2.0, || {
+        let turn = turns.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        try_token(port, turn, &format!("guess-{turn}"))
     });
     let url = format!("http://127.0.0.1:{port}/api/v1/topics?page=[1-30]");
     assert!(statuses_from("127.0.0.1", &["--oauth2-bearer", "wrong"], &url).contains("429"));
