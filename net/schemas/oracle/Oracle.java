@@ -5,21 +5,37 @@ import java.util.List;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaCompatibility;
 
-/** Prints Avro's verdict on each pair of lines in a file: a reader's schema, then a writer's. */
+/**
+ * Prints a line for each pair of lines in a file. The command "verdict" takes a reader's schema and a writer's. The
+ * command "print" takes a reference and a schema, and prints the schema as a Java client sends it, or INVALID.
+ */
 public final class Oracle {
     private Oracle() {}
 
     public static void main(String[] arguments) throws IOException {
-        List<String> lines = Files.readAllLines(Path.of(arguments[0]));
-        StringBuilder verdicts = new StringBuilder();
+        List<String> lines = Files.readAllLines(Path.of(arguments[1]));
+        StringBuilder results = new StringBuilder();
         for (int at = 0; at < lines.size(); at += 2) {
-            verdicts.append(verdict(parse(lines.get(at)), parse(lines.get(at + 1)))).append('\n');
+            String first = lines.get(at);
+            String second = lines.get(at + 1);
+            boolean prints = arguments[0].equals("print");
+            results.append(prints ? print(first, second) : verdict(parse(first), parse(second))).append('\n');
         }
-        System.out.print(verdicts);
+        System.out.print(results);
     }
 
     private static Schema parse(String text) {
         return new Schema.Parser().setValidateDefaults(false).parse(text);
+    }
+
+    private static String print(String reference, String text) {
+        Schema.Parser parser = new Schema.Parser().setValidateDefaults(false);
+        try {
+            parser.parse(reference);
+            return parser.parse(text).toString();
+        } catch (RuntimeException error) {
+            return "INVALID";
+        }
     }
 
     private static String verdict(Schema reader, Schema writer) {

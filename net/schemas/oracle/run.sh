@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares our verdicts on seeded random pairs of Avro schemas with those of Avro's Java library.
+# Compares our verdicts, texts and identities for seeded random Avro schemas with those of Avro's Java library.
 #
 #   net/schemas/oracle/run.sh [PAIRS]      10,000 by default
 #
@@ -13,7 +13,7 @@ cd "$(dirname "$0")/../../.."
 need javac default-jdk-headless
 fetch_avro
 
-file=$(mktemp)
-trap 'rm -f "$file"' EXIT
-CLASSPATH="$avro_lib/*" ORACLE_FILE=$file ORACLE_PAIRS=${1:-10000} \
-    tests/select.sh chronik-schemas --test schemas -- --ignored --nocapture verdicts_are_those_of_avro_for_java
+directory=$(mktemp -d)
+trap 'rm -rf "$directory"' EXIT
+CLASSPATH="$avro_lib/*" ORACLE_DIRECTORY=$directory ORACLE_PAIRS=${1:-10000} \
+    tests/select.sh chronik-schemas --test schemas -- --ignored --nocapture avro_for_java

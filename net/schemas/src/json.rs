@@ -60,13 +60,6 @@ impl Json {
         self.as_object()?.get(key)
     }
 
-    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Json> {
-        match &mut self.value {
-            Value::Object(members) => members.get_mut(key),
-            _ => None,
-        }
-    }
-
     pub(crate) fn as_object(&self) -> Option<&IndexMap<String, Json>> {
         match &self.value {
             Value::Object(members) => Some(members),
@@ -100,6 +93,17 @@ impl Json {
         match &self.value {
             Value::Number(text) | Value::String(text) => Some(text),
             _ => None,
+        }
+    }
+
+    pub(crate) fn replace_numbers(&mut self, replace: fn(&str) -> Value) {
+        match &mut self.value {
+            Value::Number(digits) => self.value = replace(digits),
+            Value::Array(items) => items.iter_mut().for_each(|it| it.replace_numbers(replace)),
+            Value::Object(members) => {
+                members.values_mut().for_each(|it| it.replace_numbers(replace))
+            }
+            _ => {}
         }
     }
 
@@ -172,6 +176,24 @@ impl Json {
                 members.iter().map(|(key, it)| (key, it.to_serde())).collect()
             }
         }
+    }
+}
+
+impl From<Value> for Json {
+    fn from(value: Value) -> Json {
+        Json { line: 1, value }
+    }
+}
+
+impl From<&str> for Json {
+    fn from(text: &str) -> Json {
+        Value::String(text.to_string()).into()
+    }
+}
+
+impl FromIterator<Json> for Json {
+    fn from_iter<I: IntoIterator<Item = Json>>(items: I) -> Json {
+        Value::Array(items.into_iter().collect()).into()
     }
 }
 

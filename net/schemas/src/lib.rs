@@ -87,7 +87,7 @@ impl Schema {
         let (text, body) = match format {
             Format::Avro => {
                 let json = Json::parse(&text::without_comments(text))?;
-                (json.compact(false), Body::Avro(Box::new(Avro::parse(json, imports)?)))
+                (json.compact(false), Body::Avro(Box::new(Avro::parse(&json, imports)?)))
             }
             Format::Json => {
                 let json = Json::parse(text)?;
@@ -121,15 +121,16 @@ impl Schema {
         }
     }
 
-    /// A hash of the format and the schema, without the texts of its imports.
+    /// A hash of the format and the schema. For Avro, it is that of [`Schema::resolved`]; in other
+    /// formats, the texts of imports do not count.
     ///
-    /// It ignores white space, the order of JSON keys, Avro's alternative spellings of names and
-    /// primitives, and Protobuf's comments. With `normalize`, it also ignores the order of Protobuf
-    /// fields and imports.
+    /// It ignores white space, comments, the order of JSON keys, the spelling of fractions, and all
+    /// that Avro's Java library changes when it prints a schema. With `normalize`, it also ignores
+    /// the order of Protobuf fields and imports.
     pub fn fingerprint(&self, normalize: bool) -> [u8; 16] {
         match &self.body {
             Body::Avro(avro) => avro.fingerprint,
-            Body::Json(_) => fingerprint(Format::Json, &self.text(true)),
+            Body::Json(json) => json.fingerprint,
             Body::Protobuf(protobuf) => fingerprint(Format::Protobuf, &protobuf.print(normalize)),
         }
     }
@@ -139,6 +140,23 @@ impl Schema {
         match &self.body {
             Body::Protobuf(protobuf) => Some(protobuf.serialized()),
             _ => None,
+        }
+    }
+
+    /// An Avro schema with its references inlined, for `format=resolved`.
+    pub fn resolved(&self) -> Option<String> {
+        match &self.body {
+            Body::Avro(avro) => avro.print(false).ok(),
+            _ => None,
+        }
+    }
+
+    /// Runs the checks that only a new schema must pass. [`Schema::parse`] leaves them out, so that
+    /// stored schemas stay readable.
+    pub fn validate(&self) -> Result<(), SchemaError> {
+        match &self.body {
+            Body::Avro(avro) => avro.flaw.clone().map_or(Ok(()), Err),
+            _ => Ok(()),
         }
     }
 

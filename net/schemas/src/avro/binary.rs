@@ -2,6 +2,9 @@
 //!
 //! The library gets only what determines the bytes: no logical types, defaults or aliases, and
 //! positions in place of names. Its limits are global to the process, and this file sets them.
+//!
+//! If the whole schema is `bytes`, Confluent's serializers leave out the length, and plain Avro
+//! writers do not. A payload that begins with the length of its rest is taken for plain Avro.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +13,7 @@ use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{EnumSchema, FixedSchema, Name, RecordField, RecordSchema, UnionSchema};
 use apache_avro::types::Value;
 use apache_avro::{util, Schema};
+use prost_reflect::prost::encoding::{decode_varint, encoded_len_varint};
 
 use super::{Kind, Type};
 use crate::limits::{check_depth, DEPTH_MAX};
@@ -26,6 +30,9 @@ pub(super) fn schema(types: &[Type], root: usize) -> Result<Schema, SchemaError>
 }
 
 pub(super) fn read(schema: &Schema, mut payload: &[u8]) -> Result<Value, DataError> {
+    if matches!(schema, Schema::Bytes) {
+        return Ok(Value::Bytes(without_length(payload).unwrap_or(payload).to_vec()));
+    }
     util::max_allocation_bytes(VALUES_MAX_BYTES);
     util::max_decode_recursion_depth(RECURSION_MAX);
     let reader = GenericDatumReader::builder(schema).build().map_err(DataError::invalid)?;
@@ -39,6 +46,14 @@ pub(super) fn read(schema: &Schema, mut payload: &[u8]) -> Result<Value, DataErr
         0 => Ok(value),
         rest => Err(DataError::invalid(format_args!("{rest} bytes follow the end of the record"))),
     }
+}
+
+/// The rest of a payload that is exactly Avro's encoding of `bytes`.
+pub(super) fn without_length(payload: &[u8]) -> Option<&[u8]> {
+    let mut rest = payload;
+    let zigzag = decode_varint(&mut rest).ok()?;
+    let is_shortest = encoded_len_varint(zigzag) + rest.len() == payload.len();
+    (is_shortest && zigzag == 2 * rest.len() as u64).then_some(rest)
 }
 
 /// Defines each named type at its first use, which also bounds the depth through imports.

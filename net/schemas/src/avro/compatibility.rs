@@ -86,7 +86,7 @@ impl Comparison<'_> {
                     reader.name
                 ))
             }
-            (Kind::Enum { symbols: read, has_default: false }, Kind::Enum { symbols, .. }) => {
+            (Kind::Enum { symbols: read, default: None }, Kind::Enum { symbols, .. }) => {
                 symbols.iter().try_fold(true, |all, symbol| {
                     self.check.steps.spend_on(symbol)?;
                     let rule = format_args!(
@@ -111,8 +111,8 @@ impl Comparison<'_> {
         field: &Field,
         written: &IndexMap<String, Field>,
     ) -> Verdict {
-        field.aliases.iter().try_for_each(|alias| self.check.steps.spend_on(alias))?;
-        let names = field.aliases.iter().map(String::as_str).chain([name]);
+        field.attributes.aliases.iter().try_for_each(|alias| self.check.steps.spend_on(alias))?;
+        let names = field.attributes.aliases.iter().map(String::as_str).chain([name]);
         let mut sources = names.filter_map(|name| written.get(name));
         match (sources.next(), sources.next()) {
             (Some(source), None) => self.reads(field.type_, source.type_),
@@ -150,7 +150,7 @@ fn matches(reader: &Type, writer: &Type) -> bool {
         (read, written) => {
             discriminant(read) == discriminant(written)
                 && (reader.simple_name() == writer.simple_name()
-                    || reader.aliases.contains(&writer.name))
+                    || reader.attributes.aliases.contains(&writer.name))
         }
     }
 }

@@ -13,6 +13,7 @@ use std::str::FromStr;
 use indexmap::IndexMap;
 use prost_reflect::prost::encoding::encode_varint;
 
+use super::binary::without_length;
 use super::scalar::{bytes, expected, integer};
 use super::{Avro, Field, Kind, Logical, Type};
 use crate::error::choices;
@@ -28,7 +29,15 @@ impl Avro {
         let mut steps = Steps::default();
         let mut encoder = Encoder::new(&self.types, &mut steps);
         encoder.value(self.root, json, 1)?;
-        Ok(encoder.bytes)
+        let root = &self.types[self.root];
+        let (Kind::Bytes, Some(bare)) = (&root.kind, without_length(&encoder.bytes)) else {
+            return Ok(encoder.bytes);
+        };
+        // Confluent's deserializers expect no length. If a decimal seems to begin with one, another
+        // sign byte removes the doubt and keeps the value.
+        let is_ambiguous = root.logical.is_some() && without_length(bare).is_some();
+        let sign = is_ambiguous.then(|| if bare[0] < 0x80 { 0 } else { 0xff });
+        Ok([sign.as_slice(), bare].concat())
     }
 }
 
@@ -77,6 +86,13 @@ impl<'a> Encoder<'a> {
                     self.value(*id, json, depth + 1).map_err(|error| error.within(key))?;
                 }
                 self.bytes.extend((!entries.is_empty()).then_some(0));
+                Ok(())
+            }
+            // Avro's Java library cuts or pads such a default.
+            (Kind::Fixed(size), json::Value::String(text)) if self.in_default => {
+                self.steps.spend(size / 32)?;
+                let bytes = text.chars().map(|it| u8::try_from(it).unwrap_or(b'?'));
+                self.bytes.extend(bytes.chain(std::iter::repeat(0)).take(*size));
                 Ok(())
             }
             _ => {

@@ -5,14 +5,14 @@
 //! once for each of its aliases, which lets a megabyte of text take gigabytes. So [`parse`] builds
 //! this graph, and [`binary`] derives the library's schema from it.
 
+mod attributes;
 mod binary;
 mod compatibility;
 mod decode;
 mod encode;
 mod parse;
+mod print;
 mod scalar;
-
-use std::collections::BTreeSet;
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -20,12 +20,17 @@ use crate::json::Json;
 use crate::logical::Time;
 use crate::text::without_comments;
 use crate::{Format, Import, SchemaError};
+use attributes::Attributes;
 
 /// The members of the logical type `duration`, each a little-endian `u32`.
 const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
 
 pub(crate) struct Avro {
     pub(crate) fingerprint: [u8; 16],
+    /// Why Java clients cannot parse the schema. Only a stored schema may have a flaw.
+    pub(crate) flaw: Option<SchemaError>,
+    /// Whether two files define one name differently.
+    has_conflict: bool,
     /// Types refer to each other by their position here.
     types: Vec<Type>,
     root: usize,
@@ -35,8 +40,9 @@ pub(crate) struct Avro {
 struct Type {
     /// The full name of a named type, and otherwise a word like `int` or `array`.
     name: String,
-    /// Full names.
-    aliases: BTreeSet<String>,
+    /// Whether a record is declared as `error`.
+    is_error: bool,
+    attributes: Attributes,
     kind: Kind,
     logical: Option<Logical>,
 }
@@ -54,15 +60,17 @@ enum Kind {
     Map(usize),
     Union(Vec<usize>),
     Record(IndexMap<String, Field>),
-    Enum { symbols: IndexSet<String>, has_default: bool },
+    Enum { symbols: IndexSet<String>, default: Option<usize> },
     Fixed(usize),
 }
 
 struct Field {
     type_: usize,
-    aliases: BTreeSet<String>,
+    attributes: Attributes,
     /// It is validated only when a record or a comparison needs it.
     default: Option<Json>,
+    /// `None` for `ascending`.
+    order: Option<Json>,
 }
 
 #[derive(Clone, Copy)]
@@ -74,28 +82,57 @@ enum Logical {
 }
 
 impl Avro {
-    pub(crate) fn parse(mut json: Json, imports: &[Import]) -> Result<Avro, SchemaError> {
+    pub(crate) fn parse(json: &Json, imports: &[Import]) -> Result<Avro, SchemaError> {
         let mut parser = parse::Parser::default();
+        let mut flaw = None;
         for import in imports {
-            let parsed = Json::parse(&without_comments(import.text))
-                .and_then(|mut json| parser.file(&mut json));
+            let parsed =
+                Json::parse(&without_comments(import.text)).and_then(|json| parser.file(&json));
             parsed.map_err(|error| error.in_import(import.name))?;
+            flaw = flaw.or(parser.flaw.take().map(|error| error.in_import(import.name)));
         }
-        let root = parser.file(&mut json)?;
-        let types = parser.finish();
-        let binary = binary::schema(&types, root)?;
-        let fingerprint = crate::fingerprint(Format::Avro, &json.compact(true));
-        Ok(Avro { fingerprint, types, root, binary })
+        let root = parser.file(json)?;
+        let mut avro = Avro {
+            fingerprint: [0; 16],
+            flaw: flaw.or(parser.flaw),
+            has_conflict: parser.has_conflict,
+            binary: binary::schema(&parser.types, root)?,
+            types: parser.types,
+            root,
+        };
+        avro.fingerprint = crate::fingerprint(Format::Avro, &avro.print(true)?);
+        Ok(avro)
     }
 }
 
 impl Type {
     fn new(name: &str, kind: Kind) -> Type {
-        Type { name: name.to_string(), aliases: BTreeSet::new(), kind, logical: None }
+        Type {
+            name: name.to_string(),
+            is_error: false,
+            attributes: Attributes::default(),
+            kind,
+            logical: None,
+        }
     }
 
     fn is_named(&self) -> bool {
         matches!(self.kind, Kind::Record(_) | Kind::Enum { .. } | Kind::Fixed(_))
+    }
+
+    /// The value of `type` in the definition.
+    fn word(&self) -> &str {
+        match self.kind {
+            Kind::Record(_) if self.is_error => "error",
+            Kind::Record(_) => "record",
+            Kind::Enum { .. } => "enum",
+            Kind::Fixed(_) => "fixed",
+            _ => &self.name,
+        }
+    }
+
+    fn namespace(&self) -> &str {
+        self.name.rsplit_once('.').map_or("", |(namespace, _)| namespace)
     }
 
     fn simple_name(&self) -> &str {

@@ -1,13 +1,14 @@
 //! Builds the graph of an Avro schema, and accepts what Avro's Java library accepts.
 //!
 //! Defaults and namespaces are not validated, invalid logical types are ignored, and a name may be
-//! used before its definition. A file may define a type of an earlier file again.
-//! The parser also rewrites the JSON to one spelling of names and primitives, for the fingerprint.
+//! used before its definition. A definition may be repeated. What Java cannot parse, but a stored
+//! schema may have, is noted as a flaw.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::{IndexMap, IndexSet};
 
+use super::attributes::{double, parse_double, respell, Attributes, FIELD_KEYS, TYPE_KEYS};
 use super::{Field, Kind, Logical, Type};
 use crate::json::{Json, Value};
 use crate::limits::{at_most, check_depth, check_name};
@@ -21,7 +22,9 @@ type Parsed<T> = Result<T, SchemaError>;
 
 #[derive(Default)]
 pub(super) struct Parser {
-    types: Vec<Type>,
+    pub(super) types: Vec<Type>,
+    pub(super) flaw: Option<SchemaError>,
+    pub(super) has_conflict: bool,
     named: BTreeMap<String, usize>,
     /// The types that are used but not yet defined, each with the line of its first use.
     undefined: BTreeMap<usize, usize>,
@@ -31,7 +34,7 @@ pub(super) struct Parser {
 }
 
 impl Parser {
-    pub(super) fn file(&mut self, json: &mut Json) -> Parsed<usize> {
+    pub(super) fn file(&mut self, json: &Json) -> Parsed<usize> {
         self.file_start = self.types.len();
         let root = self.schema(json, "", 1)?;
         let Some((id, line)) = self.undefined.pop_first() else { return Ok(root) };
@@ -47,21 +50,17 @@ impl Parser {
         Err(SchemaError::invalid(line, reason))
     }
 
-    pub(super) fn finish(self) -> Vec<Type> {
-        self.types
-    }
-
-    fn schema(&mut self, json: &mut Json, namespace: &str, depth: usize) -> Parsed<usize> {
+    fn schema(&mut self, json: &Json, namespace: &str, depth: usize) -> Parsed<usize> {
         check_depth(depth)?;
         self.count_name()?;
-        let word = match &mut json.value {
+        let word = match &json.value {
             Value::String(name) => return self.use_name(name, namespace, json.line),
             Value::Array(branches) => return self.union(branches, namespace, depth),
-            Value::Object(_) => string(json, "type")?.to_string(),
+            Value::Object(_) => string(json, "type")?,
             _ => return Err(json.invalid("a type must be a name, an object or an array")),
         };
-        let id = match word.as_str() {
-            "record" | "error" | "enum" | "fixed" => self.define(json, &word, namespace, depth)?,
+        let id = match word {
+            "record" | "error" | "enum" | "fixed" => self.define(json, word, namespace, depth)?,
             "array" => {
                 let items = self.schema(member(json, "items")?, namespace, depth + 1)?;
                 self.add(Type::new("array", Kind::Array(items)))
@@ -72,38 +71,35 @@ impl Parser {
             }
             _ => {
                 let id = self.schema(member(json, "type")?, namespace, depth)?;
-                if json.as_object().is_some_and(|members| members.len() == 1) {
-                    *json = member(json, "type")?.clone();
-                }
-                if primitive(&word).is_none() {
+                if primitive(word).is_none() {
                     return Ok(id);
                 }
                 id
             }
         };
+        if !self.types[id].is_named() {
+            self.types[id].attributes = Attributes::new(json, TYPE_KEYS, IndexSet::new());
+        }
         self.types[id].logical = logical(json, &self.types[id].kind);
         Ok(id)
     }
 
-    fn use_name(&mut self, name: &mut String, namespace: &str, line: usize) -> Parsed<usize> {
+    fn use_name(&mut self, name: &str, namespace: &str, line: usize) -> Parsed<usize> {
         if let Some(kind) = primitive(name) {
             return Ok(self.add(Type::new(name, kind)));
         }
         let full = qualify(name, namespace)?;
-        let id = match self.named.get(&full).or_else(|| self.named.get(name)) {
+        Ok(match self.named.get(&full).or_else(|| self.named.get(name)) {
             Some(id) => *id,
             None => {
                 let id = self.declare(&full);
                 self.undefined.insert(id, line);
                 id
             }
-        };
-        // The dot tells a type that is called `int` from the primitive.
-        *name = format!(".{}", self.types[id].name);
-        Ok(id)
+        })
     }
 
-    fn union(&mut self, branches: &mut [Json], namespace: &str, depth: usize) -> Parsed<usize> {
+    fn union(&mut self, branches: &[Json], namespace: &str, depth: usize) -> Parsed<usize> {
         let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
         for branch in branches {
             if branch.as_array().is_some() {
@@ -119,27 +115,25 @@ impl Parser {
         Ok(self.add(Type::new("union", Kind::Union(ids))))
     }
 
-    fn define(&mut self, json: &mut Json, word: &str, outer: &str, depth: usize) -> Parsed<usize> {
+    fn define(&mut self, json: &Json, word: &str, outer: &str, depth: usize) -> Parsed<usize> {
         let namespace = json.get("namespace").and_then(Json::as_str).unwrap_or(outer);
         let full = qualify(string(json, "name")?, namespace)?;
         let (namespace, simple) = full.rsplit_once('.').unwrap_or(("", &full));
         let name = member(json, "name")?;
         check_identifier(simple, name)?;
-        let id = match self.named.get(&full).copied() {
+        let earlier = self.named.get(&full).copied();
+        let id = match earlier {
             _ if primitive(&full).is_some() => {
                 return Err(name.invalid(format_args!("{full} is the name of a primitive type")));
             }
             Some(id) if self.undefined.remove(&id).is_some() => id,
-            Some(id) if id >= self.file_start => {
-                return Err(name.invalid(format_args!("the type {full} is defined twice")));
-            }
             _ => self.declare(&full),
         };
-        name.value = Value::String(full.clone());
-        if let Value::Object(members) = &mut json.value {
-            members.swap_remove("namespace");
-        }
-        self.types[id].aliases = self.aliases(json, Some(namespace))?;
+        let aliases = self.aliases(json, Some(namespace))?;
+        let mut attributes = Attributes::new(json, TYPE_KEYS, aliases);
+        attributes.properties.retain(|(key, _)| word != "enum" || key != "default");
+        self.types[id].attributes = attributes;
+        self.types[id].is_error = word == "error";
         self.types[id].kind = match word {
             "enum" => symbols(json)?,
             "fixed" => {
@@ -151,10 +145,57 @@ impl Parser {
             }
             _ => self.fields(json, namespace, depth)?,
         };
+        if let Some(earlier) = earlier.filter(|it| *it != id && !self.are_equal(*it, id)) {
+            let error = name.invalid(format_args!("the type {full} is defined twice, differently"));
+            if earlier >= self.file_start {
+                return Err(error);
+            }
+            self.flaw.get_or_insert(error);
+            self.has_conflict = true;
+        }
         Ok(id)
     }
 
-    fn fields(&mut self, record: &mut Json, namespace: &str, depth: usize) -> Parsed<Kind> {
+    /// Compares two definitions without their docs and aliases. Named types within them have been
+    /// compared already.
+    fn are_equal(&self, left: usize, right: usize) -> bool {
+        let inner = |left: &usize, right: &usize| {
+            let [one, other] = [&self.types[*left], &self.types[*right]];
+            // A type whose definition is incomplete has no kind yet.
+            let is_name = [one, other]
+                .iter()
+                .all(|it| it.is_named() || (matches!(it.kind, Kind::Null) && it.name != "null"));
+            one.name == other.name && (is_name || self.are_equal(*left, *right))
+        };
+        let details = |field: &Field| {
+            let values = [&field.default, &field.order].map(|it| Some(it.as_ref()?.compact(true)));
+            (values, field.attributes.sorted_properties())
+        };
+        let [left, right] = [&self.types[left], &self.types[right]];
+        let has_equal_contents = match (&left.kind, &right.kind) {
+            (Kind::Array(one), Kind::Array(other)) | (Kind::Map(one), Kind::Map(other)) => {
+                inner(one, other)
+            }
+            (Kind::Union(one), Kind::Union(other)) => {
+                one.len() == other.len() && one.iter().zip(other).all(|it| inner(it.0, it.1))
+            }
+            (Kind::Record(one), Kind::Record(other)) => {
+                let mut pairs = one.values().zip(other.values());
+                one.keys().eq(other.keys())
+                    && pairs
+                        .all(|it| details(it.0) == details(it.1) && inner(&it.0.type_, &it.1.type_))
+            }
+            (Kind::Enum { symbols, .. }, Kind::Enum { symbols: other, .. }) => {
+                symbols.iter().eq(other)
+            }
+            (Kind::Fixed(one), Kind::Fixed(other)) => one == other,
+            (one, other) => std::mem::discriminant(one) == std::mem::discriminant(other),
+        };
+        has_equal_contents
+            && left.attributes.sorted_properties() == right.attributes.sorted_properties()
+    }
+
+    fn fields(&mut self, record: &Json, namespace: &str, depth: usize) -> Parsed<Kind> {
         let mut fields = IndexMap::new();
         for json in array(record, "fields")? {
             let name = string(json, "name")?.to_string();
@@ -163,28 +204,48 @@ impl Parser {
                 return Err(json.invalid(format_args!("the field {name} is defined twice")));
             }
             let type_ = self.schema(member(json, "type")?, namespace, depth + 1)?;
-            let aliases = self.aliases(json, None)?;
-            fields.insert(name, Field { type_, aliases, default: json.get("default").cloned() });
+            let attributes = Attributes::new(json, FIELD_KEYS, self.aliases(json, None)?);
+            let default = json.get("default").map(|it| self.default_value(it, type_));
+            let order = json.get("order").and_then(|it| self.order(it));
+            fields.insert(name, Field { type_, attributes, default, order });
         }
         Ok(Kind::Record(fields))
     }
 
+    fn default_value(&mut self, json: &Json, type_: usize) -> Json {
+        if let (Kind::Float | Kind::Double, Some(text)) = (&self.types[type_].kind, json.as_str()) {
+            if let Some(number) = parse_double(text) {
+                return double(number).into();
+            }
+            self.flaw.get_or_insert(json.invalid("the default must be a number"));
+        }
+        respell(json)
+    }
+
+    fn order(&mut self, json: &Json) -> Option<Json> {
+        match json.as_str().map(str::to_ascii_lowercase).as_deref() {
+            Some("ascending") => None,
+            Some(order @ ("descending" | "ignore")) => Some(order.into()),
+            _ => {
+                let rule = "\"order\" must be ascending, descending or ignore";
+                self.flaw.get_or_insert(json.invalid(rule));
+                Some(json.clone())
+            }
+        }
+    }
+
     /// The aliases of a type are qualified with `namespace`; those of a field have none.
-    fn aliases(&mut self, json: &mut Json, namespace: Option<&str>) -> Parsed<BTreeSet<String>> {
-        let mut aliases = BTreeSet::new();
+    fn aliases(&mut self, json: &Json, namespace: Option<&str>) -> Parsed<IndexSet<String>> {
+        let mut aliases = IndexSet::new();
         if json.get("aliases").is_none() {
             return Ok(aliases);
         }
         for alias in array(json, "aliases")? {
             self.count_name()?;
-            let Value::String(name) = &mut alias.value else {
-                return Err(alias.invalid("an alias must be a string"));
-            };
-            if let Some(namespace) = namespace {
-                *name = qualify(name, namespace)?;
-            }
-            check_name(name)?;
-            aliases.insert(name.clone());
+            let name = alias.as_str().ok_or_else(|| alias.invalid("an alias must be a string"))?;
+            let name = namespace.map_or(Ok(name.to_string()), |it| qualify(name, it))?;
+            check_name(&name)?;
+            aliases.insert(name);
         }
         Ok(aliases)
     }
@@ -206,7 +267,7 @@ impl Parser {
     }
 }
 
-fn symbols(json: &mut Json) -> Parsed<Kind> {
+fn symbols(json: &Json) -> Parsed<Kind> {
     let mut symbols = IndexSet::new();
     for symbol in array(json, "symbols")? {
         let name = symbol.as_str().ok_or_else(|| symbol.invalid("a symbol must be a string"))?;
@@ -219,7 +280,9 @@ fn symbols(json: &mut Json) -> Parsed<Kind> {
         Some((default, name)) if !symbols.contains(name) => {
             Err(default.invalid(format_args!("the default {name} is not a symbol of the enum")))
         }
-        default => Ok(Kind::Enum { symbols, has_default: default.is_some() }),
+        default => {
+            Ok(Kind::Enum { default: default.and_then(|it| symbols.get_index_of(it.1)), symbols })
+        }
     }
 }
 
@@ -281,17 +344,16 @@ fn check_identifier(name: &str, place: &Json) -> Parsed<()> {
     Err(place.invalid(format_args!("the name {name:?} is invalid: {rule}")))
 }
 
-fn member<'a>(json: &'a mut Json, key: &str) -> Parsed<&'a mut Json> {
-    let line = json.line;
-    json.get_mut(key).ok_or_else(|| SchemaError::invalid(line, format_args!("{key:?} is missing")))
+fn member<'a>(json: &'a Json, key: &str) -> Parsed<&'a Json> {
+    json.get(key).ok_or_else(|| json.invalid(format_args!("{key:?} is missing")))
 }
 
 fn string<'a>(json: &'a Json, key: &str) -> Parsed<&'a str> {
-    let value = json.get(key).ok_or_else(|| json.invalid(format_args!("{key:?} is missing")))?;
+    let value = member(json, key)?;
     value.as_str().ok_or_else(|| value.invalid(format_args!("{key:?} must be a string")))
 }
 
-fn array<'a>(json: &'a mut Json, key: &str) -> Parsed<&'a mut [Json]> {
+fn array<'a>(json: &'a Json, key: &str) -> Parsed<&'a [Json]> {
     match member(json, key)? {
         Json { value: Value::Array(items), .. } => Ok(items),
         other => Err(other.invalid(format_args!("{key:?} must be an array"))),

@@ -1,205 +1,192 @@
-//! Whether one JSON schema accepts every value that another does.
+//! Whether one JSON schema may read the records of another, by the rules of Confluent's registry.
 //!
-//! The checker answers yes only if it can show it, apart from two rules of Confluent's registry: a
-//! property with a default may become required, and `oneOf` may get alternatives that overlap.
-//! This file takes `allOf`, `anyOf` and `oneOf` apart; `keywords` compares what remains.
+//! The rules compare structure, and not the sets of valid values. So they ignore some keywords,
+//! like `format` and `if`, and refuse some rewrites that keep the meaning, like `const` to `enum`.
+//! This file pairs the forms of the two schemas; `keywords` compares two forms of one group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::keywords::{types_of, ALL_TYPES, TYPES};
-use super::{JsonSchema, Node, ANYTHING, NOTHING};
+use super::form::{group_of, Form, Kind};
+use super::JsonSchema;
 use crate::check::{Check, Checker, Verdict};
-use crate::limits::Exceeded;
 
 impl JsonSchema {
     pub(crate) fn problems_reading(&self, writer: &JsonSchema) -> Vec<String> {
         if self.root == writer.root && self.nodes == writer.nodes {
             return Vec::new();
         }
-        let mut comparison = Comparison { reader: self, writer, check: Check::new() };
-        let verdict = comparison.reads_all(self.root, [writer.root]);
+        let mut comparison = Comparison { check: Check::new() };
+        let verdict = comparison.reads(Form::new(self, self.root), Form::new(writer, writer.root));
         comparison.check.finish(verdict)
     }
 }
 
-/// What is known about a value of the writer. Leaving anything out only makes the checker stricter.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Written {
-    /// The nodes that it satisfies, including the members of their `allOf`.
-    pub(super) nodes: BTreeSet<usize>,
-    /// The `anyOf` and `oneOf` of these nodes that have not been taken apart.
-    choices: Vec<(usize, &'static str)>,
-    /// The types that it can have, as bits. Without any, there is no such value.
-    pub(super) types: u8,
+/// A form with its schema, because reader and writer change places under `not`.
+type Key = (*const JsonSchema, usize, Kind);
+
+pub(super) struct Comparison {
+    pub(super) check: Check<[Key; 2]>,
 }
 
-pub(super) struct Comparison<'a> {
-    pub(super) reader: &'a JsonSchema,
-    pub(super) writer: &'a JsonSchema,
-    pub(super) check: Check<(usize, Written)>,
-}
-
-impl Checker for Comparison<'_> {
-    type Pair = (usize, Written);
+impl Checker for Comparison {
+    type Pair = [Key; 2];
 
     fn check(&mut self) -> &mut Check<Self::Pair> {
         &mut self.check
     }
 }
 
-impl<'a> Comparison<'a> {
-    /// Whether the reader's node accepts each value that satisfies all of the writer's `nodes`.
-    pub(super) fn reads_all(
-        &mut self,
-        reader: usize,
-        nodes: impl IntoIterator<Item = usize>,
-    ) -> Verdict {
-        let unknown = Written { nodes: BTreeSet::new(), choices: Vec::new(), types: ALL_TYPES };
-        let written = self.narrow(unknown, nodes.into_iter().collect())?;
-        self.reads(reader, &written)
-    }
-
-    fn narrow(
-        &mut self,
-        mut written: Written,
-        mut pending: Vec<usize>,
-    ) -> Result<Written, Exceeded> {
-        while let Some(id) = pending.pop() {
-            let node = &self.writer.nodes[id];
-            self.check.steps.spend(node.weight)?;
-            if id != ANYTHING && written.nodes.insert(id) {
-                written.types &= if id == NOTHING { 0 } else { types_of(node) };
-                pending.extend(node.each("allOf").map(|(_, id)| id));
-                let choices =
-                    ["anyOf", "oneOf"].into_iter().filter(|it| node.children.contains_key(it));
-                written.choices.extend(choices.map(|keyword| (id, keyword)));
+impl Comparison {
+    pub(super) fn reads(&mut self, reader: Form, writer: Form) -> Verdict {
+        self.check.steps.spend(1)?;
+        match (reader.kind, writer.kind) {
+            (Kind::Anything, _) | (_, Kind::Nothing) => Ok(true),
+            (Kind::Reference(_), _) | (_, Kind::Reference(_)) => {
+                self.deeper(|this| this.reads(target(reader), target(writer)))
             }
-        }
-        Ok(written)
-    }
-
-    fn reads(&mut self, reader: usize, written: &Written) -> Verdict {
-        if reader == ANYTHING || written.types == 0 {
-            return Ok(true);
-        }
-        if reader == NOTHING {
-            return self.fail("the reader allows no value here, but the writer does");
-        }
-        self.check.steps.spend(written.nodes.len())?;
-        let node = &self.reader.nodes[reader];
-        self.once((reader, written.clone()), |this| {
-            let mut compatible = this.by_cases(node, None, written)?;
-            for keyword in
-                ["anyOf", "oneOf"].into_iter().filter(|it| node.children.contains_key(it))
-            {
-                compatible &= this.by_cases(node, Some(keyword), written)?;
+            _ if are_alike(reader, writer) => {
+                let pair = [reader, writer].map(|it| (&raw const *it.schema, it.id, it.kind));
+                self.once(pair, |this| {
+                    this.check.steps.spend(reader.node().weight + writer.node().weight)?;
+                    match reader.combinator() {
+                        Some(_) => this.combinations(reader, writer),
+                        None => this.keywords(reader, writer),
+                    }
+                })
             }
-            node.each("allOf")
-                .try_fold(compatible, |all, (_, id)| Ok(all & this.reads(id, written)?))
-        })
+            // Kafka Connect has written decimals both as strings and as numbers.
+            _ if reader.node().is_connect_bytes && writer.node().is_connect_bytes => Ok(true),
+            _ => self.deeper(|this| this.through_member(reader, writer)),
+        }
     }
 
-    /// Checks the reader's alternatives under `keyword`, or else its other keywords. If that fails
-    /// for the writer as a whole, it may still hold for each of the writer's alternatives.
-    fn by_cases(&mut self, reader: &'a Node, keyword: Option<&str>, written: &Written) -> Verdict {
-        let known = self.check.problems.len();
-        let mut compatible = match keyword {
-            _ if written.types == 0 => true,
-            Some(keyword) => self.any_alternative(reader, keyword, written)?,
-            None => self.keywords(reader, written)?,
+    /// Forms of different groups fit if the reader adds alternatives or drops conditions.
+    fn through_member(&mut self, reader: Form, writer: Form) -> Verdict {
+        let (pairs, one_suffices) = match (reader.combinator(), writer.combinator()) {
+            (Some(word), _) => {
+                (reader.members().iter().map(|it| (*it, writer)).collect(), word != "allOf")
+            }
+            (_, Some(word)) => {
+                (writer.members().iter().map(|it| (reader, *it)).collect(), word == "allOf")
+            }
+            _ => (Vec::new(), false),
         };
-        for (id, choice) in &written.choices {
-            if compatible {
-                break;
+        self.check.steps.spend(pairs.len() / 4)?;
+        let mut causes = Vec::new();
+        for (read, written) in pairs.iter().filter(|_| one_suffices || pairs.len() == 1) {
+            if self.attempt(*read, *written, &mut causes)? {
+                return Ok(true);
             }
-            self.check.problems.truncate(known);
-            if keyword == Some("oneOf") && *choice == "anyOf" && self.may_overlap(reader)? {
-                self.fail(
-                    "the writer's anyOf allows a value to match several alternatives, but the \
-                     reader's oneOf does not; keep anyOf",
-                )?;
-                continue;
+        }
+        self.check.problems.append(&mut causes);
+        self.cannot_replace(reader, writer)
+    }
+
+    fn combinations(&mut self, reader: Form, writer: Form) -> Verdict {
+        let read = reader.distinct_members(&mut self.check.steps)?;
+        let written = writer.distinct_members(&mut self.check.steps)?;
+        let may_replace = match (reader.combinator(), writer.combinator()) {
+            (new, old) if new == old => true,
+            (Some("anyOf"), _) => true,
+            (Some("oneOf"), _) if written.len() == 1 => true,
+            (_, old) => read.len() == 1 && (written.len() == 1 || old == Some("allOf")),
+        };
+        if !may_replace {
+            return self.cannot_replace(reader, writer);
+        }
+        if read.len() > written.len() && reader.combinator() == Some("allOf") {
+            return self.fail(format_args!("the reader's {} has more conditions", reader.name()));
+        }
+        if read.len() < written.len() && writer.combinator() != Some("allOf") {
+            return self.fail(format_args!("the writer's {} has more alternatives", writer.name()));
+        }
+        self.pair_members(&read, &written)
+    }
+
+    /// Each member of the shorter list needs a partner of its own in the other.
+    fn pair_members(&mut self, read: &[Form], written: &[Form]) -> Verdict {
+        let mut matching = Matching::new(read.len().max(written.len()));
+        for member in 0..read.len().min(written.len()) {
+            let mut causes = Vec::new();
+            let fits = |short: usize, long: usize| match read.len() < written.len() {
+                true => self.attempt(read[short], written[long], &mut causes),
+                false => self.attempt(read[long], written[short], &mut causes),
+            };
+            if !matching.add(member, fits)? {
+                self.check.problems.append(&mut causes);
+                return self.fail("an alternative or condition has no compatible counterpart");
             }
-            compatible = true;
-            for (_, branch) in self.writer.nodes[*id].each(choice) {
-                self.check.steps.spend(written.nodes.len())?;
-                let case = Written { choices: Vec::new(), ..written.clone() };
-                let case = self.narrow(case, vec![branch])?;
-                compatible =
-                    compatible && self.deeper(|this| this.by_cases(reader, keyword, &case))?;
-            }
+        }
+        Ok(true)
+    }
+
+    /// Compares without reporting. `causes` gets the problems of the first pair that is alike.
+    pub(super) fn attempt(
+        &mut self,
+        reader: Form,
+        writer: Form,
+        causes: &mut Vec<String>,
+    ) -> Verdict {
+        let known = self.check.problems.len();
+        let compatible = self.reads(reader, writer)?;
+        let problems = self.check.problems.split_off(known);
+        if causes.is_empty() && are_alike(target(reader), target(writer)) {
+            *causes = problems;
         }
         Ok(compatible)
     }
 
-    fn any_alternative(&mut self, reader: &Node, keyword: &str, written: &Written) -> Verdict {
-        let known = self.check.problems.len();
-        // Each type of the writer may go to another alternative.
-        for (name, bit) in TYPES.iter().filter(|(_, bit)| written.types & bit != 0) {
-            let case = Written { types: *bit, ..written.clone() };
-            let (mut is_accepted, mut closest) = (false, Vec::new());
-            for (_, branch) in reader.each(keyword) {
-                if self.types_read(branch, 1)? & bit == 0 {
+    pub(super) fn cannot_replace(&mut self, reader: Form, writer: Form) -> Verdict {
+        let [read, written] = [reader.name(), writer.name()];
+        self.fail(format_args!("the reader's {read} cannot replace the writer's {written}"))
+    }
+}
+
+fn target(form: Form) -> Form {
+    match form.kind {
+        Kind::Reference(id) => Form::new(form.schema, id),
+        _ => form,
+    }
+}
+
+fn are_alike(reader: Form, writer: Form) -> bool {
+    group_of(reader.name()) == group_of(writer.name())
+        || (reader.combinator().is_some() && writer.combinator().is_some())
+}
+
+/// A bipartite matching of members to partners, which grows by augmenting paths.
+struct Matching {
+    free: BTreeSet<usize>,
+    /// The member of each partner that is not free.
+    taken: BTreeMap<usize, usize>,
+}
+
+impl Matching {
+    fn new(partners: usize) -> Matching {
+        Matching { free: (0..partners).collect(), taken: BTreeMap::new() }
+    }
+
+    /// Free partners are tried first, so lists in the same order take linear time.
+    fn add(&mut self, member: usize, mut fits: impl FnMut(usize, usize) -> Verdict) -> Verdict {
+        // A seeker is a member, with the partner that it would give up.
+        let mut seekers = VecDeque::from([(member, None)]);
+        let mut claims = BTreeMap::new();
+        while let Some(seeker) = seekers.pop_front() {
+            for partner in self.free.iter().chain(self.taken.keys()).copied() {
+                if !fits(seeker.0, partner)? || claims.contains_key(&partner) {
                     continue;
                 }
-                is_accepted = self.reads(branch, &case)?;
-                let problems = self.check.problems.split_off(known);
-                if is_accepted {
-                    break;
-                } else if closest.is_empty() || problems.len() < closest.len() {
-                    closest = problems;
+                claims.insert(partner, seeker);
+                if let Some(holder) = self.taken.get(&partner) {
+                    seekers.push_back((*holder, Some(partner)));
+                    continue;
                 }
-            }
-            if !is_accepted {
-                self.check.problems.extend(closest);
-                return self.fail(format_args!(
-                    "no alternative of the reader's {keyword} accepts every {name} of the writer"
-                ));
+                self.free.remove(&partner);
+                let path = std::iter::successors(Some(partner), |it| claims[it].1);
+                self.taken.extend(path.map(|it| (it, claims[&it].0)));
+                return Ok(true);
             }
         }
-        Ok(true)
-    }
-
-    /// Whether two alternatives of the reader's `oneOf` share a type.
-    fn may_overlap(&mut self, reader: &Node) -> Verdict {
-        let (mut seen, mut shared) = (0, 0);
-        for (_, branch) in reader.each("oneOf") {
-            let types = self.types_read(branch, 1)?;
-            shared |= seen & types;
-            seen |= types;
-        }
-        Ok(shared != 0)
-    }
-
-    /// The types that a node of the reader may accept. It follows references for a few levels.
-    fn types_read(&mut self, id: usize, level: usize) -> Result<u8, Exceeded> {
-        let node = &self.reader.nodes[id];
-        self.check.steps.spend(node.weight)?;
-        let mut members = node.each("allOf").take_while(|_| level < 4);
-        members.try_fold(types_of(node), |all, (_, id)| Ok(all & self.types_read(id, level + 1)?))
-    }
-
-    /// Whether a node of the reader and one of the writer are the same schema.
-    pub(super) fn are_equal(&mut self, reader: usize, writer: usize) -> Verdict {
-        let (mut pending, mut seen) = (vec![(reader, writer)], BTreeSet::new());
-        while let Some(pair) = pending.pop() {
-            let (read, written) = (&self.reader.nodes[pair.0], &self.writer.nodes[pair.1]);
-            self.check.steps.spend(read.weight)?;
-            if !seen.insert(pair) {
-                continue;
-            }
-            let shape =
-                |node: &'a Node| node.children.iter().map(|(keyword, it)| (keyword, it.len()));
-            if read.assertions != written.assertions || !shape(read).eq(shape(written)) {
-                return Ok(false);
-            }
-            for (keyword, children) in &read.children {
-                for (name, id) in children {
-                    let Some(other) = written.named(keyword, name) else { return Ok(false) };
-                    pending.push((*id, other));
-                }
-            }
-        }
-        Ok(true)
+        Ok(false)
     }
 }

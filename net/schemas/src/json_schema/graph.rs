@@ -4,11 +4,12 @@
 //! draft does not have are ignored, as are those beside a `$ref` before draft 2019-09.
 //! `$recursiveRef` and `$dynamicRef` are resolved like `$ref`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use boon::Draft::{self, V2019_09, V2020_12, V4, V6, V7};
 use serde_json::json;
 
+use super::form::{grouped_keywords, kinds};
 use super::pattern::Patterns;
 use super::resources::{Place, Resources};
 use super::{Node, ANYTHING, NOTHING};
@@ -121,7 +122,7 @@ impl<'a> Builder<'a, '_> {
         let (json, draft) = (self.place.json, self.place.draft);
         if draft >= V2019_09 || json.get("$ref").is_none() {
             for (name, value) in json.as_object().into_iter().flatten() {
-                self.member(name, value)?;
+                self.member(name, value, resources.is_modern)?;
             }
         }
         for (since, name) in [(V4, "$ref"), (V2019_09, "$recursiveRef"), (V2020_12, "$dynamicRef")]
@@ -131,20 +132,8 @@ impl<'a> Builder<'a, '_> {
                 self.node.children.entry("allOf").or_default().insert(name.to_string(), target);
             }
         }
+        self.prepare_comparison(resources.is_modern);
         let mut node = self.node;
-        // In draft 4, these are flags on the other bound.
-        for (flag, bound) in [("exclusiveMaximum", "maximum"), ("exclusiveMinimum", "minimum")] {
-            if let Some(is_exclusive) = node.assertions.get(flag).and_then(|it| it.as_bool()) {
-                node.assertions.remove(flag);
-                let moved = is_exclusive.then(|| node.assertions.remove(bound)).flatten();
-                node.assertions.extend(moved.map(|bound| (flag.to_string(), bound)));
-            }
-        }
-        let values = node.assertions.get("const").map(std::slice::from_ref);
-        let values =
-            values.or(node.assertions.get("enum").and_then(|it| Some(&it.as_array()?[..])));
-        node.values = values.map(|values| values.iter().map(|it| it.to_string()).collect());
-        node.has_default = json.get("default").is_some();
         let names = node.children.values().flatten().map(|(name, _)| 8 + name.len());
         let assertions = node.assertions.values().map(|it| it.to_string().len());
         node.weight = 1 + names.chain(assertions).sum::<usize>() / 128;
@@ -152,11 +141,36 @@ impl<'a> Builder<'a, '_> {
         Ok(node)
     }
 
-    fn member(&mut self, name: &str, value: &'a Json) -> Built<()> {
+    /// Notes what the rules of compatibility need besides the keywords' meaning.
+    fn prepare_comparison(&mut self, is_modern: bool) {
+        let Place { json, draft, .. } = self.place;
+        let node = &mut self.node;
+        let is_compared = |name: &&str| match *name {
+            "format" | "dependencies" | "additionalItems" => !is_modern,
+            "then" | "else" if is_modern => false,
+            "properties" | "patternProperties" if is_modern => node.children.contains_key(name),
+            "dependentRequired" => is_modern,
+            _ => keyword(name, if is_modern { draft } else { draft.min(V7) }).is_some(),
+        };
+        let written = grouped_keywords().filter(|name| json.get(name).is_some());
+        node.compared = written.filter(is_compared).collect();
+        node.kinds = kinds(node, is_modern && draft >= V2019_09);
+        let values = node.assertions.get("enum").and_then(|it| it.as_array());
+        node.values = values.into_iter().flatten().map(|it| it.to_string()).collect();
+        node.has_default =
+            json.get("default").is_some_and(|it| !(is_modern && matches!(it.value, Value::Null)));
+        node.is_annotated =
+            node.has_default || json.get("title").or(json.get("description")).is_some();
+        node.is_connect_bytes = json.get("connect.type").and_then(Json::as_str) == Some("bytes");
+        node.has_empty_tuple =
+            json.get("items").and_then(Json::as_array).is_some_and(<[_]>::is_empty);
+    }
+
+    fn member(&mut self, name: &str, value: &'a Json, is_modern: bool) -> Built<()> {
         let (json, draft) = (self.place.json, self.place.draft);
-        let is_tuple = draft < V2020_12 && json.get("items").and_then(Json::as_array).is_some();
+        let has_tuples = draft < V2020_12 || !is_modern;
+        let is_tuple = has_tuples && json.get("items").and_then(Json::as_array).is_some();
         let (name, shape) = match name {
-            "items" if is_tuple && value.as_array().is_some_and(<[_]>::is_empty) => return Ok(()),
             "items" if is_tuple => ("prefixItems", Shape::List),
             "additionalItems" if is_tuple => ("items", Shape::One),
             "dependencies" => return self.dependencies(value),
@@ -167,10 +181,11 @@ impl<'a> Builder<'a, '_> {
             },
         };
         match (shape, &value.value) {
+            (Shape::Strings, Value::Array(items)) => {
+                self.node.assertions.insert(name.to_string(), self.strings(name, items)?);
+                Ok(())
+            }
             (Shape::Assertion | Shape::Strings, _) => {
-                if shape == Shape::Strings {
-                    self.check_strings(name, value)?;
-                }
                 if let ("pattern", Some(pattern)) = (name, value.as_str()) {
                     self.graph.patterns.add(pattern, false, &self.place.inner(value))?;
                 }
@@ -178,14 +193,17 @@ impl<'a> Builder<'a, '_> {
                 Ok(())
             }
             (Shape::One, _) => self.child(name, "", value),
-            (Shape::List, Value::Array(items)) if !items.is_empty() => {
+            (Shape::List, Value::Array(items)) => {
+                if items.is_empty() && ["anyOf", "oneOf"].contains(&name) {
+                    self.node.children.entry(name).or_default().insert("0".to_string(), NOTHING);
+                }
                 let mut items = items.iter().enumerate();
                 items.try_for_each(|(position, item)| self.child(name, &position.to_string(), item))
             }
             (Shape::Named, Value::Object(members)) => {
                 members.iter().try_for_each(|(key, member)| self.child(name, key, member))
             }
-            (Shape::List, _) => Err(self.invalid(value, name, "an array of one or more schemas")),
+            (Shape::List, _) => Err(self.invalid(value, name, "an array of schemas")),
             (Shape::Named, _) => Err(self.invalid(value, name, "an object")),
         }
     }
@@ -194,13 +212,13 @@ impl<'a> Builder<'a, '_> {
         let members =
             value.as_object().ok_or_else(|| self.invalid(value, "dependencies", "an object"))?;
         for (name, dependency) in members {
-            if dependency.as_array().is_none() {
+            let Some(names) = dependency.as_array() else {
                 self.child("dependentSchemas", name, dependency)?;
                 continue;
-            }
-            self.check_strings(name, dependency)?;
+            };
+            let names = self.strings(name, names)?;
             let required = self.node.assertions.entry("dependentRequired").or_insert(json!({}));
-            required[name] = dependency.to_serde();
+            required[name] = names;
         }
         Ok(())
     }
@@ -221,22 +239,27 @@ impl<'a> Builder<'a, '_> {
         match resources.resolve(&self.place, reference) {
             Some(target) => self.graph.enqueue(target, 1),
             // A value that is itself a schema is not validated.
-            None if Draft::from_url(reference).is_some() => Ok(ANYTHING),
+            None if is_in_metaschema(reference) => Ok(ANYTHING),
             None => Err(self.place.inner(json).invalid(format_args!(
                 "the $ref {reference:?} is unknown: define it, or add a reference with this name"
             ))),
         }
     }
 
-    /// The metaschema's test for duplicates could take quadratic time on other values.
-    fn check_strings(&self, name: &str, json: &'a Json) -> Built<()> {
-        match json.as_array().into_iter().flatten().find(|item| item.as_str().is_none()) {
-            Some(item) => Err(self.invalid(item, name, "an array of strings")),
-            None => Ok(()),
-        }
+    /// Drops repetitions, which Confluent's registry accepts and the metaschema does not.
+    fn strings(&self, name: &str, items: &'a [Json]) -> Built<serde_json::Value> {
+        let string =
+            |it: &'a Json| it.as_str().ok_or_else(|| self.invalid(it, name, "an array of strings"));
+        Ok(items.iter().map(string).collect::<Built<BTreeSet<_>>>()?.into_iter().collect())
     }
 
     fn invalid(&self, json: &'a Json, name: &str, expected: &str) -> SchemaError {
         self.place.inner(json).invalid(format_args!("{name:?} must be {expected}"))
     }
+}
+
+fn is_in_metaschema(reference: &str) -> bool {
+    let address = reference.split('#').next().unwrap_or_default();
+    let parent = address.split_once("/meta/").map(|(draft, _)| format!("{draft}/schema"));
+    Draft::from_url(parent.as_deref().unwrap_or(address)).is_some()
 }

@@ -1,288 +1,234 @@
-//! Compares the keywords of one subschema of the reader with what is known about the writer's
-//! value.
+//! Compares the keywords of two forms of one group.
 //!
-//! A keyword is satisfied if it does not apply to the writer's types, or if one of the writer's
-//! nodes implies it. Those that the checker does not reason about, like `not` and `if`, must be
-//! unchanged.
+//! As in Confluent's registry, `format`, `contains`, `propertyNames`, `if`, `then` and `else` are
+//! not compared. `patternProperties` counts only for a property that one side names, and `required`
+//! only for one that the reader names.
 
-use std::cmp::Ordering::{self, Greater, Less};
 use std::collections::BTreeSet;
 
 use serde_json::{Number, Value};
 
-use super::compatibility::{Comparison, Written};
-use super::{Node, ANYTHING, NOTHING};
+use super::compatibility::Comparison;
+use super::form::{Form, Kind};
 use crate::check::{Checker, Verdict};
+use crate::limits::Exceeded;
 use crate::logical::parse_decimal;
 
-const NULL: u8 = 1;
-const BOOLEAN: u8 = 2;
-const OBJECT: u8 = 4;
-const ARRAY: u8 = 8;
-const STRING: u8 = 16;
-const INTEGER: u8 = 32;
-/// A number that is not an integer.
-const FRACTION: u8 = 64;
-const NUMBER: u8 = INTEGER | FRACTION;
-pub(super) const ALL_TYPES: u8 = 127;
-pub(super) const TYPES: [(&str, u8); 7] = [
-    ("null", NULL),
-    ("boolean", BOOLEAN),
-    ("object", OBJECT),
-    ("array", ARRAY),
-    ("string", STRING),
-    ("integer", INTEGER),
-    ("number", FRACTION),
-];
-
-/// The types that `type` and `enum` allow.
-pub(super) fn types_of(node: &Node) -> u8 {
-    let named = |name: &Value| match name.as_str() {
-        Some("number") => NUMBER,
-        name => TYPES.iter().find(|it| Some(it.0) == name).map_or(0, |it| it.1),
-    };
-    let declared = match node.assertions.get("type") {
-        Some(Value::Array(names)) => names.iter().fold(0, |all, name| all | named(name)),
-        name => name.map_or(ALL_TYPES, named),
-    };
-    let listed = node.values.as_ref().map(|it| it.iter().fold(0, |all, it| all | type_of(it)));
-    declared & listed.unwrap_or(ALL_TYPES)
-}
-
-/// The types that a value can match. 1.0 equals 1.
-fn type_of(json: &str) -> u8 {
-    match json.bytes().next() {
-        Some(b'n') => NULL,
-        Some(b't' | b'f') => BOOLEAN,
-        Some(b'{') => OBJECT,
-        Some(b'[') => ARRAY,
-        Some(b'"') => STRING,
-        _ if json.parse().is_ok_and(|number: f64| number.fract() == 0.0) => INTEGER,
-        _ => FRACTION,
-    }
-}
-
-impl<'a> Comparison<'a> {
-    pub(super) fn keywords(&mut self, reader: &'a Node, written: &Written) -> Verdict {
-        let ids = written.nodes.iter().chain(written.nodes.is_empty().then_some(&ANYTHING));
-        let writers: Vec<&Node> = ids.map(|id| &self.writer.nodes[*id]).collect();
-        let weights = writers.iter().map(|it| it.weight + reader.weight);
-        self.check.steps.spend(weights.sum())?;
-        let lacking = written.types & !types_of(reader);
-        if let Some((name, _)) = TYPES.iter().find(|(_, bit)| lacking & bit != 0) {
-            return self
-                .fail(format_args!("the writer allows the type {name}, but the reader does not"));
-        }
-        let mut compatible = true;
-        for (keyword, value) in &reader.assertions {
-            let holds = match keyword.as_str() {
-                "type" | "required" | "maxContains" | "minContains" => true,
-                "enum" | "const" => lists_all(reader, &writers, written.types),
-                _ if written.types & types_affected(keyword) == 0 => true,
-                _ => {
-                    writers.iter().chain([&&Node::default()]).any(|it| implies(it, keyword, value))
-                }
-            };
-            compatible &= self.require(
-                holds,
-                format_args!("the reader's {keyword} is stricter than the writer's"),
-            )?;
-        }
-        if written.types & OBJECT != 0 {
-            compatible &= self.required(reader, &writers)?;
-            compatible &= self.properties(reader, &writers)?;
-            compatible &= self.other_properties(reader, &writers)?;
-        }
-        if written.types & ARRAY != 0 {
-            compatible &= self.items(reader, &writers)?;
-        }
-        Ok(compatible & self.unchanged(reader, &writers, written.types)?)
-    }
-
-    fn required(&mut self, reader: &Node, writers: &[&Node]) -> Verdict {
-        let known: BTreeSet<_> =
-            writers.iter().flat_map(|it| strings(it.assertions.get("required"))).collect();
-        let mut compatible = true;
-        for name in strings(reader.assertions.get("required")).filter(|name| !known.contains(name))
-        {
-            let property = reader.named("properties", name);
-            let has_default = property.is_some_and(|id| self.reader.nodes[id].has_default);
-            let rule = "the property is required for the reader only, and has no default";
-            compatible &= self.at(name, |this| this.require(has_default, rule))?;
-        }
-        Ok(compatible)
-    }
-
-    /// Compares the properties that either side names.
-    fn properties(&mut self, reader: &'a Node, writers: &[&'a Node]) -> Verdict {
-        let nodes = writers.iter().chain([&reader]);
-        let names: BTreeSet<_> =
-            nodes.flat_map(|it| it.each("properties")).map(|it| it.0).collect();
-        let mut compatible = true;
-        for name in names {
-            let (mut read, possible) = self.reader.property(reader, name, &mut self.check.steps)?;
-            read.extend(possible);
-            let mut written = Vec::new();
-            self.check.steps.spend(writers.len())?;
-            for writer in writers.iter().filter(|_| !read.is_empty()) {
-                written.extend(self.writer.property(writer, name, &mut self.check.steps)?.0);
-            }
-            for id in read {
-                compatible &= self.at(name, |this| this.property(id, &written))?;
-            }
-        }
-        Ok(compatible)
-    }
-
-    fn property(&mut self, read: usize, written: &[usize]) -> Verdict {
-        let known = self.check.problems.len();
-        let rule = match self.reads_all(read, written.iter().copied())? {
-            true => return Ok(true),
-            false if read == NOTHING => "the writer allows this, but the reader's object is closed",
-            false if written.iter().all(|id| *id == ANYTHING) => {
-                "the reader restricts this, but the writer's object is open and allows any value"
-            }
-            false => return Ok(false),
+impl Comparison {
+    pub(super) fn keywords(&mut self, reader: Form, writer: Form) -> Verdict {
+        let (mut compatible, assertions): (_, &[_]) = match reader.name() {
+            "integer" if writer.name() == "number" => return self.cannot_replace(reader, writer),
+            "integer" | "number" => (
+                true,
+                &["maximum", "minimum", "exclusiveMaximum", "exclusiveMinimum", "multipleOf"],
+            ),
+            "string" => (true, &["maxLength", "minLength", "pattern"]),
+            "enum" => (true, &["enum"]),
+            "const" => (true, &["const"]),
+            "not" => return self.negation(reader, writer),
+            "array" => (
+                self.items(reader, writer)?,
+                &["maxItems", "minItems", "uniqueItems", "maxContains", "minContains"],
+            ),
+            "object" => (
+                self.properties(reader, writer)? & self.dependencies(reader, writer)?,
+                &["maxProperties", "minProperties"],
+            ),
+            _ => return Ok(true),
         };
-        self.check.problems.truncate(known);
-        self.fail(rule)
-    }
-
-    /// Compares the properties that neither side names. One of the writer's nodes must suffice.
-    fn other_properties(&mut self, reader: &Node, writers: &[&Node]) -> Verdict {
-        let known = self.check.problems.len();
-        for writer in writers {
-            self.check.problems.truncate(known);
-            let rest = writer.child("additionalProperties").unwrap_or(ANYTHING);
-            let mut compatible = true;
-            for (pattern, read) in reader.each("patternProperties") {
-                let sources = match writer.named("patternProperties", pattern) {
-                    Some(same) => vec![same],
-                    None => writer.each("patternProperties").map(|it| it.1).chain([rest]).collect(),
-                };
-                for written in sources {
-                    compatible &= self.at(pattern, |this| this.property(read, &[written]))?;
-                }
-            }
-            if let Some(read) = reader.child("additionalProperties") {
-                let patterns = writer.each("patternProperties");
-                let dropped =
-                    patterns.filter(|it| reader.named("patternProperties", it.0).is_none());
-                for (name, written) in dropped.chain([("additionalProperties", rest)]) {
-                    compatible &= self.at(name, |this| this.property(read, &[written]))?;
-                }
-            }
-            if compatible {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    fn items(&mut self, reader: &Node, writers: &[&Node]) -> Verdict {
-        let prefixes = writers.iter().chain([&reader]).map(|it| it.each("prefixItems").count());
-        let prefix = prefixes.max().unwrap_or_default();
-        (0..=prefix).try_fold(true, |all, position| {
-            let name = if position < prefix { position.to_string() } else { "items".to_string() };
-            let written = writers.iter().map(|it| it.item(position));
-            Ok(all & self.at(&name, |this| this.reads_all(reader.item(position), written))?)
-        })
-    }
-
-    /// Checks the keywords that one of the writer's nodes must have too.
-    fn unchanged(&mut self, reader: &Node, writers: &[&Node], types: u8) -> Verdict {
-        let mut compatible = true;
-        for keyword in reader.children.keys().filter(|it| types & types_affected(it) != 0) {
-            // The meaning of some depends on their neighbours.
-            let group: Vec<&str> = match *keyword {
-                "not" | "propertyNames" | "dependentSchemas" => vec![keyword],
-                "if" => vec!["if", "then", "else"],
-                "contains" => vec!["contains", "maxContains", "minContains"],
-                "unevaluatedItems" | "unevaluatedProperties" => {
-                    let nodes = writers.iter().chain([&reader]);
-                    let all: BTreeSet<_> =
-                        nodes.flat_map(|it| it.children.keys().copied()).collect();
-                    all.into_iter().collect()
-                }
-                _ => continue,
-            };
-            let mut holds = false;
-            for writer in writers {
-                holds = holds || self.have_equal(&group, reader, writer)?;
-            }
-            let rule = format_args!(
-                "the reader's {keyword} differs from the writer's, and may be stricter"
-            );
-            compatible &= self.require(holds, rule)?;
+        for keyword in assertions {
+            compatible &= is_kept(keyword, reader, writer) || self.stricter(keyword)?;
         }
         Ok(compatible)
     }
 
-    fn have_equal(&mut self, keywords: &[&str], reader: &Node, writer: &Node) -> Verdict {
-        for keyword in keywords {
-            let has_same_size = reader.each(keyword).count() == writer.each(keyword).count();
-            if !has_same_size || reader.assertions.get(*keyword) != writer.assertions.get(*keyword)
+    fn negation(&mut self, reader: Form, writer: Form) -> Verdict {
+        let Some((read, written)) = reader.child("not").zip(writer.child("not")) else {
+            return Ok(true);
+        };
+        Ok(self.attempt(written, read, &mut Vec::new())? || self.stricter("not")?)
+    }
+
+    fn properties(&mut self, reader: Form, writer: Form) -> Verdict {
+        let mut compatible = true;
+        let required = strings(reader.assertion("required"));
+        let guaranteed = strings(writer.assertion("required"));
+        for (name, read) in reader.each("properties") {
+            let own = writer.named("properties", name);
+            let written = self.property(writer, name)?;
+            let is_present = match own {
+                Some(_) => guaranteed.contains(name),
+                None => written.is_none(),
+            };
+            let is_missed = required.contains(name) && !is_present && !read.node().has_default;
+            compatible &= self.at(name, |this| {
+                let rule = "the property is required for the reader only, and has no default";
+                Ok(this.member("object", Some(read), written)? & this.require(!is_missed, rule)?)
+            })?;
+        }
+        for (name, written) in writer.each("properties") {
+            if reader.named("properties", name).is_none() {
+                let read = self.property(reader, name)?;
+                compatible &= self.at(name, |this| this.member("object", read, Some(written)))?;
+            }
+        }
+        let forms = [reader, writer];
+        let additional = forms.map(|it| it.restriction("additionalProperties"));
+        compatible &= self.optional("additionalProperties", additional)?;
+        let rest = forms.map(|it| unevaluated(it, "unevaluatedProperties"));
+        Ok(compatible & self.optional("unevaluatedProperties", rest)?)
+    }
+
+    /// The subschema for a property, or `None` if the object is open. An object with patterns
+    /// counts as closed to other names.
+    fn property<'a>(&mut self, object: Form<'a>, name: &str) -> Result<Option<Form<'a>>, Exceeded> {
+        if let Some(own) = object.named("properties", name) {
+            return Ok(Some(own));
+        }
+        let mut closed = None;
+        for (pattern, form) in object.each("patternProperties") {
+            if object.schema.patterns.matches(pattern, name, &mut self.check.steps)? != Some(false)
             {
-                return Ok(false);
+                return Ok(Some(form));
             }
-            for (name, read) in reader.each(keyword) {
-                let Some(written) = writer.named(keyword, name) else { return Ok(false) };
-                if !self.are_equal(read, written)? {
-                    return Ok(false);
-                }
+            closed = Some(Form::new(object.schema, super::NOTHING));
+        }
+        let rest = unevaluated(object, "unevaluatedProperties");
+        let rest = rest.filter(|it| it.kind != Kind::Anything);
+        Ok(object.restriction("additionalProperties").or(rest).or(closed))
+    }
+
+    fn dependencies(&mut self, reader: Form, writer: Form) -> Verdict {
+        let counts = |keyword| reader.has("dependencies") || reader.has(keyword);
+        let mut compatible = true;
+        let lists = reader.assertion("dependentRequired").filter(|_| counts("dependentRequired"));
+        for (name, read) in lists.and_then(Value::as_object).into_iter().flatten() {
+            let written = writer.assertion("dependentRequired").and_then(|it| it.get(name));
+            compatible &= strings(Some(read)).is_subset(&strings(written))
+                || self.at(name, |this| this.stricter("dependency"))?;
+        }
+        for (name, read) in reader.each("dependentSchemas").filter(|_| counts("dependentSchemas")) {
+            let forms = [Some(read), writer.named("dependentSchemas", name)];
+            compatible &= self.at(name, |this| this.optional("dependency", forms))?;
+        }
+        Ok(compatible)
+    }
+
+    fn items(&mut self, reader: Form, writer: Form) -> Verdict {
+        let arrays = [reader, writer].map(Items::new);
+        let mut compatible = self.optional("items", arrays.map(|it| it.all))?;
+        for position in (0usize..).map(|it| it.to_string()) {
+            let [read, written] = [reader, writer].map(|it| it.named("prefixItems", &position));
+            if read.or(written).is_none() {
+                break;
             }
+            let read = read.or(arrays[0].beyond_prefix());
+            let written = written.or(arrays[1].beyond_prefix());
+            compatible &= self.at(&position, |this| this.member("array", read, written))?;
         }
-        Ok(true)
+        let keyword = if reader.schema.is_modern { "items" } else { "additionalItems" };
+        compatible &= self.optional(keyword, arrays.map(|it| it.additional))?;
+        Ok(compatible & self.optional("unevaluatedItems", arrays.map(|it| it.unevaluated))?)
     }
-}
 
-fn types_affected(keyword: &str) -> u8 {
-    match keyword {
-        "maximum" | "minimum" | "exclusiveMaximum" | "exclusiveMinimum" | "multipleOf" => NUMBER,
-        "maxLength" | "minLength" | "pattern" | "format" => STRING,
-        "maxItems" | "minItems" | "uniqueItems" | "contains" | "unevaluatedItems" => ARRAY,
-        "not" | "if" => ALL_TYPES,
-        _ => OBJECT,
-    }
-}
-
-/// Whether the reader's `enum` and `const` have every value of the writer.
-fn lists_all(reader: &Node, writers: &[&Node], types: u8) -> bool {
-    let Some(read) = &reader.values else { return true };
-    // With both keywords, `values` has only the constant, which the list may lack.
-    let both = ["enum", "const"].map(|keyword| reader.assertions.get(keyword));
-    if matches!(both, [Some(Value::Array(list)), Some(constant)] if !list.contains(constant)) {
-        return false;
-    }
-    let is_read = |value: &str| type_of(value) & types == 0 || read.contains(value);
-    let mut lists = writers.iter().filter_map(|it| it.values.as_ref());
-    lists.any(|written| written.iter().all(|value| is_read(value)))
-        || (types & !(NULL | BOOLEAN) == 0 && ["null", "true", "false"].into_iter().all(is_read))
-}
-
-/// Whether the writer's node guarantees the reader's assertion.
-fn implies(writer: &Node, keyword: &str, read: &Value) -> bool {
-    let own = writer.assertions.get(keyword);
-    let order = |keyword: &str| compare(writer.assertions.get(keyword)?, read);
-    let within = |keyword: &str, beyond: Ordering| order(keyword).is_some_and(|it| it != beyond);
-    match keyword {
-        "maximum" => within("maximum", Greater) || within("exclusiveMaximum", Greater),
-        "minimum" => within("minimum", Less) || within("exclusiveMinimum", Less),
-        "exclusiveMaximum" => within(keyword, Greater) || order("maximum") == Some(Less),
-        "exclusiveMinimum" => within(keyword, Less) || order("minimum") == Some(Greater),
-        "maxLength" | "maxItems" | "maxProperties" => within(keyword, Greater),
-        "minLength" | "minItems" | "minProperties" => within(keyword, Less) || *read == 0,
-        "uniqueItems" => *read == false || own == Some(read),
-        "multipleOf" => {
-            let factors = own.and_then(Value::as_number).zip(read.as_number());
-            own == Some(read) || factors.is_some_and(|(written, read)| is_multiple(written, read))
+    /// Compares a property or an item. `None` stands for an open `container`.
+    fn member(&mut self, container: &str, read: Option<Form>, written: Option<Form>) -> Verdict {
+        match (read, written) {
+            (None, _) => Ok(true),
+            (Some(read), None) => self.require(
+                read.kind == Kind::Anything,
+                format_args!(
+                    "the reader restricts this, but the writer's {container} is open and allows \
+                     any value"
+                ),
+            ),
+            (Some(read), Some(written)) if read.kind == Kind::Nothing => {
+                let holds = self.attempt(read, written, &mut Vec::new())?;
+                let rule = "the writer allows this, but the reader's";
+                self.require(holds, format_args!("{rule} {container} is closed"))
+            }
+            (Some(read), Some(written)) => self.reads(read, written),
         }
-        "dependentRequired" => read.as_object().into_iter().flatten().all(|(name, required)| {
-            let known: BTreeSet<_> = strings(own.and_then(|it| it.get(name))).collect();
-            strings(Some(required)).all(|name| known.contains(name))
+    }
+
+    /// Compares the reader's and the writer's subschema of a keyword that the reader may drop.
+    fn optional(&mut self, keyword: &str, forms: [Option<Form>; 2]) -> Verdict {
+        match forms {
+            [None, _] => Ok(true),
+            [Some(_), None] => self.stricter(keyword),
+            [Some(read), Some(written)] => self.at(keyword, |this| this.reads(read, written)),
+        }
+    }
+
+    fn stricter(&mut self, keyword: &str) -> Verdict {
+        self.fail(format_args!("the reader's {keyword} is stricter than the writer's"))
+    }
+}
+
+/// The subschemas of an array that apply to more than one position.
+#[derive(Clone, Copy)]
+struct Items<'a> {
+    all: Option<Form<'a>>,
+    additional: Option<Form<'a>>,
+    unevaluated: Option<Form<'a>>,
+}
+
+impl<'a> Items<'a> {
+    fn new(array: Form<'a>) -> Items<'a> {
+        let items = array.restriction("items");
+        let (all, additional) = match array.schema.is_modern {
+            _ if array.named("prefixItems", "0").is_some() => (None, items),
+            true if items.is_some_and(|it| it.kind == Kind::Nothing) => (None, items),
+            true => (items, None),
+            false if !array.node().has_empty_tuple => (array.child("items"), None),
+            false => (None, items),
+        };
+        Items { all, additional, unevaluated: unevaluated(array, "unevaluatedItems") }
+    }
+
+    fn beyond_prefix(self) -> Option<Form<'a>> {
+        self.additional.or(self.unevaluated.filter(|it| it.kind != Kind::Anything))
+    }
+}
+
+fn unevaluated<'a>(form: Form<'a>, keyword: &str) -> Option<Form<'a>> {
+    form.child(keyword).filter(|_| form.has(keyword))
+}
+
+/// Whether the reader leaves the assertion as it is, loosens it, or drops it.
+fn is_kept(keyword: &str, reader: Form, writer: Form) -> bool {
+    let [read, written] = [reader, writer].map(|it| it.assertion(keyword));
+    match keyword {
+        "enum" => writer.node().values.is_subset(&reader.node().values),
+        "const" | "pattern" => read.is_none() || read == written,
+        "uniqueItems" => read != Some(&Value::Bool(true)) || read == written,
+        "multipleOf" => read.and_then(Value::as_number).is_none_or(|factor| {
+            written
+                .and_then(Value::as_number)
+                .is_some_and(|it| it == factor || is_multiple(it, factor))
         }),
-        _ => own == Some(read),
+        _ => match [reader, writer].map(|it| bound(it, keyword)) {
+            [None, _] => true,
+            [Some(_), None] => false,
+            [read, written] if keyword.starts_with("max") || keyword == "exclusiveMaximum" => {
+                read >= written
+            }
+            [read, written] => read <= written,
+        },
     }
+}
+
+fn bound(form: Form, keyword: &str) -> Option<f64> {
+    let given = form.assertion(keyword).and_then(Value::as_f64);
+    match keyword {
+        "maxContains" | "minContains" if !(form.schema.is_modern && form.has("contains")) => None,
+        "minContains" => given.or(Some(1.0)),
+        _ => given,
+    }
+}
+
+fn strings(list: Option<&Value>) -> BTreeSet<&str> {
+    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
 /// Divides the numbers as the decimals that they were written as.
@@ -291,15 +237,4 @@ pub(super) fn is_multiple(number: &Number, factor: &Number) -> bool {
     let scale = plain.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     let scaled = |it: &Number| i128::try_from(parse_decimal(&it.to_string(), 38, scale)?).ok();
     scaled(number).zip(scaled(factor)).is_some_and(|(it, factor)| it.checked_rem(factor) == Some(0))
-}
-
-fn compare(left: &Value, right: &Value) -> Option<Ordering> {
-    match (left.as_number()?.as_i128(), right.as_number()?.as_i128()) {
-        (Some(left), Some(right)) => Some(left.cmp(&right)),
-        _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
-    }
-}
-
-fn strings(list: Option<&Value>) -> impl Iterator<Item = &str> {
-    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }

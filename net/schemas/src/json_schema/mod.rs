@@ -2,10 +2,11 @@
 //!
 //! [`graph`] resolves every `$ref` within the given files and translates older drafts to 2020-12.
 //! boon gets that graph as one flat document, checks it against the metaschema, and validates
-//! records with it. So boon never sees a client's URL, and the checker and the bound on validation
-//! work on exactly what boon executes.
+//! records with it. So boon never sees a client's URL, and the bound on validation works on exactly
+//! what boon executes.
 
 mod compatibility;
+mod form;
 mod graph;
 mod keywords;
 mod pattern;
@@ -17,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use crate::json::Json;
+use crate::json::{self, Json};
 use crate::limits::{Exceeded, Steps};
-use crate::{Import, SchemaError};
+use crate::{Format, Import, SchemaError};
 use pattern::Patterns;
 
 /// The nodes of the schemas `true` and `false`.
@@ -27,6 +28,9 @@ const ANYTHING: usize = 0;
 const NOTHING: usize = 1;
 
 pub(crate) struct JsonSchema {
+    pub(crate) fingerprint: [u8; 16],
+    /// Whether the root names draft 2019-09 or 2020-12.
+    is_modern: bool,
     /// Nodes refer to each other by their position here.
     nodes: Vec<Node>,
     root: usize,
@@ -41,9 +45,18 @@ struct Node {
     assertions: Map<String, Value>,
     /// The other keywords. Within each, the key is a name, a position, or empty.
     children: BTreeMap<&'static str, IndexMap<String, usize>>,
-    /// The values of `enum` or `const`, as sorted JSON.
-    values: Option<BTreeSet<String>>,
+    /// The values of `enum`, as sorted JSON.
+    values: BTreeSet<String>,
+    /// The keywords in the client's text that Confluent's registry sees, and their forms.
+    compared: Vec<&'static str>,
+    kinds: Vec<form::Kind>,
     has_default: bool,
+    /// Whether it has a title, a description or a default.
+    is_annotated: bool,
+    /// Whether `connect.type` is `bytes`.
+    is_connect_bytes: bool,
+    /// Whether `items` was an empty list, so that the child `items` was `additionalItems`.
+    has_empty_tuple: bool,
     /// The steps for checking a value against `assertions` and the names in `children`.
     weight: usize,
 }
@@ -56,32 +69,51 @@ impl JsonSchema {
         let resources = resources::Resources::new(json, files)?;
         let graph = graph::Graph::build(&resources)?;
         let compiled = validate::compile(&graph)?;
-        Ok(JsonSchema { root: graph.root, nodes: graph.nodes, patterns: graph.patterns, compiled })
+        let mut identity = json.clone();
+        identity.replace_numbers(|it| json::Value::Number(scientific(it).unwrap_or(it.into())));
+        let fingerprint = crate::fingerprint(Format::Json, &identity.compact(true));
+        Ok(JsonSchema {
+            fingerprint,
+            is_modern: resources.is_modern,
+            root: graph.root,
+            nodes: graph.nodes,
+            patterns: graph.patterns,
+            compiled,
+        })
     }
 
-    /// The subschemas of `node` that apply to the property `name`, and those that may apply because
-    /// a pattern cannot be run.
-    fn property(
-        &self,
-        node: &Node,
-        name: &str,
-        steps: &mut Steps,
-    ) -> Result<(Vec<usize>, Vec<usize>), Exceeded> {
-        let (mut certain, mut possible) =
-            (Vec::from_iter(node.named("properties", name)), Vec::new());
+    /// The subschemas of `node` that boon may apply to the property `name`.
+    fn property(&self, node: &Node, name: &str, steps: &mut Steps) -> Result<Vec<usize>, Exceeded> {
+        let mut ids = Vec::from_iter(node.named("properties", name));
+        let mut is_additional = ids.is_empty();
         for (pattern, id) in node.each("patternProperties") {
-            match self.patterns.matches(pattern, name, steps)? {
-                Some(true) => certain.push(id),
-                Some(false) => {}
-                None => possible.push(id),
-            }
+            let matches = self.patterns.matches(pattern, name, steps)?;
+            is_additional &= matches == Some(false);
+            ids.extend((matches == Some(true)).then_some(id));
         }
-        if certain.is_empty() {
-            let list = if possible.is_empty() { &mut certain } else { &mut possible };
-            list.extend(node.child("additionalProperties"));
-        }
-        Ok((certain, possible))
+        ids.extend(node.child("additionalProperties").filter(|_| is_additional));
+        Ok(ids)
     }
+}
+
+/// One spelling for equal numbers, since clients print them anew: Java sends `1e3` as `1E+3`.
+/// `5.0` stays distinct from `5`, because Java accepts only the latter as a length.
+fn scientific(number: &str) -> Option<String> {
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let exponent = i64::from(exponent.parse::<i32>().ok()?) - fraction.len() as i64;
+    let digits = [whole, fraction].concat();
+    let digits = digits.trim_start_matches(['-', '0']);
+    let significant = digits.trim_end_matches('0');
+    let sign = if whole.starts_with('-') { "-" } else { "" };
+    Some(match (digits, exponent) {
+        ("", 0) => "0".to_string(),
+        ("", _) => "0.0".to_string(),
+        (_, 0) => format!("{sign}{digits}"),
+        _ => {
+            format!("{sign}{significant}e{}", exponent + (digits.len() - significant.len()) as i64)
+        }
+    })
 }
 
 impl Node {

@@ -58,6 +58,8 @@ impl<'a> Place<'a> {
 
 pub(super) struct Resources<'a> {
     pub(super) root: Place<'a>,
+    /// Whether the root names draft 2019-09 or 2020-12, and not just the latest draft.
+    pub(super) is_modern: bool,
     by_name: BTreeMap<&'a str, Place<'a>>,
     /// The URL of an anchor has a fragment.
     by_url: BTreeMap<String, Place<'a>>,
@@ -72,7 +74,9 @@ impl<'a> Resources<'a> {
         let base = Rc::new(Url::parse(BASE).expect("the constant is a URL"));
         let outside = Place { json, draft: draft(json), file: None, base };
         let root = outside.inner(json);
+        let dialect = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut resources = Resources {
+            is_modern: root.draft >= Draft::V2019_09 && dialect.contains("/draft/"),
             root: root.clone(),
             by_name: BTreeMap::new(),
             by_url: BTreeMap::new(),
@@ -81,6 +85,7 @@ impl<'a> Resources<'a> {
         resources.add(root.base.as_str(), &root);
         resources.scan(&root)?;
         for (name, json) in imports {
+            let name = name.trim_end_matches('#');
             let base = root.join(name).or(outside.join(name)).map_or(outside.base.clone(), Rc::new);
             let file = Place { json, draft: draft(json), file: Some(name), base: base.clone() };
             let file = file.inner(json);
@@ -100,12 +105,17 @@ impl<'a> Resources<'a> {
         // Generators give subschemas an `$id`, and still mean the file by `#`.
         let by_name = match address {
             "" => from.file.map_or(Some(&self.root), |name| self.by_name.get(name)),
-            _ => self.by_name.get(address),
+            _ => self.by_name.get(address).or(self.by_name.get(address.trim_start_matches("./"))),
         };
         // Files can have equal URLs, so a file's own definitions come first.
         let is_foreign = address.is_empty() && by_url.is_some_and(|it| it.file != from.file);
         let by_url = by_url.filter(|_| !is_foreign);
-        by_url.into_iter().chain(by_name).find_map(|resource| self.within(resource, &fragment))
+        let find = |fragment: &str| {
+            by_url.into_iter().chain(by_name).find_map(|resource| self.within(resource, fragment))
+        };
+        // Confluent's registry also finds the members of `definitions` under `$defs`.
+        find(&fragment)
+            .or_else(|| find(&format!("/definitions/{}", fragment.strip_prefix("/$defs/")?)))
     }
 
     fn within(&self, resource: &Place<'a>, fragment: &str) -> Option<Place<'a>> {

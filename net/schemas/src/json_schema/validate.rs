@@ -59,7 +59,7 @@ fn flatten<'a>(node: &Node, patterns: &'a Patterns, shared: &mut IndexSet<&'a st
         ANYTHING | NOTHING => Value::Bool(id == ANYTHING),
         _ => json!({ "$ref": format!("#/$defs/{id}") }),
     };
-    let mut flat = node.assertions.clone();
+    let mut flat = translate_bounds(node.assertions.clone());
     for name in node.children.keys() {
         let children = node.each(name);
         let value = match keyword(name, boon::Draft::V2020_12) {
@@ -84,6 +84,26 @@ fn flatten<'a>(node: &Node, patterns: &'a Patterns, shared: &mut IndexSet<&'a st
         }
     }
     flat.into()
+}
+
+fn translate_bounds(mut assertions: Map<String, Value>) -> Map<String, Value> {
+    // In draft 4, these are flags on the other bound.
+    for (flag, bound) in [("exclusiveMaximum", "maximum"), ("exclusiveMinimum", "minimum")] {
+        if let Some(is_exclusive) = assertions.get(flag).and_then(Value::as_bool) {
+            assertions.remove(flag);
+            let moved = is_exclusive.then(|| assertions.remove(bound)).flatten();
+            assertions.extend(moved.map(|bound| (flag.to_string(), bound)));
+        }
+    }
+    // Confluent's registry accepts negative counts, and the metaschema does not.
+    for (name, value) in &mut assertions {
+        let is_count =
+            matches!(name.get(3..), Some("Length" | "Items" | "Properties" | "Contains"));
+        if is_count && value.as_i64().is_some_and(i64::is_negative) {
+            *value = 0.into();
+        }
+    }
+    assertions
 }
 
 /// Traces an error in the flat document back to the client's text.
@@ -209,7 +229,7 @@ impl DryRun<'_> {
         depth: usize,
     ) -> Result<(), Exceeded> {
         self.steps.spend_on(name)?;
-        let mut ids = self.schema.property(node, name, &mut self.steps)?.0;
+        let mut ids = self.schema.property(node, name, &mut self.steps)?;
         ids.extend(node.child("unevaluatedProperties"));
         ids.into_iter().try_for_each(|id| self.visit(id, json, depth))?;
         let Some(id) = node.child("propertyNames") else { return Ok(()) };

@@ -5,6 +5,7 @@
 
 mod errors;
 mod identity;
+mod java;
 mod limits;
 mod random_avro;
 mod random_json;

@@ -2,7 +2,8 @@
 //!
 //! apache-avro must resolve the writer's records whenever we call a pair compatible. The one
 //! exception is in Avro itself: `bytes` that are not UTF-8 cannot be read as `string`, so the
-//! records have none. `oracle/run.sh` compares the verdicts with those of Avro's Java library.
+//! records have none. `oracle/run.sh` compares verdicts and printed schemas with those of Avro's
+//! Java library.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -12,7 +13,7 @@ use fastrand::Rng;
 use schemas::Format;
 use serde_json::{json, Value};
 
-use crate::{parse, pick, short_or_long, Tally};
+use crate::{parse, parse_with, pick, short_or_long, Tally};
 
 const PRIMITIVES: [&str; 8] =
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
@@ -284,17 +285,10 @@ fn a_compatible_avro_reader_reads_the_writers_records() {
 #[test]
 #[ignore = "needs Java: oracle/run.sh runs it"]
 fn verdicts_are_those_of_avro_for_java() {
-    let variable = |name| std::env::var(name).expect("oracle/run.sh sets the variable");
-    let (pairs, file): (u64, _) =
-        (variable("ORACLE_PAIRS").parse().unwrap(), variable("ORACLE_FILE"));
+    let pairs = oracle_pairs();
     let texts = (0..pairs).map(|seed| pair(&mut Rng::with_seed(seed)));
     let texts: Vec<_> = texts.map(|(reader, writer)| [reader.text(), writer.text()]).collect();
-    std::fs::write(&file, texts.concat().join("\n")).unwrap();
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/Oracle.java");
-    let output = Command::new("java").args([source, &file]).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let verdicts = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(verdicts.lines().count(), texts.len());
+    let verdicts = ask_java("verdict", &texts);
     let mut tally = Tally::default();
     for ([reader, writer], verdict) in texts.iter().zip(verdicts.lines()) {
         let compatible = tally.count(&parse(Format::Avro, reader), &parse(Format::Avro, writer));
@@ -302,4 +296,107 @@ fn verdicts_are_those_of_avro_for_java() {
         tally.checked += 1;
     }
     tally.assert_balanced(pairs);
+}
+
+#[test]
+#[ignore = "needs Java: oracle/run.sh runs it"]
+fn identity_survives_the_printer_of_avro_for_java() {
+    let files = |seed| {
+        let random = &mut Rng::with_seed(seed);
+        let model = pair(random).0;
+        let mut defined = BTreeSet::new();
+        [random.usize(1..NAMED), 0].map(|id| {
+            let mut schema = model.schema(&Type::Named(id), &mut defined);
+            decorate_type(random, &mut schema, "");
+            schema.to_string().replace("\"<", "").replace(">\"", "")
+        })
+    };
+    let texts: Vec<_> = (0..oracle_pairs()).map(files).collect();
+    let mut valid = 0;
+    for ([reference, text], printed) in texts.iter().zip(ask_java("print", &texts).lines()) {
+        let context = format!("{reference}\n{text}\n{printed}");
+        let schema = parse_with(Format::Avro, text, &[("other", reference)]);
+        assert_eq!(schema.validate().is_err(), printed == "INVALID", "{context}");
+        if printed != "INVALID" {
+            assert_eq!(schema.resolved().unwrap(), printed, "{context}");
+            let sent = parse(Format::Avro, printed);
+            assert_eq!(schema.fingerprint(false), sent.fingerprint(false), "{context}");
+            valid += 1;
+        }
+    }
+    println!("Java has printed {valid} of {} schemas", texts.len());
+    assert!(valid > texts.len() / 2);
+}
+
+/// Respells a type, and adds members that Java keeps, changes, drops or refuses.
+fn decorate_type(random: &mut Rng, schema: &mut Value, outer: &str) {
+    match schema {
+        Value::Array(branches) => {
+            return branches.iter_mut().for_each(|it| decorate_type(random, it, outer));
+        }
+        Value::String(_) if random.bool() => return,
+        Value::String(name) if PRIMITIVES.contains(&name.as_str()) => {
+            *schema = json!({"type": name})
+        }
+        Value::String(name) => return *name = name.trim_start_matches(&format!("{outer}.")).into(),
+        _ => {}
+    }
+    let name = schema["name"].as_str().unwrap_or_default().to_string();
+    let (namespace, simple) = name.rsplit_once('.').unwrap_or((outer, ""));
+    if random.bool() {
+        schema["name"] = json!(simple);
+        schema["namespace"] = json!((namespace != outer || random.bool()).then_some(namespace));
+    }
+    for key in ["items", "values"] {
+        if let Some(inner) = schema.get_mut(key) {
+            decorate_type(random, inner, namespace);
+        }
+    }
+    for field in schema["fields"].as_array_mut().into_iter().flatten() {
+        decorate_type(random, &mut field["type"], namespace);
+        field[pick(random, &["doc", "default", "size", "namespace", "own"])] = annotation(random);
+        match random.usize(..100) {
+            0 => field["order"] = annotation(random),
+            1..40 => field["order"] = json!(pick(random, &["ascending", "Descending", "IGNORE"])),
+            _ => {}
+        }
+    }
+    if schema["type"] == "record" && random.usize(..8) == 0 {
+        schema["type"] = json!("error");
+    }
+    if random.bool() {
+        schema["aliases"] =
+            (0..3).map(|_| pick(random, &["B", "x.B", "y.z.A", ".C", "map"])).collect();
+    }
+    schema[pick(random, &["doc", "doc", "order", "logicalType", "own"])] = annotation(random);
+}
+
+/// Angle brackets mark a number whose spelling serde_json would change.
+fn annotation(random: &mut Rng) -> Value {
+    match random.usize(..8) {
+        0 => json!({"b": annotation(random), "a": [annotation(random), null]}),
+        1 => json!(pick(random, &["", "date", "NaN", "-Infinity", "inf", " 1.50f", "2", "a\n/"])),
+        2 => {
+            json!(pick(random, &["<0.00>", "<-0>", "<-0.0>", "<1e400>", "<1234567890123456789>"]))
+        }
+        3 => json!(random.i32(..)),
+        4 => Value::Null,
+        _ => json!(format!("<{}.{}0e{}>", random.i8(..), random.u16(..), random.i8(-9..9))),
+    }
+}
+
+fn oracle_pairs() -> u64 {
+    std::env::var("ORACLE_PAIRS").expect("oracle/run.sh sets the variable").parse().unwrap()
+}
+
+fn ask_java(command: &str, texts: &[[String; 2]]) -> String {
+    let directory = std::env::var("ORACLE_DIRECTORY").expect("oracle/run.sh sets the variable");
+    let file = format!("{directory}/{command}");
+    std::fs::write(&file, texts.concat().join("\n")).unwrap();
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/Oracle.java");
+    let output = Command::new("java").args([source, command, &file]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let lines = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(lines.lines().count(), texts.len());
+    lines
 }

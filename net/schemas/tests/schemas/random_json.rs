@@ -1,14 +1,13 @@
-//! Random pairs of JSON schemas: a compatible reader must accept what the writer accepts.
+//! Random JSON schemas, with boon on the original texts as the judge.
 //!
-//! The judge is boon on the original texts, so the test also covers our translation between drafts.
-//! For the two exceptions in Confluent's rules, the judge gets a relaxed reader: `oneOf` is
-//! `anyOf`, and a property with a default is not required.
+//! Our translation between drafts must keep the meaning of every keyword. A compatible reader must
+//! accept what the writer accepts, if both have only keywords that Confluent's rules compare fully.
 
 use fastrand::Rng;
 use schemas::Format;
 use serde_json::{json, Value};
 
-use crate::{parse, pick, short_or_long, Tally};
+use crate::{parse, parse_with, pick, short_or_long, Tally};
 
 const NAMES: [&str; 3] = ["a", "b", "ab"];
 const TYPES: [&str; 7] = ["null", "boolean", "object", "array", "string", "integer", "number"];
@@ -103,48 +102,34 @@ impl Generator {
             }
         }
     }
-
-    fn mutate(&mut self, schema: &mut Value, depth: usize) {
-        let Some(keyword) = self.random.choice(
-            schema.as_object().into_iter().flatten().map(|it| it.0.clone()).collect::<Vec<_>>(),
-        ) else {
-            return *schema = self.schema(2);
-        };
-        match (self.random.usize(..6), &*keyword, &mut schema[&keyword]) {
-            (0..=2, "items" | "additionalProperties", inner) if inner.is_object() => {
-                self.mutate(inner, depth + 1)
-            }
-            (0..=3, "properties" | "patternProperties", Value::Object(members)) => {
-                let at = self.random.usize(..members.len());
-                self.mutate(members.values_mut().nth(at).unwrap(), depth + 1);
-            }
-            (0, "anyOf" | "oneOf" | "allOf", Value::Array(items)) => items.push(self.schema(2)),
-            (1..=3, "anyOf" | "oneOf" | "allOf" | "prefixItems", Value::Array(items)) => {
-                self.mutate(&mut items[0], depth + 1);
-            }
-            (0..=3, _, number) if number.is_u64() => *number = json!(self.random.usize(1..5)),
-            (4 | 5, ..) => drop(schema.as_object_mut().unwrap().remove(&keyword)),
-            _ => self.add_keyword(schema, depth),
-        }
-    }
 }
 
-fn relax(schema: &mut Value) {
-    match schema {
-        Value::Array(items) => items.iter_mut().for_each(relax),
-        Value::Object(members) => {
-            let exact = ["not", "if", "const", "default"];
-            members.iter_mut().filter(|it| !exact.contains(&&**it.0)).for_each(|it| relax(it.1));
-            if let Some(branches) = members.remove("oneOf") {
-                let all = members.entry("allOf").or_insert(json!([]));
-                all.as_array_mut().unwrap().push(json!({ "anyOf": branches }));
-            }
-            let name = schema["required"][0].as_str().unwrap_or_default();
-            if schema["properties"][name].get("default").is_some() {
-                schema["required"] = json!([]);
-            }
+/// `shape` decides the structure. `noise` changes a few decisions, which gives another version.
+fn version(mut shape: Rng, noise: &mut Rng, depth: usize) -> Value {
+    let mut choose = |count: usize| {
+        let usual = shape.usize(..count);
+        if noise.usize(..6) == 0 {
+            noise.usize(..count)
+        } else {
+            usual
         }
-        _ => {}
+    };
+    let [kind, low, high] = [if depth < 2 { 9 } else { 4 }, 2, 3].map(&mut choose);
+    let mut inner = || version(shape.fork(), noise, depth + 1);
+    match kind {
+        0 => json!({"type": TYPES[5 + low], "maximum": high}),
+        1 => json!({"type": "number", "exclusiveMinimum": low, "multipleOf": high + 1}),
+        2 => json!({"type": "string", "minLength": low, "maxLength": high}),
+        3 => json!({"enum": NAMES[..=high]}),
+        4 => json!({"type": "array", "items": inner(), "minItems": low, "maxItems": high}),
+        5 => json!({"not": inner()}),
+        6 => json!({(["anyOf", "allOf"][low]): Value::from_iter((0..=high).map(|_| inner()))}),
+        _ => json!({
+            "type": "object",
+            "properties": Value::from_iter(NAMES[..=high].iter().map(|name| (*name, inner()))),
+            "required": NAMES[..low],
+            "additionalProperties": kind == 7,
+        }),
     }
 }
 
@@ -157,35 +142,44 @@ fn judge(schema: &Value) -> impl Fn(&Value) -> bool {
 }
 
 #[test]
-fn a_compatible_json_reader_accepts_the_writers_records() {
-    let (pairs, mut tally) = (short_or_long(150, 10_000), Tally::default());
-    for seed in 0..pairs {
+fn json_records_are_validated_by_the_schemas_draft() {
+    for seed in 0..short_or_long(100, 10_000) {
         let mut generator = Generator { random: Rng::with_seed(seed), is_2020: seed % 2 == 0 };
-        let old = generator.schema(0);
-        let mut new = old.clone();
-        (0..=seed % 3 / 2).for_each(|_| generator.mutate(&mut new, 0));
-        let mut pair = if generator.random.bool() { [new, old] } else { [old, new] };
-        for schema in pair.iter_mut().filter(|_| generator.is_2020) {
-            schema["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
+        let mut text = generator.schema(0);
+        if generator.is_2020 {
+            text["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
         }
-        let [read, written] = pair.each_ref().map(|it| parse(Format::Json, &it.to_string()));
-        let [mut reader, writer] = pair;
-        if !tally.count(&read, &written) {
-            continue;
-        }
-        relax(&mut reader);
-        let (is_read, is_written) = (judge(&reader), judge(&writer));
+        let schema = parse(Format::Json, &text.to_string());
+        let is_valid = judge(&text);
         for _ in 0..60 {
             let value = random_value(&mut generator.random, 0);
-            let is_valid = is_written(&value);
-            let is_encoded = written.encode(&value.to_string(), None).is_ok();
-            assert_eq!(is_encoded, is_valid, "seed {seed}: {value}\n{writer}");
-            assert!(
-                !is_valid || is_read(&value),
-                "seed {seed}: {value}\n{}\n{writer}",
-                read.text(false)
-            );
-            tally.checked += usize::from(is_valid);
+            let is_encoded = schema.encode(&value.to_string(), None).is_ok();
+            assert_eq!(is_encoded, is_valid(&value), "seed {seed}: {value}\n{text}");
+        }
+        let moved = json!({"$schema": text["$schema"], "$ref": "old"}).to_string();
+        let moved = parse_with(Format::Json, &moved, &[("old", &text.to_string())]);
+        assert_eq!(moved.problems_reading(&schema), [""; 0], "seed {seed}: {text}");
+    }
+}
+
+#[test]
+fn a_compatible_json_reader_accepts_the_writers_records() {
+    let pairs = short_or_long(300, 10_000);
+    let mut tally = Tally::default();
+    for seed in 0..pairs {
+        let random = &mut Rng::with_seed(seed);
+        let shape = random.fork();
+        let texts = [(); 2].map(|()| version(shape.clone(), random, 0));
+        let schemas = texts.each_ref().map(|it| parse(Format::Json, &it.to_string()));
+        for order in [[0, 1], [1, 0]] {
+            if !tally.count(&schemas[order[0]], &schemas[order[1]]) {
+                continue;
+            }
+            let [is_read, is_written] = order.map(|at| judge(&texts[at]));
+            for value in (0..60).map(|_| random_value(random, 0)).filter(is_written) {
+                assert!(is_read(&value), "seed {seed}: {value}\n{schemas:?}");
+                tally.checked += 1;
+            }
         }
     }
     tally.assert_balanced(pairs);

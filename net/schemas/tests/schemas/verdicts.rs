@@ -32,6 +32,7 @@ fn avro_fields() {
             a,
             "default is invalid: expected string",
         ),
+        (r#"{"name":"b","type":{"type":"fixed","name":"F","size":4},"default":""}"#, a, ""),
         (r#"{"name":"b","type":"float","default":16777217}"#, a, ""),
         (r#"{"name":"b","type":"double","default":"1.5"}"#, a, ""),
         (r#"{"name":"b","type":"int","aliases":["a"]}"#, a, ""),
@@ -115,7 +116,6 @@ fn json_schema() {
         [one, two].map(|it| format!(r#"{it},"additionalProperties":false"#));
     let nullable =
         r##""anyOf":[{"type":"null"},{"$ref":"#/$defs/s"}],"$defs":{"s":{"type":"string"}}"##;
-    let numbers = r#""anyOf":[{"type":"integer"},{"type":"number"}]"#;
     let list = r##""properties":{"next":{"$ref":"#"},"n":{"maximum":5}}"##;
     let rows: &[(&str, &str, &str)] = &[
         (two, one, "/b: the reader restricts this, but the writer's object is open"),
@@ -129,32 +129,77 @@ fn json_schema() {
         (&format!(r#"{one},"required":["a"]"#), one, "/a: the property is required"),
         (r#""properties":{"a":{"default":1}},"required":["a"]"#, one, ""),
         (r#""type":"number""#, r#""type":"integer""#, ""),
-        (r#""type":"integer""#, r#""type":"number""#, "allows the type number"),
+        (r#""type":"integer""#, r#""type":"number""#, "integer cannot replace the writer's number"),
         (r#""maxLength":5"#, r#""maxLength":9"#, "maxLength is stricter"),
-        (r#""maxLength":5"#, r#""type":"integer""#, ""),
-        (r#""maximum":9007199254740992"#, r#""maximum":9007199254740993"#, "maximum"),
-        (r#""enum":[1,2]"#, r#""const":1"#, ""),
+        (r#""maxLength":5"#, r#""type":"integer""#, "cannot replace"),
+        (r#""maximum":9223372036854775807"#, r#""maximum":9223372036854776000"#, ""),
+        (r#""enum":[1,2]"#, r#""const":1"#, "enum cannot replace"),
         (r#""enum":[1]"#, r#""enum":[1,2]"#, "enum is stricter"),
-        (r#""oneOf":[{"type":"null"},{"type":"string"}]"#, r#""type":["string","null"]"#, ""),
-        (r#""type":"string""#, r#""anyOf":[{"type":"null"},{"type":"string"}]"#, "the type null"),
+        (r#""oneOf":[{"type":"null"},{"type":"string"}]"#, r#""type":["string","null"]"#, "oneOf"),
+        (r#""type":"string""#, r#""anyOf":[{"type":"null"},{"type":"string"}]"#, "anyOf"),
         (r#""pattern":"^(?!a)","title":"new""#, r#""pattern":"^(?!a)","minLength":1"#, ""),
-        (&nullable.replace("anyOf", "oneOf"), nullable, ""),
-        (&numbers.replace("anyOf", "oneOf"), numbers, "several alternatives"),
+        (&nullable.replace("anyOf", "oneOf"), nullable, "oneOf cannot replace"),
+        (nullable, &nullable.replace("anyOf", "oneOf"), ""),
         (r#""multipleOf":0.01"#, r#""multipleOf":0.07"#, ""),
         (r#""multipleOf":0.02"#, r#""multipleOf":0.07"#, "multipleOf"),
         (r#""pattern":"a""#, r#""pattern":"b""#, "pattern"),
         (r#""not":{"const":1}"#, r#""not":{"const":1},"minimum":0"#, ""),
-        (r#""not":{"const":1}"#, r#""not":{"const":2}"#, "not differs"),
+        (r#""not":{"const":1}"#, r#""not":{"const":2}"#, "not is stricter"),
         (&list.replace('5', "6"), list, ""),
         (&list.replace('5', "4"), list, "maximum"),
         (
-            r#""exclusiveMaximum":5"#,
+            r#""maximum":5"#,
             r#""$schema":"http://json-schema.org/draft-04/schema#",
                 "maximum":5,"exclusiveMaximum":true"#,
             "",
         ),
     ];
     judge(Format::Json, rows, |members| format!("{{{members}}}"));
+}
+
+#[test]
+fn json_schema_draft_7() {
+    let rows = [
+        ("'type':'string','format':'email'", "'type':'string'", ""),
+        ("'not':{'enum':[1]}", "'not':{'enum':[1,2]}", ""),
+        ("'not':{'enum':[1,2]}", "'not':{'enum':[1]}", "not is stricter"),
+        (
+            "'dependencies':{'a':{'maxProperties':3}}",
+            "'dependencies':{'a':{'maxProperties':2}}",
+            "",
+        ),
+        ("'dependencies':{'a':['b','c']}", "'dependencies':{'a':['b']}", "/a: the reader's depend"),
+        ("'type':'array','contains':{'const':1}", "'type':'array'", ""),
+        ("'type':'object','required':['a'],'propertyNames':{'maxLength':1}", "'type':'object'", ""),
+        ("'type':'object','patternProperties':{'a':false}", "'type':'object'", ""),
+        ("'if':{'const':1},'then':false", "'if':{'const':2},'then':true", ""),
+        ("'type':'null','if':{},'then':{}", "'type':'null'", "cannot replace"),
+        ("'type':'string','connect.type':'bytes'", "'type':'number','connect.type':'bytes'", ""),
+        ("'items':[{},{}],'additionalItems':false", "'items':[{}],'additionalItems':false", ""),
+        ("'items':[{},{'const':1}]", "'items':[{}]", "/1: the reader restricts this"),
+        // The first pairing that fits must be revised.
+        ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':1},{'maximum':8}]", ""),
+        ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':3},{'maximum':8}]", "max"),
+    ];
+    judge(Format::Json, &rows, |members| format!("{{{members}}}").replace('\'', "\""));
+}
+
+#[test]
+fn json_schema_draft_2020() {
+    let closed = "'unevaluatedProperties':false";
+    let extended = "'properties':{'a':{'const':1}},'unevaluatedProperties':false";
+    let rows = [
+        (extended, closed, ""),
+        (closed, extended, "/a: the writer allows this"),
+        (closed, "'type':'object'", "unevaluatedProperties is stricter"),
+        ("'unevaluatedItems':{'type':'number'}", "'unevaluatedItems':{'type':'integer'}", ""),
+        ("'contains':{'const':1},'maxContains':3", "'contains':{},'maxContains':2", ""),
+        ("'contains':{},'minContains':2", "'contains':{}", "minContains is stricter"),
+        ("'type':'object','dependencies':{'a':['b']}", "'type':'object'", ""),
+        ("'type':'object','dependentRequired':{'a':['b']}", "'type':'object'", "dependency"),
+    ];
+    let draft = "'$schema':'https://json-schema.org/draft/2020-12/schema'";
+    judge(Format::Json, &rows, |members| format!("{{{draft},{members}}}").replace('\'', "\""));
 }
 
 #[test]
@@ -183,7 +228,8 @@ fn a_change_in_a_reference_counts() {
         let with = |type_| parse_with(format, &text, &[("I", &import.replace("TYPE", type_))]);
         assert_eq!(with(number).problems_reading(&with(number)), [""; 0]);
         assert_eq!(with("string").problems_reading(&with(number)).len(), 1, "{format:?}");
-        assert_eq!(with("string").fingerprint(false), with(number).fingerprint(false));
+        let is_equal = with("string").fingerprint(false) == with(number).fingerprint(false);
+        assert_eq!(is_equal, format != Format::Avro);
     }
 }
 
