@@ -2,6 +2,7 @@
 //!
 //! The rules compare structure, and not the sets of valid values. So they ignore some keywords,
 //! like `format` and `if`, and refuse some rewrites that keep the meaning, like `const` to `enum`.
+//! Such a change is accepted if `inclusion` shows that it is safe, as in release 0.3.0.
 //! This file pairs the forms of the two schemas; `keywords` compares two forms of one group.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,6 +18,9 @@ impl JsonSchema {
         }
         let mut comparison = Comparison { check: Check::new() };
         let verdict = comparison.reads(Form::new(self, self.root), Form::new(writer, writer.root));
+        if !matches!(verdict, Ok(true)) && self.includes(writer) {
+            return Vec::new();
+        }
         comparison.check.finish(verdict)
     }
 }

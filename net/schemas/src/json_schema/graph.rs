@@ -157,6 +157,9 @@ impl<'a> Builder<'a, '_> {
         node.kinds = kinds(node, is_modern && draft >= V2019_09);
         let values = node.assertions.get("enum").and_then(|it| it.as_array());
         node.values = values.into_iter().flatten().map(|it| it.to_string()).collect();
+        let constant = node.assertions.get("const").map(|it| [it.to_string()].into());
+        node.listed = constant.or(values.map(|_| node.values.clone()));
+        node.has_any_default = json.get("default").is_some();
         node.has_default =
             json.get("default").is_some_and(|it| !(is_modern && matches!(it.value, Value::Null)));
         node.is_annotated =

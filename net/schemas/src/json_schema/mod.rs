@@ -8,6 +8,7 @@
 mod compatibility;
 mod form;
 mod graph;
+mod inclusion;
 mod keywords;
 mod pattern;
 mod resources;
@@ -47,10 +48,14 @@ struct Node {
     children: BTreeMap<&'static str, IndexMap<String, usize>>,
     /// The values of `enum`, as sorted JSON.
     values: BTreeSet<String>,
+    /// The same for `const`, or else for `enum`.
+    listed: Option<BTreeSet<String>>,
     /// The keywords in the client's text that Confluent's registry sees, and their forms.
     compared: Vec<&'static str>,
     kinds: Vec<form::Kind>,
+    /// From draft 2019-09 on, Confluent's registry ignores a default of null.
     has_default: bool,
+    has_any_default: bool,
     /// Whether it has a title, a description or a default.
     is_annotated: bool,
     /// Whether `connect.type` is `bytes`.
