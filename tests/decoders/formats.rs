@@ -40,8 +40,11 @@ fn parse(format: Format, text: &str, imports: &[Import], record: &[u8]) -> Optio
     // One of the stored forms is enough for each input.
     let normalize = text.len().is_multiple_of(3);
     let stored = schema.serialized().filter(|_| text.len() % 3 == 1);
+    let is_descriptor = stored.is_some();
     let stored = stored.unwrap_or_else(|| schema.text(normalize));
     match Schema::parse(format, &stored, imports) {
+        // A descriptor lacks the options and imports that no reference declares.
+        Ok(again) if is_descriptor => assert_eq!(again.problems_reading(&schema), [""; 0]),
         Ok(again) => {
             assert_eq!(again.fingerprint(normalize), schema.fingerprint(normalize), "{stored}")
         }

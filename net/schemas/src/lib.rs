@@ -26,6 +26,7 @@ use json::Json;
 use json_schema::JsonSchema;
 pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
 use output::Output;
+pub use protobuf::pin_message_indexes;
 use protobuf::Protobuf;
 pub use wire::{frame, unframe, Framed, SchemaId};
 
@@ -116,7 +117,7 @@ impl Schema {
     pub fn text(&self, normalize: bool) -> String {
         match &self.body {
             _ if !normalize => self.text.clone(),
-            Body::Protobuf(protobuf) => protobuf.print(true),
+            Body::Protobuf(protobuf) => protobuf.normalized(),
             _ => Json::parse(&self.text).map_or_else(|_| self.text.clone(), |it| it.compact(true)),
         }
     }
@@ -131,7 +132,27 @@ impl Schema {
         match &self.body {
             Body::Avro(avro) => avro.fingerprint,
             Body::Json(json) => json.fingerprint,
-            Body::Protobuf(protobuf) => fingerprint(Format::Protobuf, &protobuf.print(normalize)),
+            Body::Protobuf(protobuf) => {
+                fingerprint(Format::Protobuf, &protobuf.identity(normalize))
+            }
+        }
+    }
+
+    /// What the fingerprint of a request must equal to share the id of this stored schema.
+    ///
+    /// Normalizing can change Protobuf's message indexes, but those of a stored schema are fixed.
+    pub fn stored_fingerprint(&self, normalize: bool) -> [u8; 16] {
+        match &self.body {
+            Body::Protobuf(it) => fingerprint(Format::Protobuf, &it.stored_identity(normalize)),
+            _ => self.fingerprint(normalize),
+        }
+    }
+
+    /// Protobuf text without extensions and custom options, for `format=ignore_extensions`.
+    pub fn without_extensions(&self) -> Option<String> {
+        match &self.body {
+            Body::Protobuf(protobuf) => Some(protobuf.without_extensions()),
+            _ => None,
         }
     }
 

@@ -61,7 +61,7 @@ pub(crate) fn check_record(record: &[u8]) -> Result<(), Exceeded> {
 }
 
 /// The steps that an operation has taken.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Steps(usize);
 
 impl Steps {

@@ -3,7 +3,32 @@
 //! Each has only the names, numbers and types that the encoding needs.
 //! The files of `google/protobuf/` come with prost-reflect.
 
+use prost_reflect::DescriptorPool;
+
 pub(super) const META: &str = "confluent/meta.proto";
+pub(super) const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
+
+/// The file that would declare the type with this full name.
+pub(super) fn file_of(name: &str) -> Option<String> {
+    match name.split('.').collect::<Vec<_>>()[..] {
+        ["", "google", "protobuf", ..] => {
+            let pool = DescriptorPool::global();
+            let file = pool.get_message_by_name(name).map(|it| it.parent_file());
+            let file = file.or(pool.get_enum_by_name(name).map(|it| it.parent_file()));
+            Some(file?.name().to_string())
+        }
+        ["", "google", "type", name, ..] => {
+            let head = format!(" {name} {{");
+            let (stem, _) = GOOGLE.iter().find(|(_, body)| body.contains(&head))?;
+            Some(format!("google/type/{stem}.proto"))
+        }
+        ["", "confluent", "type", name] => {
+            Some(format!("confluent/type/{name}.proto").to_lowercase())
+        }
+        ["", "confluent", "Meta" | "Rule"] => Some(META.to_string()),
+        _ => None,
+    }
+}
 
 pub(super) fn text(name: &str) -> Option<String> {
     let (package, body) = match name {
@@ -13,6 +38,9 @@ pub(super) fn text(name: &str) -> Option<String> {
             "confluent.type",
             "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
         ),
+        "confluent/type/variant.proto" | "confluent/types/variant.proto" => {
+            ("confluent.type", "message Variant { bytes metadata = 1; bytes value = 2; }")
+        }
         _ => ("google.type", google(name.strip_prefix("google/type/")?.strip_suffix(".proto")?)?),
     };
     Some(format!("syntax = 'proto3'; package {package}; {body}"))
@@ -20,7 +48,9 @@ pub(super) fn text(name: &str) -> Option<String> {
 
 const META_BODY: &str = "
     import 'google/protobuf/descriptor.proto';
-    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3;
+        repeated Rule rules = 4; }
+    message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
     extend google.protobuf.FileOptions { Meta file_meta = 1088; }
     extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
     extend google.protobuf.FieldOptions { Meta field_meta = 1088; }

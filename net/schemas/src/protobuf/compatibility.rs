@@ -1,15 +1,18 @@
 //! Whether one Protobuf file reads the data of another, by the rules of Confluent's registry.
 //!
 //! Messages are matched by name and fields by number. Imported messages are compared where fields
-//! use them. The rules accept two changes that can break a reader: `bytes` to `string`, which fails
-//! on invalid UTF-8, and reordered messages, which changes their message indexes.
+//! use them. The rules accept some changes that can break a reader: `bytes` to `string`, a repeated
+//! number to one without a label, a string or message that becomes required, and merged oneofs.
+//! Unlike Confluent's, they also compare groups, and the type of a field that changes its oneof.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{
+    Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax,
+};
 
-use super::print::type_name;
-use super::Protobuf;
+use super::stand_in::declared;
+use super::{type_name, Protobuf};
 use crate::check::{Check, Checker, Verdict};
 
 impl Protobuf {
@@ -75,21 +78,25 @@ impl Comparison {
     fn messages(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) -> Verdict {
         let mut compatible = true;
         for read in reader.fields() {
-            compatible &= self.at(read.name(), |this| match writer.get_field(read.number()) {
-                Some(written) => this.fields(&read, &written),
-                None => this.require(!read.is_required(), "the writer lacks this required field"),
-            })?;
+            compatible &=
+                self.at(declared(read.name()), |this| match writer.get_field(read.number()) {
+                    Some(written) => this.fields(&read, &written),
+                    None => {
+                        this.require(!read.is_required(), "the writer lacks this required field")
+                    }
+                })?;
         }
         for written in writer.fields().filter(|it| reader.get_field(it.number()).is_none()) {
             let rule = "the reader lacks this required field";
-            compatible &=
-                self.at(written.name(), |this| this.require(!written.is_required(), rule))?;
+            compatible &= self
+                .at(declared(written.name()), |this| this.require(!written.is_required(), rule))?;
         }
         let oneofs = writer.oneofs().filter(|oneof| !oneof.is_synthetic());
         let oneofs: BTreeMap<_, _> = oneofs.map(|it| (it.name().to_string(), it)).collect();
         for read in reader.oneofs().filter(|oneof| !oneof.is_synthetic()) {
-            compatible &=
-                self.at(read.name(), |this| this.oneof(&read, oneofs.get(read.name()), writer))?;
+            compatible &= self.at(declared(read.name()), |this| {
+                this.oneof(&read, oneofs.get(read.name()), writer)
+            })?;
         }
         Ok(compatible)
     }
@@ -99,7 +106,7 @@ impl Comparison {
         let has_same_type = match (&read, &written) {
             (Kind::Message(read), Kind::Message(written)) => {
                 let are_maps = read.is_map_entry() && written.is_map_entry();
-                let is_same = are_maps || read.full_name() == written.full_name();
+                let is_same = are_maps || local_name(read) == local_name(written);
                 if is_same {
                     self.enqueue(read.clone(), written.clone());
                 }
@@ -114,11 +121,13 @@ impl Comparison {
         }
         let repeats = |field: &FieldDescriptor| field.cardinality() == Cardinality::Repeated;
         let is_number = !matches!(read, Kind::String | Kind::Bytes | Kind::Message(_));
-        if is_number && repeats(reader) != repeats(writer) {
+        if is_number && has_label(reader) && has_label(writer) && repeats(reader) != repeats(writer)
+        {
             return self.fail("a number cannot change between single and repeated");
         }
         let rule = "the field is required for the reader, but not for the writer";
-        self.require(!reader.is_required() || writer.is_required(), rule)
+        let is_checked = is_in_oneof(writer) || (is_number && has_label(writer));
+        self.require(!is_checked || !reader.is_required() || writer.is_required(), rule)
     }
 
     fn oneof(
@@ -130,16 +139,31 @@ impl Comparison {
         let numbers: BTreeSet<_> = read.fields().map(|field| field.number()).collect();
         let mut members = namesake.into_iter().flat_map(|oneof| oneof.fields());
         if let Some(lost) = members.find(|field| !numbers.contains(&field.number())) {
-            return self.fail(format_args!("the reader's oneof lacks the field {}", lost.name()));
+            return self.fail(format_args!(
+                "the reader's oneof lacks the field {}",
+                declared(lost.name())
+            ));
         }
-        // The oneofs and single fields of the writer from which the members come.
-        let origins = numbers.iter().filter_map(|number| writer.get_field(*number));
-        let origin = |it: FieldDescriptor| {
-            it.containing_oneof().map_or(it.name().into(), |it| it.name().into())
-        };
-        let origins: BTreeSet<String> = origins.map(origin).collect();
+        let written = Vec::from_iter(numbers.iter().filter_map(|it| writer.get_field(*it)));
         let rule = "the reader's oneof has several fields that the writer can set together";
-        self.require(origins.len() <= 1, rule)
+        self.require(written.len() <= 1 || written.iter().all(is_in_oneof), rule)
+    }
+}
+
+/// The name without the package, which an imported type may change.
+fn local_name(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
+}
+
+fn is_in_oneof(field: &FieldDescriptor) -> bool {
+    field.containing_oneof().is_some_and(|it| !it.is_synthetic())
+}
+
+/// Whether the text says `optional`, `required` or `repeated`.
+fn has_label(field: &FieldDescriptor) -> bool {
+    match field.parent_file().syntax() {
+        Syntax::Proto2 => !is_in_oneof(field),
+        Syntax::Proto3 => field.is_list() || field.field_descriptor_proto().proto3_optional(),
     }
 }
 

@@ -7,7 +7,8 @@
 use data_encoding::BASE64;
 use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value};
 
-use super::{wire, Protobuf, WellKnown};
+use super::stand_in::{declared, value_name};
+use super::{indexes, wire, Protobuf, WellKnown};
 use crate::limits::Steps;
 use crate::logical::{print_decimal, Time, SECOND_NS};
 use crate::output::Output;
@@ -22,16 +23,15 @@ impl Protobuf {
         indexes: Option<&[u8]>,
         output: &mut Output,
     ) -> Printed {
-        let first = || wire::read_indexes(&self.file, &mut &[0][..]);
+        let first = || indexes::read(&self.indexed, &mut &[0][..]);
         let descriptor = match indexes {
             Some([]) => first()?,
-            Some(mut indexes) => wire::read_indexes(&self.file, &mut indexes)?,
-            None if wire::lacks_indexes(&self.file, payload) => first()?,
-            None => wire::read_indexes(&self.file, &mut payload)?,
+            Some(mut indexes) => indexes::read(&self.indexed, &mut indexes)?,
+            None if indexes::are_absent(&self.indexed, payload) => first()?,
+            None => indexes::read(&self.indexed, &mut payload)?,
         };
         let mut steps = Steps::default();
-        wire::measure(&descriptor, payload, &mut steps)?;
-        let message = DynamicMessage::decode(descriptor, payload).map_err(wire::malformed)?;
+        let message = wire::decode(descriptor, payload, &mut steps)?;
         Printer { output, steps }.message(&message)
     }
 }
@@ -60,17 +60,16 @@ impl Printer<'_> {
         if let Some(field) = only {
             return self.value(&message.get_field(&field), &field.kind());
         }
-        let declared = &descriptor.descriptor_proto().field;
-        self.steps.spend(declared.len() / 8)?;
+        let fields = &descriptor.descriptor_proto().field;
+        self.steps.spend(fields.len() / 8)?;
         self.output.raw('{')?;
-        for field in declared.iter().filter_map(|it| descriptor.get_field(it.number() as u32)) {
+        for field in fields.iter().filter_map(|it| descriptor.get_field(it.number() as u32)) {
             if !field.supports_presence() || message.has_field(&field) {
-                self.output.key(field.name())?;
+                self.output.key(declared(field.name()))?;
                 self.value(&message.get_field(&field), &field.kind())?;
             } else if field.is_required() {
-                return Err(
-                    DataError::invalid("the required field is missing").within(field.name())
-                );
+                return Err(DataError::invalid("the required field is missing")
+                    .within(declared(field.name())));
             }
         }
         for (extension, value) in message.extensions() {
@@ -91,12 +90,10 @@ impl Printer<'_> {
             Value::F64(value) => self.output.float(*value),
             Value::String(text) => self.output.string(text),
             Value::Bytes(bytes) => self.output.string(&BASE64.encode(bytes)),
-            Value::EnumNumber(number) => {
-                match kind.as_enum().and_then(|it| it.get_value(*number)) {
-                    Some(value) => self.output.string(value.name()),
-                    None => self.output.raw(number),
-                }
-            }
+            Value::EnumNumber(number) => match value_name(kind, *number) {
+                Some(name) => self.output.string(&name),
+                None => self.output.raw(number),
+            },
             Value::Message(message) => self.message(message),
             Value::List(items) => {
                 self.output.raw('[')?;
@@ -125,7 +122,7 @@ impl Printer<'_> {
 fn key_text(key: &MapKey) -> String {
     match key {
         MapKey::String(text) => text.clone(),
-        _ => super::options::constant(&key.clone().into(), &Kind::Bool),
+        _ => super::values::constant(&key.clone().into(), &Kind::Bool),
     }
 }
 

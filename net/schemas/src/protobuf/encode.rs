@@ -9,10 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::prost::encoding::{encode_key, WireType};
-use prost_reflect::{Kind, MessageDescriptor, Syntax};
+use prost_reflect::{Kind, MessageDescriptor};
 
 use super::scalar::{self, parse_time, sized, varint};
-use super::{wire, Protobuf, WellKnown};
+use super::{indexes, stand_in, Protobuf, WellKnown};
 use crate::error::choices;
 use crate::json::{Json, Value};
 use crate::limits::{check_depth, Steps};
@@ -28,15 +28,15 @@ impl Protobuf {
             )
         })?;
         let message = Encoder(Steps::default()).message(&descriptor, json, 1)?;
-        Ok([wire::write_indexes(&descriptor), message].concat())
+        Ok([indexes::write(&descriptor), message].concat())
     }
 
     fn find_message(&self, name: Option<&str>) -> Option<MessageDescriptor> {
-        let Some(name) = name else { return self.file.messages().next() };
-        let names = [format!("{}.{name}", self.file.package_name()), name.to_string()];
+        let Some(name) = name else { return self.indexed.messages().next() };
+        let names = [format!("{}.{name}", self.indexed.package_name()), name.to_string()];
         let mut found =
-            names.iter().filter_map(|it| self.file.parent_pool().get_message_by_name(it));
-        found.find(|message| message.parent_file() == self.file)
+            names.iter().filter_map(|it| self.indexed.parent_pool().get_message_by_name(it));
+        found.find(|message| message.parent_file() == self.indexed)
     }
 }
 
@@ -59,10 +59,7 @@ macro_rules! field {
             kind: $descriptor.kind(),
             is_list: $descriptor.is_list(),
             is_map: $descriptor.is_map(),
-            // The library's `is_packed` misses the option in a file that was parsed from text.
-            is_packed: $descriptor.kind().wire_type() != WireType::LengthDelimited
-                && ($descriptor.field_descriptor_proto().options.as_ref().and_then(|it| it.packed))
-                    .unwrap_or($descriptor.parent_file().syntax() == Syntax::Proto3),
+            is_packed: $descriptor.is_packed(),
             is_group: $descriptor.is_group(),
             has_presence: $descriptor.supports_presence(),
         }
@@ -106,7 +103,8 @@ impl Encoder {
         json: &Json,
         depth: usize,
     ) -> Converted<Vec<u8>> {
-        let known = || choices(message.fields().map(|it| it.name().to_string()));
+        let known =
+            || choices(message.fields().map(|it| stand_in::declared(it.name()).to_string()));
         let members = json.as_object();
         let members =
             members.ok_or_else(|| json.mismatch(&format!("an object with {}", known())))?;
@@ -134,7 +132,8 @@ impl Encoder {
             }
             let oneof = declared.and_then(|it| it.containing_oneof());
             if let Some(oneof) = oneof.filter(|it| !oneofs.insert(it.name().to_string())) {
-                return Err(invalid(format!("the oneof {} is already set", oneof.name())));
+                let name = stand_in::declared(oneof.name());
+                return Err(invalid(format!("the oneof {name} is already set")));
             }
             let bytes = self.field(&field, json, depth).map_err(|error| error.within(name))?;
             fields.insert(field.number, bytes);

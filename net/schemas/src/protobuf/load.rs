@@ -1,104 +1,35 @@
 //! Resolves a Protobuf file and its imports into a pool of descriptors.
 //!
-//! prost-reflect interprets options while it adds a file, and panics if their types are malformed.
-//! So every file is first added without options and checked. Only the root is then added with them.
-//! The library gets no public imports, which it follows wrongly and in exponential time, and no
-//! source locations, which it searches once for every option and every error.
+//! As in Confluent's registry, a type may come from any reference or built-in file, whatever the
+//! imports say; they only give precedence. So an import needs no reference of the same name.
+//! The library gets no public imports, which it follows wrongly and in exponential time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::BASE64;
-use prost_reflect::prost::Message;
-use prost_reflect::prost_types::source_code_info::Location;
+use indexmap::IndexSet;
+use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DescriptorError, DescriptorPool, ReflectMessage};
+use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::guard::{self, Guard};
-use super::{builtin, clean, wire, Protobuf};
-use crate::limits::{at_most, Steps, FILES_MAX};
+use super::names::{each_scope, json_name, meanings, package_scope};
+use super::options::{is_confluents, Options};
+use super::source::{Lines, Source};
+use super::stand_in::{self, StandIns};
+use super::tokens::TokenCount;
+use super::{builtin, clean, guard, Loaded, Protobuf};
+use crate::limits::{check_name, Steps};
 use crate::{Import, SchemaError};
 
 /// The root's name in the pool. No import can have it.
 const ROOT: &str = "";
-/// The field `dependency` of `FileDescriptorProto`.
-const DEPENDENCY: i32 = 3;
-const OPTIONS_MAX_BYTES: usize = 256 << 10;
 
-type Loaded<T> = Result<T, SchemaError>;
-
-/// A file whose names are not yet resolved.
-pub(super) struct Source {
-    pub(super) is_descriptor: bool,
-    proto: FileDescriptorProto,
-    /// The encoding without name and imports. Unlike `proto`, it has a descriptor's custom options.
-    body: Vec<u8>,
-    locations: Vec<Location>,
-}
-
-impl Source {
-    pub(super) fn parse(text: &str, tokens: &mut usize) -> Loaded<Source> {
-        let bytes = match BASE64.decode(text.trim().as_bytes()) {
-            Ok(bytes) if bytes.is_empty() => {
-                return Err(SchemaError::invalid(1, "the schema is empty"))
-            }
-            Ok(bytes) => bytes,
-            Err(_) => return Source::parse_text(text, tokens),
-        };
-        let invalid =
-            |error| SchemaError::invalid(None, format_args!("invalid descriptor: {error}"));
-        let mut steps = Steps::default();
-        match wire::measure(&FileDescriptorProto::default().descriptor(), &bytes, &mut steps) {
-            Err(crate::DataError::TooLarge(reason)) => return Err(SchemaError::TooLarge(reason)),
-            measured => measured.map_err(|error| invalid(error.to_string()))?,
-        }
-        *tokens += bytes.len() / 16;
-        guard::check_tokens(*tokens)?;
-        let mut proto =
-            FileDescriptorProto::decode(&*bytes).map_err(|it| invalid(it.to_string()))?;
-        proto.source_code_info = None;
-        let body = wire::without_header(&bytes).map_err(|error| invalid(error.to_string()))?;
-        Ok(Source { is_descriptor: true, proto, body, locations: Vec::new() })
-    }
-
-    fn parse_text(text: &str, tokens: &mut usize) -> Loaded<Source> {
-        guard::check_text(text, tokens)?;
-        let mut proto = protox_parse::parse(ROOT, text).map_err(|error| {
-            let start = error.span().map_or(text.trim_end().len(), |span| span.start);
-            let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
-            match error.to_string() {
-                reason if reason.contains("recursion limit") => {
-                    SchemaError::TooLarge("the limit of 31 nested messages is exceeded".to_string())
-                }
-                reason if reason.contains("'edition'") => {
-                    SchemaError::invalid(line, guard::SYNTAX_RULE)
-                }
-                reason => SchemaError::invalid(line, reason),
-            }
-        })?;
-        let locations = proto.source_code_info.take().unwrap_or_default().location;
-        let body = wire::without_header(&proto.encode_to_vec()).unwrap_or_default();
-        Ok(Source { is_descriptor: false, proto, body, locations })
-    }
-
-    /// The line of the innermost declaration on `path`.
-    fn line(&self, path: &[i32]) -> Option<usize> {
-        let enclosing = self.locations.iter().filter(|it| path.starts_with(&it.path));
-        let location = enclosing.max_by_key(|it| it.path.len()).filter(|it| !it.path.is_empty())?;
-        Some(usize::try_from(*location.span.first()?).ok()? + 1)
-    }
-
-    fn explain(&self, error: DescriptorError) -> SchemaError {
-        SchemaError::invalid(error.path().and_then(|path| self.line(path)), error)
-    }
-}
-
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Loader {
-    /// The tokens of all files so far.
-    pub(super) tokens: usize,
+    pub(super) tokens: TokenCount,
     pool: DescriptorPool,
     /// For each file, those that importing it makes visible, including itself.
     exports: BTreeMap<String, BTreeSet<String>>,
+    stand_ins: StandIns,
     steps: Steps,
 }
 
@@ -109,8 +40,7 @@ impl Loader {
             return Ok(());
         }
         let mut source = Source::parse(&clean(import.text), &mut self.tokens)?;
-        let plain = self.prepare(import.name, &mut source)?;
-        self.pool.add_file_descriptor_proto(plain).map_err(|error| source.explain(error))?;
+        self.add(import.name, &mut source)?;
         let proto = &source.proto;
         let public = proto.public_dependency.iter().map(|at| &proto.dependency[*at as usize]);
         let mut exports = self.visible(public);
@@ -119,86 +49,179 @@ impl Loader {
         Ok(())
     }
 
-    pub(super) fn root(&mut self, mut source: Source) -> Loaded<Protobuf> {
-        let plain = self.prepare(ROOT, &mut source)?;
-        let options_bytes = source.body.len().saturating_sub(plain.encoded_len());
-        at_most(options_bytes, OPTIONS_MAX_BYTES, "bytes of options")?;
-        let flat = header(ROOT, &plain);
-        let mut trial = self.pool.clone();
-        trial.add_file_descriptor_proto(plain).map_err(|error| source.explain(error))?;
-        guard::check_pool(&trial).map_err(|(file, path, reason)| match file.name() {
-            ROOT => SchemaError::invalid(source.line(&path), reason),
-            name => SchemaError::invalid(None, reason).in_import(name),
-        })?;
-        let (mut pool, bytes) =
-            (self.pool.clone(), [&flat.encode_to_vec()[..], &source.body].concat());
-        pool.decode_file_descriptor_proto(&*bytes).map_err(|error| source.explain(error))?;
-        let file = pool.get_file_by_name(ROOT).expect("the file was just added");
-        Ok(Protobuf { file, header: header("default", &source.proto) })
-    }
-
-    /// Checks a file, loads its built-in imports, and returns it without options.
-    fn prepare(&mut self, name: &str, source: &mut Source) -> Loaded<FileDescriptorProto> {
-        let mut plain = source.proto.clone();
-        let mut guard = Guard::new(&mut self.steps, source.is_descriptor);
-        guard.file(&mut plain).map_err(|error| match error {
-            SchemaError::Invalid { reason, .. } => {
-                SchemaError::invalid(source.line(&guard.path), reason)
-            }
-            too_large => too_large,
-        })?;
-        let uses_meta = guard.uses_meta;
-        at_most(plain.dependency.len(), 2 * FILES_MAX, "imports")?;
-        for (position, import) in plain.dependency.iter().enumerate() {
-            let reason = match self.load_builtin(import)? {
-                _ if plain.dependency[..position].contains(import) => "is imported twice",
-                false => "is unknown: add a reference with this name",
-                true => continue,
-            };
-            let line = source.line(&[DEPENDENCY, position as i32]);
-            return Err(SchemaError::invalid(line, format_args!("the file {import:?} {reason}")));
-        }
+    pub(super) fn root(mut self, mut source: Source) -> Loaded<Protobuf> {
         // Kafka Connect's schemas use Confluent's options without importing them.
-        let lacks_meta = !self.visible(&plain.dependency).contains(builtin::META);
-        if name == ROOT && uses_meta && lacks_meta && self.load_builtin(builtin::META)? {
+        let mut assignments = source.options.values().flat_map(|it| &it.assignments);
+        let uses_meta =
+            assignments.any(|it| is_confluents(&it.name[0]) && it.name[0].ends_with("_meta)"));
+        if uses_meta {
             source.proto.dependency.push(builtin::META.to_string());
         }
-        plain.name = Some(name.to_string());
-        plain.dependency = self.visible(&source.proto.dependency).into_iter().collect();
-        plain.public_dependency.clear();
-        plain.weak_dependency.clear();
-        Ok(plain)
+        let file = self.add(ROOT, &mut source)?;
+        let options = Options::interpret(&source, &self.pool)?;
+        let declared = source.proto;
+        let is_wrapper = declared.message_type.is_empty() && declared.public_dependency == [0];
+        let indexed = file.dependencies().next().filter(|_| is_wrapper).unwrap_or(file.clone());
+        let visible = self.visible(&declared.dependency);
+        let mut dependencies = file.file_descriptor_proto().dependency.clone();
+        dependencies.retain(|it| declared.dependency.contains(it) || !visible.contains(it));
+        Ok(Protobuf { declared, options, dependencies, file, indexed, origin: source.origin })
     }
 
-    /// Returns whether the pool has the file now.
-    fn load_builtin(&mut self, name: &str) -> Loaded<bool> {
-        if self.exports.contains_key(name) {
-            return Ok(true);
-        }
-        if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
-            for dependency in file.dependencies() {
-                self.load_builtin(dependency.name())?;
+    /// Resolves the names in a file, and adds its stand-in to the pool.
+    fn add(&mut self, name: &str, source: &mut Source) -> Loaded<FileDescriptor> {
+        guard::check_source(source, &mut self.steps)?;
+        let proto = &mut source.proto;
+        proto.dependency.iter().try_for_each(|it| self.load_builtin(it))?;
+        // The library panics if it reads options with other types than the built-in ones.
+        let is_options =
+            |it: &String| it.starts_with(".google.protobuf.") && it.ends_with("Options");
+        let redefines_options = types_of(proto)?.keys().any(is_options);
+        if name != ROOT {
+            if redefines_options {
+                self.load_builtin(builtin::DESCRIPTOR)?;
             }
-            let added = self.pool.add_file_descriptor_proto(file.file_descriptor_proto().clone());
-            added.map_err(|error| SchemaError::invalid(None, error))?;
-            self.exports.insert(name.to_string(), [name.to_string()].into());
-        } else if let Some(text) = builtin::text(name) {
-            self.import(&Import { name, text: &text })?;
+            // Two references can lead to one file under different names.
+            let scope = package_scope(proto);
+            proto.message_type.retain(|it| self.find(&format!("{scope}.{}", it.name())).is_none());
+            proto.enum_type.retain(|it| self.find(&format!("{scope}.{}", it.name())).is_none());
         }
-        Ok(self.exports.contains_key(name))
+        let dependency = Resolver::run(self, proto, &source.lines)?;
+        let mut plain = self.stand_ins.derive(proto, !redefines_options)?;
+        plain.name = Some(name.to_string());
+        plain.dependency = dependency;
+        let line = |path: &[i32]| source.lines.of(&stand_in::name_at(&plain, path));
+        let added = self.pool.add_file_descriptor_proto(plain.clone());
+        added.map_err(|error| SchemaError::invalid(error.path().and_then(line), error))?;
+        let file = self.pool.get_file_by_name(name).expect("the file was just added");
+        guard::check_resolved(&file)
+            .map_err(|(path, rule)| SchemaError::invalid(line(&path), rule))?;
+        Ok(file)
+    }
+
+    /// Does nothing for other names.
+    fn load_builtin(&mut self, name: &str) -> Loaded<()> {
+        if self.exports.contains_key(name) {
+            return Ok(());
+        }
+        let Some(file) = DescriptorPool::global().get_file_by_name(name) else {
+            return builtin::text(name)
+                .map_or(Ok(()), |it| self.import(&Import { name, text: &it }));
+        };
+        file.dependencies().try_for_each(|it| self.load_builtin(it.name()))?;
+        let added = self.pool.add_file_descriptor_proto(file.file_descriptor_proto().clone());
+        added.map_err(|error| SchemaError::invalid(None, error))?;
+        self.exports.insert(name.to_string(), [name.to_string()].into());
+        Ok(())
     }
 
     fn visible<'a>(&self, imports: impl IntoIterator<Item = &'a String>) -> BTreeSet<String> {
         imports.into_iter().filter_map(|name| self.exports.get(name)).flatten().cloned().collect()
     }
+
+    /// The kind of a loaded type, and the name of its file.
+    fn find(&self, name: &str) -> Option<(Type, String)> {
+        let (kind, file) = match self.pool.get_message_by_name(name) {
+            Some(message) => (Type::Message, message.parent_file()),
+            None => (Type::Enum, self.pool.get_enum_by_name(name)?.parent_file()),
+        };
+        Some((kind, file.name().to_string()))
+    }
 }
 
-fn header(name: &str, file: &FileDescriptorProto) -> FileDescriptorProto {
-    FileDescriptorProto {
-        name: Some(name.to_string()),
-        dependency: file.dependency.clone(),
-        public_dependency: file.public_dependency.clone(),
-        weak_dependency: file.weak_dependency.clone(),
-        ..FileDescriptorProto::default()
+/// Replaces the names of types in one file with full names.
+struct Resolver<'a> {
+    loader: &'a mut Loader,
+    lines: &'a Lines,
+    package: String,
+    own: BTreeMap<String, Type>,
+    visible: BTreeSet<String>,
+    dependencies: IndexSet<String>,
+    unknown_imports: IndexSet<String>,
+}
+
+impl Resolver<'_> {
+    /// Returns the imports that exist, and then the other files whose types are used.
+    fn run(
+        loader: &mut Loader,
+        file: &mut FileDescriptorProto,
+        lines: &Lines,
+    ) -> Loaded<Vec<String>> {
+        let imports = file.dependency.iter().cloned();
+        let (dependencies, unknown_imports) =
+            imports.partition(|it| loader.exports.contains_key(it));
+        let mut this = Resolver {
+            package: package_scope(file),
+            own: types_of(file)?,
+            visible: loader.visible(&file.dependency),
+            dependencies,
+            unknown_imports,
+            loader,
+            lines,
+        };
+        each_scope(file, |scope, members| {
+            for field in members.field.iter_mut().chain(&mut members.extension) {
+                let user = format!("{scope}.{}", field.name());
+                this.resolve(&user, &mut field.extendee)?;
+                let kind = this.resolve(&user, &mut field.type_name)?;
+                if let Some(kind) = kind.filter(|_| field.r#type() != Type::Group) {
+                    field.set_type(kind);
+                }
+                field.json_name = field.json_name.take().or(Some(json_name(field.name())));
+            }
+            Ok(())
+        })?;
+        for service in &mut file.service {
+            let scope = format!("{}.{}", this.package, service.name());
+            for method in &mut service.method {
+                let user = format!("{scope}.{}", method.name());
+                this.resolve(&user, &mut method.input_type)?;
+                this.resolve(&user, &mut method.output_type)?;
+            }
+        }
+        Ok(Vec::from_iter(this.dependencies))
     }
+
+    /// `user` is the full name of the field or method.
+    fn resolve(&mut self, user: &str, name: &mut Option<String>) -> Loaded<Option<Type>> {
+        let Some(written) = name.take().filter(|it| !it.is_empty()) else { return Ok(None) };
+        check_name(&written)?;
+        let meanings = meanings(user, &written);
+        if self.choose(&meanings).is_none() {
+            for file in meanings.iter().filter_map(|it| builtin::file_of(it)) {
+                self.loader.load_builtin(&file)?;
+            }
+        }
+        let Some(full) = self.choose(&meanings) else {
+            let mut reason = format!("name '{written}' is not defined");
+            if let Some(file) = self.unknown_imports.first() {
+                reason +=
+                    &format!(", and the file {file:?} is unknown: add a reference with this name");
+            }
+            return Err(SchemaError::invalid(self.lines.of(&user[self.package.len()..]), reason));
+        };
+        *name = Some(full.clone());
+        let (kind, file) = self.loader.find(full).unzip();
+        self.dependencies.extend(file);
+        Ok(kind.or(self.own.get(full).copied()))
+    }
+
+    fn choose<'m>(&self, meanings: &'m [String]) -> Option<&'m String> {
+        let is_visible =
+            |name: &str| self.loader.find(name).is_some_and(|it| self.visible.contains(&it.1));
+        let visible = meanings.iter().find(|it| self.own.contains_key(*it) || is_visible(it));
+        visible.or_else(|| meanings.iter().find(|it| self.loader.find(it).is_some()))
+    }
+}
+
+/// The messages and enums that a file declares, by full name.
+fn types_of(file: &mut FileDescriptorProto) -> Loaded<BTreeMap<String, Type>> {
+    let mut types = BTreeMap::new();
+    each_scope(file, |scope, members| {
+        let messages = members.nested_type.iter().map(|it| (it.name(), Type::Message));
+        let enums = members.enum_type.iter().map(|it| (it.name(), Type::Enum));
+        types.extend(messages.chain(enums).map(|(name, kind)| (format!("{scope}.{name}"), kind)));
+        Ok(())
+    })?;
+    Ok(types)
 }

@@ -1,250 +1,319 @@
 //! Prints a resolved Protobuf file as text, with fully qualified types and without comments.
 //!
-//! A map or group field also declares a nested message, and message indexes count it. So the other
-//! nested messages are placed between the fields in a way that keeps their positions.
+//! The text keeps all message indexes. A map's entry is written out as a message unless only
+//! entries follow it, and nested messages stand between the groups in a way that keeps their
+//! positions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use indexmap::IndexMap;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::FieldDescriptorProto;
-use prost_reflect::{
-    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor,
-    OneofDescriptor, ServiceDescriptor, Syntax, Value,
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    OneofDescriptorProto, ServiceDescriptorProto,
 };
 
-use super::options::{assignments, constant, literal};
-use super::Protobuf;
+use super::names::{entry_name, is_entry, json_name, oneof_key, package_scope};
+use super::options::{is_confluents, Options};
+use super::tokens::{is_in_word, unescape};
+use super::values::literal;
+use super::{Protobuf, FIELD_NUMBER_MAX};
 
-const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+#[derive(Clone, Copy, Default)]
+pub(super) struct Style {
+    pub(super) order: Order,
+    /// Moves all map entries behind the other messages, which changes message indexes.
+    pub(super) skips_entries: bool,
+    /// Omits extensions, their ranges, and custom options other than Confluent's.
+    pub(super) omits_extensions: bool,
+}
+
+/// Options are always in order.
+#[derive(Clone, Copy, Default, PartialEq, PartialOrd)]
+pub(super) enum Order {
+    #[default]
+    Declared,
+    /// Without the differences that Confluent's Java client loses when it prints a file.
+    Java,
+    /// Also with imports ordered by name, and fields, enum values and ranges by number.
+    Sorted,
+}
 
 impl Protobuf {
-    /// `sorted` orders fields by number and imports by name. Options are always in order.
-    pub(crate) fn print(&self, sorted: bool) -> String {
-        let (file, header) = (&self.file, &self.header);
-        let is_proto3 = file.syntax() == Syntax::Proto3;
-        let mut printer = Printer { text: String::new(), depth: 0, sorted, is_proto3 };
-        printer.line(format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
-        if !file.package_name().is_empty() {
-            printer.line(format!("package {};", file.package_name()));
-        }
-        let imports = header.dependency.iter().zip(0..).map(|(name, position)| {
-            let modifier = match () {
-                () if header.public_dependency.contains(&position) => "public ",
-                () if header.weak_dependency.contains(&position) => "weak ",
-                () => "",
-            };
-            format!("import {modifier}{};", literal(name.as_bytes()))
-        });
-        let mut imports: Vec<_> = imports.collect();
-        if sorted {
-            imports.sort_unstable();
-        }
-        imports.into_iter().for_each(|import| printer.line(import));
-        printer.options(&file.options());
-        let extensions = file.extensions().map(Field::of_extension).collect();
-        printer.scope(file.messages().collect(), Vec::new(), extensions);
-        file.enums().for_each(|it| printer.enumeration(&it));
-        file.services().for_each(|it| printer.service(&it));
+    pub(super) fn print(&self, style: Style) -> String {
+        let file = &self.declared;
+        let mut printer = Printer {
+            text: String::new(),
+            depth: 0,
+            style,
+            is_proto3: file.syntax() == "proto3",
+            package: package_scope(file),
+            options: &self.options,
+            uses: count_uses(file),
+        };
+        printer.header(file);
+        printer.members("", &file.message_type, &DescriptorProto::default(), &file.extension);
+        file.enum_type.iter().for_each(|it| printer.enumeration("", it));
+        file.service.iter().for_each(|it| printer.service(it));
         printer.text
     }
 }
 
 /// A field or an extension.
-struct Field {
-    proto: FieldDescriptorProto,
-    kind: Kind,
-    options: DynamicMessage,
-    default: Option<Value>,
-    oneof: Option<OneofDescriptor>,
+struct Field<'a> {
+    proto: &'a FieldDescriptorProto,
+    oneof: Option<&'a OneofDescriptorProto>,
     /// The message that the syntax of a map or group declares.
-    implied: Option<MessageDescriptor>,
-}
-
-impl Field {
-    fn of(field: FieldDescriptor) -> Field {
-        let proto = field.field_descriptor_proto().clone();
-        let entry = format!(
-            "{}.{}Entry",
-            field.parent_message().full_name(),
-            camel_case(field.name(), true)
-        );
-        let is_map = |it: &MessageDescriptor| field.is_map() && it.full_name() == entry;
-        Field {
-            implied: field.kind().as_message().filter(|it| field.is_group() || is_map(it)).cloned(),
-            kind: field.kind(),
-            options: field.options(),
-            default: proto.default_value.is_some().then(|| field.default_value()),
-            oneof: field.containing_oneof().filter(|oneof| !oneof.is_synthetic()),
-            proto,
-        }
-    }
-
-    fn of_extension(field: ExtensionDescriptor) -> Field {
-        let proto = field.field_descriptor_proto().clone();
-        Field {
-            implied: field.kind().as_message().filter(|_| field.is_group()).cloned(),
-            kind: field.kind(),
-            options: field.options(),
-            default: proto.default_value.is_some().then(|| field.default_value()),
-            oneof: None,
-            proto,
-        }
-    }
+    implied: Option<&'a DescriptorProto>,
 }
 
 /// The nested messages that are still to be printed, with `None` for each implied one.
-type Slots = VecDeque<Option<MessageDescriptor>>;
+type Slots<'a> = VecDeque<Option<&'a DescriptorProto>>;
 
-struct Printer {
+/// Its scopes are local names.
+struct Printer<'a> {
     text: String,
     depth: usize,
-    sorted: bool,
+    style: Style,
     is_proto3: bool,
+    package: String,
+    options: &'a Options,
+    uses: BTreeMap<&'a str, usize>,
 }
 
-impl Printer {
-    /// Prints the messages, fields and extensions of a file or message.
-    fn scope(
-        &mut self,
-        messages: Vec<MessageDescriptor>,
-        mut fields: Vec<Field>,
-        extensions: Vec<Field>,
-    ) {
-        let implied = fields.iter().chain(&extensions).filter_map(|it| it.implied.as_ref());
-        let implied: BTreeSet<_> = implied.map(|it| it.full_name().to_string()).collect();
-        let slot = |it: MessageDescriptor| (!implied.contains(it.full_name())).then_some(it);
-        let mut slots: Slots = messages.into_iter().map(slot).collect();
-        if self.sorted {
-            fields.sort_by_key(|field| field.proto.number());
+impl Printer<'_> {
+    fn header(&mut self, file: &FileDescriptorProto) {
+        self.line(format!("syntax = \"proto{}\";", if self.is_proto3 { 3 } else { 2 }));
+        if !file.package().is_empty() {
+            self.line(format!("package {};", file.package()));
         }
+        let mut imports = IndexMap::new();
+        for (name, position) in file.dependency.iter().zip(0..) {
+            let modifier = imports.entry(literal(name.as_bytes())).or_insert("");
+            if file.public_dependency.contains(&position) {
+                *modifier = "public ";
+            } else if file.weak_dependency.contains(&position) {
+                *modifier = "weak ";
+            }
+        }
+        if self.style.order == Order::Sorted {
+            imports.sort_keys();
+        }
+        if self.style.order >= Order::Java {
+            imports.retain(|_, modifier| *modifier != "weak ");
+            imports.sort_by_cached_key(|_, modifier| *modifier);
+        }
+        imports.iter().for_each(|(name, modifier)| self.line(format!("import {modifier}{name};")));
+        self.options("");
+    }
+
+    /// Prints the messages, fields and extensions of a file or message.
+    fn members(
+        &mut self,
+        scope: &str,
+        messages: &[DescriptorProto],
+        parent: &DescriptorProto,
+        extensions: &[FieldDescriptorProto],
+    ) {
+        let extensions = if self.style.omits_extensions { &[] } else { extensions };
+        let fields = parent.field.iter().chain(extensions).map(|proto| {
+            let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+            let oneof = oneof.and_then(|at| parent.oneof_decl.get(at as usize));
+            Field { proto, oneof, implied: None }
+        });
+        let mut fields = Vec::from_iter(fields);
+        if self.style.order == Order::Sorted {
+            fields.sort_by_key(|it| it.proto.number());
+        }
+        if self.style.order >= Order::Java {
+            fields.sort_by_key(|it| (it.proto.extendee(), it.oneof.is_some()));
+        }
+        let mut slots = self.imply(scope, messages, &mut fields);
         // A oneof stands where its first field does.
-        let mut statements = indexmap::IndexMap::<&str, Vec<&Field>>::new();
+        let mut statements = IndexMap::<String, Vec<&Field>>::new();
         for field in &fields {
-            let name = field.oneof.as_ref().map_or(field.proto.name(), OneofDescriptor::name);
+            let name = field.oneof.map_or(field.proto.name().into(), |it| oneof_key(it.name()));
             statements.entry(name).or_default().push(field);
         }
-        for members in statements.values() {
-            self.fill(&mut slots, members);
-            match &members[0].oneof {
-                Some(oneof) => self.block(format!("oneof {}", oneof.name()), |this| {
-                    this.options(&oneof.options());
-                    members.iter().for_each(|field| this.field(field));
+        for (name, fields) in statements {
+            for _ in fields.iter().filter(|it| it.proto.r#type() == Type::Group) {
+                while let Some(Some(message)) = slots.pop_front() {
+                    self.message(scope, message);
+                }
+            }
+            let print = |this: &mut Self| fields.iter().for_each(|it| this.field(scope, it));
+            match (fields[0].oneof, &fields[0].proto.extendee) {
+                (_, Some(extendee)) => self.block(format!("extend {extendee}"), print),
+                (Some(oneof), _) => self.block(format!("oneof {}", oneof.name()), |this| {
+                    this.options(&format!("{scope}.{name}"));
+                    print(this);
                 }),
-                None => self.field(members[0]),
+                _ => print(self),
             }
         }
-        for field in &extensions {
-            self.fill(&mut slots, &[field]);
-            self.block(format!("extend {}", field.proto.extendee()), |this| this.field(field));
-        }
-        slots.into_iter().flatten().for_each(|it| self.message(&it));
+        slots.into_iter().flatten().for_each(|it| self.message(scope, it));
     }
 
-    /// Prints the messages that must precede those that `fields` imply.
-    fn fill(&mut self, slots: &mut Slots, fields: &[&Field]) {
-        for _ in fields.iter().filter(|field| field.implied.is_some()) {
-            while let Some(Some(message)) = slots.pop_front() {
-                self.message(&message);
+    /// Gives the groups and maps among `fields` their messages, and returns the rest.
+    fn imply<'m>(
+        &self,
+        scope: &str,
+        messages: &'m [DescriptorProto],
+        fields: &mut [Field<'m>],
+    ) -> Slots<'m> {
+        let mut messages = Vec::from_iter(messages);
+        if self.style.skips_entries {
+            messages.sort_by_key(|it| is_entry(it));
+        }
+        let last_counted = messages.iter().rposition(|it| !is_entry(it));
+        let positions = BTreeMap::from_iter(messages.iter().map(|it| it.name()).zip(0..));
+        let mut slots = Slots::from_iter(messages.into_iter().map(Some));
+        let prefix = format!("{}{scope}.", self.package);
+        let mut entries = BTreeSet::new();
+        for field in fields {
+            let proto = field.proto;
+            let Some(name) = proto.type_name().strip_prefix(&prefix) else { continue };
+            let Some(&position) = positions.get(name) else { continue };
+            // Java names the entry of `tags` `tagsEntry` when it builds a descriptor from text.
+            let standard = entry_name(proto.name());
+            let can_rename = name.eq_ignore_ascii_case(&standard)
+                && !positions.contains_key(&*standard)
+                && self.uses.get(proto.type_name()) == Some(&1);
+            let is_map = Some(position) > last_counted
+                && proto.label() == Label::Repeated
+                && proto.extendee.is_none()
+                && (name == standard || can_rename);
+            if proto.r#type() == Type::Group || (is_map && entries.insert(standard)) {
+                field.implied = slots[position].take();
             }
         }
+        slots
     }
 
-    fn message(&mut self, message: &MessageDescriptor) {
-        self.block(format!("message {}", message.name()), |this| this.body(message));
+    fn message(&mut self, scope: &str, message: &DescriptorProto) {
+        self.block(format!("message {}", message.name()), |this| this.body(scope, message));
     }
 
-    fn body(&mut self, message: &MessageDescriptor) {
-        let proto = message.descriptor_proto();
-        self.options(&message.options());
-        let last = |end: i32| end.saturating_sub(1);
-        for it in &proto.reserved_range {
-            self.line(format!("reserved {};", range(it.start(), last(it.end()), FIELD_NUMBER_MAX)));
+    fn body(&mut self, scope: &str, message: &DescriptorProto) {
+        let scope = &format!("{scope}.{}", message.name());
+        let inclusive = |start: i32, end: i32| (start, end.saturating_sub(1));
+        self.options(scope);
+        // An implied entry has no written options.
+        if is_entry(message) && self.assignments(scope).is_empty() {
+            self.line("option map_entry = true;".to_string());
         }
-        self.reserved_names(&proto.reserved_name);
-        let fields = proto.field.iter().filter_map(|it| message.get_field(it.number() as u32));
-        let extensions = message.child_extensions().map(Field::of_extension).collect();
-        self.scope(message.child_messages().collect(), fields.map(Field::of).collect(), extensions);
-        message.child_enums().for_each(|it| self.enumeration(&it));
-        for it in &proto.extension_range {
-            self.line(format!(
-                "extensions {};",
-                range(it.start(), last(it.end()), FIELD_NUMBER_MAX)
-            ));
+        let reserved = message.reserved_range.iter().map(|it| inclusive(it.start(), it.end()));
+        self.ranges("reserved", reserved, FIELD_NUMBER_MAX);
+        self.reserved_names(&message.reserved_name);
+        self.members(scope, &message.nested_type, message, &message.extension);
+        message.enum_type.iter().for_each(|it| self.enumeration(scope, it));
+        if !self.style.omits_extensions {
+            let ranges = message.extension_range.iter().map(|it| inclusive(it.start(), it.end()));
+            self.ranges("extensions", ranges, FIELD_NUMBER_MAX);
         }
     }
 
-    fn field(&mut self, field: &Field) {
-        let (proto, name) = (&field.proto, field.proto.name());
+    fn field(&mut self, scope: &str, field: &Field) {
+        let proto = field.proto;
+        let name = proto.name();
         let label = match proto.label() {
             _ if field.oneof.is_some() => "",
             Label::Repeated => "repeated ",
+            _ if self.is_proto3 && !proto.proto3_optional() => "",
             Label::Required => "required ",
-            Label::Optional if self.is_proto3 && !proto.proto3_optional() => "",
             Label::Optional => "optional ",
         };
-        let mut options = Vec::new();
-        options.extend(
-            field.default.iter().map(|it| format!("default = {}", constant(it, &field.kind))),
-        );
-        if proto.extendee.is_none() && proto.json_name() != camel_case(name, false) {
+        let mut options = Vec::from_iter(default(proto).map(|it| format!("default = {it}")));
+        if proto.extendee.is_none() && proto.json_name() != json_name(name) {
             options.push(format!("json_name = {}", literal(proto.json_name().as_bytes())));
         }
-        options.extend(assignments(&field.options));
+        options.extend(self.assignments(&format!("{scope}.{name}")));
         let end = format!("= {}{}", proto.number(), bracketed(&options));
-        match &field.implied {
+        match field.implied {
             Some(group) if proto.r#type() == Type::Group => {
-                self.block(format!("{label}group {} {end}", group.name()), |this| this.body(group));
+                let head = format!("{label}group {} {end}", group.name());
+                self.block(head, |this| this.body(scope, group));
             }
             Some(entry) => {
-                let key = type_name(&entry.map_entry_key_field().kind());
-                let value = type_name(&entry.map_entry_value_field().kind());
+                let part = |number| entry.field.iter().find(|it| it.number() == number);
+                let [key, value] = [1, 2].map(|it| part(it).map(type_of).unwrap_or_default());
                 self.line(format!("map<{key}, {value}> {name} {end};"));
             }
-            None => self.line(format!("{label}{} {name} {end};", type_name(&field.kind))),
+            None => self.line(format!("{label}{} {name} {end};", type_of(proto))),
         }
     }
 
-    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
-        let proto = enumeration.enum_descriptor_proto();
+    fn enumeration(&mut self, scope: &str, enumeration: &EnumDescriptorProto) {
+        let scope = format!("{scope}.{}", enumeration.name());
+        let mut values = Vec::from_iter(&enumeration.value);
+        if self.style.order == Order::Sorted {
+            // In proto3, compilers need zero first.
+            values.sort_by_key(|it| (self.is_proto3 && it.number() != 0, it.number(), it.name()));
+        }
+        let max = if self.style.order >= Order::Java { FIELD_NUMBER_MAX } else { i32::MAX };
         self.block(format!("enum {}", enumeration.name()), |this| {
-            this.options(&enumeration.options());
-            for it in &proto.reserved_range {
-                this.line(format!("reserved {};", range(it.start(), it.end(), i32::MAX)));
-            }
-            this.reserved_names(&proto.reserved_name);
-            for value in
-                proto.value.iter().filter_map(|it| enumeration.get_value_by_name(it.name()))
-            {
-                let options = bracketed(&assignments(&value.options()));
+            this.options(&scope);
+            let reserved = enumeration.reserved_range.iter().map(|it| (it.start(), it.end()));
+            this.ranges("reserved", reserved, max);
+            this.reserved_names(&enumeration.reserved_name);
+            for value in values {
+                let options = bracketed(&this.assignments(&format!("{scope}.{}", value.name())));
                 this.line(format!("{} = {}{options};", value.name(), value.number()));
             }
         });
     }
 
-    fn service(&mut self, service: &ServiceDescriptor) {
+    fn service(&mut self, service: &ServiceDescriptorProto) {
+        let scope = format!(".{}", service.name());
         let stream = |is_stream| if is_stream { "stream " } else { "" };
         self.block(format!("service {}", service.name()), |this| {
-            this.options(&service.options());
-            for method in service.methods() {
+            this.options(&scope);
+            for method in &service.method {
                 let head = format!(
-                    "rpc {}({}.{}) returns ({}.{})",
+                    "rpc {}({}{}) returns ({}{})",
                     method.name(),
-                    stream(method.is_client_streaming()),
-                    method.input().full_name(),
-                    stream(method.is_server_streaming()),
-                    method.output().full_name(),
+                    stream(method.client_streaming()),
+                    method.input_type(),
+                    stream(method.server_streaming()),
+                    method.output_type(),
                 );
-                this.block(head, |this| this.options(&method.options()));
+                this.block(head, |this| this.options(&format!("{scope}.{}", method.name())));
             }
         });
     }
 
-    fn reserved_names(&mut self, names: &[String]) {
-        names.iter().for_each(|name| self.line(format!("reserved {};", literal(name.as_bytes()))));
+    fn ranges(&mut self, keyword: &str, ranges: impl Iterator<Item = (i32, i32)>, max: i32) {
+        for (first, last) in self.ordered(ranges) {
+            self.line(match last {
+                _ if last >= max && last > first => format!("{keyword} {first} to max;"),
+                _ if last == first => format!("{keyword} {first};"),
+                _ => format!("{keyword} {first} to {last};"),
+            });
+        }
     }
 
-    fn options(&mut self, options: &DynamicMessage) {
-        assignments(options).iter().for_each(|it| self.line(format!("option {it};")));
+    fn reserved_names(&mut self, names: &[String]) {
+        for name in self.ordered(names.iter()) {
+            self.line(format!("reserved {};", literal(name.as_bytes())));
+        }
+    }
+
+    fn ordered<T: Ord>(&self, items: impl Iterator<Item = T>) -> Vec<T> {
+        let mut items = Vec::from_iter(items);
+        if self.style.order == Order::Sorted {
+            items.sort_unstable();
+        }
+        items
+    }
+
+    fn options(&mut self, scope: &str) {
+        self.assignments(scope).iter().for_each(|it| self.line(format!("option {it};")));
+    }
+
+    fn assignments(&self, scope: &str) -> Vec<String> {
+        let mut all = self.options.print(scope);
+        all.retain(|it| !self.style.omits_extensions || !it.starts_with('(') || is_confluents(it));
+        all
     }
 
     fn block(&mut self, head: String, body: impl FnOnce(&mut Self)) {
@@ -261,20 +330,32 @@ impl Printer {
     }
 }
 
-pub(super) fn type_name(kind: &Kind) -> String {
-    match kind {
-        Kind::Message(message) => format!(".{}", message.full_name()),
-        Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),
-        scalar => format!("{scalar:?}"),
+/// How many fields and extensions have each type.
+fn count_uses(file: &FileDescriptorProto) -> BTreeMap<&str, usize> {
+    let mut fields = Vec::from_iter(&file.extension);
+    let mut pending = Vec::from_iter(&file.message_type);
+    while let Some(message) = pending.pop() {
+        pending.extend(&message.nested_type);
+        fields.extend(message.field.iter().chain(&message.extension));
     }
+    let mut uses = BTreeMap::new();
+    fields.iter().for_each(|it| *uses.entry(it.type_name()).or_default() += 1);
+    uses
 }
 
-fn range(first: i32, last: i32, max: i32) -> String {
-    match last {
-        _ if last == first => first.to_string(),
-        _ if last >= max => format!("{first} to max"),
-        _ => format!("{first} to {last}"),
-    }
+fn type_of(field: &FieldDescriptorProto) -> String {
+    let scalar = || field.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase();
+    field.type_name.clone().unwrap_or_else(scalar)
+}
+
+fn default(field: &FieldDescriptorProto) -> Option<String> {
+    let text = field.default_value.as_ref()?;
+    let is_word = !text.is_empty() && text.chars().all(is_in_word);
+    Some(match field.r#type() {
+        Type::Bytes => literal(&unescape(text)),
+        other if other != Type::String && is_word => text.clone(),
+        _ => literal(text.as_bytes()),
+    })
 }
 
 fn bracketed(options: &[String]) -> String {
@@ -282,16 +363,4 @@ fn bracketed(options: &[String]) -> String {
         [] => String::new(),
         _ => format!(" [{}]", options.join(", ")),
     }
-}
-
-/// How protoc derives `json_name`, and with `capital` the name of a map's entry.
-fn camel_case(name: &str, mut capital: bool) -> String {
-    let mut camel = String::new();
-    for it in name.chars() {
-        if it != '_' {
-            camel.push(if capital { it.to_ascii_uppercase() } else { it });
-        }
-        capital = it == '_';
-    }
-    camel
 }

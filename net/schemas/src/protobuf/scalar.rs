@@ -6,8 +6,8 @@ use data_encoding::{BASE64URL_NOPAD, BASE64_NOPAD};
 use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::Kind;
 
-use super::print::type_name;
-use super::WellKnown;
+use super::stand_in::{declared, value_number};
+use super::{type_name, WellKnown};
 use crate::error::choices;
 use crate::json::{Json, Value};
 use crate::logical::{parse_decimal, Time, SECOND_NS};
@@ -18,9 +18,7 @@ pub(super) fn encode(kind: &Kind, json: &Json) -> Option<Vec<u8>> {
     let zigzag = |value: i64| varint((value << 1) ^ (value >> 63));
     Some(match (kind, &json.value) {
         (Kind::Bool, Value::Bool(value)) => vec![u8::from(*value)],
-        (Kind::Enum(values), Value::String(name)) => {
-            varint(values.get_value_by_name(name)?.number().into())
-        }
+        (Kind::Enum(values), Value::String(name)) => varint(value_number(values, name)?.into()),
         (Kind::Int32 | Kind::Enum(_), _) => varint(integer::<i32>(json)?.into()),
         (Kind::Int64, _) => varint(integer(json)?),
         (Kind::Uint32, _) => varint(integer::<u32>(json)?.into()),
@@ -45,7 +43,7 @@ pub(super) fn encode(kind: &Kind, json: &Json) -> Option<Vec<u8>> {
 pub(super) fn expected(kind: &Kind) -> String {
     match kind {
         Kind::Enum(values) => {
-            format!("one of {}", choices(values.values().map(|it| it.name().to_string())))
+            format!("one of {}", choices(values.values().map(|it| declared(it.name()).to_string())))
         }
         Kind::Float | Kind::Double => format!("a {} {FLOAT_RULE}", type_name(kind)),
         Kind::Bytes => "a string in base64".to_string(),

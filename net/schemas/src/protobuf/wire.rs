@@ -1,28 +1,25 @@
-//! Looks at Protobuf's binary encoding without building messages.
+//! Decodes Protobuf's binary encoding within the limits of depth and work.
 //!
-//! A decoded message can take a few hundred times the memory of its encoding, so [`measure`] runs
-//! first. This file also reads and writes Confluent's message indexes: a count and then one
-//! position for each level of nesting, all as zigzag varints. A single 0 stands for the first
-//! message.
+//! A decoded message can take a few hundred times the memory of its encoding, so the bytes are
+//! measured first.
 
 use prost_reflect::prost::encoding::{self, DecodeContext, WireType};
 use prost_reflect::prost::DecodeError;
-use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
 
 use crate::limits::{check_depth, Steps};
 use crate::DataError;
 
-/// In `FileDescriptorProto`: the name, the three lists of imports, and the source locations.
-const HEADER_FIELDS: [u32; 5] = [1, 3, 9, 10, 11];
 const MESSAGE_STEPS: usize = 8;
 
-/// Fails if decoding `bytes` would be too deep or too much work.
-pub(super) fn measure(
-    message: &MessageDescriptor,
-    mut bytes: &[u8],
+/// Fails before it builds the message if that would be too deep or too much work.
+pub(super) fn decode(
+    message: MessageDescriptor,
+    bytes: &[u8],
     steps: &mut Steps,
-) -> Result<(), DataError> {
-    measure_fields(message, &mut bytes, 1, steps)
+) -> Result<DynamicMessage, DataError> {
+    measure_fields(&message, &mut &*bytes, 1, steps)?;
+    DynamicMessage::decode(message, bytes).map_err(malformed)
 }
 
 /// Stops at the end of `bytes`, or of a group.
@@ -38,9 +35,8 @@ fn measure_fields(
         let (number, wire_type) = encoding::decode_key(bytes).map_err(malformed)?;
         let (kind, searched) = match message.get_field(number) {
             Some(field) => {
-                let default = field.field_descriptor_proto().default_value().len();
                 let rivals = field.containing_oneof().map_or(0, |oneof| oneof.fields().len());
-                (Some(field.kind()), default + rivals)
+                (Some(field.kind()), rivals)
             }
             None => (message.get_extension(number).map(|it| it.kind()), message.extensions().len()),
         };
@@ -69,59 +65,6 @@ fn measure_fields(
         }
     }
     Ok(())
-}
-
-/// An encoded `FileDescriptorProto` without [`HEADER_FIELDS`].
-pub(super) fn without_header(mut bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let mut body = Vec::new();
-    while !bytes.is_empty() {
-        let before = bytes;
-        let (number, wire_type) = encoding::decode_key(&mut bytes)?;
-        skip(number, wire_type, &mut bytes)?;
-        if !HEADER_FIELDS.contains(&number) {
-            body.extend_from_slice(&before[..before.len() - bytes.len()]);
-        }
-    }
-    Ok(body)
-}
-
-/// Consumes message indexes, and returns the message that they name.
-pub(super) fn read_indexes(
-    file: &FileDescriptor,
-    bytes: &mut &[u8],
-) -> Result<MessageDescriptor, DataError> {
-    let unknown = || DataError::invalid("the message indexes name no message of the schema");
-    let mut next = || {
-        let zigzag = encoding::decode_varint(bytes).ok().filter(|it| it % 2 == 0);
-        zigzag.and_then(|it| usize::try_from(it / 2).ok()).ok_or_else(unknown)
-    };
-    let count = next()?;
-    let first = if count == 0 { 0 } else { next()? };
-    let mut message = file.messages().nth(first).ok_or_else(unknown)?;
-    for _ in 1..count {
-        let child = message.child_messages().nth(next()?);
-        message = child.ok_or_else(unknown)?;
-    }
-    Ok(message)
-}
-
-/// KafkaJS's serializer writes no indexes, and means the first message. Its payload is empty, or
-/// begins with the key of a field, which is at least 8.
-pub(super) fn lacks_indexes(file: &FileDescriptor, mut payload: &[u8]) -> bool {
-    payload.first().is_none_or(|byte| *byte >= 8) && read_indexes(file, &mut payload).is_err()
-}
-
-pub(super) fn write_indexes(message: &MessageDescriptor) -> Vec<u8> {
-    // The path alternates between the number of a field and a position in it.
-    let positions: Vec<_> = message.path().iter().skip(1).step_by(2).map(|it| *it as u64).collect();
-    if positions == [0] {
-        return vec![0];
-    }
-    let mut bytes = Vec::new();
-    for number in [positions.len() as u64].into_iter().chain(positions) {
-        encoding::encode_varint(2 * number, &mut bytes);
-    }
-    bytes
 }
 
 pub(super) fn malformed(error: DecodeError) -> DataError {

@@ -40,10 +40,10 @@ fn avro() {
 fn json_schema() {
     let rows = [
         ("'type':'text'", "\"type\" is invalid"),
-        ("'maxLength':-1", "\"maxLength\" is invalid"),
+        ("'maxLength':'a'", "\"maxLength\" is invalid"),
         ("'required':[1]", "an array of strings"),
         ("'properties':{'a':1}", "a schema must be"),
-        ("'anyOf':[]", "one or more"),
+        ("'anyOf':{}", "an array of schemas"),
         ("'pattern':'('", "the pattern is invalid"),
         ("'$ref':'#/definitions/none'", "is unknown"),
         ("'$ref':'other.json'", "add a reference"),
@@ -56,25 +56,26 @@ fn a_reference_never_opens_a_file() {
     let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/referenced.json");
     std::fs::write(path, "{}").unwrap();
     rejects(Format::Json, &[(path, "is unknown")], |it| format!("{{\n\"$ref\":\"file://{it}\"}}"));
-    std::fs::write(path, "").unwrap();
+    std::fs::write(path, "message A {}").unwrap();
     rejects(Format::Protobuf, &[(path, "is unknown")], |it| {
-        proto3(&format!("import '{}';", &it[1..]))
+        proto3(&format!("import '{}'; message M {{ A a = 1; }}", &it[1..]))
     });
 }
 
 #[test]
 fn protobuf() {
-    let twice = "import 'google/protobuf/descriptor.proto';
-        extend google.protobuf.FileOptions { string a = 5000; M b = 5000; } message M {}";
     let rows = [
         ("message M { int32 a = 1 }", "expected"),
         ("message M { Nothing a = 1; }", "'Nothing' is not defined"),
         ("message M { int32 a = 1; bool b = 1; }", "already used"),
-        ("import 'other.proto';", "add a reference"),
-        ("option (unknown) = 1;", "unknown"),
+        ("import 'other.proto'; message M { A a = 1; }", "add a reference"),
+        ("option a = 'b;", "not closed"),
         ("message M { option map_entry = true; }", "a map entry needs"),
-        (&twice.replace('\n', ""), "two extensions 5000"),
-        ("package google.protobuf; message FileOptions {}", "built in"),
+        ("enum E { A = 0; A = 1; }", "'E.A' is defined twice"),
+        ("message M { map<float, M> a = 1; }", "a map entry needs"),
+        ("message M { required int32 a = 1; }", "no required fields"),
+        ("message M { int32 a = 4294967297; }", "32-bit"),
+        ("message M {", "end of file"),
     ];
     rejects(Format::Protobuf, &rows, |it| proto3(&format!("{it}\n")));
     rejects(Format::Protobuf, &[("\nedition = '2023';", "editions")], str::to_string);

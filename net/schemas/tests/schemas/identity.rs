@@ -110,7 +110,7 @@ fn normalizing_keeps_message_indexes() {
     );
     let schema = parse(Format::Protobuf, &text);
     let bytes = schema.encode(r#"{"a":1}"#, Some("M.N")).unwrap();
-    assert_eq!(bytes, [4, 0, 2, 8, 1]);
+    assert_eq!(bytes, [4, 0, 0, 8, 1]);
     assert_eq!(
         parse(Format::Protobuf, &schema.text(true)).decode(&bytes, None).unwrap(),
         r#"{"a":1}"#

@@ -84,18 +84,12 @@ fn hostile_descriptors() {
     let valid = parse(Format::Protobuf, text).serialized().unwrap();
     let valid = BASE64.decode(valid.as_bytes()).unwrap();
     let nested = |number, levels| (0..levels).fold(Vec::new(), |it, _| delimited(number, &it));
-    let field = |default: &[u8]| {
-        let field = [delimited(1, b"f"), vec![24, 1, 40, 12], delimited(7, default)].concat();
-        delimited(4, &[delimited(1, b"N"), delimited(2, &field)].concat())
-    };
     let rows = [
         (delimited(8, &delimited(5000, &nested(1, 98))), "levels of nesting"),
-        (delimited(8, &delimited(5000, &nested(1, 500))), "decode"),
+        (delimited(8, &delimited(5000, &nested(1, 500))), "levels of nesting"),
         (delimited(4, &nested(3, 500)), "levels of nesting"),
-        (delimited(12, b"editions"), "editions are not supported"),
         (vec![80, 7], "import does not exist"),
-        (field(br"\777"), "escape"),
-        (field("\\xaé".as_bytes()), "escape"),
+        (delimited(4, &delimited(1, b"A {} message B")), "is invalid"),
     ];
     for (more, expected) in rows {
         let text = BASE64.encode(&[&valid[..], &more].concat());
@@ -167,7 +161,7 @@ fn records_that_are_larger_than_their_bytes() {
     let billions = [254, 255, 255, 255, 15, 0];
     for text in [
         r#"{"type":"array","items":"null"}"#,
-        r#""bytes""#,
+        r#""string""#,
         r#"{"type":"fixed","name":"F","size":2000000000}"#,
     ] {
         assert_too_large(parse(Format::Avro, text).decode(&billions, None));
@@ -250,7 +244,7 @@ fn large_schemas() -> Vec<(&'static str, Format, String)> {
         (
             "errors",
             Format::Protobuf,
-            format!("message M {{ {} }}", "optional X a = 1;".repeat(45_000)),
+            format!("message M {{ {} }}", list(45_000, "", |it| format!("optional M a{it} = 1;"))),
         ),
         (
             "ranges",

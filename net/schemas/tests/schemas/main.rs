@@ -7,6 +7,7 @@ mod errors;
 mod identity;
 mod java;
 mod limits;
+mod protobuf;
 mod random_avro;
 mod random_json;
 mod random_protobuf;

@@ -2,7 +2,8 @@
 //! none of the fields that it knows.
 //!
 //! The judge is prost-reflect. The exceptions in Confluent's rules do not occur here: `bytes` are
-//! always UTF-8, numbers fit the narrowest type, and messages keep their order.
+//! always UTF-8, numbers fit the narrowest type, and messages keep their order. Pairs with the other
+//! exceptions are skipped.
 
 use fastrand::Rng;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage};
@@ -61,6 +62,22 @@ impl Model {
         } else {
             field.place
         }
+    }
+
+    /// Whether this reader has a change of labels or oneofs that the rules can let pass.
+    fn has_exception(&self, writer: &Model) -> bool {
+        let is_exception =
+            |read: &Field, written: &Field| match (self.place(read), writer.place(written)) {
+                ("x" | "y", "repeated") | ("x", "y") | ("y", "x") => true,
+                ("required", "optional" | "repeated") => {
+                    matches!(TYPES[read.type_], "string" | "bytes")
+                }
+                _ => false,
+            };
+        self.messages.iter().zip(&writer.messages).any(|(read, written)| {
+            let namesake = |field: &Field| written.iter().find(|it| it.number == field.number);
+            read.iter().any(|field| namesake(field).is_some_and(|it| is_exception(field, it)))
+        })
     }
 
     fn text(&self) -> String {
@@ -136,7 +153,7 @@ fn a_compatible_protobuf_reader_reads_the_writers_records() {
             reader.mutate(random, change);
         }
         let [read, written] = [&reader, &writer].map(|it| parse(Format::Protobuf, &it.text()));
-        if !tally.count(&read, &written) {
+        if !tally.count(&read, &written) || reader.has_exception(&writer) {
             continue;
         }
         for id in 0..3 {

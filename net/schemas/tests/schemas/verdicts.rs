@@ -84,7 +84,8 @@ fn protobuf_fields() {
         ("map<string, string> m = 1;", "map<string, int32> m = 1;", "/M.MEntry/value"),
         ("string a = 1;", old, "/M/a: the reader's string cannot read the writer's int32"),
         ("sint32 a = 1;", old, "cannot read"),
-        ("repeated int32 a = 1;", old, "single and repeated"),
+        ("repeated int32 a = 1;", old, ""),
+        ("repeated int32 a = 1;", "optional int32 a = 1;", "single and repeated"),
         ("oneof o { int32 a = 1; string b = 2; }", old, "/M/o: the reader's oneof has several"),
         ("oneof o { int32 a = 1; bool c = 3; }", "int32 a = 1; oneof o { bool c = 3; }", "several"),
         ("oneof o { int32 a = 1; }", "oneof o { int32 a = 1; bool c = 3; }", "lacks the field c"),
@@ -116,6 +117,7 @@ fn json_schema() {
         [one, two].map(|it| format!(r#"{it},"additionalProperties":false"#));
     let nullable =
         r##""anyOf":[{"type":"null"},{"$ref":"#/$defs/s"}],"$defs":{"s":{"type":"string"}}"##;
+    let numbers = r#""anyOf":[{"type":"integer"},{"type":"number"}]"#;
     let list = r##""properties":{"next":{"$ref":"#"},"n":{"maximum":5}}"##;
     let rows: &[(&str, &str, &str)] = &[
         (two, one, "/b: the reader restricts this, but the writer's object is open"),
@@ -131,14 +133,15 @@ fn json_schema() {
         (r#""type":"number""#, r#""type":"integer""#, ""),
         (r#""type":"integer""#, r#""type":"number""#, "integer cannot replace the writer's number"),
         (r#""maxLength":5"#, r#""maxLength":9"#, "maxLength is stricter"),
-        (r#""maxLength":5"#, r#""type":"integer""#, "cannot replace"),
+        (r#""maxLength":5"#, r#""type":"integer""#, ""),
         (r#""maximum":9223372036854775807"#, r#""maximum":9223372036854776000"#, ""),
-        (r#""enum":[1,2]"#, r#""const":1"#, "enum cannot replace"),
+        (r#""enum":[1,2]"#, r#""const":1"#, ""),
         (r#""enum":[1]"#, r#""enum":[1,2]"#, "enum is stricter"),
-        (r#""oneOf":[{"type":"null"},{"type":"string"}]"#, r#""type":["string","null"]"#, "oneOf"),
+        (r#""oneOf":[{"type":"null"},{"type":"string"}]"#, r#""type":["string","null"]"#, ""),
         (r#""type":"string""#, r#""anyOf":[{"type":"null"},{"type":"string"}]"#, "anyOf"),
         (r#""pattern":"^(?!a)","title":"new""#, r#""pattern":"^(?!a)","minLength":1"#, ""),
-        (&nullable.replace("anyOf", "oneOf"), nullable, "oneOf cannot replace"),
+        (&nullable.replace("anyOf", "oneOf"), nullable, ""),
+        (&numbers.replace("anyOf", "oneOf"), numbers, "oneOf cannot replace"),
         (nullable, &nullable.replace("anyOf", "oneOf"), ""),
         (r#""multipleOf":0.01"#, r#""multipleOf":0.07"#, ""),
         (r#""multipleOf":0.02"#, r#""multipleOf":0.07"#, "multipleOf"),
@@ -148,7 +151,7 @@ fn json_schema() {
         (&list.replace('5', "6"), list, ""),
         (&list.replace('5', "4"), list, "maximum"),
         (
-            r#""maximum":5"#,
+            r#""exclusiveMaximum":5"#,
             r#""$schema":"http://json-schema.org/draft-04/schema#",
                 "maximum":5,"exclusiveMaximum":true"#,
             "",
@@ -179,7 +182,7 @@ fn json_schema_draft_7() {
         ("'items':[{},{'const':1}]", "'items':[{}]", "/1: the reader restricts this"),
         // The first pairing that fits must be revised.
         ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':1},{'maximum':8}]", ""),
-        ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':3},{'maximum':8}]", "max"),
+        ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':3},{'maximum':10}]", "max"),
     ];
     judge(Format::Json, &rows, |members| format!("{{{members}}}").replace('\'', "\""));
 }

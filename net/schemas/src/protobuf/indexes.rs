@@ -1,0 +1,52 @@
+//! Confluent's message indexes, which say which message of a file a record holds.
+//!
+//! They are a count and then one position for each level of nesting, all as zigzag varints. A
+//! single 0 stands for the first message.
+//!
+//! Serializers count the nested messages of the schema that they send. A descriptor has one for
+//! each map's entry, but in text Java counts only what is written as a `message`. So the entries
+//! that `map<K, V>` implies come last, and any other position needs a written entry.
+
+use prost_reflect::prost::encoding;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+
+use crate::DataError;
+
+/// Consumes message indexes, and returns the message that they name.
+pub(super) fn read(
+    file: &FileDescriptor,
+    bytes: &mut &[u8],
+) -> Result<MessageDescriptor, DataError> {
+    let unknown = || DataError::invalid("the message indexes name no message of the schema");
+    let mut next = || {
+        let zigzag = encoding::decode_varint(bytes).ok().filter(|it| it % 2 == 0);
+        zigzag.and_then(|it| usize::try_from(it / 2).ok()).ok_or_else(unknown)
+    };
+    let count = next()?;
+    let first = if count == 0 { 0 } else { next()? };
+    let mut message = file.messages().nth(first).ok_or_else(unknown)?;
+    for _ in 1..count {
+        let child = message.child_messages().nth(next()?);
+        message = child.ok_or_else(unknown)?;
+    }
+    Ok(message)
+}
+
+/// KafkaJS's serializer writes no indexes, and means the first message. Its payload is empty, or
+/// begins with the key of a field, which is at least 8.
+pub(super) fn are_absent(file: &FileDescriptor, mut payload: &[u8]) -> bool {
+    payload.first().is_none_or(|byte| *byte >= 8) && read(file, &mut payload).is_err()
+}
+
+pub(super) fn write(message: &MessageDescriptor) -> Vec<u8> {
+    // The path alternates between the number of a field and a position in it.
+    let positions: Vec<_> = message.path().iter().skip(1).step_by(2).map(|it| *it as u64).collect();
+    if positions == [0] {
+        return vec![0];
+    }
+    let mut bytes = Vec::new();
+    for number in [positions.len() as u64].into_iter().chain(positions) {
+        encoding::encode_varint(2 * number, &mut bytes);
+    }
+    bytes
+}
