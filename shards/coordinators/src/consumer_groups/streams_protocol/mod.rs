@@ -14,6 +14,7 @@ mod heartbeat;
 mod layout;
 mod reconcile;
 pub(crate) mod records;
+mod repartitions;
 #[cfg(test)]
 mod tests;
 mod validation;
