@@ -32,7 +32,9 @@ use super::alarms::{AlarmKey, Alarms};
 use super::consumer_protocol::{Catalog, ConsumerConfig};
 use super::group::Group;
 use super::history::{History, Why};
-use super::records::{GroupValue, OffsetKey, Record};
+use super::records::{GroupValue, OffsetKey, Record, RecordError};
+use super::share_protocol::records::ShareRecord;
+use super::streams_protocol::records::StreamsRecord;
 use super::types::*;
 use crate::journal::{RawRecord, BATCH_OVERHEAD_BYTES};
 
@@ -100,7 +102,8 @@ pub struct Coordinator {
     pub(super) groups: BTreeMap<Rc<str>, Group>,
     pub(super) alarms: Alarms,
     pub(super) out: Output,
-    /// Further records of the output, which are no [`Record`]s: those of share and streams groups.
+    /// Further records of the output, which are no [`Record`]s: those of share and streams groups,
+    /// and of `expiry`.
     pub(super) encoded: Vec<RawRecord>,
     /// The keys of pending offsets, by producer id.
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
@@ -190,6 +193,21 @@ impl Coordinator {
         }
     }
 
+    /// The same for the records that are no [`Record`]s.
+    pub(super) fn replay_encoded(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), RecordError> {
+        match ShareRecord::decode(key, value) {
+            Err(RecordError::UnknownKey(_)) => match StreamsRecord::decode(key, value) {
+                Err(RecordError::UnknownKey(_)) => self.replay_empty_time(key, value),
+                decoded => decoded.map(|(group, it)| self.replay_streams(&group, it)),
+            },
+            decoded => decoded.map(|(group, it)| self.replay_share(&group, it)),
+        }
+    }
+
     /// All records of the log were replayed: sessions begin, and groups with more members than
     /// `group.max.size` rebalance.
     pub fn loaded(&mut self, now: Now) {
@@ -205,6 +223,11 @@ impl Coordinator {
             if turn.group.members().len() > turn.config.max_size {
                 turn.because(Why::TooLarge, None);
                 turn.rebalance();
+            }
+            if turn.group.has_no_state() {
+                // An older release leaves this record behind when it deletes a group.
+                turn.forget_empty_time();
+                self.groups.remove(&id);
             }
         }
     }

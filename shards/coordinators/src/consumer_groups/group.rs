@@ -13,6 +13,7 @@ use net::allowances::Share;
 
 use super::alarms::Alarm;
 use super::consumer_protocol::ConsumerGroup;
+use super::expiry::EmptyTime;
 use super::history::Trace;
 use super::memory::Sizes;
 use super::records::{GroupValue, MemberValue, OffsetValue};
@@ -120,6 +121,7 @@ pub(super) struct Group {
     pub(super) streams: Option<Box<StreamsGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
+    pub(super) empty_time: EmptyTime,
     pub(super) trace: Trace,
     pub(super) sizes: Sizes,
     /// None until it is counted.
@@ -151,6 +153,7 @@ impl Group {
             share_group: None,
             streams: None,
             stored: None,
+            empty_time: EmptyTime::Unrecorded,
             trace: Trace::default(),
             sizes: Sizes::default(),
             share: None,
@@ -164,6 +167,7 @@ impl Group {
             (old.offsets, old.pending_offsets, old.consumers);
         (self.share_group, self.streams) = (old.share_group, old.streams);
         (self.trace, self.sizes, self.share) = (old.trace, old.sizes, old.share);
+        self.empty_time = old.empty_time;
     }
 
     pub(super) fn listing(&self) -> Listing {
@@ -201,6 +205,11 @@ impl Group {
     /// Whether it can be removed without a record: it has no members, and the log has no record of
     /// it.
     pub(super) fn is_vacant(&self) -> bool {
+        self.has_no_state() && self.empty_time == EmptyTime::Unrecorded
+    }
+
+    /// Whether nothing is left of it, except perhaps the time at which it became empty.
+    pub(super) fn has_no_state(&self) -> bool {
         self.is_deserted()
             && self.stored.is_none()
             && self.consumers.is_none()

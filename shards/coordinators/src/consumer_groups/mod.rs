@@ -11,6 +11,7 @@ mod compat;
 pub mod consumer_protocol;
 pub mod coordinator;
 pub mod copies;
+mod expiry;
 mod group;
 pub mod history;
 mod memory;

@@ -1,4 +1,4 @@
-//! Committed offsets: commit, fetch, deletion, and expiry (KIP-211). Part of the coordinator; pure.
+//! Committed offsets: commit, fetch and deletion. Part of the coordinator; pure.
 //!
 //! An offset belongs to a topic id. Clients see only offsets of topics that exist. So the deletion
 //! of a topic does not have to wait for the coordinators: its offsets are never seen again, not
@@ -158,25 +158,6 @@ impl Coordinator {
         }
         ids.last().filter(|_| ids.len() == at_most).cloned()
     }
-
-    /// Removes expired offsets, and groups without members and offsets. To be called every
-    /// `retention_check_interval`.
-    pub fn expire_offsets(&mut self, now: Now) {
-        for id in self.group_ids() {
-            let mut turn = self.turn(&id, now).expect("listed");
-            for (topic, partition) in turn.expired() {
-                turn.forget_offset(&topic, partition);
-            }
-            if turn.group.is_deserted() {
-                turn.delete();
-                self.groups.remove(&id);
-            }
-        }
-    }
-
-    fn group_ids(&self) -> Vec<Rc<str>> {
-        self.groups.keys().cloned().collect()
-    }
 }
 
 impl Turn<'_> {
@@ -217,7 +198,7 @@ impl Turn<'_> {
         self.group.set_offset(topic, partition, value);
     }
 
-    fn forget_offset(&mut self, topic: &str, partition: i32) {
+    pub(super) fn forget_offset(&mut self, topic: &str, partition: i32) {
         if self.group.forget_offset(topic, partition) {
             let (group, topic) = (self.group.id.to_string(), topic.to_owned());
             self.out.records.push(Record::Offset(OffsetKey { group, topic, partition }, None));
@@ -240,43 +221,13 @@ impl Turn<'_> {
         self.dissolve_consumers();
         self.dissolve_share_group();
         self.dissolve_streams();
+        self.forget_empty_time();
         if self.group.stored.take().is_some() {
             self.out.records.push(Record::Group(self.group.id.to_string(), None));
         }
         for alarm in std::mem::take(&mut self.group.pending).values_mut() {
             self.alarms.cancel(alarm);
         }
-    }
-
-    /// KIP-211: a group without members keeps offsets for the retention after it became empty, a
-    /// group that never had any from each commit; topics that a live group reads never expire.
-    fn expired(&self) -> Vec<(String, i32)> {
-        let group = &self.group;
-        let empty_since = match group.state() {
-            State::Empty if group.protocol_type.is_some() && group.state_since_ms >= 0 => {
-                Some(group.state_since_ms)
-            }
-            State::Empty => None,
-            State::Stable if group.is_consumer_group() && group.knows_subscriptions() => None,
-            _ => return Vec::new(),
-        };
-        let is_expired = |value: &OffsetValue| match value.expire_timestamp {
-            -1 => {
-                let since = empty_since.unwrap_or(value.commit_timestamp);
-                self.now.wall_ms.saturating_sub(since) >= self.config.offsets_retention_ms
-            }
-            expire_timestamp => self.now.wall_ms >= expire_timestamp,
-        };
-        let mut expired = Vec::new();
-        for (topic, known) in &group.offsets {
-            if !group.is_empty() && group.is_subscribed_to(topic) {
-                continue;
-            }
-            let past = known.iter().filter(|(_, value)| is_expired(value));
-            expired.extend(past.map(|(partition, _)| (topic.clone(), *partition)));
-        }
-        expired.retain(|key| !group.pending_offsets.contains_key(key));
-        expired
     }
 }
 

@@ -10,7 +10,7 @@
 //!
 //! A key without a value is a tombstone. Decoding trusts nothing: hostile bytes give an error, and
 //! nothing is allocated from a count that exceeds the bytes left. Keys of other kinds are reported;
-//! `share_protocol` and `streams_protocol` read their own.
+//! `expiry`, `share_protocol` and `streams_protocol` read their own.
 
 use bytes::Bytes;
 

@@ -52,6 +52,9 @@ pub(super) struct Consumer {
 impl Group {
     /// Applies a record. Compaction removes records one by one, so any of the earlier ones may be missing.
     pub(crate) fn replay_consumer(&mut self, record: ConsumerRecord) {
+        if matches!(record, ConsumerRecord::Epoch(Some(_))) {
+            self.empty_time.outdate();
+        }
         match record {
             ConsumerRecord::Epoch(None) => self.consumers = None,
             record => self.consumers.get_or_insert_default().apply(record),

@@ -284,6 +284,7 @@ impl Turn<'_> {
         if self.consumers().members.is_empty() {
             let epoch = self.consumers().epoch;
             self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
+            self.record_empty_time();
             self.note_progress();
         }
     }

@@ -6,8 +6,6 @@ use rt::Shard;
 
 use crate::consumer_groups::coordinator::Coordinator;
 use crate::consumer_groups::records::{Record, RecordError};
-use crate::consumer_groups::share_protocol::records::ShareRecord;
-use crate::consumer_groups::streams_protocol::records::StreamsRecord;
 use crate::journal::{read_all, CoordinatorLog};
 use crate::Now;
 
@@ -33,11 +31,7 @@ fn replay(coordinator: &mut Coordinator, batch: &Batch, record: net::records::Re
     }
     let (key, value) = (record.key.unwrap_or_default(), record.value);
     let replayed = match Record::decode(key, value) {
-        Err(RecordError::UnknownKey(_)) => match ShareRecord::decode(key, value) {
-            Err(RecordError::UnknownKey(_)) => StreamsRecord::decode(key, value)
-                .map(|(group, it)| coordinator.replay_streams(&group, it)),
-            decoded => decoded.map(|(group, it)| coordinator.replay_share(&group, it)),
-        },
+        Err(RecordError::UnknownKey(_)) => coordinator.replay_encoded(key, value),
         decoded if header.is_transactional() => {
             decoded.map(|record| coordinator.add_pending(header.producer_id, record))
         }
