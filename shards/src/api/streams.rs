@@ -126,6 +126,9 @@ async fn send_heartbeat(
 
 /// Sends CreateTopics in the name of the client, so that its ACLs and its quota apply. Returns the first failure.
 async fn create(broker: &Broker, request: &Request, topics: Vec<TopicInfo>) -> Option<String> {
+    if topics.is_empty() {
+        return None;
+    }
     let topics = topics.into_iter().map(|topic| {
         let configs = topic.configs.into_iter();
         let configs = configs.map(|it| {

@@ -54,6 +54,10 @@ pub(super) struct StreamsMember {
 }
 
 impl Holding {
+    pub(super) fn find(sorted: &[Holding], task: Task) -> Option<&Holding> {
+        sorted.binary_search_by_key(&task, Holding::task).ok().map(|at| &sorted[at])
+    }
+
     pub(super) fn task(&self) -> Task {
         (self.subtopology, self.partition)
     }
@@ -76,10 +80,14 @@ impl Progress {
         self.assigned.iter().chain(&self.revoking)
     }
 
+    /// A task that is being demoted is still active.
     pub(super) fn holding(&self, task: Task) -> Option<&Holding> {
-        [&self.assigned, &self.revoking].into_iter().find_map(|list| {
-            list.binary_search_by_key(&task, Holding::task).ok().map(|at| &list[at])
-        })
+        Holding::find(&self.revoking, task).or_else(|| Holding::find(&self.assigned, task))
+    }
+
+    /// Whether the member may run a task in this role. It may not yet know of a promotion.
+    pub(super) fn permits(&self, task: Task, role: Role) -> bool {
+        Holding::find(&self.assigned, task).is_some_and(|it| it.is_active || role == Role::Standby)
     }
 
     pub(super) fn tasks(&self) -> Tasks {
@@ -100,7 +108,9 @@ impl StreamsMember {
 
     pub(super) fn is_reconciled(&self, epoch: i32) -> bool {
         let Progress { assigned, revoking, .. } = &self.progress;
-        self.progress.epoch == epoch && revoking.is_empty() && assigned.len() == self.target.len()
+        let assigned = assigned.iter().map(|it| (it.task(), it.role()));
+        let target = self.target.iter().map(|(task, role)| (*task, *role));
+        self.progress.epoch == epoch && revoking.is_empty() && assigned.eq(target)
     }
 }
 
@@ -124,6 +134,9 @@ impl Group {
         if record == R::Topology(None) || is_tombstone && self.streams.is_none() {
             self.streams = None;
             return;
+        }
+        if matches!(record, R::Epoch(Some(_))) {
+            self.empty_time.outdate();
         }
         let group = self.streams.get_or_insert_default();
         match record {

@@ -186,9 +186,8 @@ impl StreamsGroup {
                     .extend(ids.partitions.iter().map(|number| ((at, *number), role)));
             }
         }
-        let owns_no_more = |owned: &Tasks| {
-            progress.assigned.iter().filter(|it| it.is_in(owned)).count() == owned.len()
-        };
+        let owns_no_more =
+            |owned: &Tasks| owned.iter().all(|(task, role)| progress.permits(*task, *role));
         let has_missed_response = request.member_epoch == progress.previous_epoch
             && request.member_epoch < progress.epoch;
         let is_valid = request.member_epoch == progress.epoch
@@ -294,7 +293,10 @@ impl Turn<'_> {
                 (Some(assignment.active_tasks), Some(assignment.standby_tasks));
             response.warmup_tasks = Some(Vec::new());
         }
-        StreamsOutcome { response, missing_topics: layout.missing.clone() }
+        // Topics are created with the caller's permissions, so only those of its own topology.
+        let is_own_topology = group.members[id].profile.topology_epoch == group.topology.epoch;
+        let missing_topics = if is_own_topology { layout.missing.clone() } else { Vec::new() };
+        StreamsOutcome { response, missing_topics }
     }
 
     /// A member that joins owns nothing. One that was known, or replaces a static member, keeps the target.

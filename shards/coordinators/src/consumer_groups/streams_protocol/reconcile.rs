@@ -8,7 +8,7 @@ use super::assignor::assign;
 use super::group::StreamsGroup;
 use super::layout::Layout;
 use super::records::{Holding, Progress, StreamsRecord};
-use super::{Role, StreamsHeartbeat, Tasks};
+use super::{Role, StreamsHeartbeat, Task, Tasks};
 use crate::consumer_groups::alarms::AlarmKey;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::duration;
@@ -66,23 +66,19 @@ impl Turn<'_> {
         let group = self.streams();
         let member = &group.members[id];
         let (progress, epoch) = (&member.progress, group.assignment_epoch);
-        // Silence confirms nothing.
-        let may_own = |some: &[Holding]| {
-            some.iter().any(|it| owned.is_none_or(|owned| owned.contains_key(&it.task())))
-        };
-        if member.is_reconciled(epoch) || may_own(&progress.revoking) {
+        if member.is_reconciled(epoch) || progress.is_unconfirmed(owned) {
             return false;
         }
-        let (assigned, revoking) =
-            progress.assigned.iter().cloned().partition(|it| it.is_in(&member.target));
-        let mut next = Progress { assigned, revoking, ..*progress };
-        if !may_own(&next.revoking) {
+        let mut next = progress.reduced_to(&member.target);
+        if !next.is_unconfirmed(owned) {
             next.revoking.clear();
             if next.epoch != epoch {
                 (next.previous_epoch, next.epoch) = (next.epoch, epoch);
             }
             next.assigned.extend(group.free_tasks(id, &next));
-            next.assigned.sort_by_key(Holding::task);
+            // An active task replaces the standby from which it is promoted.
+            next.assigned.sort_by_key(|it| (it.task(), !it.is_active));
+            next.assigned.dedup_by_key(|it| it.task());
         }
         let (has_changed, has_endpoint) =
             (next.assigned != progress.assigned, member.profile.endpoint.is_some());
@@ -153,6 +149,7 @@ impl Turn<'_> {
         if group.members.is_empty() {
             (group.assignment_epoch, group.stopped_by, group.endpoint_epoch) =
                 (group.epoch, None, 0);
+            self.record_empty_time();
             self.note_progress();
         }
     }
@@ -167,13 +164,40 @@ impl Turn<'_> {
     }
 }
 
+impl Progress {
+    /// Revokes what the target lacks. Kafka Streams closes a task that an assignment omits,
+    /// and loses its in-memory stores. So a demoted task is a standby at once, and a standby stays
+    /// until it is promoted.
+    fn reduced_to(&self, target: &Tasks) -> Progress {
+        let mut next = Progress { assigned: Vec::new(), revoking: Vec::new(), ..*self };
+        for held in &self.assigned {
+            match target.get(&held.task()) {
+                None => next.revoking.push(held.clone()),
+                Some(Role::Standby) if held.is_active => {
+                    next.revoking.push(held.clone());
+                    next.assigned.push(Holding { is_active: false, ..*held });
+                }
+                Some(_) => next.assigned.push(held.clone()),
+            }
+        }
+        next
+    }
+
+    /// Whether the member may still run something that is revoked. Silence confirms nothing.
+    fn is_unconfirmed(&self, owned: Option<&Tasks>) -> bool {
+        let Some(owned) = owned else { return !self.revoking.is_empty() };
+        let mut reported = self.revoking.iter().filter_map(|it| owned.get_key_value(&it.task()));
+        reported.any(|(task, role)| !self.permits(*task, *role))
+    }
+}
+
 impl StreamsGroup {
     /// The tasks of a member's target that it lacks and can have now. No other member of its process may hold the task,
     /// and for an active task no other member may hold it as active.
     fn free_tasks(&self, id: &str, next: &Progress) -> Vec<Holding> {
         let member = &self.members[id];
-        let mut wanted =
-            BTreeSet::from_iter(member.target.keys().filter(|task| next.holding(**task).is_none()));
+        let lacks = |task: &&Task| next.holding(**task).is_none_or(|it| !it.is_in(&member.target));
+        let mut wanted = BTreeSet::from_iter(member.target.keys().filter(lacks));
         for (_, other) in self.members.iter().filter(|(other, _)| other.as_ref() != id) {
             if wanted.is_empty() {
                 break;

@@ -47,7 +47,8 @@ net::flexible! {
         session_timeout_ms: i32,
     }
 
-    /// Both lists are in the order of their tasks.
+    /// Both lists are in the order of their tasks. A task that is being demoted is assigned as a
+    /// standby, and revoking as an active task.
     pub(crate) struct Progress {
         epoch: i32,
         previous_epoch: i32,
@@ -70,7 +71,9 @@ impl StreamsRecord {
             Self::Topology(it) => (TOPOLOGY, None, encode(it)),
             Self::Epoch(it) => (EPOCH, None, encode(it)),
             Self::Profile(id, it) => (PROFILE, Some(id), encode(it)),
-            Self::Progress(id, it) => (PROGRESS, Some(id), encode(it)),
+            Self::Progress(id, it) => {
+                (PROGRESS, Some(id), encode(&it.as_ref().map(Progress::stored)))
+            }
         };
         let mut key = Writer::new();
         key.i16(kind);
@@ -94,9 +97,29 @@ impl StreamsRecord {
             TOPOLOGY => Self::Topology(decode(kind, value)?),
             EPOCH => Self::Epoch(decode(kind, value)?),
             PROFILE => Self::Profile(key.string("member")?, decode(kind, value)?),
-            _ => Self::Progress(key.string("member")?, decode(kind, value)?),
+            _ => Self::Progress(key.string("member")?, decode(kind, value)?.map(Progress::loaded)),
         };
         key.finish().map(|()| (group, record))
+    }
+}
+
+impl Progress {
+    /// The record has both roles of a demoted task in `revoking`, active first. A release that
+    /// cannot demote then revokes the task, instead of waiting for a task that it still assigns.
+    fn stored(&self) -> Progress {
+        let is_demoted = |it: &Holding| Holding::find(&self.revoking, it.task()).is_some();
+        let (demoted, assigned) = self.assigned.iter().cloned().partition(is_demoted);
+        let mut revoking = [self.revoking.clone(), demoted].concat();
+        revoking.sort_by_key(Holding::task);
+        Progress { assigned, revoking, ..*self }
+    }
+
+    fn loaded(mut self) -> Progress {
+        let demoted = self.revoking.windows(2).filter(|pair| pair[0].task() == pair[1].task());
+        self.assigned.extend(demoted.map(|pair| pair[1].clone()));
+        self.assigned.sort_by_key(Holding::task);
+        self.revoking.dedup_by_key(|it| it.task());
+        self
     }
 }
 

@@ -11,7 +11,6 @@ use rt::Instant;
 use uuid::Uuid;
 
 use super::layout::Layout;
-use super::records::StreamsRecord;
 use super::*;
 use crate::consumer_groups::consumer_protocol::{Catalog, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
@@ -89,6 +88,33 @@ fn a_topology_gets_tasks_only_when_all_its_topics_fit() {
     assert!(Layout::of(&unjoined, &READY).is_err());
 }
 
+#[test]
+fn a_foreign_key_join_gets_the_counts_of_kafka_and_accepts_those_of_the_classic_protocol() {
+    let subtopology = |id: &str, sources: &[&str], input: &str, sinks: &[&str]| Subtopology {
+        id: id.into(),
+        source_topics: sources.iter().map(ToString::to_string).collect(),
+        repartition_source_topics: vec![TopicInfo { name: input.into(), ..TopicInfo::default() }],
+        repartition_sink_topics: sinks.iter().map(ToString::to_string).collect(),
+        copartition_groups: match sources {
+            [] => Vec::new(),
+            _ => topology().subtopologies.remove(1).copartition_groups,
+        },
+        ..Subtopology::default()
+    };
+    let subtopologies = vec![
+        subtopology("0", &["orders"], "response", &["registration", "sum"]),
+        subtopology("1", &["customers"], "registration", &["response"]),
+        subtopology("2", &[], "sum", &[]),
+    ];
+    let join = Topology { epoch: 0, subtopologies };
+    let sum = |counts| Layout::of(&join, &Counts(counts)).unwrap().counts.get("sum").copied();
+    assert_eq!(sum(&[("orders", 3), ("customers", 6)]), Some(3));
+    assert_eq!(sum(&[("orders", 3), ("customers", 6), ("registration", 6)]), Some(3));
+    assert_eq!(sum(&[("orders", 3), ("customers", 6), ("sum", 6)]), Some(6));
+    assert_eq!(sum(&[("orders", 3), ("customers", 6), ("sum", 1)]), None);
+    assert_eq!(sum(&[("orders", 3), ("customers", 6), ("response", 6)]), None);
+}
+
 #[derive(Clone, Default)]
 struct Client {
     epoch: i32,
@@ -103,6 +129,8 @@ struct World {
     compacted: Vec<(Bytes, Option<Bytes>)>,
     clients: BTreeMap<usize, Client>,
     now: Now,
+    /// The topics that the sender of the last heartbeat was to create.
+    missing_topics: Vec<TopicInfo>,
 }
 
 fn coordinator() -> Coordinator {
@@ -116,7 +144,13 @@ fn flat(ids: &[TaskIds]) -> impl Iterator<Item = (&String, i32)> {
 impl World {
     fn new() -> World {
         let now = Now { mono: Instant::ZERO, wall_ms: 0 };
-        World { coordinator: coordinator(), compacted: Vec::new(), clients: BTreeMap::new(), now }
+        World {
+            coordinator: coordinator(),
+            compacted: Vec::new(),
+            clients: BTreeMap::new(),
+            now,
+            missing_topics: Vec::new(),
+        }
     }
 
     /// Two members share a process.
@@ -147,7 +181,9 @@ impl World {
             max_size: 9,
             ..Default::default()
         };
-        self.coordinator.streams_heartbeat(self.now, beat).map(|it| it.response)
+        let outcome = self.coordinator.streams_heartbeat(self.now, beat)?;
+        self.missing_topics = outcome.missing_topics;
+        Ok(outcome.response)
     }
 
     fn beat(&mut self, number: usize, is_lost: bool) {
@@ -178,8 +214,7 @@ impl World {
         }
         self.coordinator = coordinator();
         for (key, value) in &self.compacted {
-            let (group, record) = StreamsRecord::decode(key, value.as_deref()).unwrap();
-            self.coordinator.replay_streams(&group, record);
+            self.coordinator.replay_encoded(key, value.as_deref()).unwrap();
         }
         self.coordinator.loaded(self.now);
     }
@@ -266,6 +301,44 @@ fn a_standby_takes_over_from_a_member_that_times_out() {
         world.settle();
     }
     assert!(standby.is_some() && holder(&world, 0) == standby);
+}
+
+#[test]
+fn a_task_changes_its_role_in_place_despite_lost_responses_and_failovers() {
+    let stateful = |ids: &Vec<TaskIds>| flat(ids).filter(|(id, _)| *id == "1").count();
+    for has_failovers in [false, true] {
+        let mut world = World::new();
+        world.clients.entry(0).or_default();
+        world.settle();
+        let step = |world: &mut World| {
+            world.beat(0, true);
+            if has_failovers && world.clients.len() > 1 {
+                world.fail_over();
+            }
+            world.beat(0, false);
+            world.check_exclusive();
+            let client = world.clients.get_mut(&0).unwrap();
+            client.owned = client.told.clone();
+            client.told.each_ref().map(stateful)
+        };
+        world.beat(2, false);
+        assert_eq!(step(&mut world), [2, 1]);
+        world.settle();
+        world.send(2, LEAVE, topology()).unwrap();
+        world.clients.remove(&2);
+        assert_eq!(step(&mut world), [3, 0]);
+    }
+}
+
+#[test]
+fn a_member_creates_no_topics_of_another_members_topology() {
+    let mut world = World::new();
+    let mut other = Topology { epoch: 1, ..topology() };
+    other.subtopologies[1].state_changelog_topics[0].name = "foreign".into();
+    world.send(0, JOIN, other).unwrap();
+    assert_eq!(world.missing_topics.len(), 1);
+    world.send(1, JOIN, topology()).unwrap();
+    assert_eq!(world.missing_topics, []);
 }
 
 #[test]

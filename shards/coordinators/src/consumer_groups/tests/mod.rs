@@ -1,6 +1,7 @@
 //! Tests of the coordinator: scenarios in text, and random events against its invariants.
 
 pub(super) mod consumers;
+mod expiry;
 mod expressions;
 mod history;
 mod migration;

@@ -1,0 +1,168 @@
+//! Offsets expire from the time at which their group became empty, whatever its type. Before each
+//! check, another coordinator takes over from the compacted log.
+
+use std::time::Duration;
+
+use net::streams::{HeartbeatRequest, Subtopology, Topology};
+
+use super::consumers::heartbeat;
+use super::migration::join;
+use super::World;
+use crate::consumer_groups::consumer_protocol::JOIN;
+use crate::consumer_groups::coordinator::GroupsConfig;
+use crate::consumer_groups::records::{RawRecord, Record};
+use crate::consumer_groups::streams_protocol::StreamsHeartbeat;
+use crate::consumer_groups::types::*;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+type Joiner = fn(&mut World);
+
+fn classic(world: &mut World) {
+    world.coordinator.join(world.now(), Token(0), join("", &[]));
+}
+
+fn consumer(world: &mut World) {
+    world.send(heartbeat("a", JOIN)).unwrap();
+}
+
+fn streams(world: &mut World) {
+    let subtopology = Subtopology { source_topics: vec!["t".into()], ..Subtopology::default() };
+    let request = HeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "a".into(),
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..HeartbeatRequest::default()
+    };
+    let beat = StreamsHeartbeat { request, max_size: 1, ..StreamsHeartbeat::default() };
+    world.coordinator.streams_heartbeat(world.now(), beat).unwrap();
+}
+
+struct Subject {
+    world: World,
+    compacted: Vec<RawRecord>,
+    /// The coordinator writes no record of the time.
+    is_older_release: bool,
+}
+
+impl Subject {
+    /// A group that has just become empty, with an offset older than the retention of 7 days.
+    fn stopped(joiner: Joiner) -> Subject {
+        let world = World::new(GroupsConfig::default());
+        let mut subject = Subject { world, compacted: Vec::new(), is_older_release: false };
+        subject.commit();
+        subject.run_for_a_month(joiner);
+        subject
+    }
+
+    fn commit(&mut self) {
+        let offset = CommittedOffset {
+            topic: "t".into(),
+            topic_id: None,
+            partition: 0,
+            offset: 1,
+            leader_epoch: -1,
+            metadata: None,
+        };
+        let request = Commit {
+            group: "g".into(),
+            generation: -1,
+            member_id: String::new(),
+            instance_id: None,
+            retention_ms: None,
+            knows_group_id_not_found: true,
+            offsets: vec![offset],
+        };
+        let world = &mut self.world;
+        world.coordinator.commit(world.now(), &*world.topics.ids(), request).unwrap();
+    }
+
+    fn run_for_a_month(&mut self, joiner: Joiner) {
+        joiner(&mut self.world);
+        self.world.elapsed += 30 * DAY;
+        self.world.coordinator.tick(self.world.now());
+        self.fail_over();
+    }
+
+    fn fail_over(&mut self) {
+        let records = self.world.coordinator.take_output().records;
+        let mut encoded = self.world.coordinator.take_encoded();
+        encoded.retain(|it| !(self.is_older_release && it.0.starts_with(&1020_i16.to_be_bytes())));
+        self.is_older_release = false;
+        for (key, value) in records.iter().map(Record::encode).chain(encoded) {
+            self.compacted.retain(|it| it.0 != key);
+            self.compacted.extend(value.is_some().then_some((key, value)));
+        }
+        self.world.coordinator = self.world.reloaded(0);
+        for (key, value) in &self.compacted {
+            match Record::decode(key, value.as_deref()) {
+                Ok(record) => self.world.coordinator.replay(record),
+                Err(_) => self.world.coordinator.replay_encoded(key, value.as_deref()).unwrap(),
+            }
+        }
+        self.world.coordinator.loaded(self.world.now());
+    }
+
+    /// The number of days until the log has no record of the group.
+    fn days_left(&mut self) -> Option<u32> {
+        (0..100).find(|_| {
+            self.world.coordinator.expire_offsets(self.world.now());
+            self.world.elapsed += DAY;
+            self.fail_over();
+            self.compacted.is_empty()
+        })
+    }
+}
+
+#[test]
+fn the_retention_starts_each_time_the_group_becomes_empty() {
+    for joiner in [classic, consumer, streams] {
+        let mut subject = Subject::stopped(joiner);
+        subject.run_for_a_month(joiner);
+        subject.world.elapsed += 2 * DAY;
+        assert_eq!(subject.days_left(), Some(5));
+    }
+}
+
+#[test]
+fn an_offset_that_is_committed_to_an_empty_group_gets_the_full_retention() {
+    for joiner in [classic, consumer, streams] {
+        let mut subject = Subject::stopped(joiner);
+        subject.world.elapsed += 6 * DAY;
+        subject.commit();
+        assert_eq!(subject.days_left(), Some(7));
+    }
+}
+
+#[test]
+fn an_unfinished_change_to_the_classic_protocol_keeps_the_time() {
+    for joiner in [consumer, streams] {
+        let mut subject = Subject::stopped(joiner);
+        let request = Join { member_id_required: true, ..join("", &[]) };
+        subject.world.coordinator.join(subject.world.now(), Token(0), request);
+        assert_eq!(subject.days_left(), Some(7));
+    }
+}
+
+#[test]
+fn a_group_that_became_empty_under_an_older_release_gets_the_full_retention() {
+    for joiner in [consumer, streams] {
+        let mut subject = Subject::stopped(joiner);
+        subject.is_older_release = true;
+        subject.run_for_a_month(joiner);
+        assert_eq!(subject.days_left(), Some(7));
+    }
+}
+
+#[test]
+fn a_group_that_an_older_release_has_deleted_does_not_return() {
+    let mut subject = Subject::stopped(consumer);
+    subject.is_older_release = true;
+    subject.world.coordinator.delete_group(subject.world.now(), "g").unwrap();
+    subject.fail_over();
+    assert!(subject.world.coordinator.list().is_empty());
+    assert_eq!(subject.days_left(), Some(0));
+}
