@@ -3,7 +3,7 @@
 //! ```text
 //! call 17      load         a window with the leader's term       0 and the window | 1 missing | 2 fenced
 //! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
-//! call 19      bounds                                             log start offset i64, high watermark i64
+//! call 19      bounds                                             log start offset i64, high watermark i64, term u64
 //! call 20      open         the group's name                      empty
 //! call 21      lease        takes u8, id u64, member and group    whether it is granted u8
 //! call 0x8007  dead letters a record batch                        empty, once it is committed
@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinators::consumer_groups::share_protocol::{FencedWindow, NamedWindow, WindowError};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
+use metadata::Topic;
 use net::batch::Batch;
 use net::ErrorCode;
 use wal::{Fields, GroupId};
@@ -45,7 +46,7 @@ pub(super) fn table() -> &'static [Call] {
         STORE, Any => respond_to_store(&broker, &body).await;
         BOUNDS, Any => respond_to_bounds(&broker, &body);
         OPEN, Any => respond_to_open(&broker, &body);
-        LEASE, Any => super::last_attempts::respond(&broker, &body);
+        LEASE, Any => super::leases::respond(&broker, &body);
         DEAD_LETTERS, Any => append(&broker, &body).await;
     }
 }
@@ -107,9 +108,30 @@ pub async fn bounds(broker: &Broker, partition: GroupId) -> Option<Range<i64>> {
     Some(fields.i64().ok()?..fields.i64().ok()?)
 }
 
+/// Loads a window that was reset to `start` in the name of the present leader. If an unclean
+/// election comes before the first fetch, the window is then truncated like any other.
+pub async fn bind_to_term(
+    broker: &Broker,
+    group: &str,
+    topic: &Topic,
+    (number, start): (i32, i64),
+) -> Option<()> {
+    let response = ask(broker, topic.partition(number)?.group, BOUNDS, &[]).await?;
+    let mut fields = Fields::new(response.get(8..)?);
+    (0..=fields.i64().ok()?).contains(&start).then_some(())?;
+    // A node of 0.3.0 does not send it.
+    let fenced = FencedWindow { term: fields.u64().ok()?, ..FencedWindow::default() };
+    let window = NamedWindow { group: group.to_owned(), partition: (topic.id.0, number), fenced };
+    load(broker, window).await.ok().map(drop)
+}
+
 fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let partition = addressed(broker, question)?.0;
-    let offsets = [partition.borrow().log_start(), partition.borrow().high_watermark()];
+    let offsets = [
+        partition.borrow().log_start(),
+        partition.borrow().high_watermark(),
+        partition.borrow().term().0 as i64,
+    ];
     Some(offsets.map(i64::to_le_bytes).concat().into())
 }
 

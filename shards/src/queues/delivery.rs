@@ -11,7 +11,7 @@ use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use wal::GroupId;
 
-use super::last_attempts::{self, Lease};
+use super::leases::{self, Lease};
 use super::queue::Queue;
 use super::window::{Holder, Piece, Wanted, Window};
 use super::{gaps, Queues};
@@ -77,23 +77,23 @@ async fn deliver(
     let Some(from) = queue.next_offset()? else { return Ok(None) };
     let rules = queue.settings().rules;
     let count = queue.look(Window::next_count).unwrap_or(0);
-    if rules.isolates(count) && !room.is_empty {
+    if !rules.isolates(count) {
+        return read_and_acquire(queue, holder, (from, None), room).await;
+    }
+    if !room.is_empty {
         return Ok(None);
     }
-    if !rules.is_last_attempt(count) {
-        return read_and_acquire(queue, holder, (from, count), room).await;
-    }
     let Some(lease) = Lease::take(queue, holder, from).await else { return Ok(None) };
-    let delivery = read_and_acquire(queue, holder, (from, count), room).await;
+    let delivery = read_and_acquire(queue, holder, (from, Some(count)), room).await;
     queue.broker.shard().spawn(lease.end()).detach();
     delivery
 }
 
-/// The record at `from` has been delivered `count` times.
+/// `isolated` is the delivery count of the record at `from`, if that keeps failing.
 async fn read_and_acquire(
     queue: &Rc<Queue>,
     holder: &Holder,
-    (from, count): (i64, u8),
+    (from, isolated): (i64, Option<u8>),
     room: &mut Room,
 ) -> Result<Option<Delivery>, ErrorCode> {
     let settings = queue.settings();
@@ -118,7 +118,6 @@ async fn read_and_acquire(
     queue.record_bytes.set(found.bytes().div_ceil(offsets));
     let pieces = pieces(queue, from, &batches, &found, records).await?;
     let until = queue.broker.shard().now() + settings.lock_duration;
-    let isolated = settings.rules.isolates(count).then_some(count);
     let acquired = queue.change(|window, it| {
         window.acquire(&pieces, (holder, until), (room.wanted, isolated), it.rules)
     });
@@ -189,8 +188,8 @@ pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupI
         };
         let count = queue.look(Window::next_count).unwrap_or(0);
         match queue.next_offset() {
-            Ok(Some(_)) if queue.settings().rules.is_last_attempt(count) => {
-                return broker.shard().sleep(last_attempts::RETRY).await
+            Ok(Some(_)) if queue.settings().rules.isolates(count) => {
+                return broker.shard().sleep(leases::RETRY).await
             }
             Ok(from) => {
                 items.extend(from.map(|it| item(&queue, it, queue.settings().reads_committed)))

@@ -48,7 +48,7 @@ impl Counts {
             self.warn(queue, "a share group discards records at its delivery count limit: set errors.deadletterqueue.topic.name to keep them");
         }
         if more.deleted > 0 {
-            self.warn(queue, "records were deleted before a share group had finished them: check its workers and the retention");
+            self.warn(queue, "records or transaction markers were deleted before a share group had finished them: check its workers and the retention");
         }
         self.records.update(|it| Tally {
             acquired: it.acquired + more.acquired,

@@ -8,7 +8,7 @@ pub mod calls;
 mod dead_letters;
 pub mod delivery;
 mod gaps;
-mod last_attempts;
+mod leases;
 mod letter_batches;
 mod metrics;
 mod queue;
@@ -44,7 +44,7 @@ pub struct Queues {
     table: RefCell<BTreeMap<Key, Rc<Queue>>>,
     stores: stores::Stores,
     counts: metrics::Counts,
-    leases: last_attempts::Leases,
+    leases: leases::Leases,
     create_topic: CreateTopic,
 }
 

@@ -38,10 +38,6 @@ impl Rules {
     pub fn isolates(self, count: u8) -> bool {
         count >= self.delivery_limit.div_ceil(2).max(1)
     }
-
-    pub fn is_last_attempt(self, count: u8) -> bool {
-        self.isolates(count) && count.saturating_add(1) >= self.delivery_limit
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +110,8 @@ pub struct Window {
     tally: Tally,
 }
 
+/// Ranges of failing records up to this length are only halved, as in Kafka.
+const SHORT_RANGE: i64 = 8;
 pub const RUN_BYTES: usize = size_of::<Run>();
 
 impl Window {
@@ -446,8 +444,13 @@ impl Taking {
     fn most(&mut self, count: u8, size: i64) -> i64 {
         if self.acquired.is_empty() {
             let halvings = 1 + count.saturating_sub(self.rules.delivery_limit.div_ceil(2));
-            self.left =
-                if self.rules.is_last_attempt(count) { 1 } else { (size >> halvings).max(1) };
+            let part = (size >> halvings).max(1);
+            self.left = match self.rules.delivery_limit.saturating_sub(count) {
+                0 | 1 => 1,
+                // This takes the fewest responses for both attempts together.
+                2 => part.min(size.isqrt().max(SHORT_RANGE)),
+                _ => part,
+            };
         }
         let most = match self.isolated {
             Some(isolated) if isolated == count => self.left,

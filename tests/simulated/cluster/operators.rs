@@ -26,6 +26,11 @@ impl ClusterClient {
         self.request(node, "POST", path).await
     }
 
+    pub async fn session(&self) -> client::Session {
+        let address = vec![(self.addresses[0].to_string(), PORT)];
+        client::Session::open(self.shard.clone(), address, Default::default()).await.unwrap()
+    }
+
     /// The whole answer to an HTTP request.
     pub async fn request(&self, node: usize, method: &str, path: &str) -> String {
         let address = SocketAddr::new(self.addresses[node - 1], PORT);

@@ -4,6 +4,7 @@
 //! Departures: records that retention has deleted do not count as lag. A group that is named twice is described once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coordinators::by_topic;
@@ -33,11 +34,13 @@ use super::{check_level, refusal};
 use crate::api::errors::Refusal;
 use crate::api::groups::{exists, home_of_members, owned, Groups};
 use crate::api::names::{text, topic_name};
-use crate::queues::calls::bounds;
+use crate::queues::calls::{bind_to_term, bounds};
 use crate::shard::Broker;
 
 /// The leaders that are asked at once for the ends of their partitions.
 const ASKED_AT_ONCE: usize = 256;
+const BOUND_AT_ONCE: usize = 64;
+const BINDING_TIMEOUT: Duration = Duration::from_secs(2);
 const UNKNOWN: i16 = ErrorCode::UnknownTopicOrPartition.code();
 
 pub async fn describe(
@@ -168,10 +171,22 @@ async fn reset(
             topics.entry(owned(&topic.topic_name)).or_default().insert(it.partition_index, window);
         }
     }
+    let starts = Vec::from_iter(topics.iter().flat_map(|(topic, windows)| {
+        windows.iter().filter_map(|(number, it)| Some((image.topic(topic)?, (*number, it.start?))))
+    }));
     let windows = topics.into_iter().map(|(name, it)| (name, Vec::from_iter(it))).collect();
     let reset =
         broker.on_coordinator(home, async move |it| it.reset_windows(partition, id, windows).await);
-    reset.await.map_err(|it| refusal(name, it))
+    reset.await.map_err(|it| refusal(name, it))?;
+    let binding = async {
+        for some in starts.chunks(BOUND_AT_ONCE) {
+            rt::join_all(some.iter().map(|(topic, it)| bind_to_term(broker, name, topic, *it)))
+                .await;
+        }
+    };
+    // The reset counts even if a partition has no leader.
+    let _ = broker.shard().timeout(BINDING_TIMEOUT, binding).await;
+    Ok(())
 }
 
 pub async fn delete(

@@ -3,21 +3,15 @@
 use std::time::Duration;
 
 use admin::acls::{self, Acl, ALLOW, DENY, LITERAL};
-use client::Session;
 use net::builder::BatchBuilder;
 use rt::sim::CrashKind;
 use shards::config::Options;
 
 use super::following::{commit, committed, linked, state_of, PASS};
 use super::{problem, with_sources, Pair, OTHER};
-use crate::cluster::client::{commit_request, ClusterClient};
-use crate::cluster::ground::{options, Cluster, PORT};
+use crate::cluster::client::commit_request;
+use crate::cluster::ground::{options, Cluster};
 use crate::cluster::transactional::{Producer, INPUT};
-
-async fn session(client: &ClusterClient) -> Session {
-    let address = vec![(client.addresses[0].to_string(), PORT)];
-    Session::open(client.shard.clone(), address, Default::default()).await.unwrap()
-}
 
 fn cut_power(pair: &Pair) {
     (1..=3).for_each(|node| pair.cluster.crash(node, CrashKind::PowerCut));
@@ -224,7 +218,7 @@ fn a_queue_keeps_its_configurations() {
         source.set(1, INPUT, letters, "true").await;
         source.coordinator(1, "workers").await;
         let offsets = [(INPUT.to_owned(), [(0, 0)].into())].into();
-        admin::share_groups::reset(&session(&source).await, 1, "workers", &offsets).await.unwrap();
+        admin::share_groups::reset(&source.session().await, 1, "workers", &offsets).await.unwrap();
         target.promote("").await;
         for (kind, name, key, value) in
             [(32, "workers", level, "read_committed"), (2, INPUT, letters, "true")]
@@ -277,8 +271,8 @@ fn acls_are_compared_or_synced_until_the_promotion() {
     Pair { cluster, other }.run(async |source, target| {
         target.acquainted(3).await;
         linked(&source, &target, 1).await;
-        let theirs = session(&source).await;
-        let ours = session(&target).await;
+        let theirs = source.session().await;
+        let ours = target.session().await;
         let write = |user: &str, permission| Acl {
             principal: format!("User:{user}"),
             resource: 2,

@@ -102,26 +102,40 @@ fn a_job_that_fails_whole_polls_exhausts_no_other_of_any_leader() {
                 worker.poll(&[], ACCEPT).await;
             }
             produce(&client, &[b"a", b"b", b"c"]).await;
+            let bad = [(0, 2), (2, 1), (4, 0)];
             let mut held = Vec::new();
             let mut done = BTreeSet::new();
-            for _ in 0..60 {
-                let fails = held.contains(&(2, 1));
+            for _ in 0..100 {
+                let fails = held.iter().any(|it| bad.contains(it));
                 done.extend(held.iter().copied().filter(|_| !fails));
                 held = worker.poll(&held, if fails { RELEASE } else { ACCEPT }).await;
             }
-            assert_eq!(dead_letters(&client, 1).await.ok(), Some([(2, 1)].into()));
-            assert_eq!(done.len(), 17);
+            assert_eq!(dead_letters(&client, 1).await.ok(), Some(bad.into()));
+            assert_eq!(done.len(), 15);
         });
     }
 }
 
 #[test]
 fn new_jobs_at_the_offsets_of_lost_ones_are_delivered() {
+    [false, true].into_iter().for_each(lose_finished_jobs);
+}
+
+fn lose_finished_jobs(are_skipped: bool) {
     let cluster = cluster(1);
-    cluster.ask(async |client| {
+    cluster.ask(async move |client| {
         client.assign(1, TOPIC, 0, &[3]).await;
         client.shard.sleep(5 * SECOND).await;
         produce(&client, &[b"old", b"old"]).await;
+        if are_skipped {
+            let node = client.coordinator(1, GROUP).await as i32;
+            let offsets = [(TOPIC.to_owned(), [(0, 2)].into())].into();
+            let session = client.session().await;
+            return admin::share_groups::reset(&session, node, GROUP, &offsets)
+                .await
+                .map(drop)
+                .unwrap();
+        }
         let mut worker = Worker::join(&client).await;
         let held = worker.take().await;
         worker.poll(&held, ACCEPT).await;

@@ -1,4 +1,4 @@
-//! Gives a member only one last delivery attempt at a time, from all leaders together.
+//! Gives a member only one range of failing records at a time, from all leaders together.
 //!
 //! A client merges the responses of several brokers into one poll, and a bad record fails the whole
 //! poll. So a leader first takes a lease at the group's coordinator. Leases are only in memory, and
@@ -45,7 +45,7 @@ impl Lease {
         (lease.call(true).await.as_deref() != Some(&[0])).then_some(lease)
     }
 
-    /// Returns the lease once its record is not locked.
+    /// Returns the lease once its first record is not locked.
     pub async fn end(self) {
         let queue = &self.queue;
         while queue.is_open() && queue.look(|it| it.is_locked(self.offset)) == Some(true) {
