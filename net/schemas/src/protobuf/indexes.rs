@@ -6,6 +6,7 @@
 //! Serializers count the nested messages of the schema that they send. A descriptor has one for
 //! each map's entry, but in text Java counts only what is written as a `message`. So the entries
 //! that `map<K, V>` implies come last, and any other position needs a written entry.
+//! JavaScript's serializer never counts entries, so it agrees only where they come last.
 
 use prost_reflect::prost::encoding;
 use prost_reflect::{FileDescriptor, MessageDescriptor};

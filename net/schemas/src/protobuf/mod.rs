@@ -81,7 +81,7 @@ impl Protobuf {
         Ok((text, Protobuf { origin, ..loader.root(source)? }))
     }
 
-    /// A Java serializer that normalizes counts no map entries. Those that send descriptors do.
+    /// A Java serializer that normalizes counts no map entries. Python's, with a descriptor, does.
     pub(crate) fn normalized(&self) -> String {
         let skips_entries = self.origin == Origin::Text;
         self.print(Style { order: Order::Sorted, skips_entries, ..Style::default() })

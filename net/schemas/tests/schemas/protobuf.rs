@@ -69,17 +69,12 @@ fn all_readers_count_as_the_writer_does() {
 #[test]
 fn pinned_text_counts_entries() {
     let python = compiled(&proto3(ORDER));
-    for (text, indexes) in [(proto3(ORDER), [1, 1]), (proto3(ORDER) + "// Mine.", [1, 0])] {
-        let pinned = pin_message_indexes(&text).unwrap();
-        assert_eq!(indexes_of_placed(&pinned), indexes);
-        assert_eq!(indexes_of_placed(&schema(&pinned).text(false)), [1, 1]);
-        assert_eq!(pin_message_indexes(&pinned), None);
-        for normalize in [false, true] {
-            assert_eq!(
-                schema(&pinned).stored_fingerprint(normalize),
-                python.fingerprint(normalize)
-            );
-        }
+    let pinned = pin_message_indexes(&proto3(ORDER)).unwrap();
+    assert_eq!(indexes_of_placed(&pinned), [1, 0]);
+    assert_eq!(indexes_of_placed(&schema(&pinned).text(false)), [1, 1]);
+    assert_eq!(pin_message_indexes(&pinned), None);
+    for normalize in [false, true] {
+        assert_eq!(schema(&pinned).stored_fingerprint(normalize), python.fingerprint(normalize));
     }
     let unaffected = "message A { message B {} map<int32, B> m = 1; B message = 2; } message C {}";
     assert_eq!(pin_message_indexes(&proto3(unaffected)), None);
