@@ -6,7 +6,7 @@ import re
 
 from clients import ORDERS, order, start_clients
 from launcher import wait_until
-from nodes import Case, Node, free_ports, new_schema
+from nodes import Case, Node, Refused, free_ports, new_schema
 
 
 class Access(Case):
@@ -59,6 +59,22 @@ class Access(Case):
         self.assertEqual(self.node.call("GET", "/subjects", login=new), [])
         self.node.run("user delete carol --yes")
         self.refuses(401, self.node, "GET", "/subjects", login=new)
+
+    def test_a_stale_password_locks_out_nobody_else(self) -> None:
+        stale = self.user("frank")
+        current = self.user("frank", verb="alter")
+        for _ in range(40):
+            self.assertRaises(Refused, self.node.call, "GET", "/subjects", login=stale)
+            self.assertEqual(self.node.call("GET", "/subjects", login=current), [])
+
+    def test_a_reader_fetches_the_versions_that_its_schemas_reference(self) -> None:
+        login = self.user("grace", "--operation read --topic bills")
+        number = self.node.register("imported", new_schema())
+        self.refuses(40301, self.node, "GET", "/subjects/imported/versions/1", login=login)
+        self.node.register("bills-value", {"schema": '"int"', "references": [{"name": "Imported", "subject": "imported", "version": 1}]})
+        self.assertEqual(self.node.call("GET", "/subjects/imported/versions/1", login=login)["id"], number)
+        for rest in ("", "/2", "/latest"):
+            self.refuses(40301, self.node, "GET", f"/subjects/imported/versions{rest}", login=login)
 
     def test_each_route_needs_its_operation_on_the_topic(self) -> None:
         operations = ["describe", "write", "alter_configs", "delete"]

@@ -45,11 +45,11 @@ impl Decoder {
     /// if the data names no schema.
     pub fn decode(&mut self, subject: &str, data: &[u8], header: Option<&[u8]>) -> Option<Decoded> {
         let framed = schemas::unframe(data, header)?;
+        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let (clue, named) = match framed.id {
             SchemaId::Id(id) => (Clue::Id(id), Some(id)),
-            SchemaId::Guid(guid) => (Clue::Guid(guid), None),
+            SchemaId::Guid(guid) => (state.clue_of_guid(guid), None),
         };
-        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let (subject, _, version) = match by_id::choose(&state, clue, subject, &self.visible) {
             Ok(found) => found,
             Err(error) => return Some(Decoded { schema_id: named, json: Err(error.message) }),

@@ -4,6 +4,7 @@
 //! (`routes`, `service`). Parsing, checking and listing run on plain threads. The port and its logins belong to the
 //! console. `docs/internals/schemas.md` has the rules that keep an id unique.
 
+mod contract;
 mod decoder;
 mod error;
 mod log;

@@ -1,6 +1,6 @@
 //! The records of `_schemas`, which are Confluent's JSON. Pure.
 //!
-//! Reading accepts any spelling of a key, and Redpanda's further fields. It neither parses nor rewrites a schema.
+//! Reading accepts any spelling of a key, and Redpanda's further fields. It parses no schema.
 
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ impl Version {
         (value["id"], value["deleted"]) = (json!(self.id), json!(self.is_deleted));
         value["md5"] = json!(base64(&self.schema.guid));
         if let Some(fingerprint) = &self.schema.fingerprint {
-            value["chronikFingerprint"] = json!(base64(fingerprint));
+            value["chronikFingerprint2"] = json!(base64(fingerprint));
         }
         Key::Schema(subject.to_owned(), number).with(&value)
     }
@@ -163,7 +163,12 @@ fn change(key: &Key, value: &[u8]) -> Option<Change> {
         Key::Schema(..) => {
             let fields: Fields = serde_json::from_slice(value).ok()?;
             let (id, is_deleted) = (fields.id?, fields.deleted == Some(true));
-            Change::Version(Version { id, is_deleted, schema: Arc::new(Stored::of(fields)?) })
+            let counts_map_entries = fields.chronik_fingerprint.is_some();
+            let mut schema = Stored::of(fields)?;
+            if counts_map_entries {
+                schema.text = schema.pinned_text().unwrap_or(schema.text);
+            }
+            Change::Version(Version { id, is_deleted, schema: Arc::new(schema) })
         }
         Key::Config(_) => Change::Config(serde_json::from_slice(value).ok()?),
         Key::Mode(_) => Change::Mode(field("mode")?.as_str()?.to_owned()),

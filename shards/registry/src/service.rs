@@ -193,12 +193,15 @@ impl Service {
             .caller
             .as_ref()
             .is_none_or(|it| it.has(Operation::AlterConfigs, Resource::Cluster, CLUSTER_NAME));
-        self.authorize(&request, route.needs, &target.subject, is_admin)?;
+        let target = Arc::new(target);
+        let authorize = || self.authorize(&request, route.needs, &target.subject, is_admin);
+        if !matches!(route.kind, Kind::Version) {
+            authorize()?;
+        }
         let (state, visible) = (self.local.follower.state.clone(), self.visible(&request.context));
-        let (target, body) = (Arc::new(target), request.body.clone());
         let call = Call {
-            target,
-            body,
+            target: target.clone(),
+            body: request.body.clone(),
             state,
             visible,
             is_admin,
@@ -231,6 +234,10 @@ impl Service {
             }
             (Err(error), _) => Err(error),
         };
+        if outcome.as_ref().is_err_and(|error| error.code == Code::Denied) {
+            // This logs the denial, and names the missing ACL.
+            authorize()?;
+        }
         Ok(outcome?.body)
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::{Code, Result};
-use crate::names;
+use crate::names::{self, Visible};
 use crate::records::{Change, Config, Entry, Ids, Key, Record, Version};
 use crate::stored::{Bundle, Digest, Stored};
 
@@ -49,7 +49,10 @@ pub(crate) struct Counts {
 pub(crate) enum Clue {
     Id(i32),
     Guid(Digest),
-    Fingerprint(Digest),
+    /// See [`Stored::alias`].
+    Alias(Digest),
+    /// None leads to the versions whose records have none.
+    Fingerprint(Option<Digest>),
     /// A subject and a version that it references.
     Reference(Box<(String, i32)>),
 }
@@ -123,7 +126,10 @@ impl State {
 
     fn insert(&mut self, subject: &str, number: i32, mut version: Version) {
         self.remove(subject, number);
-        let twin = self.found_by(Clue::Id(version.id)).next().map(|(.., it)| it.schema.clone());
+        // A computed fingerprint depends on the context, in which references are resolved.
+        let context = names::split(subject).0;
+        let twin = self.found_by(Clue::Id(version.id)).find(|it| names::split(it.0).0 == context);
+        let twin = twin.map(|(.., it)| it.schema.clone());
         if let Some(twin) = twin.filter(|it| it.is_copy_of(&version.schema)) {
             version.schema = twin;
         }
@@ -162,9 +168,25 @@ impl State {
 
     /// In the order of subjects and numbers, with the soft-deleted ones.
     pub fn found_by(&self, clue: Clue) -> impl Iterator<Item = Found<'_>> {
-        let entries = self.index.range((clue.clone(), Arc::from(""), i32::MIN)..);
+        self.found_from(clue, "")
+    }
+
+    /// The same from a subject on.
+    pub fn found_from<'a>(&'a self, clue: Clue, first: &str) -> impl Iterator<Item = Found<'a>> {
+        let entries = self.index.range((clue.clone(), Arc::from(first), i32::MIN)..);
         let entries = entries.take_while(move |(other, ..)| *other == clue);
         entries.map(|(_, subject, number)| (subject, *number, &self.subjects[subject][number]))
+    }
+
+    /// An alias counts only if no schema has it as its GUID.
+    pub fn clue_of_guid(&self, guid: Digest) -> Clue {
+        self.found_by(Clue::Guid(guid)).next().map_or(Clue::Alias(guid), |_| Clue::Guid(guid))
+    }
+
+    /// The newest version that is not deleted.
+    pub fn latest(&self, subject: &str) -> Option<(i32, &Version)> {
+        let found = self.subjects.get(subject)?.iter().rfind(|(_, it)| !it.is_deleted);
+        found.map(|(number, it)| (*number, it))
     }
 
     /// The versions of a subject, of a context or of the whole registry.
@@ -180,6 +202,21 @@ impl State {
 
     pub fn referrers(&self, subject: &str, number: i32) -> impl Iterator<Item = Found<'_>> {
         self.found_by(Clue::Reference(Box::new((subject.to_owned(), number))))
+    }
+
+    /// Whether a version is in a visible subject, or a schema of one imports it at any depth.
+    pub fn is_readable(&self, subject: &str, number: i32, visible: &Visible) -> bool {
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![(subject, number)];
+        while let Some((subject, number)) = pending.pop() {
+            if visible.has(subject) {
+                return true;
+            }
+            let referrers =
+                self.referrers(subject, number).filter(|_| number > 0).map(|it| (&**it.0, it.1));
+            pending.extend(referrers.filter(|it| seen.insert(*it)));
+        }
+        false
     }
 
     pub fn tombstones(&self, key: Key) -> Vec<Record> {
@@ -267,6 +304,7 @@ fn clues<'a>(subject: &'a str, version: &'a Version) -> impl Iterator<Item = Clu
             it.version,
         )))
     });
-    let own = [Clue::Id(version.id), Clue::Guid(schema.guid)];
-    own.into_iter().chain(schema.fingerprint.map(Clue::Fingerprint)).chain(references)
+    let own =
+        [Clue::Id(version.id), Clue::Guid(schema.guid), Clue::Fingerprint(schema.fingerprint)];
+    own.into_iter().chain(schema.alias().map(Clue::Alias)).chain(references)
 }

@@ -9,24 +9,24 @@ use schemas::{Format, Import, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, Value};
 
+use crate::contract::Contract;
 use crate::error::{Code, Result};
 
 /// A GUID or a fingerprint.
 pub(crate) type Digest = [u8; 16];
 
+#[derive(Default)]
 pub(crate) struct Stored {
     /// An imported schema may have a format that this registry can only serve.
     pub format: Box<str>,
     pub text: Box<str>,
     pub references: Vec<Reference>,
-    /// Compact JSON.
-    pub metadata: Option<Box<str>>,
-    pub rules: Option<Box<str>>,
+    pub contract: Contract,
     pub guid: Digest,
-    /// From its record. Other registries write none.
+    /// From its record. Other registries and older releases write none.
     pub fingerprint: Option<Digest>,
-    /// The fingerprints that were computed, without and with normalization.
-    pub computed: Mutex<[Option<Digest>; 2]>,
+    /// The results of [`Stored::fingerprint_by`], without and with normalization.
+    pub computed: Mutex<[Option<Option<Digest>>; 2]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +50,10 @@ pub(crate) struct Fields {
     /// Only records have the others.
     pub deleted: Option<bool>,
     pub md5: Option<String>,
+    /// The name changes whenever `Schema::fingerprint` does, so no release trusts another's.
+    #[serde(rename = "chronikFingerprint2")]
+    pub fingerprint: Option<String>,
+    /// Marks the records of the releases that count map entries in Protobuf's message indexes.
     pub chronik_fingerprint: Option<String>,
 }
 
@@ -59,40 +63,49 @@ impl Stored {
         let digest = |text: Option<String>| {
             Digest::try_from(data_encoding::BASE64.decode(text?.as_bytes()).ok()?).ok()
         };
-        // Clients send empty objects for what they lack.
-        let compact = |value: Option<Value>| {
-            let has_content =
-                |it: &Value| it.as_object().is_some_and(|it| it.values().any(|it| !it.is_null()));
-            value.filter(has_content).map(|it| it.to_string().into())
-        };
         let format = fields.schema_type.filter(|it| !it.is_empty());
         let mut stored = Stored {
             format: format.as_deref().unwrap_or(Format::Avro.name()).into(),
             text: fields.schema?.into(),
             references: fields.references.unwrap_or_default(),
-            metadata: compact(fields.metadata),
-            rules: compact(fields.rule_set),
-            guid: Digest::default(),
-            fingerprint: digest(fields.chronik_fingerprint),
-            computed: Mutex::default(),
+            contract: Contract::new(fields.metadata, fields.rule_set),
+            fingerprint: digest(fields.fingerprint),
+            ..Stored::default()
         };
         stored.guid = digest(fields.md5).unwrap_or_else(|| stored.digest(&[]));
         Some(stored)
     }
 
-    /// Without `salt`, metadata and rules, this is the GUID that Confluent's registry gives the schema.
+    /// Without `salt`, this is the GUID that Confluent's registry gives the schema.
     pub fn digest(&self, salt: &[u8]) -> Digest {
+        self.hash(Contract::hash).chain_update(salt).finalize().into()
+    }
+
+    /// Its second GUID. Older releases hash metadata and rules differently from Confluent's
+    /// registry, and records may carry either result.
+    pub fn alias(&self) -> Option<Digest> {
+        if self.contract.is_absent() {
+            return None;
+        }
+        let both = [self.digest(&[]), self.hash(Contract::hash_as_json).finalize().into()];
+        both.into_iter().find(|it| *it != self.guid && both.contains(&self.guid))
+    }
+
+    fn hash(&self, add_contract: fn(&Contract, &mut Md5)) -> Md5 {
         let mut md5 = Md5::new_with_prefix(self.text.as_bytes());
         for reference in &self.references {
             md5.update(&reference.name);
             md5.update(&reference.subject);
             md5.update(reference.version.to_be_bytes());
         }
-        [&self.metadata, &self.rules]
-            .into_iter()
-            .flatten()
-            .for_each(|it| md5.update(it.as_bytes()));
-        md5.chain_update(salt).finalize().into()
+        add_contract(&self.contract, &mut md5);
+        md5
+    }
+
+    /// Its text with message indexes that count map entries, if that makes a difference.
+    pub fn pinned_text(&self) -> Option<Box<str>> {
+        let text = (&*self.format == "PROTOBUF").then(|| self.text.replace("\r\n", "\n"))?;
+        schemas::pin_message_indexes(&text).map(Into::into)
     }
 
     /// Whether both have the same format and references, in any order.
@@ -103,38 +116,36 @@ impl Stored {
             && own.iter().all(|it| others.contains(it))
     }
 
-    pub fn has_same_extras(&self, other: &Stored) -> bool {
-        (&self.metadata, &self.rules) == (&other.metadata, &other.rules)
-    }
-
     /// Whether both are the same, byte for byte.
     pub fn is_copy_of(&self, other: &Stored) -> bool {
         self.guid == other.guid
             && self.text == other.text
             && self.is_comparable(other)
-            && self.has_same_extras(other)
+            && self.contract == other.contract
     }
 
     pub fn size_bytes(&self) -> usize {
         let references =
             self.references.iter().map(|it| 128 + it.name.len() + 2 * it.subject.len());
-        let extras = [&self.metadata, &self.rules].into_iter().flatten().map(|it| it.len());
-        self.text.len() + self.format.len() + references.chain(extras).sum::<usize>()
+        self.text.len() + self.format.len() + self.contract.size_bytes() + references.sum::<usize>()
     }
 
-    /// Its fingerprint, which `parse` is called for at most once. None if it is invalid.
+    /// Its fingerprint, for which it is parsed at most once. None if it is invalid.
     pub fn fingerprint_by(
         &self,
         normalize: bool,
-        parse: impl FnOnce() -> Option<Schema>,
+        bundle: impl FnOnce() -> Option<Bundle>,
     ) -> Option<Digest> {
+        if self.fingerprint.is_some() && !normalize {
+            return self.fingerprint;
+        }
         let computed = || self.computed.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = computed()[usize::from(normalize)].or(self.fingerprint.filter(|_| !normalize));
-        known.or_else(|| {
-            let fingerprint = parse()?.fingerprint(normalize);
-            computed()[usize::from(normalize)] = Some(fingerprint);
-            Some(fingerprint)
-        })
+        if let Some(known) = computed()[usize::from(normalize)] {
+            return known;
+        }
+        let fingerprint = bundle()?.parse().ok().map(|it| it.stored_fingerprint(normalize));
+        computed()[usize::from(normalize)] = Some(fingerprint);
+        fingerprint
     }
 
     /// The fields that responses and records have in common.
@@ -143,8 +154,10 @@ impl Stored {
         if !self.references.is_empty() {
             all["references"] = json!(self.references);
         }
-        for (name, text) in [("metadata", &self.metadata), ("ruleSet", &self.rules)] {
-            if let Some(value) = text.as_ref().and_then(|it| serde_json::from_str(it).ok()) {
+        for (name, part) in
+            [("metadata", self.contract.metadata()), ("ruleSet", self.contract.rules())]
+        {
+            if let Some(value) = part {
                 all[name] = value;
             }
         }

@@ -31,10 +31,10 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let mut named = matches.get_one::<Named>("subject").expect("it is required").clone();
     let (mut registry, is_permanent) = (Registry::of(matches)?, matches.get_flag("permanent"));
-    let found = match named.version.as_deref() {
-        None => {
-            registry.get(&format!("{}/versions?deleted={is_permanent}", named.subject_path()))?
-        }
+    let all = registry.get(&format!("{}/versions?deleted={is_permanent}", named.subject_path()))?;
+    // For an unknown subject, the registry may return a version of another context.
+    let found = match named.version.as_deref().filter(|_| all.is_ok()) {
+        None => all,
         Some(version) => {
             let with_deleted = is_permanent && !matches!(version, "latest" | "-1");
             let found = registry

@@ -1,11 +1,10 @@
 //! Applies the compatibility level of a subject: which versions are compared with a new schema, and in which directions.
 
-use schemas::Schema;
 use serde_json::json;
 
-use super::registration::Candidate;
+use super::candidate::Candidate;
 use super::{Call, Outcome};
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::records::Version;
 
 pub(super) const LEVELS: [&str; 7] = [
@@ -19,16 +18,11 @@ pub(super) const LEVELS: [&str; 7] = [
 ];
 
 pub(super) fn test(call: &Call) -> Result<Outcome> {
-    let named = match call.target.item.is_empty() {
-        true => None,
-        false => {
-            Some(call.version(&call.state(), false).map(|(_, number, it)| (number, it.clone()))?)
+    let problems = match problems(call) {
+        Err(error) if error.code == Code::InvalidSchema && call.flag("verbose") => {
+            vec![error.message]
         }
-    };
-    let new = Candidate::of(call)?.parsed;
-    let problems = match named {
-        Some(version) => with_version(call, &new, &level(call), version),
-        None => with_subject(call, &new),
+        problems => problems?,
     };
     match call.flag("verbose") {
         true => Outcome::of(json!({ "is_compatible": problems.is_empty(), "messages": problems })),
@@ -36,8 +30,26 @@ pub(super) fn test(call: &Call) -> Result<Outcome> {
     }
 }
 
+fn problems(call: &Call) -> Result<Vec<String>> {
+    let named = match call.version(&call.state(), false) {
+        Ok((_, number, version)) => Some((number, version.clone())),
+        // Every valid schema can be the first version.
+        Err(_) if call.target.item.is_empty() || call.names_latest() => None,
+        Err(error) if error.code == Code::UnknownSubject => {
+            return Err(Code::UnknownVersion.because(error.message))
+        }
+        Err(error) => return Err(error),
+    };
+    let new = Candidate::of(call, call.json()?)?;
+    new.validate().or_else(|error| new.find(|_, _| true).map(drop).ok_or(error))?;
+    Ok(match named {
+        Some(version) => with_version(call, &new, &level(call), version),
+        None => with_subject(call, &new),
+    })
+}
+
 /// The problems with the newest version that has any.
-pub(super) fn with_subject(call: &Call, new: &Schema) -> Vec<String> {
+pub(super) fn with_subject(call: &Call, new: &Candidate) -> Vec<String> {
     let (level, state) = (level(call), call.state());
     let live = state
         .subjects
@@ -62,13 +74,17 @@ fn level(call: &Call) -> String {
 
 fn with_version(
     call: &Call,
-    new: &Schema,
+    new: &Candidate,
     level: &str,
     (number, version): (i32, Version),
 ) -> Vec<String> {
-    if level == "NONE" {
+    if level == "NONE" || new.equals(&version.schema) {
         return Vec::new();
     }
+    let new = match &new.parsed {
+        Ok(new) => new,
+        Err(error) => return vec![error.message.clone()],
+    };
     let bundle = call.state().bundle(call.subject(), &version.schema);
     let old = match bundle.and_then(|it| it.parse()) {
         Ok(old) => old,

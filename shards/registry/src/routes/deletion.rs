@@ -41,8 +41,7 @@ pub(super) fn subject(call: &Call) -> Result<Outcome> {
 
 pub(super) fn version(call: &Call) -> Result<Outcome> {
     let (state, is_permanent) = (call.state(), call.flag("permanent"));
-    let is_latest = ["latest", "-1"].contains(&call.target.item.trim());
-    let (subject, number, version) = call.version(&state, is_permanent || !is_latest)?;
+    let (subject, number, version) = call.version(&state, is_permanent || !call.names_latest())?;
     if is_permanent != version.is_deleted {
         let (code, text) = match is_permanent {
             true => {

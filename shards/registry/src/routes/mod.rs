@@ -4,6 +4,7 @@
 //! the state only briefly, and never while it parses a schema. A change that has seen two states is decided again anyway.
 
 pub(crate) mod by_id;
+mod candidate;
 mod compatibility;
 mod deletion;
 mod registration;
@@ -16,6 +17,7 @@ use std::sync::{Arc, PoisonError, RwLockReadGuard};
 
 use bytes::Bytes;
 use net::http::router;
+use schemas::Schema;
 use serde::de::DeserializeOwned;
 use serde::Serialize;
 use serde_json::{json, Value};
@@ -26,6 +28,7 @@ use crate::log::follower::Shared;
 use crate::names::{self, Visible};
 use crate::records::{Key, Record};
 use crate::state::{Found, State, Versions};
+use crate::stored::Stored;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
@@ -39,7 +42,8 @@ pub(crate) struct Route {
 pub(crate) enum Kind {
     /// It can succeed without catching up.
     ById,
-    /// It can succeed if catching up has failed.
+    /// It can succeed if catching up has failed. Its handler applies the ACLs, because a reference
+    /// grants access too.
     Version,
     Read,
     /// It parses schemas.
@@ -51,7 +55,7 @@ pub(crate) enum Kind {
 }
 
 /// What the address of a request names.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Target {
     context: String,
     /// With its context. Empty for the whole registry.
@@ -131,6 +135,7 @@ fn route<'a>(method: &str, segments: &[&'a str]) -> Option<(Route, &'a str, &'a 
         ("GET", ["schemas"]) => (open(Kind::Read, subjects::schemas), "", ""),
         ("GET", ["schemas", "ids", id]) => (open(Kind::ById, by_id::schema), "", id),
         ("GET", ["schemas", "guids", guid]) => (open(Kind::ById, by_id::schema_of_guid), "", guid),
+        ("GET", ["schemas", "guids", guid, "ids"]) => (open(Kind::Read, by_id::ids), "", guid),
         ("GET", ["schemas", "ids", id, "schema"]) => (open(Kind::ById, by_id::text), "", id),
         ("GET", ["schemas", "ids", id, "subjects"]) => (open(Kind::Read, by_id::subjects), "", id),
         ("GET", ["schemas", "ids", id, "versions"]) => (open(Kind::Read, by_id::versions), "", id),
@@ -140,7 +145,7 @@ fn route<'a>(method: &str, segments: &[&'a str]) -> Option<(Route, &'a str, &'a 
             (of(Kind::Version, Describe, subjects::version), it, version)
         }
         ("GET", ["subjects", it, "versions", version, "schema"]) => {
-            (read(subjects::text), it, version)
+            (of(Kind::Version, Describe, subjects::text), it, version)
         }
         ("GET", ["subjects", it, "versions", version, "referencedby"]) => {
             (read(subjects::referrers), it, version)
@@ -185,6 +190,32 @@ impl Call {
 
     fn subject(&self) -> &str {
         &self.target.subject
+    }
+
+    fn shares_context(&self, subject: &str) -> bool {
+        names::split(subject).0 == names::split(self.subject()).0
+    }
+
+    /// Tries a subject that the default context lacks in the other contexts. Clients that have
+    /// found an id there ask for its subject and its references without a context.
+    fn in_any_context<T>(&self, read: fn(&Call) -> Result<T>) -> Result<T> {
+        const CONTEXTS_MAX: usize = 16;
+        read(self).or_else(|error| {
+            let state = self.state();
+            if self.freshness != Freshness::Current || state.subjects.contains_key(self.subject()) {
+                return Err(error);
+            }
+            let qualified = state.subjects.range(Arc::from(":.")..).map(|(it, _)| it);
+            let qualified = qualified.take_while(|it| it.starts_with(":."));
+            let namesakes = qualified.filter(|it| names::split(it).1 == self.subject());
+            let namesakes = Vec::from_iter(namesakes.take(CONTEXTS_MAX).map(|it| it.to_string()));
+            drop(state);
+            let found = namesakes.into_iter().find_map(|subject| {
+                let target = Arc::new(Target { subject, ..Target::clone(&self.target) });
+                read(&Call { target, ..self.clone() }).ok()
+            });
+            found.ok_or(error)
+        })
     }
 
     fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -233,11 +264,16 @@ impl Call {
         })
     }
 
+    fn names_latest(&self) -> bool {
+        let item = self.target.item.trim();
+        item.eq_ignore_ascii_case("latest") || item == "-1"
+    }
+
     /// The version in its path.
     fn version<'a>(&self, state: &'a State, with_deleted: bool) -> Result<Found<'a>> {
         let item = self.target.item.trim();
         let number = match item {
-            "latest" | "-1" => None,
+            _ if self.names_latest() => None,
             _ => Some(item.parse().ok().filter(|it: &i32| *it > 0).ok_or_else(|| {
                 Code::InvalidVersion.because(format!(
                     "A version is a number from 1 on, or latest, and not '{item:.50}'."
@@ -284,7 +320,7 @@ fn described((subject, number, version): Found<'_>) -> Value {
     all
 }
 
-/// A response with one version, in the format that the request asks for. It releases the lock before it parses.
+/// Finds a version, and releases the lock before it is [`presented`].
 fn formatted(
     call: &Call,
     find: impl for<'a> FnOnce(&'a State) -> Result<Found<'a>>,
@@ -294,19 +330,42 @@ fn formatted(
     let is_on_shard = call.freshness == Freshness::OnShard;
     let state =
         if is_on_shard { call.state.try_read().map_err(|_| too_slow())? } else { call.state() };
-    let found @ (subject, _, version) = find(&state)?;
-    let serializes = &*version.schema.format == "PROTOBUF"
-        && call.parameters("format").any(|it| it == "serialized");
-    if is_on_shard && (serializes || version.schema.size_bytes() > ON_SHARD_MAX_BYTES) {
+    let (subject, number, version) = find(&state)?;
+    let is_long = version.schema.size_bytes() > ON_SHARD_MAX_BYTES;
+    if is_on_shard && (is_long || conversion(call, &version.schema).is_some()) {
         return Err(too_slow());
     }
-    let (mut all, bundle) =
-        (described(found), serializes.then(|| state.bundle(subject, &version.schema)));
+    let subject = subject.clone();
+    let version = version.clone();
     drop(state);
-    if let Some(bundle) = bundle {
-        all["schema"] = json!(bundle?.parse()?.serialized());
+    Ok(presented(call, (&subject, number, &version)))
+}
+
+/// A version in the format that the request asks for, or as it is stored if it does not parse.
+fn presented(call: &Call, found @ (subject, _, version): Found<'_>) -> Value {
+    let mut all = described(found);
+    if let Some(convert) = conversion(call, &version.schema) {
+        let bundle = call.state().bundle(subject, &version.schema);
+        if let Some(text) = bundle.and_then(|it| it.parse()).ok().and_then(|it| convert(&it)) {
+            all["schema"] = json!(text);
+        }
     }
-    Ok(all)
+    if call.parameters("referenceFormat").any(|it| it == "qualified") {
+        for (at, reference) in version.schema.references.iter().enumerate() {
+            let qualified = names::qualified(names::split(subject).0, &reference.subject);
+            all["references"][at]["subject"] = json!(qualified);
+        }
+    }
+    all
+}
+
+fn conversion(call: &Call, schema: &Stored) -> Option<fn(&Schema) -> Option<String>> {
+    match (&*schema.format, call.parameters("format").next()?) {
+        ("PROTOBUF", "serialized") => Some(Schema::serialized),
+        ("PROTOBUF", "ignore_extensions") => Some(Schema::without_extensions),
+        ("AVRO", "resolved") => Some(Schema::resolved),
+        _ => None,
+    }
 }
 
 /// The bare text of such a response.

@@ -7,6 +7,7 @@ use schemas::Format;
 use serde_json::Value;
 
 use super::{described, formatted, text_of, Call, Freshness, Outcome};
+use crate::contract;
 use crate::error::{Code, Result};
 use crate::names::{self, DEFAULT_CONTEXT};
 use crate::records::Version;
@@ -50,32 +51,38 @@ pub(super) fn schemas(call: &Call) -> Result<Outcome> {
 pub(super) fn versions(call: &Call) -> Result<Outcome> {
     let state = call.state();
     let (_, all) = call.versions(&state, call.flag("deleted") || call.flag("deletedOnly"))?;
+    if call.flag("deletedAsNegative") {
+        return call
+            .page(all.iter().map(|(number, it)| if it.is_deleted { -number } else { *number }));
+    }
     call.page(all.iter().filter(|(_, it)| is_listed(call, it)).map(|(number, _)| number))
 }
 
 pub(super) fn version(call: &Call) -> Result<Outcome> {
-    Outcome::of(named(call)?)
+    Outcome::of(call.in_any_context(named)?)
 }
 
 pub(super) fn text(call: &Call) -> Result<Outcome> {
-    text_of(&named(call)?)
+    text_of(&call.in_any_context(named)?)
 }
 
 pub(super) fn referrers(call: &Call) -> Result<Outcome> {
     let state = call.state();
     let (subject, number, _) = call.version(&state, true)?;
-    let all =
-        state.referrers(subject, number).filter(|it| !it.2.is_deleted && call.visible.has(it.0));
+    let all = state
+        .referrers(subject, number)
+        .filter(|it| is_listed(call, it.2) && call.visible.has(it.0));
     call.page(BTreeSet::from_iter(all.map(|(.., it)| it.id)).iter())
 }
 
 /// The latest version whose metadata has each `key` with its `value` among its properties.
 pub(super) fn with_metadata(call: &Call) -> Result<Outcome> {
     let has_all = |version: &Version| {
-        let metadata =
-            version.schema.metadata.as_ref().and_then(|it| serde_json::from_str::<Value>(it).ok());
+        let Some(metadata) = version.schema.contract.metadata() else { return false };
         let mut wanted = call.parameters("key").zip(call.parameters("value"));
-        metadata.is_some_and(|it| wanted.all(|(key, value)| it["properties"][key] == value))
+        wanted.all(|(key, value)| {
+            contract::text(&metadata["properties"][key]).is_some_and(|it| it == value)
+        })
     };
     Outcome::of(formatted(call, |state| {
         let (subject, all) = call.versions(state, call.flag("deleted"))?;
@@ -87,6 +94,11 @@ pub(super) fn with_metadata(call: &Call) -> Result<Outcome> {
 
 fn named(call: &Call) -> Result<Value> {
     formatted(call, |state| {
+        // A reference names a number, so `latest` needs access to the subject itself.
+        let asked = call.target.item.parse().unwrap_or(-1);
+        if !state.is_readable(call.subject(), asked, &call.visible) {
+            return Err(Code::Denied.because("Your ACLs do not allow you to read this version."));
+        }
         let found @ (subject, number, _) = call.version(state, call.flag("deleted"))?;
         // Clients need it to use a known id, and it cannot be replaced while it is referenced.
         let is_fixed = || {

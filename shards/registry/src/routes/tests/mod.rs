@@ -1,5 +1,7 @@
 //! Runs requests against a log in memory. After each change, the compacted log must give the same responses.
 
+mod confluent;
+
 use std::collections::BTreeMap;
 
 use super::*;
@@ -73,7 +75,7 @@ fn handle(state: &Shared, line: &str, body: &Value) -> Result<Outcome> {
         body: body.to_string().into(),
         state: state.clone(),
         freshness: Freshness::Current,
-        visible: Visible(Some(Arc::new(|topic| topic != "secret"))),
+        visible: Visible(Some(Arc::new(|topic| !topic.starts_with("secret")))),
         is_admin: true,
         origin: "here".to_owned(),
     })
