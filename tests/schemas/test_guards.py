@@ -134,7 +134,7 @@ class Requests(Case):
         os.mkfifo(fifo := self.node.directory / "fifo")
         with socket.create_server(("127.0.0.1", 0)) as server:
             for target in (f"http://127.0.0.1:{server.getsockname()[1]}/schema.json", fifo.as_uri(), str(fifo)):
-                for schema in (body("JSON", {"$ref": target}), body("PROTOBUF", f'syntax = "proto3"; import "{target}";')):
+                for schema in (body("JSON", {"$ref": target}), body("PROTOBUF", f'syntax = "proto3"; import "{target}"; message A {{ Imported a = 1; }}')):
                     self.refuses(42201, self.node, "POST", VERSIONS, schema)
                 self.refuses(42201, self.node, "POST", VERSIONS, body("JSON", {"$schema": target, "$id": target, "$ref": "#/absent"}))
             self.assertEqual(select.select([server], [], [], 0)[0], [], "the node has connected")
