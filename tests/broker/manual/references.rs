@@ -149,7 +149,7 @@ fn metrics_are_current() {
          transaction.\n\
          - `chronik_peer_round_trip_seconds`, in a cluster: the median of the last 50 round-trip \
          times to each live `peer`.\n\n\
-         A cluster with [links](../links.md#when-something-goes-wrong) also has the metrics `chronik_link_*`.\n\n\
+         A cluster with [links](link-events.md) also has the metrics `chronik_link_*`.\n\n\
          {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {
