@@ -26,8 +26,8 @@ use json::Json;
 use json_schema::JsonSchema;
 pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
 use output::Output;
-pub use protobuf::pin_message_indexes;
 use protobuf::Protobuf;
+pub use protobuf::{pin_message_indexes, unpinned};
 pub use wire::{frame, unframe, Framed, SchemaId};
 
 /// The language of a schema.
@@ -100,6 +100,15 @@ impl Schema {
             }
         };
         Ok(Schema { text, body })
+    }
+
+    /// Declares that no record of a top-level Avro `bytes` schema has a length. Otherwise it is
+    /// recognized by its value, because release 0.3.0 writes one.
+    pub fn with_raw_bytes(mut self, are_raw: bool) -> Schema {
+        if let Body::Avro(avro) = &mut self.body {
+            avro.has_raw_bytes = are_raw;
+        }
+        self
     }
 
     pub fn format(&self) -> Format {

@@ -6,10 +6,14 @@
 use md5::{Digest as _, Md5};
 use serde_json::{json, Value};
 
-use crate::stored::Digest;
+use crate::error::{Code, Result};
+use crate::stored::{Digest, Fields};
 
 /// The property in which a version can carry its own number.
 const NUMBER_PROPERTY: &str = "confluent:version";
+const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+const KINDS: &[&str] = &["TRANSFORM", "CONDITION"];
+const MODES: &[&str] = &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"];
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Contract {
@@ -109,6 +113,23 @@ impl Part {
     }
 }
 
+/// Refuses what clients could not read, since all later versions would inherit it.
+pub(crate) fn check(fields: &Fields) -> Result<()> {
+    if fields.metadata.iter().chain(&fields.rule_set).any(|it| !it.is_object()) {
+        return Err(Code::InvalidSchema.because("`metadata` and `ruleSet` must be JSON objects."));
+    }
+    let lists = fields.rule_set.iter().flat_map(|it| RULE_LISTS.map(|name| &it[name]));
+    for rule in lists.flat_map(items) {
+        for (name, known) in [("kind", KINDS), ("mode", MODES)] {
+            if text(&rule[name]).is_some_and(|it| !known.contains(&&*it)) {
+                let text = format!("A rule's `{name}` is one of {}.", known.join(", "));
+                return Err(Code::InvalidSchema.because(text));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn canonical_metadata(metadata: &Value) -> Value {
     json!([
         sorted_map(&metadata["tags"], sorted_set),
@@ -118,8 +139,7 @@ fn canonical_metadata(metadata: &Value) -> Value {
 }
 
 fn canonical_rules(rules: &Value) -> Value {
-    let lists = ["migrationRules", "domainRules", "encodingRules"]
-        .map(|name| Vec::from_iter(items(&rules[name]).map(canonical_rule)));
+    let lists = RULE_LISTS.map(|name| Vec::from_iter(items(&rules[name]).map(canonical_rule)));
     json!([lists, text(&rules["enableAt"])])
 }
 

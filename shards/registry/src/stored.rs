@@ -92,7 +92,7 @@ impl Stored {
     }
 
     fn hash(&self, add_contract: fn(&Contract, &mut Md5)) -> Md5 {
-        let mut md5 = Md5::new_with_prefix(self.text.as_bytes());
+        let mut md5 = Md5::new_with_prefix(schemas::unpinned(&self.text).unwrap_or(&self.text));
         for reference in &self.references {
             md5.update(&reference.name);
             md5.update(&reference.subject);
@@ -106,6 +106,16 @@ impl Stored {
     pub fn pinned_text(&self) -> Option<Box<str>> {
         let text = (&*self.format == "PROTOBUF").then(|| self.text.replace("\r\n", "\n"))?;
         schemas::pin_message_indexes(&text).map(Into::into)
+    }
+
+    pub fn is_pinned(&self) -> bool {
+        schemas::unpinned(&self.text).is_some()
+    }
+
+    /// Whether it may be Avro's `bytes`, and is too new for the records of 0.3.0, which have a length.
+    pub fn has_raw_bytes(&self) -> bool {
+        let may_be_bytes = || self.text.contains("\"bytes\"") && !self.text.contains("\"fields\"");
+        self.fingerprint.is_some() && &*self.format == "AVRO" && may_be_bytes()
     }
 
     /// Whether both have the same format and references, in any order.
@@ -179,6 +189,7 @@ impl Bundle {
                 .because(format!("schemaType is AVRO, JSON or PROTOBUF, and not {name:.50}."))
         })?;
         let imports = self.imports.iter().map(|(name, it)| Import { name, text: &it.text });
-        Ok(Schema::parse(format, &self.schema.text, &Vec::from_iter(imports))?)
+        Ok(Schema::parse(format, &self.schema.text, &Vec::from_iter(imports))?
+            .with_raw_bytes(self.schema.has_raw_bytes()))
     }
 }

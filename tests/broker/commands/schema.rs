@@ -248,3 +248,15 @@ fn the_credentials_of_the_brokers_are_used_but_never_without_their_tls() {
     }
     assert!(subject.refused(&["schema", "list"]).1.contains("check the user and the password"));
 }
+
+#[test]
+fn raw_bytes_that_look_like_a_length_stay_whole() {
+    let registry = Registry::start(Subject::open, &[]);
+    registry.subject.file("bytes.avsc", b"\"bytes\"");
+    registry.run("schema create blobs-value bytes.avsc");
+    registry.run("topic create blobs");
+    let line = "\"\\u0004ab\"\n";
+    printed(registry.feed("produce blobs --schema blobs-value", line));
+    assert_eq!(registry.run("consume blobs --from-beginning -e --decode"), line);
+    assert_eq!(registry.run("consume blobs --from-beginning -e"), "\0\0\0\0\x01\x04ab\n");
+}

@@ -29,9 +29,11 @@ pub(super) fn schema(types: &[Type], root: usize) -> Result<Schema, SchemaError>
     Builder { types, defined: BTreeSet::new() }.schema(root, 1)
 }
 
-pub(super) fn read(schema: &Schema, mut payload: &[u8]) -> Result<Value, DataError> {
+pub(super) fn read(schema: &Schema, mut payload: &[u8], is_raw: bool) -> Result<Value, DataError> {
     if matches!(schema, Schema::Bytes) {
-        return Ok(Value::Bytes(without_length(payload).unwrap_or(payload).to_vec()));
+        return Ok(Value::Bytes(
+            without_length(payload).filter(|_| !is_raw).unwrap_or(payload).to_vec(),
+        ));
     }
     util::max_allocation_bytes(VALUES_MAX_BYTES);
     util::max_decode_recursion_depth(RECURSION_MAX);

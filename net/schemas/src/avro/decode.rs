@@ -21,7 +21,7 @@ type Printed = Result<(), DataError>;
 
 impl Avro {
     pub(crate) fn decode(&self, payload: &[u8], output: &mut Output) -> Printed {
-        let value = binary::read(&self.binary, payload)?;
+        let value = binary::read(&self.binary, payload, self.has_raw_bytes)?;
         Printer { types: &self.types, steps: Steps::default() }.print(self.root, &value, 1, output)
     }
 }

@@ -35,9 +35,11 @@ impl Avro {
         };
         // Confluent's deserializers expect no length. If a decimal seems to begin with one, another
         // sign byte removes the doubt and keeps the value.
-        let is_ambiguous = root.logical.is_some() && without_length(bare).is_some();
-        let sign = is_ambiguous.then(|| if bare[0] < 0x80 { 0 } else { 0xff });
-        Ok([sign.as_slice(), bare].concat())
+        Ok(match root.logical {
+            _ if self.has_raw_bytes || without_length(bare).is_none() => bare.to_vec(),
+            Some(_) => [&[if bare[0] < 0x80 { 0 } else { 0xff }], bare].concat(),
+            None => encoder.bytes,
+        })
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct Avro {
     pub(crate) fingerprint: [u8; 16],
     /// Why Java clients cannot parse the schema. Only a stored schema may have a flaw.
     pub(crate) flaw: Option<SchemaError>,
+    /// See [`crate::Schema::with_raw_bytes`].
+    pub(crate) has_raw_bytes: bool,
     /// Whether two files define one name differently.
     has_conflict: bool,
     /// Types refer to each other by their position here.
@@ -84,17 +86,18 @@ enum Logical {
 impl Avro {
     pub(crate) fn parse(json: &Json, imports: &[Import]) -> Result<Avro, SchemaError> {
         let mut parser = parse::Parser::default();
-        let mut flaw = None;
         for import in imports {
             let parsed =
                 Json::parse(&without_comments(import.text)).and_then(|json| parser.file(&json));
             parsed.map_err(|error| error.in_import(import.name))?;
-            flaw = flaw.or(parser.flaw.take().map(|error| error.in_import(import.name)));
         }
+        // The imports are stored already.
+        parser.flaw.take_if(|_| !parser.has_conflict);
         let root = parser.file(json)?;
         let mut avro = Avro {
             fingerprint: [0; 16],
-            flaw: flaw.or(parser.flaw),
+            flaw: parser.flaw,
+            has_raw_bytes: false,
             has_conflict: parser.has_conflict,
             binary: binary::schema(&parser.types, root)?,
             types: parser.types,

@@ -32,7 +32,7 @@ use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 use crate::{Import, SchemaError};
 use load::Loader;
 use options::Options;
-pub use pinned::pin_message_indexes;
+pub use pinned::{pin_message_indexes, unpinned};
 use print::{Order, Style};
 use source::Source;
 

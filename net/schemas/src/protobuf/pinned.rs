@@ -12,11 +12,16 @@ const MARK: &str = "// Message indexes of this version count the entries of maps
 /// `None` if no index depends on that. It takes linear time, and needs no imports.
 pub fn pin_message_indexes(text: &str) -> Option<String> {
     let is_affected = text.contains("map") && !is_pinned(text) && has_message_after_map(text);
-    is_affected.then(|| format!("{}\n{MARK}\n", text.trim_end()))
+    is_affected.then(|| format!("{text}\n{MARK}\n"))
+}
+
+/// The reverse of [`pin_message_indexes`]. `None` for other text.
+pub fn unpinned(text: &str) -> Option<&str> {
+    text.trim_end().strip_suffix(MARK)?.strip_suffix('\n')
 }
 
 pub(super) fn is_pinned(text: &str) -> bool {
-    text.trim_end().ends_with(MARK)
+    unpinned(text).is_some()
 }
 
 fn has_message_after_map(text: &str) -> bool {

@@ -10,6 +10,7 @@ use crate::limits::{at_most, check_name, Exceeded};
 use crate::SchemaError;
 
 const TOKENS_MAX: usize = 300_000;
+const BEFORE_NAMES: [&str; 5] = ["repeated.", "optional.", "required.", "stream.", "extend."];
 
 /// The tokens of all files of a schema so far.
 #[derive(Clone, Default)]
@@ -161,6 +162,9 @@ fn token_length(rest: &str, first: char) -> Option<usize> {
             };
             rest.find(ends).map(|at| at + 1)
         }
+        // A keyword needs no space before a full name, or before a sign.
+        _ if BEFORE_NAMES.iter().any(|it| rest.starts_with(it)) => rest.find('.'),
+        _ if rest.strip_prefix("to-").is_some_and(|it| it.starts_with(char::is_numeric)) => Some(2),
         _ if is_in_word(first) => until(|it| !is_in_word(it)),
         _ if first.is_whitespace() => until(|it| !it.is_whitespace()),
         _ => Some(first.len_utf8()),

@@ -75,6 +75,8 @@ fn top_level_bytes_need_no_length() {
         assert_eq!(bytes.decode(payload, None).unwrap(), "\"hello\"");
     }
     assert_eq!(bytes.decode(b"", None).unwrap(), "\"\"");
+    let ambiguous = r#""\u0004ab""#;
+    assert_eq!(bytes.decode(&bytes.encode(ambiguous, None).unwrap(), None).unwrap(), ambiguous);
     let decimal = quoted("{'type':'bytes','logicalType':'decimal','precision':9}");
     let decimal = parse(Format::Avro, &decimal);
     for number in ["0", "-1", "512"] {

@@ -132,6 +132,7 @@ fn what_java_uses_is_accepted_served_and_importable() {
         ("reserved 1; int32 a = 1 [default = 5]; oneof o {}", r#"{"a":1}"#),
         (r"int32 a = 1 [(b.c).d = '\d+', (e) = [1, 2], newer = true];", r#"{"a":1}"#),
         ("google.protobuf.Duration a = 1; google.type.Month b = 2;", r#"{"a":"1s","b":"MAY"}"#),
+        ("repeated.google.protobuf.Duration a = 1;", r#"{"a":["1s"]}"#),
         ("confluent.type.Variant a = 1;", r#"{"a":{"metadata":"AQ==","value":""}}"#),
     ];
     for (body, json) in rows {

@@ -48,7 +48,7 @@ fn is_descriptor(text: &str) -> bool {
 impl<'a> Candidate<'a> {
     pub fn of(call: &'a Call, mut fields: Fields) -> Result<Candidate<'a>> {
         pin_references(call, fields.references.as_deref_mut().unwrap_or_default())?;
-        let no_schema = || Code::InvalidSchema.because("The body has no field `schema`.");
+        let no_schema = || Code::InvalidSchema.because("The field `schema` is missing or empty.");
         let sent = Arc::new(Stored::of(fields).ok_or_else(no_schema)?);
         let state = call.state();
         let bundle = state.bundle(call.subject(), &sent);
@@ -126,9 +126,32 @@ impl<'a> Candidate<'a> {
         drop(state);
         all.dedup_by_key(|it| it.id);
         // A new version counts message indexes as its own text does.
-        let pinned = self.pinned.as_deref().map(str::trim);
-        all.retain(|it| pinned != Some(it.schema.text.trim()) && self.equals(&it.schema));
+        all.retain(|it| {
+            !it.schema.is_pinned() && self.equals(&it.schema) && !self.counts_unlike(&it.schema)
+        });
         all.into_iter().rev().max_by_key(|it| self.closeness(&it.schema))
+    }
+
+    /// Normalization makes a descriptor equal to text with other message indexes.
+    pub fn counts_unlike(&self, other: &Arc<Stored>) -> bool {
+        let bundle = || self.call.state().bundle(self.call.subject(), other).ok();
+        let differs =
+            |it: &Schema| other.fingerprint_by(true, bundle) != Some(it.stored_fingerprint(true));
+        self.normalizes && is_descriptor(&self.sent.text) && self.parsed.as_ref().is_ok_and(differs)
+    }
+
+    /// A reference grants access, so it must not name a future version, even under a repeated name.
+    pub fn check_references(&self) -> Result<()> {
+        let state = self.call.state();
+        self.sent.references.iter().try_for_each(|Reference { subject, version, .. }| {
+            let subject = names::qualified(names::split(self.call.subject()).0, subject);
+            let found = state.subjects.get(&*subject).and_then(|all| all.get(version));
+            found.map(drop).ok_or_else(|| {
+                Code::InvalidSchema.because(format!(
+                    "The referenced subject '{subject:.300}' has no version {version}."
+                ))
+            })
+        })
     }
 
     /// Compares it with a schema of the same context, apart from metadata and rules.

@@ -314,6 +314,9 @@ fn described((subject, number, version): Found<'_>) -> Value {
     (all["subject"], all["version"], all["id"]) =
         (json!(&**subject), json!(number), json!(version.id));
     all["guid"] = json!(uuid::Uuid::from_bytes(version.schema.guid).to_string());
+    if version.schema.has_raw_bytes() {
+        all["chronikRawBytes"] = json!(true);
+    }
     if version.is_deleted {
         all["deleted"] = json!(true);
     }

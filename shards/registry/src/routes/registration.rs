@@ -9,6 +9,7 @@ use schemas::Format;
 
 use super::candidate::Candidate;
 use super::{compatibility, not_permitted, presented, Call, Outcome};
+use crate::contract;
 use crate::error::{Code, Result};
 use crate::names;
 use crate::records::Version;
@@ -63,6 +64,7 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
     let is_import = call.state().mode(&subject) == "IMPORT";
     let mut fields: Fields = call.json()?;
     let placement = Placement::of(&fields);
+    let checked = contract::check(&fields);
     fields.schema.take_if(|it| it.trim().is_empty());
     let latest = call.state().latest(&subject).map(|(number, it)| (number, it.schema.clone()));
     let changes_contract = fields.metadata.is_some() || fields.rule_set.is_some();
@@ -75,8 +77,14 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
     let candidate = Candidate::of(call, fields)?;
     let first =
         latest.filter(|_| placement.is_latest || keeps_schema).map_or(0, |(number, _)| number);
-    let known = candidate
-        .find(|number, it| number >= first && !it.is_deleted && placement.admits(number, it));
+    // An inherited version stays, since running producers have its id.
+    let is_misread = |it: &Arc<Stored>| match it.is_pinned() {
+        true => placement.is_latest,
+        false => it.fingerprint.is_some() && candidate.counts_unlike(it),
+    };
+    let known = candidate.find(|number, it| {
+        number >= first && !it.is_deleted && placement.admits(number, it) && !is_misread(&it.schema)
+    });
     if let Some((number, version)) = known {
         return Outcome::of(presented(call, (&subject, number, &version)));
     }
@@ -92,7 +100,7 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
     let number = placement.number.unwrap_or(next);
     let (id, schema) = match is_import {
         true => import(call, &candidate, placement.id, number)?,
-        false => add(call, &candidate, &placement, next)?,
+        false => checked.and_then(|()| add(call, &candidate, &placement, next))?,
     };
     let version = Version { id, schema, is_deleted: is_import && placement.is_deleted };
     let record = version.to_record(&subject, number);
@@ -133,9 +141,11 @@ fn add(
     }
     let new = candidate.to_stored(contract);
     let twin = candidate.twin(&new);
-    if twin.is_none() {
+    let latest = call.state().latest(call.subject()).map(|(_, it)| it.schema.clone());
+    if twin.is_none() && !latest.is_some_and(|it| candidate.equals(&it)) {
         candidate.validate()?;
     }
+    candidate.check_references()?;
     let problems = compatibility::with_subject(call, candidate);
     if !problems.is_empty() {
         return Err(Code::Incompatible.because(format!(

@@ -78,6 +78,41 @@ fn protobuf_of_an_older_release_keeps_its_message_indexes() {
 }
 
 #[test]
+fn protobuf_shares_no_id_with_text_that_java_counts_differently() {
+    let mut registry = Registry::default();
+    let text = "syntax = 'proto3'; message A { map<int32, int32> m = 1; message B {} }";
+    let body = json!({ "schemaType": "PROTOBUF", "schema": text });
+    registry.inherit("old", 1, 1, with(body.clone(), json!({ "chronikFingerprint": "" })));
+    let serialized = registry.ask("GET /schemas/ids/1?format=serialized").unwrap();
+    let descriptor = with(body.clone(), json!({ "schema": serialized["schema"] }));
+    assert_eq!(registry.register("text", body), Ok(1002));
+    let normalized = registry.post("/subjects/text/versions?normalize=true", descriptor.clone());
+    assert_eq!(normalized["id"], 1003);
+    assert_eq!(registry.register("new", descriptor.clone()), Ok(1003));
+    assert_eq!(registry.register("old", descriptor.clone()), Ok(1));
+    assert_eq!(registry.register("old", with(descriptor, json!({ "version": -1 }))), Ok(1004));
+
+    let exported = registry.ask("GET /subjects/old/versions/1").unwrap();
+    let mut other = Registry::default();
+    other.call("PUT /mode", json!({ "mode": "IMPORT" })).unwrap();
+    assert_eq!(other.post("/subjects/old/versions", exported.clone())["guid"], exported["guid"]);
+}
+
+#[test]
+fn a_future_reference_and_an_unreadable_contract_are_refused() {
+    let mut registry = Registry::default();
+    assert_eq!(registry.register("a", primitive("int")), Ok(1));
+    let references = [1, 2].map(|it| json!({ "name": "A", "subject": "a", "version": it }));
+    for wrong in [
+        json!({ "references": references }),
+        json!({ "ruleSet": [] }),
+        json!({ "ruleSet": { "domainRules": [{ "kind": "condition" }] } }),
+    ] {
+        assert_eq!(registry.register("b", with(primitive("long"), wrong)), Err(42201));
+    }
+}
+
+#[test]
 fn a_stored_schema_need_not_parse() {
     let mut registry = Registry::default();
     let body =
