@@ -316,7 +316,8 @@ fn identity_survives_the_printer_of_avro_for_java() {
     for ([reference, text], printed) in texts.iter().zip(ask_java("print", &texts).lines()) {
         let context = format!("{reference}\n{text}\n{printed}");
         let schema = parse_with(Format::Avro, text, &[("other", reference)]);
-        assert_eq!(schema.validate().is_err(), printed == "INVALID", "{context}");
+        let validated = parse(Format::Avro, reference).validate().and(schema.validate());
+        assert_eq!(validated.is_err(), printed == "INVALID", "{context}");
         if printed != "INVALID" {
             assert_eq!(schema.resolved().unwrap(), printed, "{context}");
             let sent = parse(Format::Avro, printed);
