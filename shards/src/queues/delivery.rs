@@ -13,7 +13,7 @@ use wal::GroupId;
 
 use super::leases::{self, Lease};
 use super::queue::Queue;
-use super::window::{Holder, Piece, Wanted, Window};
+use super::window::{Holder, Piece, Wanted};
 use super::{gaps, Queues};
 use crate::fetch::sessions::Ask;
 use crate::fetch::{self, FetchedPartition, Item};
@@ -75,11 +75,9 @@ async fn deliver(
 ) -> Result<Option<Delivery>, ErrorCode> {
     let _turn = queue.reading.acquire(1).await;
     let Some(from) = queue.next_offset()? else { return Ok(None) };
-    let rules = queue.settings().rules;
-    let count = queue.look(Window::next_count).unwrap_or(0);
-    if !rules.isolates(count) {
+    let Some(count) = queue.next_isolated() else {
         return read_and_acquire(queue, holder, (from, None), room).await;
-    }
+    };
     if !room.is_empty {
         return Ok(None);
     }
@@ -186,11 +184,9 @@ pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupI
             Err(ErrorCode::UnknownTopicOrPartition) => continue,
             Err(_) => return,
         };
-        let count = queue.look(Window::next_count).unwrap_or(0);
+        let is_isolated = queue.next_isolated().is_some();
         match queue.next_offset() {
-            Ok(Some(_)) if queue.settings().rules.isolates(count) => {
-                return broker.shard().sleep(leases::RETRY).await
-            }
+            Ok(Some(_)) if is_isolated => return broker.shard().sleep(leases::RETRY).await,
             Ok(from) => {
                 items.extend(from.map(|it| item(&queue, it, queue.settings().reads_committed)))
             }

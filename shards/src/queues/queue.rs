@@ -172,6 +172,11 @@ impl Queue {
         Ok(self.look(|it| it.next_offset(self.settings().rules)).flatten().filter(|_| may_deliver))
     }
 
+    /// See [`Window::next_isolated`].
+    pub fn next_isolated(&self) -> Option<u8> {
+        self.look(|it| it.next_isolated(self.settings().rules))?
+    }
+
     pub fn look<T>(&self, getter: impl FnOnce(&Window) -> T) -> Option<T> {
         self.window.borrow().as_ref().map(getter)
     }

@@ -40,7 +40,7 @@ struct Model {
 impl Model {
     fn acquire(&mut self, session: u64, records: i64, is_exact: bool) -> usize {
         self.window.follow_log_start(self.log_start);
-        let isolated = Some(self.window.next_count()).filter(|it| RULES.isolates(*it));
+        let isolated = self.window.next_isolated(RULES);
         let Some(from) = self.window.next_offset(RULES) else { return 0 };
         let pieces = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
         let (wanted, until) = (

@@ -35,7 +35,7 @@ pub struct Rules {
 
 impl Rules {
     /// Whether records that were delivered so often get a response without others.
-    pub fn isolates(self, count: u8) -> bool {
+    fn isolates(self, count: u8) -> bool {
         count >= self.delivery_limit.div_ceil(2).max(1)
     }
 }
@@ -156,9 +156,10 @@ impl Window {
         again.or((self.end() - self.start < rules.window_limit).then(|| self.end()))
     }
 
-    /// How often the record at [`Window::next_offset`] was delivered.
-    pub fn next_count(&self) -> u8 {
-        self.runs.iter().find(|run| run.is_free()).map_or(0, |run| run.delivery_count)
+    /// The delivery count of the record at [`Window::next_offset`], if that record is isolated.
+    pub fn next_isolated(&self, rules: Rules) -> Option<u8> {
+        let run = self.runs.iter().find(|run| run.is_free())?;
+        rules.isolates(run.delivery_count).then_some(run.delivery_count)
     }
 
     pub fn is_locked(&self, offset: i64) -> bool {
