@@ -9,7 +9,7 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use shards::api::topics::mirrors;
 use shards::api::Admin;
 use shards::config::group_settings::DEAD_LETTERS_ENABLE;
-use shards::config::{topic, BrokerConfig, BrokerView};
+use shards::config::{topic, BrokerView};
 use shards::metadata::{
     is_internal, ConfigChange, ConfigResource, Configs, Image, Link, Mirror, Stage,
 };
@@ -175,8 +175,7 @@ pub(super) async fn create(
 
 /// Those of the source or the default, whichever is more, as far as there are nodes.
 pub(super) fn replicas(broker: &Broker, source: &SourceTopic) -> usize {
-    let default =
-        BrokerConfig::resolve(broker.settings(), &broker.image()).default_replication_factor;
+    let default = broker.config().default_replication_factor;
     source.replicas.max(default as usize).min(broker.image().staying().count())
 }
 
