@@ -227,7 +227,7 @@ fn bound(form: Form, keyword: &str) -> Option<f64> {
     }
 }
 
-fn strings(list: Option<&Value>) -> BTreeSet<&str> {
+pub(super) fn strings(list: Option<&Value>) -> BTreeSet<&str> {
     list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
 }
 

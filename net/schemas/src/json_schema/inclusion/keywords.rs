@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{Comparison, Node, Written, ANYTHING};
 use crate::check::Verdict;
-use crate::json_schema::keywords::is_multiple;
+use crate::json_schema::keywords::{is_multiple, strings};
 
 const NULL: u8 = 1;
 const BOOLEAN: u8 = 2;
@@ -95,13 +95,9 @@ impl<'a> Comparison<'a> {
     fn required(&self, reader: &Node, writers: &[&Node]) -> bool {
         let known: BTreeSet<_> =
             writers.iter().flat_map(|it| strings(it.assertions.get("required"))).collect();
-        strings(reader.assertions.get("required")).filter(|name| !known.contains(name)).all(
-            |name| {
-                reader
-                    .named("properties", name)
-                    .is_some_and(|id| self.reader.nodes[id].has_any_default)
-            },
-        )
+        strings(reader.assertions.get("required")).difference(&known).all(|name| {
+            reader.named("properties", name).is_some_and(|id| self.reader.nodes[id].has_any_default)
+        })
     }
 
     /// Compares the properties that either side names.
@@ -257,8 +253,7 @@ fn implies(writer: &Node, keyword: &str, read: &Value) -> bool {
             own == Some(read) || factors.is_some_and(|(written, read)| is_multiple(written, read))
         }
         "dependentRequired" => read.as_object().into_iter().flatten().all(|(name, required)| {
-            let known: BTreeSet<_> = strings(own.and_then(|it| it.get(name))).collect();
-            strings(Some(required)).all(|name| known.contains(name))
+            strings(Some(required)).is_subset(&strings(own.and_then(|it| it.get(name))))
         }),
         _ => own == Some(read),
     }
@@ -269,8 +264,4 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
         (Some(left), Some(right)) => Some(left.cmp(&right)),
         _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
     }
-}
-
-fn strings(list: Option<&Value>) -> impl Iterator<Item = &str> {
-    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
