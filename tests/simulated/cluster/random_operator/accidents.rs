@@ -103,12 +103,22 @@ impl Operator {
         self.note(format!("node {node} starts without a disk"));
         cluster.crash(node, CrashKind::Kill);
         let second = || cluster.world.disk_at(cluster.node(node), SECOND_DISK);
+        let directories = || {
+            let layout = cluster.disk(node).read_file("/data/layout")?;
+            Some(wal::layout::Layout::parse(&layout).ok()?.folders)
+        };
+        let known_directories = directories();
         let first = (!is_second).then(|| cluster.wipe(node));
         self.ledger.borrow_mut().unmounted = (!is_second).then_some(node);
         is_second.then(|| second().set_mounted(false));
         cluster.restart(node);
         self.stage.run_for(500, 6_000)?;
         cluster.crash(node, CrashKind::Kill);
+        // After an interrupted first start, the node has taken the mount point for its new directory.
+        // The operator copies those files to the disk, since the mount would hide them.
+        if is_second && (known_directories, directories()) == (Some(1), Some(2)) {
+            second().replace(&cluster.disk(node).after(CrashKind::Kill, 0));
+        }
         match first {
             Some(image) => cluster.replace_disk(node, &image),
             None => second().set_mounted(true),
