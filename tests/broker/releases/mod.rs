@@ -177,7 +177,7 @@ fn only_a_start_migrates_and_the_tools_say_so() {
         assert!(code == Some(4) && text.contains("start the broker once"), "{text}");
     }
     for refused in ["--node-id=7", "--join=127.0.0.1:1"] {
-        let port = crate::support::ports::reserve().to_string();
+        let port = crate::cluster::growing::reserve_pair().to_string();
         let (code, text) = said(&["standalone", "--kafka-port", &port, refused]);
         assert_eq!(code, Some(4), "{text}");
     }
