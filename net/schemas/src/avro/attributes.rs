@@ -1,8 +1,8 @@
 //! What Avro's Java library keeps of a type or a field besides its structure.
 //!
 //! The library drops a reserved key where it has no meaning, like `doc` on a `long`, and reads each
-//! number with a fraction or an exponent as a double. What it loses is no part of a schema's
-//! identity, because Java clients cannot send it.
+//! number with a fraction or an exponent as a double. A schema's identity ignores these details,
+//! because Java clients cannot send them.
 
 use indexmap::IndexSet;
 

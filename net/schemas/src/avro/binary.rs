@@ -4,7 +4,8 @@
 //! positions in place of names. Its limits are global to the process, and this file sets them.
 //!
 //! If the whole schema is `bytes`, Confluent's serializers leave out the length, and plain Avro
-//! writers do not. A payload that begins with the length of its rest is taken for plain Avro.
+//! writers do not. Unless the records are known to be raw, a payload that begins with the length
+//! of its rest is read as plain Avro.
 
 use std::collections::BTreeSet;
 

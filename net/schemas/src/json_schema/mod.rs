@@ -101,7 +101,7 @@ impl JsonSchema {
     }
 }
 
-/// One spelling for equal numbers, since clients print them anew: Java sends `1e3` as `1E+3`.
+/// Normalizes a number, because clients reformat it: Java sends `1e3` as `1E+3`.
 /// `5.0` stays distinct from `5`, because Java accepts only the latter as a length.
 fn scientific(number: &str) -> Option<String> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));

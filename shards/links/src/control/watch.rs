@@ -21,7 +21,7 @@ use crate::source::{shortened, Described, Source, Trouble};
 const ENDS_INTERVAL: Duration = Duration::from_secs(1);
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 const ACLS_INTERVAL: Duration = Duration::from_secs(15);
-/// Promoted topics have no fetches, so many of them are asked for less often.
+/// Promoted partitions need ListOffsets requests, whose interval grows with their number.
 const INTERVAL_PER_PROMOTED: Duration = Duration::from_millis(20);
 const PROMOTED_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// How often `synced_ms` is stored, unless tombstones are kept for less than four times as long.

@@ -1,7 +1,8 @@
 //! Fetches the partitions of one link from one broker of the source, as a consumer without a group.
 //!
 //! The next request goes out as soon as a response is proposed, before it is committed. A fetch session
-//! leaves out idle partitions. It starts anew whenever a partition needs a response or its turn.
+//! leaves out idle partitions. A new session is opened if a partition is unverified, or lags and
+//! got no batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

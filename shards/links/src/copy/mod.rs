@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// A leader that hangs does not say that it was replaced.
 const METADATA_INTERVAL: Duration = Duration::from_secs(5);
-/// Metadata grow with the partitions, so many that are all served ask less often.
+/// While all fetches succeed, the Metadata interval grows with the number of partitions.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_millis(250);
 const METADATA_INTERVAL_MAX: Duration = Duration::from_secs(60);
 

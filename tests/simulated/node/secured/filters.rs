@@ -285,7 +285,7 @@ fn transactions_and_the_topics_of_a_pattern_are_hidden() {
 }
 
 #[test]
-fn whoever_configures_dead_letters_needs_the_permissions_to_write_them() {
+fn configuring_dead_letters_requires_write_and_create() {
     run(
         |_| {},
         async |node| {
