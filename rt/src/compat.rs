@@ -9,6 +9,8 @@ use std::path::Path;
 
 use crate::error::located;
 use crate::fs::{Dir, DirInner};
+use crate::sim::World;
+use crate::{AnyMutation, Shard};
 
 /// The former names of [`crate::thread_channel`].
 pub mod cross {
@@ -72,4 +74,53 @@ fn guard(attempt: Result<impl Any, Vec<u8>>) -> io::Result<LockGuard> {
         let message = format!("held by {}", String::from_utf8_lossy(&holder).trim());
         io::Error::new(io::ErrorKind::WouldBlock, message)
     })
+}
+
+/// Deliberate faults of the cache and the files of a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StorageMutation {
+    CacheUnsealed,
+    CacheOutlivesSegment,
+    CacheIgnoresGeneration,
+    CacheIgnoresTopic,
+    ServeExpired,
+    ServeTiered,
+    SkipReceipts,
+    RecycleKept,
+    ReleaseBeforeSync,
+    TableNotSynced,
+    ServeHoles,
+}
+
+impl StorageMutation {
+    fn current(self) -> AnyMutation {
+        match self {
+            Self::CacheUnsealed => AnyMutation::CacheUnsealed,
+            Self::CacheOutlivesSegment => AnyMutation::CacheOutlivesSegment,
+            Self::CacheIgnoresGeneration => AnyMutation::CacheIgnoresGeneration,
+            Self::CacheIgnoresTopic => AnyMutation::CacheIgnoresTopic,
+            Self::ServeExpired => AnyMutation::ServeExpired,
+            Self::ServeTiered => AnyMutation::ServeTiered,
+            Self::SkipReceipts => AnyMutation::SkipReceipts,
+            Self::RecycleKept => AnyMutation::RecycleKept,
+            Self::ReleaseBeforeSync => AnyMutation::ReleaseBeforeSync,
+            Self::TableNotSynced => AnyMutation::TableNotSynced,
+            Self::ServeHoles => AnyMutation::ServeHoles,
+        }
+    }
+}
+
+impl Shard {
+    /// Whether this deliberate fault is active. Always false outside the simulator.
+    pub fn has_mutation(&self, mutation: StorageMutation) -> bool {
+        self.is_mutated(mutation.current())
+    }
+}
+
+impl World {
+    /// Switches a deliberate fault of the storage on, on every node.
+    pub fn add_mutation(&self, mutation: StorageMutation) {
+        self.mutate(mutation.current());
+    }
 }

@@ -50,7 +50,7 @@ pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};
 #[allow(deprecated)]
-pub use compat::{cross, use_small_pages, LockGuard};
+pub use compat::{cross, use_small_pages, LockGuard, StorageMutation};
 pub use datagrams::DatagramSocket;
 pub use disk_budget::DiskBudget;
 pub use error::{os_code, BlockingError, Elapsed};
@@ -61,7 +61,7 @@ pub use local::channel::{bounded, channel};
 pub use local::oneshot::oneshot;
 pub use local::{Gate, GateGuard, Notify, Permit, Semaphore};
 pub use mesh::{Mesh, Port, Sender};
-pub use mutation::{Mutation, StorageMutation};
+pub use mutation::{AnyMutation, Mutation};
 pub use net::{AcceptedStream, ListenOptions, Listener, Stream};
 pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects};
 pub use pending_io::PendingIo;

@@ -129,17 +129,14 @@ impl Mutation {
         Mutation::StaleRegistryWrite,
         Mutation::LostIdsReused,
     ];
-
-    /// Its bit in a set of mutations.
-    pub(crate) fn bit(self) -> u64 {
-        1 << self as u32
-    }
 }
 
-/// The same for the cache and the files of a log. [`Mutation`] is exhaustive, so it cannot grow.
+/// Any deliberate fault. New ones are added here, because programs match on all of [`Mutation`].
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum StorageMutation {
+pub enum AnyMutation {
+    Base(Mutation),
     /// The cache keeps bytes beyond a segment's sealed position, which a truncation can replace.
     CacheUnsealed,
     /// The cache keeps the chunks of a segment that compaction has replaced.
@@ -162,10 +159,4 @@ pub enum StorageMutation {
     TableNotSynced,
     /// Readers get the zeros of a hole.
     ServeHoles,
-}
-
-impl StorageMutation {
-    pub(crate) fn bit(self) -> u64 {
-        1 << (Mutation::ALL.len() + self as usize)
-    }
 }

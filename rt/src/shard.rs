@@ -28,7 +28,7 @@ use crate::process::ProcessUsage;
 use crate::services::Services;
 use crate::task::{Queue, Task};
 use crate::time::{Instant, Sleep, Timers};
-use crate::{sim, uring, Mutation};
+use crate::{sim, uring, AnyMutation, Mutation};
 
 /// The number of a shard within its node, from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -218,15 +218,13 @@ impl Shard {
 
     /// Whether this deliberate fault is active. Always false on io_uring.
     pub fn broken(&self, mutation: Mutation) -> bool {
-        match &self.0.backend {
-            Backend::Uring(_) => false,
-            Backend::Sim(host) => host.broken(mutation.bit()),
-        }
+        self.is_mutated(AnyMutation::Base(mutation))
     }
 
-    /// As [`Self::broken`].
-    pub fn has_mutation(&self, mutation: crate::StorageMutation) -> bool {
-        matches!(&self.0.backend, Backend::Sim(host) if host.broken(mutation.bit()))
+    /// As [`Self::broken`], for any mutation.
+    #[doc(hidden)]
+    pub fn is_mutated(&self, mutation: AnyMutation) -> bool {
+        matches!(&self.0.backend, Backend::Sim(host) if host.is_mutated(mutation))
     }
 
     /// Allocates an empty buffer for direct I/O, aligned to 4096 bytes. The capacity is rounded up

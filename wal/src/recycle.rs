@@ -30,7 +30,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{File, Mutation, Shard, StorageMutation};
+use rt::{AnyMutation, File, Mutation, Shard};
 
 use crate::core::{Core, State, RESERVED_FILES};
 use crate::error::{DiskError, WalError};
@@ -368,8 +368,7 @@ pub(crate) fn fits_spare(state: &State, options: &WalOptions) -> bool {
 fn fate(core: &Core, state: &State, file: &LogFile) -> Fate {
     let fits =
         file.header.file_bytes == core.options.file_bytes && fits_spare(state, &core.options);
-    let is_kept =
-        files::is_kept(&file.name) && !core.shard.has_mutation(StorageMutation::RecycleKept);
+    let is_kept = files::is_kept(&file.name) && !core.shard.is_mutated(AnyMutation::RecycleKept);
     match (file.damaged, fits && !is_kept) {
         (true, _) => Fate::PutAside,
         (false, true) => Fate::Spare,

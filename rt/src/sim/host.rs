@@ -64,8 +64,8 @@ impl Host {
         self.world.state.borrow().wall_ms(self.node, self.world.now.get())
     }
 
-    pub(crate) fn broken(&self, bit: u64) -> bool {
-        self.world.mutations.get() & bit != 0
+    pub(crate) fn is_mutated(&self, mutation: crate::AnyMutation) -> bool {
+        self.world.mutations.borrow().contains(&mutation)
     }
 
     pub(crate) fn stop_node(&self) {

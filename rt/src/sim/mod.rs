@@ -35,7 +35,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::{Instant, Mutation, Services, Shard, Space};
+use crate::{AnyMutation, Instant, Mutation, Services, Shard, Space};
 use network::NetFaults;
 use volume::{Device, Volume};
 use world::Inner;
@@ -399,14 +399,17 @@ impl World {
 
     /// Switches a deliberate fault on or off, on every node.
     pub fn set_mutation(&self, mutation: Mutation, on: bool) {
-        let bits = self.inner.mutations.get();
-        let bit = mutation.bit();
-        self.inner.mutations.set(if on { bits | bit } else { bits & !bit });
+        let mutation = AnyMutation::Base(mutation);
+        self.inner.mutations.borrow_mut().retain(|active| *active != mutation);
+        if on {
+            self.mutate(mutation);
+        }
     }
 
-    /// Switches a deliberate fault of the storage on, on every node.
-    pub fn add_mutation(&self, mutation: crate::StorageMutation) {
-        self.inner.mutations.update(|bits| bits | mutation.bit());
+    /// Switches any deliberate fault on, on every node.
+    #[doc(hidden)]
+    pub fn mutate(&self, mutation: AnyMutation) {
+        self.inner.mutations.borrow_mut().push(mutation);
     }
 
     /// A number from the world's generator, for a test's own choices.

@@ -29,7 +29,7 @@ type Main = Rc<dyn Fn(Shard) -> Pin<Box<dyn Future<Output = ()>>>>;
 
 pub(crate) struct Inner {
     pub(super) now: Cell<u64>,
-    pub(super) mutations: Cell<u64>,
+    pub(super) mutations: RefCell<Vec<crate::AnyMutation>>,
     pub(super) state: RefCell<State>,
     /// The running shards, ordered by node and number.
     shards: RefCell<Vec<Rc<Core>>>,
@@ -187,7 +187,7 @@ impl Inner {
         Rc::new(Inner {
             // Like a real clock, this one does not begin at zero.
             now: Cell::new(1_000_000_000),
-            mutations: Cell::new(0),
+            mutations: RefCell::default(),
             state: RefCell::new(state),
             shards: RefCell::default(),
             mains: RefCell::default(),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rt::sim::{assert_revealed, DiskFaults};
-use rt::StorageMutation;
+use rt::AnyMutation;
 use shards::config::Acknowledge;
 
 use crate::cluster::clients::{self, TOPIC};
@@ -87,12 +87,12 @@ fn reassign(stage: &Stage) {
     });
 }
 
-fn run(seed: u64, mutation: Option<StorageMutation>) -> Result<(), String> {
+fn run(seed: u64, mutation: Option<AnyMutation>) -> Result<(), String> {
     let (nodes, replicas) = [(3, 3), (5, 3), (5, 5)][seed as usize % 3];
     let cluster = Cluster::tuned(seed, &vec![Duration::ZERO; nodes], |options| {
         options.acknowledge = Acknowledge::Relaxed;
     });
-    mutation.inspect(|it| cluster.world.add_mutation(*it));
+    mutation.inspect(|it| cluster.world.mutate(*it));
     let stage = Stage::on(cluster, nodes, replicas);
     for _ in 0..stage.below(4, 8) {
         slow_down_disks(&stage.cluster, nodes);
@@ -130,7 +130,7 @@ fn cached_writes_survive_all_other_faults() {
 
 #[test]
 fn a_leader_that_skips_the_receipts_is_caught() {
-    let mutation = StorageMutation::SkipReceipts;
+    let mutation = AnyMutation::SkipReceipts;
     let signs = ["LOST", "WENTBACK", "DIVERGED"];
     assert_revealed(mutation, 20, &signs, |seed| run(seed, Some(mutation)));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_wal::{Index, Location};
 use rt::sim::{assert_revealed, for_seeds, CrashKind};
-use rt::{Shard, StorageMutation};
+use rt::{AnyMutation, Shard};
 
 use crate::common::{checkpoint, entry, open, owner};
 use crate::{world, Shared};
@@ -40,11 +40,11 @@ async fn write_and_keep(shard: Shard, entries: Entries) {
     }
 }
 
-fn crashes(seed: u64, mutation: Option<StorageMutation>) {
+fn crashes(seed: u64, mutation: Option<AnyMutation>) {
     let entries = Entries::default();
     let own = entries.clone();
     let (world, node) = world(seed, move |shard| write_and_keep(shard, own.clone()));
-    mutation.inspect(|it| world.add_mutation(*it));
+    mutation.inspect(|it| world.mutate(*it));
     let (disk, limit) = (world.disk(node), Duration::from_secs(60));
     for kind in [CrashKind::Kill, CrashKind::PowerCut].repeat(4) {
         world.crash_at_disk_operation(node, disk.operations() + 1 + world.random() % 200, kind);
@@ -74,7 +74,7 @@ fn kept_files_survive_crashes_and_recycling() {
 
 #[test]
 fn a_recycled_kept_file_is_revealed() {
-    let mutation = StorageMutation::RecycleKept;
+    let mutation = AnyMutation::RecycleKept;
     assert_revealed(mutation, 10, &["overwritten"], |seed| {
         crashes(seed, Some(mutation));
         Ok(())

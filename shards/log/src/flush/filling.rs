@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::{File, Instant, StorageMutation};
+use rt::{AnyMutation, File, Instant};
 use wal::read_errors::is_corruption;
 
 use crate::checkpoint::BLOCK;
@@ -206,7 +206,7 @@ impl PartitionInner {
             context.pause_filling(pause, began, &mut loaded).await;
         }
         let began = shard.now();
-        if !shard.has_mutation(StorageMutation::ReleaseBeforeSync) {
+        if !shard.is_mutated(AnyMutation::ReleaseBeforeSync) {
             match self.syncs.sync(&file, since).await {
                 Err(error) if !is_full(&error) => {
                     context.fail(error);

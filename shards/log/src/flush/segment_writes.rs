@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{File, Mutation, StorageMutation};
+use rt::{AnyMutation, File, Mutation};
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
 use super::keeping::{self, Hole};
@@ -374,7 +374,7 @@ pub(super) async fn sync_partition(
         partition.syncs.sync(file, written.since).await?;
     }
     for Hole { table, dir, .. } in written.holes.values() {
-        if !partition.context.shard.has_mutation(StorageMutation::TableNotSynced) {
+        if !partition.context.shard.is_mutated(AnyMutation::TableNotSynced) {
             partition.syncs.sync(table, written.since).await?;
         }
         dir.sync().await?;

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use rt::{Dir, DirEntry, File, FileOptions, Mapped, Semaphore, Shard, StorageMutation};
+use rt::{AnyMutation, Dir, DirEntry, File, FileOptions, Mapped, Semaphore, Shard};
 use wal::{Owner, ReplicaId};
 
 use super::cache::Cache;
@@ -396,7 +396,7 @@ impl Files {
         base: Offset,
     ) -> io::Result<SegmentReader> {
         let holes = self.holes(identity, base).await?;
-        let holes = holes.filter(|_| !self.shard.has_mutation(StorageMutation::ServeHoles));
+        let holes = holes.filter(|_| !self.shard.is_mutated(AnyMutation::ServeHoles));
         Ok(self.reader_of(self.segment(identity, base).await?).with_holes(holes))
     }
 
@@ -483,7 +483,7 @@ impl Files {
         let key = FileKey::new(identity, base);
         self.files.borrow_mut().remove(key);
         self.indexes.borrow_mut().remove(key);
-        if !self.shard.has_mutation(StorageMutation::CacheOutlivesSegment) {
+        if !self.shard.is_mutated(AnyMutation::CacheOutlivesSegment) {
             self.forget_chunks(identity, base);
         }
     }
@@ -495,10 +495,10 @@ impl Files {
 
     pub(super) fn cache_key(&self, identity: &PartitionIdentity, base: Offset) -> FileKey {
         let mut key = FileKey::new(identity, base);
-        if self.shard.has_mutation(StorageMutation::CacheIgnoresGeneration) {
+        if self.shard.is_mutated(AnyMutation::CacheIgnoresGeneration) {
             key.folder.generation = 0;
         }
-        if self.shard.has_mutation(StorageMutation::CacheIgnoresTopic) {
+        if self.shard.is_mutated(AnyMutation::CacheIgnoresTopic) {
             key.folder.topic = [0; 16];
         }
         key

@@ -6,7 +6,7 @@
 
 use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, for_seeds, World, WorldOptions};
-use rt::StorageMutation;
+use rt::AnyMutation;
 
 use super::compaction::{EAGER, NO_LIMITS};
 use super::power::Dice;
@@ -173,9 +173,9 @@ async fn read_all(log: &PartitionLog, max_bytes: u64) -> Result<Vec<u8>, ReadErr
     Ok(all)
 }
 
-fn run(seed: u64, mutation: Option<StorageMutation>) {
+fn run(seed: u64, mutation: Option<AnyMutation>) {
     let world = World::new(seed, WorldOptions::default());
-    mutation.inspect(|it| world.add_mutation(*it));
+    mutation.inspect(|it| world.mutate(*it));
     let node = world.add_node("node", 1, move |shard| async move {
         let mut dice = Dice(shard.random());
         shard.common(|| CacheBudget::new([200 << 10, 64 << 20][dice.below(2) as usize]));
@@ -208,7 +208,7 @@ fn the_cache_serves_only_what_the_log_has() {
 
 #[test]
 fn each_stale_cache_is_noticed() {
-    use StorageMutation::*;
+    use AnyMutation::*;
     let all = [
         CacheUnsealed,
         CacheOutlivesSegment,
