@@ -47,6 +47,7 @@ use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 use super::links::LinkStep;
+use super::log_command::{decode_entry, encode_entry};
 use super::restore::RestoreStep;
 use super::shard_choice::ShardChoice;
 
@@ -57,7 +58,7 @@ pub const COMMAND_VERSION: u8 = 1;
 pub type Assignment = Vec<NodeId>;
 
 /// One change of the metadata. Every id and time in it was chosen by its proposer, so that applying
-/// it is deterministic.
+/// it is deterministic. This type is complete: later commands are in `log_command.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// The first command of a cluster, with its founding members. Repeating it with the same id
@@ -199,30 +200,13 @@ impl Command {
     /// Encodes the command as a Raft entry's payload. `now_ms` is the proposer's wall clock; every
     /// replica applies the command with this time.
     pub fn encode(&self, now_ms: i64) -> Bytes {
-        let mut w = Writer::default();
-        w.u8(COMMAND_VERSION);
-        w.u8(self.kind());
-        w.i64(now_ms);
-        self.encode_body(&mut w);
-        w.finish()
+        encode_entry(self.kind(), now_ms, |body| self.encode_body(body))
     }
 
-    /// Decodes an entry's payload into its time and command. Trailing bytes are an error.
+    /// Decodes an entry's payload into its time and command. Trailing bytes are an error, and so is
+    /// a command that was added after format level 9.
     pub fn decode(bytes: &[u8]) -> Result<(i64, Command), DecodeError> {
-        let mut r = Fields::new(bytes);
-        let version = r.u8()?;
-        if version != COMMAND_VERSION {
-            return Err(DecodeError::Version {
-                what: "metadata command",
-                found: version.into(),
-                known: COMMAND_VERSION.into(),
-            });
-        }
-        let kind = r.u8()?;
-        let now_ms = r.i64()?;
-        let command = Command::decode_body(kind, &mut r)?;
-        r.end()?;
-        Ok((now_ms, command))
+        decode_entry(bytes, Command::decode_body)
     }
 
     pub(super) fn kind(&self) -> u8 {

@@ -20,6 +20,7 @@ mod image;
 mod leaving;
 mod level;
 mod links;
+mod log_command;
 mod restore;
 mod shard_choice;
 pub mod sizes;
@@ -46,6 +47,7 @@ pub use level::{
     OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
+pub use log_command::LogCommand;
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use snapshot::SNAPSHOT_VERSION;

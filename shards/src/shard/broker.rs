@@ -18,7 +18,7 @@ use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::transactions::runtime::Transactions;
 use metadata::sizes::Sizes;
 use metadata::{
-    Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
+    Command, Image, LogCommand, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
 use net::allowances::Allowances;
 use net::ErrorCode;
@@ -303,13 +303,15 @@ impl Broker {
 
     /// Executes a command of `__meta`; resolves when its outcome is visible on every shard.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
-        self.begin_submission(command).await
+        self.submit_any(LogCommand::Base(command)).await
     }
 
-    /// Not async, so that the crates that submit commands do not each compile the submission.
-    fn begin_submission(
+    /// As [`Self::submit`], for any command of the log. It is not async, so that the crates that
+    /// submit commands do not each compile the submission.
+    #[doc(hidden)]
+    pub fn submit_any(
         &self,
-        command: Command,
+        command: LogCommand,
     ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
         let now_ms = self.shard().wall_ms();
         self.call(META_SHARD, move |broker| async move {

@@ -131,3 +131,40 @@ fn the_checksum_of_record_headers_is_continued() {
     let both = RecordHeader::checksum(&headers[RECORD_HEADER_BYTES..], first);
     assert_eq!(both, rt::crc32c_append(0, &headers));
 }
+
+/// This stops compiling if `Command` gains or loses a variant. New commands go into `LogCommand`.
+#[test]
+fn a_program_matches_on_every_command_of_0_4() {
+    use shards::metadata::{Command::*, LogCommand};
+    let entry = LimitMoves { bytes_per_second: 1 }.encode(0);
+    let Ok((_, LogCommand::Base(command))) = LogCommand::decode(&entry) else { panic!() };
+    let is_limit = match command {
+        LimitMoves { .. } => true,
+        Found { .. }
+        | RegisterBroker { .. }
+        | UnregisterBroker { .. }
+        | CreateTopics { .. }
+        | DeleteTopics { .. }
+        | CreatePartitions { .. }
+        | AlterConfigs { .. }
+        | AllocateProducerIds { .. }
+        | SetFeatureLevel { .. }
+        | ReserveEpochs { .. }
+        | AdmitNode { .. }
+        | MoveReplicas { .. }
+        | FinishMove { .. }
+        | Drain { .. }
+        | KeepOnly { .. }
+        | ChangeAccess { .. }
+        | SetFormatLevel { .. }
+        | ReplaceNode { .. }
+        | RenewReplica { .. }
+        | RevivePartitions { .. }
+        | StandBy { .. }
+        | OnShards { .. }
+        | Restore { .. }
+        | MarkBackup { .. }
+        | Link { .. } => false,
+    };
+    assert!(is_limit);
+}

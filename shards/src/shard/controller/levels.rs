@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use metadata::{
-    Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
+    Command, LogCommand, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
 };
 use replication::{CallError, Place};
 use wal::Fields;
@@ -146,8 +146,8 @@ async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
 }
 
 /// Decodes a command, and checks that every member can apply it. On shard 0.
-pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, SubmitError> {
-    let (_, command) = Command::decode(command).map_err(|error| {
+pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<LogCommand, SubmitError> {
+    let (_, command) = LogCommand::decode(command).map_err(|error| {
         let (node, version) = (broker.node_id(), Release::own().version);
         SubmitError::Unavailable(format!(
             "node {node} (version {version}) cannot read the change: {error}; upgrade all nodes first"
@@ -155,15 +155,15 @@ pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, Su
     })?;
     let image = broker.controller().image();
     match command {
-        Command::SetFormatLevel { level: 0 } => {
+        LogCommand::Base(Command::SetFormatLevel { level: 0 }) => {
             return Err(MetaError::LevelFalls { current: image.format_level() }.into());
         }
-        Command::SetFormatLevel { level } if level > image.format_level() => {
+        LogCommand::Base(Command::SetFormatLevel { level }) if level > image.format_level() => {
             Box::pin(require_support(broker, level)).await?;
         }
-        Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked }
-            if asked > FEATURE_LEVEL =>
-        {
+        LogCommand::Base(
+            Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked },
+        ) if asked > FEATURE_LEVEL => {
             let current = image.feature_level();
             return Err(MetaError::FeatureLevel { asked, current, known: FEATURE_LEVEL }.into());
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use metadata::access::Change;
 use metadata::{
-    Assignment, Command, GroupId, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
+    Assignment, Command, GroupId, LogCommand, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
 };
 use raft::driver::ProposeError;
 use replication::{CallError, Place};
@@ -45,7 +45,7 @@ pub(crate) enum Unplaced {
 
 pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, SubmitError> {
     let (controller, shard, nodes) = (broker.controller(), broker.shard(), broker.nodes());
-    let reassigns = matches!(levels::check(broker, &command).await?, Command::MoveReplicas { .. });
+    let reassigns = is_reassignment(&levels::check(broker, &command).await?);
     let until = shard.now() + LEADER_LIMIT;
     loop {
         let leader = match propose(&controller, &command, reassigns) {
@@ -91,6 +91,10 @@ pub(crate) async fn reassign(
     controller.outcome(placed.map_err(|error| SubmitError::Unavailable(error.to_string()))?).await
 }
 
+fn is_reassignment(command: &LogCommand) -> bool {
+    matches!(command, LogCommand::Base(Command::MoveReplicas { .. }))
+}
+
 fn propose(
     controller: &Controller,
     command: &Bytes,
@@ -119,7 +123,9 @@ async fn take_the_lead(broker: &Broker, until: Instant) -> Result<(), SubmitErro
 }
 
 /// Whether the command can give somebody rights, or take them away.
-fn needs_trust(command: &Command) -> bool {
+fn needs_trust(command: &LogCommand) -> bool {
+    // A new command needs trust until this function says otherwise.
+    let LogCommand::Base(command) = command else { return true };
     let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));
     match command {
         Command::ChangeAccess { changes } => !changes.iter().all(is_harmless),
@@ -135,14 +141,17 @@ pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Plac
     if broker.options().security.distrusts_peers() && needs_trust(&checked) {
         return Err(Unplaced::Untrusted);
     }
-    if let Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. } = checked {
+    if let LogCommand::Base(
+        Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. },
+    ) = checked
+    {
         // The node that was asked may have lost only its own connection to that one.
         if broker.nodes().is_alive(node) {
             let reason = format!("broker {node} is alive; stop it before you unregister it");
             return Err(Unplaced::Failed(SubmitError::Unavailable(reason)));
         }
     }
-    let reassigns = matches!(checked, Command::MoveReplicas { .. });
+    let reassigns = is_reassignment(&checked);
     let placed = propose(&controller, &command, reassigns).map_err(|error| match error {
         ProposeError::TooLarge => Unplaced::Failed(SubmitError::TooLarge),
         ProposeError::NotLeader { .. } => Unplaced::NotLeader,
