@@ -97,7 +97,7 @@ pub struct GroupStatus {
     pub(crate) topics: BTreeSet<String>,
     /// In a conflict that an acknowledgement ends: the new value of its note.
     #[serde(skip)]
-    pub(crate) acceptance: Option<String>,
+    pub(crate) acceptance: Option<crate::notes::Baseline>,
 }
 
 /// `POST /links/create`.

@@ -1,12 +1,17 @@
 //! Small facts about links that must survive every node, such as a loss that nobody has accepted.
 //!
 //! They are stored as the configurations of the group without a name, which no client can address.
-//! So they need no format level: an older node keeps them without knowing them.
+//! Only this module knows their keys and values, whose form 0.4.0 has fixed. Add no further kind:
+//! new state gets a metadata command of its own (CONTRIBUTING.md).
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use shards::api::Admin;
-use shards::metadata::{AlteredResource, Command, ConfigChange, ConfigResource, Image, Mirror};
+use shards::metadata::{
+    AlteredResource, Command, ConfigChange, ConfigResource, Image, Mirror, TopicId,
+};
 use shards::Broker;
 
 use crate::documents::GroupStatus;
@@ -14,64 +19,106 @@ use crate::documents::GroupStatus;
 const RESOURCE: ConfigResource = ConfigResource::Group(String::new());
 const CHANGES_AT_ONCE: usize = 100;
 
-/// A key is the link, a kind and a subject, separated by spaces.
-#[derive(Clone, Copy)]
-pub(crate) enum Note<'a> {
-    /// The description of the first loss since the last acknowledgement.
-    Loss(&'a Mirror),
-    /// All partitions have reached the source's log start, so even an empty one may skip no offset.
-    Begun(&'a Mirror),
-    /// When an operator has accepted that it may lack tombstones.
-    AcceptedDoubt(&'a Mirror),
-    /// The number of offsets that only the source had at the last acknowledgement, and its topic id.
-    AcceptedWrites(&'a Mirror),
-    /// For a link and a group: a summary of its offsets in the source when it began to run here.
-    Moved(&'a str, &'a str),
-    /// For a link and a group: its status, for a controller that cannot reach the source.
-    Conflict(&'a str, &'a str),
-    SyncsAcls(&'a str),
+/// The place of one value of type `T`.
+pub(crate) struct Note<T> {
+    /// The link, a kind and a subject, separated by spaces.
+    key: String,
+    encode: fn(T) -> String,
+    decode: fn(&str) -> Option<T>,
 }
 
-impl Note<'_> {
-    pub fn read(self, image: &Image) -> Option<&str> {
-        image.configs(&RESOURCE)?.get(&self.key()).map(String::as_str)
+/// A group's offsets in the source, when it began to run here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Baseline {
+    pub partitions: usize,
+    /// -1 if it has run on both sides at once.
+    pub sum: i64,
+    /// It has had all of them here, so a lower offset here is an operator's rewind.
+    pub is_reached: bool,
+}
+
+/// The offsets that only the source of a promoted topic has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LateWrites {
+    pub count: i64,
+    pub source: TopicId,
+}
+
+/// The description of the first loss since the last acknowledgement.
+pub(crate) fn loss(mirror: &Mirror) -> Note<String> {
+    Note { key: key_of("loss", mirror), encode: |text| text, decode: |text| Some(text.to_owned()) }
+}
+
+/// All partitions have reached the source's log start, so even an empty one may skip no offset.
+pub(crate) fn begun(mirror: &Mirror) -> Note<bool> {
+    json(key_of("begun", mirror))
+}
+
+/// When an operator has accepted that the mirror may lack tombstones, in milliseconds since 1970.
+pub(crate) fn accepted_doubt(mirror: &Mirror) -> Note<i64> {
+    json(key_of("accepted-doubt", mirror))
+}
+
+/// The late writes at the last acknowledgement.
+pub(crate) fn accepted_writes(mirror: &Mirror) -> Note<LateWrites> {
+    Note {
+        key: key_of("accepted-writes", mirror),
+        encode: |writes| format!("{} {}", writes.count, writes.source.0),
+        decode: |text| {
+            let (count, source) = text.split_once(' ')?;
+            Some(LateWrites { count: count.parse().ok()?, source: TopicId(source.parse().ok()?) })
+        },
+    }
+}
+
+pub(crate) fn moved(link: &str, group: &str) -> Note<Baseline> {
+    json(format!("{link} moved {group:.1000}"))
+}
+
+/// The status of a conflicting group, for a controller that cannot reach the source.
+pub(crate) fn conflict(link: &str, group: &str) -> Note<GroupStatus> {
+    json(format!("{link} conflict {group:.1000}"))
+}
+
+pub(crate) fn syncs_acls(link: &str) -> Note<bool> {
+    json(format!("{link} syncs-acls"))
+}
+
+fn key_of(kind: &str, mirror: &Mirror) -> String {
+    format!("{} {kind} {}", mirror.link, mirror.topic.0)
+}
+
+fn json<T: Serialize + DeserializeOwned>(key: String) -> Note<T> {
+    Note {
+        key,
+        encode: |value| serde_json::json!(value).to_string(),
+        decode: |text| serde_json::from_str(text).ok(),
+    }
+}
+
+impl<T> Note<T> {
+    pub fn read(&self, image: &Image) -> Option<T> {
+        (self.decode)(image.configs(&RESOURCE)?.get(&self.key)?)
     }
 
-    pub fn exists(self, image: &Image) -> bool {
-        self.read(image).is_some()
+    pub fn exists(&self, image: &Image) -> bool {
+        image.configs(&RESOURCE).is_some_and(|notes| notes.contains_key(&self.key))
     }
 
-    pub fn number(self, image: &Image) -> Option<i64> {
-        self.read(image)?.parse().ok()
+    pub fn set(&self, value: T) -> ConfigChange {
+        ConfigChange { name: self.key.clone(), value: Some((self.encode)(value)) }
     }
 
-    pub fn set(self, value: impl ToString) -> ConfigChange {
-        ConfigChange { name: self.key(), value: Some(value.to_string()) }
-    }
-
-    pub fn removal(self) -> ConfigChange {
-        ConfigChange { name: self.key(), value: None }
-    }
-
-    fn key(self) -> String {
-        let of = |kind, mirror: &Mirror| format!("{} {kind} {}", mirror.link, mirror.topic.0);
-        match self {
-            Note::Loss(mirror) => of("loss", mirror),
-            Note::Begun(mirror) => of("begun", mirror),
-            Note::AcceptedDoubt(mirror) => of("accepted-doubt", mirror),
-            Note::AcceptedWrites(mirror) => of("accepted-writes", mirror),
-            Note::Moved(link, group) => format!("{link} moved {group:.1000}"),
-            Note::Conflict(link, group) => format!("{link} conflict {group:.1000}"),
-            Note::SyncsAcls(link) => format!("{link} syncs-acls"),
-        }
+    pub fn removal(&self) -> ConfigChange {
+        ConfigChange { name: self.key.clone(), value: None }
     }
 }
 
 pub(crate) fn conflicts(image: &Image, link: &str) -> Vec<GroupStatus> {
-    let prefix = Note::Conflict(link, "").key();
+    let any = conflict(link, "");
     let notes = image.configs(&RESOURCE).into_iter().flat_map(|it| it.iter());
-    let own = notes.filter(|(key, _)| key.starts_with(&prefix));
-    own.filter_map(|(_, value)| serde_json::from_str(value).ok()).collect()
+    let own = notes.filter(|(key, _)| key.starts_with(&any.key));
+    own.filter_map(|(_, value)| (any.decode)(value)).collect()
 }
 
 /// Commits those that change anything.

@@ -68,12 +68,7 @@ pub fn replacing(
     check_shape(&changes)?;
     let changes = changes.into_iter().map(|c| ConfigChange { name: c.name, value: c.value });
     let mut changes: Vec<ConfigChange> = changes.collect();
-    // Clients do not see this value, so they cannot repeat it.
-    let name = spare_replicas::TOPIC_KEY.to_owned();
-    let hidden = target.set().get(&name).filter(|value| *value == spare_replicas::AUTO);
-    if hidden.is_some() && changes.iter().all(|change| change.name != name) {
-        changes.push(ConfigChange { name, value: hidden.cloned() });
-    }
+    spare_replicas::preserve_mark(target.set(), &mut changes);
     validated(target, changes, true)
 }
 

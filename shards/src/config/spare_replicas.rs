@@ -16,9 +16,9 @@ use metadata::{
 use super::broker;
 use super::layers::BrokerView;
 
-pub(crate) const TOPIC_KEY: &str = "spare.replica";
+const TOPIC_KEY: &str = "spare.replica";
 pub(crate) const BROKER_KEY: &str = "spare.replicas";
-pub(crate) const AUTO: &str = "auto";
+const AUTO: &str = "auto";
 
 /// The replication factor that clients see. With the spare, there is one more replica.
 pub(crate) const SHOWN_REPLICAS: usize = 2;
@@ -29,6 +29,25 @@ const CHANGED_AT_ONCE: usize = 1000;
 /// Whether the last of three replicas of this topic is a spare.
 pub(crate) fn is_marked(configs: &Configs) -> bool {
     configs.get(TOPIC_KEY).is_some_and(|value| value != "false")
+}
+
+/// Records that a new topic has spares, unless its creator has said so.
+pub(crate) fn mark(configs: &mut Configs) {
+    configs.entry(TOPIC_KEY.to_owned()).or_insert_with(|| AUTO.to_owned());
+}
+
+/// Whether clients see this configuration of a topic. None if it does not concern spares.
+pub(super) fn is_described(name: &str, value: Option<&str>) -> Option<bool> {
+    (name == TOPIC_KEY).then(|| value.is_some_and(|value| value != AUTO))
+}
+
+/// Adds the broker's own mark to changes that replace all configurations. Clients do not see it, so
+/// they cannot repeat it.
+pub(super) fn preserve_mark(configs: &Configs, changes: &mut Vec<ConfigChange>) {
+    let hidden = configs.get(TOPIC_KEY).filter(|value| *value == AUTO);
+    if hidden.is_some() && changes.iter().all(|change| change.name != TOPIC_KEY) {
+        changes.push(ConfigChange { name: TOPIC_KEY.to_owned(), value: hidden.cloned() });
+    }
 }
 
 /// Whether the operator wants a topic to stay at two replicas.

@@ -193,8 +193,10 @@ pub(super) fn value(name: &str, configs: &Configs, brokers: &BrokerView<'_>) -> 
 
 impl Described {
     pub(super) fn is_shown(&self) -> bool {
-        if self.definition.name == spare_replicas::TOPIC_KEY {
-            return self.value.as_ref().is_some_and(|value| value != spare_replicas::AUTO);
+        if let Some(is_shown) =
+            spare_replicas::is_described(self.definition.name, self.value.as_deref())
+        {
+            return is_shown;
         }
         let is_ours = ["backup.enable", leader_racks::KEY, super::WRITE_CACHING]
             .contains(&self.definition.name);

@@ -11,7 +11,7 @@ use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
 use shards::metadata::{is_internal, Command, Image, Stage};
 use shards::Broker;
 
-use crate::notes::{self, Note};
+use crate::notes;
 use crate::source::{Described, Source};
 
 const CHANGES_AT_ONCE: usize = 500;
@@ -21,7 +21,7 @@ pub(super) struct Difference(Vec<Change>);
 
 /// After a promotion, this cluster has clients of its own, and the source may be dismantled.
 pub(super) fn are_synced(image: &Image, link: &str) -> bool {
-    Note::SyncsAcls(link).exists(image) && !has_promoted(image, link)
+    notes::syncs_acls(link).exists(image) && !has_promoted(image, link)
 }
 
 pub(super) fn has_promoted(image: &Image, link: &str) -> bool {

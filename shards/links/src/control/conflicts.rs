@@ -1,25 +1,13 @@
 //! Decides whether a group that has run here has moved, or conflicts with the source.
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use shards::metadata::{ConfigChange, Image};
 
 use super::coordinator::Outcome;
 use super::source_groups::SourceGroup;
 use super::Seen;
 use crate::documents::GroupStatus;
-use crate::notes::{self, Note};
+use crate::notes::{self, Baseline};
 use crate::source::shortened;
-
-/// A group's offsets in the source, when it began to run here.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-struct Baseline {
-    partitions: usize,
-    /// -1 if it has run on both sides at once.
-    sum: i64,
-    /// It has had all of them here, so a lower offset here is an operator's rewind.
-    is_reached: bool,
-}
 
 /// Adds our side to the status, and returns the group's new note. The outcome proves little
 /// unless it `is_whole`: it covers all offsets of the source, and none was lowered.
@@ -30,8 +18,8 @@ pub(super) fn compare(
     (outcome, is_whole): (&Outcome, bool),
     status: &mut GroupStatus,
 ) -> Option<ConfigChange> {
-    let note = Note::Moved(link, &group.name);
-    let before = note.read(image).and_then(|it| serde_json::from_str::<Baseline>(it).ok());
+    let note = notes::moved(link, &group.name);
+    let before = note.read(image);
     let offsets = || group.offsets.iter().flatten().map(|it| it.offset);
     let now = Baseline {
         partitions: offsets().count(),
@@ -59,18 +47,18 @@ pub(super) fn compare(
     };
     let Some(what) = conflict else {
         status.state = "moved".to_owned();
-        return Some(note.set(json!(now)));
+        return Some(note.set(now));
     };
     status.state = "conflict".to_owned();
     let accepted = Baseline { is_reached: true, ..now };
-    status.acceptance = (!group.has_members).then(|| json!(accepted).to_string());
+    status.acceptance = (!group.has_members).then_some(accepted);
     status.problem = Some(format!(
         "it has members or offsets of its own here, but {what}. To continue at the source's offsets, stop it \
          here and run `group delete` here. To keep these, stop it there and run `link acknowledge {link}`"
     ));
     // The conflict must outlast its members in the source.
     let first = if now.is_reached { now } else { Baseline { sum: -1, ..now } };
-    (before.is_none() && group.has_members).then(|| note.set(json!(first)))
+    (before.is_none() && group.has_members).then(|| note.set(first))
 }
 
 /// Makes the noted conflicts equal to those that are shown.
@@ -78,10 +66,10 @@ pub(super) fn findings(image: &Image, link: &str, seen: &Seen) -> Vec<ConfigChan
     let mut ended = notes::conflicts(image, link);
     ended.retain(|it| seen.groups.get(&it.group).is_none_or(|it| it.problem.is_none()));
     let new = seen.groups.values().filter_map(|it| {
-        let note = Note::Conflict(link, &it.group);
-        (it.state == "conflict" && !note.exists(image)).then(|| note.set(json!(it)))
+        let note = notes::conflict(link, &it.group);
+        (it.state == "conflict" && !note.exists(image)).then(|| note.set(it.clone()))
     });
-    ended.iter().map(|it| Note::Conflict(link, &it.group).removal()).chain(new).collect()
+    ended.iter().map(|it| notes::conflict(link, &it.group).removal()).chain(new).collect()
 }
 
 /// Accepts the offsets that conflicting groups have here. One that still runs in the source
@@ -89,8 +77,8 @@ pub(super) fn findings(image: &Image, link: &str, seen: &Seen) -> Vec<ConfigChan
 pub(super) fn acceptance(link: &str, seen: &mut Seen) -> Vec<ConfigChange> {
     let mut changes = Vec::new();
     for group in seen.groups.values_mut().filter(|it| it.state == "conflict") {
-        changes.extend(group.acceptance.take().map(|it| Note::Moved(link, &group.group).set(it)));
-        changes.push(Note::Conflict(link, &group.group).removal());
+        changes.extend(group.acceptance.take().map(|it| notes::moved(link, &group.group).set(it)));
+        changes.push(notes::conflict(link, &group.group).removal());
         group.state = "moved".to_owned();
         group.problem = None;
     }

@@ -10,7 +10,7 @@ use super::survey::Survey;
 use super::{acls, submit, topics, Selection};
 use crate::documents::{Plan, Skipped};
 use crate::http::{Order, Refusal};
-use crate::notes::{self, Note};
+use crate::notes;
 use crate::source::Source;
 
 const LINKS_MAX: usize = 16;
@@ -76,7 +76,7 @@ async fn store(
     syncs_acls: bool,
 ) -> Result<(), String> {
     notes::prune(broker).await?;
-    let note = Note::SyncsAcls(name);
+    let note = notes::syncs_acls(name);
     notes::store(broker, vec![if syncs_acls { note.set(true) } else { note.removal() }]).await?;
     let first_producer_id =
         (1 + broker.shard().random() % PRODUCER_ID_BLOCKS) as i64 * LINKED_PRODUCER_IDS;

@@ -7,7 +7,7 @@ use shards::metadata::{ConfigChange, Image, Mirror, Stage};
 use shards::Broker;
 
 use super::{conflicts, status, Seen, View};
-use crate::notes::{self, Note};
+use crate::notes::{self, LateWrites};
 
 const DOUBT: &str =
     "it was behind for longer than delete.retention.ms, so it may have deleted keys or aborted \
@@ -17,15 +17,15 @@ pub(super) fn unacknowledged(broker: &Broker, seen: &Seen, mirror: &Mirror) -> O
     let image = broker.image();
     let is_doubted = mirror.stage != Stage::Refused
         && status::may_lack_tombstones(broker, seen, mirror)
-        && Note::AcceptedDoubt(mirror).number(&image)
+        && notes::accepted_doubt(mirror).read(&image)
             <= seen.sources.get(&mirror.topic).and_then(|it| it.outdated_acceptance);
-    let noted = Note::Loss(mirror).read(&image).or(is_doubted.then_some(DOUBT));
-    late_writes(&image, seen, mirror).map(|it| it.1).or(noted.map(str::to_owned))
+    let noted = notes::loss(mirror).read(&image).or(is_doubted.then(|| DOUBT.to_owned()));
+    late_writes(&image, seen, mirror).map(|it| it.1).or(noted)
 }
 
 /// For the offsets that only the source of a promoted topic has: the note that accepts them, and
 /// their description.
-fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(String, String)> {
+fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(LateWrites, String)> {
     let source = seen.sources.get(&mirror.topic).filter(|_| mirror.stage == Stage::Promoted)?;
     let mut late = source.offsets.iter().enumerate().filter_map(|(number, end)| {
         let copied =
@@ -39,31 +39,31 @@ fn late_writes(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<(String, S
          ({count} in all): stop their producer, and save them with `consume`",
         end - 1
     );
-    let note = format!("{count} {}", source.recreated.unwrap_or(mirror.source).0);
-    (Note::AcceptedWrites(mirror).read(image) != Some(&note)).then_some((note, text))
+    let note = LateWrites { count, source: source.recreated.unwrap_or(mirror.source) };
+    (notes::accepted_writes(mirror).read(image) != Some(note)).then_some((note, text))
 }
 
 /// What the next controller must know about this mirror.
 pub(super) fn finding(image: &Image, seen: &Seen, mirror: &Mirror) -> Option<ConfigChange> {
     let source = seen.sources.get(&mirror.topic)?;
-    let doubt = Note::AcceptedDoubt(mirror);
-    if doubt.exists(image) && doubt.number(image) == source.outdated_acceptance {
+    let doubt = notes::accepted_doubt(mirror);
+    if doubt.exists(image) && doubt.read(image) == source.outdated_acceptance {
         return Some(doubt.removal());
     }
     if mirror.stage == Stage::Following && source.has_begun {
-        return Some(Note::Begun(mirror).set(true));
+        return Some(notes::begun(mirror).set(true));
     }
     let (_, text) = late_writes(image, seen, mirror)?;
-    (!Note::Loss(mirror).exists(image)).then(|| Note::Loss(mirror).set(text))
+    (!notes::loss(mirror).exists(image)).then(|| notes::loss(mirror).set(text))
 }
 
 pub(super) fn acceptance(broker: &Broker, seen: &Seen, mirror: &Mirror) -> Vec<ConfigChange> {
     let late = late_writes(&broker.image(), seen, mirror);
-    let mut changes = Vec::from_iter(late.map(|it| Note::AcceptedWrites(mirror).set(it.0)));
+    let mut changes = Vec::from_iter(late.map(|it| notes::accepted_writes(mirror).set(it.0)));
     if status::may_lack_tombstones(broker, seen, mirror) {
-        changes.push(Note::AcceptedDoubt(mirror).set(broker.shard().wall_ms()));
+        changes.push(notes::accepted_doubt(mirror).set(broker.shard().wall_ms()));
     }
-    changes.push(Note::Loss(mirror).removal());
+    changes.push(notes::loss(mirror).removal());
     changes
 }
 

@@ -83,7 +83,7 @@ struct Ends {
     may_lack_tombstones: bool,
     /// Earlier ends with their time, which becomes `synced_ms` when the mirror reaches them.
     goal: Option<(i64, Vec<Option<i64>>)>,
-    /// See [`crate::notes::Note::Begun`].
+    /// See [`crate::notes::begun`].
     has_begun: bool,
     /// An accepted doubt, after which the mirror was behind for too long again.
     outdated_acceptance: Option<i64>,

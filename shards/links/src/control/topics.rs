@@ -16,7 +16,7 @@ use shards::metadata::{
 use shards::Broker;
 
 use super::{acls, Selection, View};
-use crate::notes::{self, Note};
+use crate::notes;
 use crate::source::{refusal, shortened, Described, Source, SourceTopic};
 
 /// In DescribeConfigs.
@@ -220,7 +220,7 @@ pub(super) async fn follow(
     // A topic must not be readable here before its ACLs have arrived.
     let is_synced = acls::are_synced(&image, &view.name);
     let mut missing = Ok(Vec::new());
-    if is_synced || !new.is_empty() && Note::SyncsAcls(&view.name).exists(&image) {
+    if is_synced || !new.is_empty() && notes::syncs_acls(&view.name).exists(&image) {
         missing = acls::sync(broker, source, &view.name, described).await;
     }
     let missing = missing.map_err(|why| format!("the ACLs are not synced: {why}"));

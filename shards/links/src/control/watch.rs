@@ -15,7 +15,7 @@ use super::{
     Ends, View, PAUSE,
 };
 use crate::copy::report::{gather, Report, Reports};
-use crate::notes::{self, Note};
+use crate::notes;
 use crate::source::{shortened, Described, Source, Trouble};
 
 const ENDS_INTERVAL: Duration = Duration::from_secs(1);
@@ -192,7 +192,7 @@ impl Ends {
 
     fn note_lateness(&mut self, broker: &Broker, mirror: &Mirror) {
         self.may_lack_tombstones = self.may_lack_tombstones(broker, mirror);
-        let accepted_ms = Note::AcceptedDoubt(mirror).number(&broker.image());
+        let accepted_ms = notes::accepted_doubt(mirror).read(&broker.image());
         let outdated = accepted_ms.filter(|it| is_late(broker, mirror, self.synced_ms.max(*it)));
         self.outdated_acceptance = outdated.or(self.outdated_acceptance);
     }

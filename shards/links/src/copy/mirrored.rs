@@ -25,7 +25,7 @@ use wal::{GroupId, Term};
 use super::batches;
 use crate::control::TOMBSTONES_MIN_MS;
 use crate::metrics::Counts;
-use crate::notes::{self, Note};
+use crate::notes;
 use crate::source::{shortened, Leader, Trouble};
 use crate::Links;
 
@@ -493,7 +493,7 @@ impl Mirrored {
             )));
         }
         let deleted = offset.min(source_start) - end;
-        let has_begun = || end > 0 || Note::Begun(&self.mirror).exists(&import.broker.image());
+        let has_begun = || end > 0 || notes::begun(&self.mirror).exists(&import.broker.image());
         let lost = if deleted > 0 && has_begun() { deleted } else { 0 };
         if lost > 0 {
             self.note_loss(import.broker, end..end + lost).await?;
@@ -519,7 +519,7 @@ impl Mirrored {
 
     /// This precedes the gap, which no later leader could tell from one of compaction.
     async fn note_loss(&self, broker: &Broker, offsets: Range<i64>) -> Result<(), Trouble> {
-        let note = Note::Loss(&self.mirror);
+        let note = notes::loss(&self.mirror);
         if note.exists(&broker.image()) {
             return Ok(());
         }
@@ -530,7 +530,7 @@ impl Mirrored {
         );
         let stored = broker
             .shard()
-            .timeout(APPEND_PATIENCE, notes::store(broker, vec![note.set(&text)]))
+            .timeout(APPEND_PATIENCE, notes::store(broker, vec![note.set(text.clone())]))
             .await;
         stored.is_ok_and(|it| it.is_ok()).then_some(()).ok_or(Trouble::Passing(text))
     }

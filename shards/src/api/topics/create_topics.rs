@@ -163,8 +163,7 @@ fn add_spares(
     let has_third = placer.possible(3) == 3;
     for nodes in assignments {
         if placer.add_spare(nodes, &[]) || has_third {
-            let mark = configs.entry(spare_replicas::TOPIC_KEY.to_owned());
-            mark.or_insert_with(|| spare_replicas::AUTO.to_owned());
+            spare_replicas::mark(configs);
         }
     }
 }
