@@ -1,6 +1,7 @@
 """Starts brokers and other servers for the Python scripts, and waits for them. Shell scripts use launcher.sh."""
 
 import contextlib
+import os
 import re
 import subprocess
 import time
@@ -10,6 +11,13 @@ from typing import Any
 
 # Far more than anything takes, also on a slow machine.
 LIMIT_SECONDS = 240
+
+# See environment.sh.
+if "TESTS_OWN_ENVIRONMENT" not in os.environ:
+    os.environ["TESTS_OWN_ENVIRONMENT"] = "1"
+    for inherited in list(os.environ):
+        if inherited.startswith(("KAFKA_", "CHRONIK_")) and not inherited.startswith("CHRONIK_TEST_"):
+            del os.environ[inherited]
 
 
 class Process(subprocess.Popen[bytes]):

@@ -8,6 +8,7 @@
 # checked, and it exits with 77.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. tests/environment.sh
 memory_bytes=$((192 << 20))
 overcommit=/proc/sys/vm/overcommit_memory
 before=$(cat $overcommit)

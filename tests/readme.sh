@@ -11,6 +11,8 @@ set -euo pipefail
 [ $# = 1 ] || { echo "usage: tests/readme.sh BINARY" >&2; exit 2; }
 binary=$(realpath -e "$1")
 root=$(realpath "$(dirname "$0")/..")
+# shellcheck source=environment.sh
+. "$root/tests/environment.sh"
 limit_seconds=90
 
 for program in curl ip unshare; do

@@ -212,7 +212,7 @@ fn a_bad_sector_in_an_index_loses_nothing() {
 fn the_parent_of_every_new_folder_is_synced() {
     let folder = tempfile::tempdir().unwrap();
     let (data, trace) = (folder.path().join("new/data"), folder.path().join("trace"));
-    let mut traced = std::process::Command::new("strace");
+    let mut traced = crate::support::command_of("strace".as_ref());
     traced.args(["-f", "-y", "-qq", "-e", "trace=mkdir,mkdirat,fsync", "-o"]).arg(&trace);
     let command = chronik();
     traced.arg(command.get_program()).args(["standalone", "--kafka-port", "0", "--data-dir"]);

@@ -1,5 +1,8 @@
 # What the checks install and fetch, with further attempts, because mirrors and registries fail at times. Sourced by bash.
 
+# shellcheck source=tests/environment.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../environment.sh"
+
 # tries COMMAND…: up to four times
 tries() {
     local pause

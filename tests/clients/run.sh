@@ -11,6 +11,8 @@ binary=${1:?usage: run.sh BINARY [SUITE…]}
 shift
 [ $# -gt 0 ] || set -- kcat python go java node kafka-tools
 
+# shellcheck source=../environment.sh
+. "$here/../environment.sh"
 export CHRONIK_SERVER=$binary
 folder=$(mktemp -d)
 trap 'stop TERM; rm -rf "$folder"' EXIT

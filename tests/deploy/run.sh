@@ -6,6 +6,8 @@
 # Each part says in its header what it needs, and installs it.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=../environment.sh
+. "$here/../environment.sh"
 binary=${1:?usage: run.sh BINARY [PART…]}
 shift
 [ $# -gt 0 ] || set -- monitoring cluster package container release compose kubernetes helm training

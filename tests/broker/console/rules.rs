@@ -1,7 +1,7 @@
 //! The console and the command line read the same input in the same way, and give the same results.
 
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{json, Value};
 
@@ -71,7 +71,7 @@ fn a_change_that_deletes_records_says_how_many() {
         chronik().get_program().display(),
         broker.address()
     );
-    let mut terminal = Command::new("script")
+    let mut terminal = crate::support::command_of("script".as_ref())
         .args(["-qec", &line, "/dev/null"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

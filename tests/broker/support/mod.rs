@@ -32,11 +32,13 @@ pub fn chronik() -> Command {
     command_of(Path::new(other.as_deref().unwrap_or(env!("CARGO_BIN_EXE_chronik-server"))))
 }
 
-/// The same of any release's binary.
+/// The same of any release's binary, or of a program that starts one.
 pub fn command_of(program: &Path) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CHRONIK_")) {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        if ["CHRONIK_", "KAFKA_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
     }
     command.env_remove("RUST_LOG").env_remove("INVOCATION_ID").stdin(Stdio::null());
     command

@@ -1,6 +1,6 @@
 //! `consume --group`: what it commits, and how it shares partitions.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -46,7 +46,7 @@ fn a_group_commits_only_what_was_written_out() {
         assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
         let redirected = |group: &str, redirection: &str| {
             let inner = subject.command(&["consume", "t", "--from-beginning", "-e", "-g", group]);
-            let mut shell = Command::new("sh");
+            let mut shell = crate::support::command_of("sh".as_ref());
             shell.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
             shell.args(["-c", &format!("exec \"$@\" {redirection}"), "sh"]);
             crate::support::output(shell.arg(inner.get_program()).args(inner.get_args()))
