@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The checks themselves can fail: each script gets something that is broken on purpose, in a copy of the tree with fake programs.
 #
-#   tests/scripts.sh [PART…]        parts: readme parts steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
+#   tests/scripts.sh [PART…]        parts: api environment readme parts steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
 #                                   and other_linters, which installs the tools for Go, Java and JavaScript
 set -u
 root=$(cd "$(dirname "$0")/.." && pwd)
 # shellcheck source=clients/lib.sh
 . "$root/tests/clients/lib.sh"
-[ $# -gt 0 ] || set -- readme parts steps lanes install select simulate unit words fuzz seccomp lint
+[ $# -gt 0 ] || set -- api environment readme parts steps lanes install select simulate unit words fuzz seccomp lint
 need python3 python3
 need pgrep procps
 need systemd-analyze systemd
@@ -36,6 +36,59 @@ program() {
     chmod +x "$1"
 }
 
+# describe_api NAME CODE: rustdoc's JSON of a crate with this code, in the directory NAME.
+describe_api() {
+    RUSTC_BOOTSTRAP=1 rustdoc - --edition 2021 --crate-name chronik_x -o "$1" -Zunstable-options --output-format json \
+        --document-hidden-items --cap-lints allow <<<"$2"
+}
+
+part_api() {
+    local new compare=(python3 -B "$root/tests/public-api/compare.py" first tree)
+    local first='pub enum Command { A } #[doc(hidden)] pub fn old() {}'
+    local hidden='#[doc(hidden)] pub enum Inner { A } pub struct Own(u8); impl Own { #[doc(hidden)] pub fn inner() {} }'
+    describe_api first "$first"
+    for new in '#[non_exhaustive] pub enum New { Base(Command), B }' "$hidden" '#[doc(hidden)] pub mod a { pub enum New {} }' \
+        'mod a { pub enum New {} } #[doc(hidden)] pub use a::New;' 'mod a { #[doc(hidden)] pub enum New {} } pub use a::New;' \
+        'pub(crate) enum New {}' 'pub struct New { pub a: u8, b: u8 }' 'pub use Command as Renamed;'; do
+        check "the API check accepts: $new"
+        describe_api tree "$first $new"
+        run "${compare[@]}"
+    done
+    for new in 'pub enum New { A }' 'pub struct New { pub a: u8 }' 'pub struct New(pub u8);' 'mod a { pub enum New {} } pub use a::*;'; do
+        check "the API check rejects: $new"
+        describe_api tree "$first $new"
+        fails "${compare[@]}"
+        prints 'chronik_x::New: is new and exhaustive'
+    done
+    check "the API check rejects a further variant, and protects the hidden items of the first release"
+    describe_api tree 'pub enum Command { A, B }'
+    fails "${compare[@]}"
+    prints 'Command variants: changed'
+    prints 'old: is missing'
+    check "the API check protects only what a later release offers"
+    describe_api later "$first $hidden pub fn offered() {}"
+    describe_api tree "$first pub struct Own(u8); pub fn offered() {}"
+    run "${compare[@]}" later
+    describe_api tree "$first pub struct Own(u8); #[doc(hidden)] pub fn offered() {}"
+    fails "${compare[@]}" later
+    prints 'offered: is missing'
+}
+
+part_environment() {
+    local caller=(env -u TESTS_OWN_ENVIRONMENT KAFKA_LIB=a CHRONIK_NODE_ID=7 CHRONIK_TEST_CACHE="$cache")
+    check "a shell script passes on only the variables of the tests, and its own"
+    run "${caller[@]}" bash -c ". '$root/tests/clients/install.sh'; CHRONIK_RACK=own bash -c '. \"\$0\"; env' '$root/tests/environment.sh'"
+    lacks 'KAFKA_LIB'
+    lacks 'CHRONIK_NODE_ID'
+    prints 'CHRONIK_TEST_CACHE'
+    prints 'CHRONIK_RACK=own'
+    check "so does a Python script"
+    run "${caller[@]}" PYTHONPATH="$root/tests" python3 -B -c 'import launcher, os; os.system("env")'
+    lacks 'KAFKA_LIB'
+    lacks 'CHRONIK_NODE_ID'
+    prints 'CHRONIK_TEST_CACHE'
+}
+
 part_readme() {
     local command
     check "the step 'tests' of .ci/run is the README's test command"
@@ -57,7 +110,7 @@ simulation sim-founding sim-mutations sim-broker sim-cluster sim-distant sim-ope
 simulation sim-long fuzzers-build fuzzers
 clients clients exactly-once differential differential-faults restarts security stores issuer console links schemas
 faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
-release last-release upgrade upgrade-0-2 upgrade-levels deploy monitoring outages benches measure measure-kafka measure-compare advisories
+release last-release upgrade upgrade-0-3 upgrade-0-2 upgrade-levels deploy monitoring outages benches measure measure-kafka measure-compare advisories
 release release-build release-readme release-kills without-registry oldest-rust rustdoc public-api
 soak sim-large sim-day
 END
@@ -174,7 +227,7 @@ END
 }
 
 part_install() {
-    copy tests/clients/install.sh
+    copy tests/clients/install.sh tests/environment.sh
     program bin/apt-get <<<'mkdir busy && sleep 0.3 && rmdir busy'
     program bin/python3 <<<'exit 0'
     program cache/tools/bin/pip <<<'sleep 0.3'
@@ -276,7 +329,7 @@ part_unit() {
 
 part_words() {
     local suite
-    copy tests/clients/{lib,install}.sh
+    copy tests/clients/{lib,install}.sh tests/environment.sh
     check "a suite of tests/clients/lib.sh passes with a refusal"
     run bash -c '. tests/clients/lib.sh; check a; fails false; lacks b; summary suite'
     check "it fails with a crash, a missing program, a wrong pattern, a failure outside of a check, or no check"
@@ -289,7 +342,7 @@ part_words() {
 part_fuzz() {
     local fuzzer
     fuzzer=fuzz/target/$(rustc -vV | sed -n 's/^host: //p')/release/only
-    copy fuzz/run.sh tests/clients/install.sh
+    copy fuzz/run.sh tests/clients/install.sh tests/environment.sh
     mkdir tests/decoders
     echo '    ("only", only),' >tests/decoders/entries.rs
     program bin/cargo <<<'echo only'
@@ -323,7 +376,7 @@ for number in range(424, 429):
 
 # A tree with nothing to check.
 lint_tree() {
-    copy .ci/lint tests/clients/{lib,install}.sh
+    copy .ci/lint tests/clients/{lib,install}.sh tests/environment.sh
     printf '%s\n' .ci/lint tests/clients/{lib,install}.sh >.ci/lint-exempt.txt
 }
 

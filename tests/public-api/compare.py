@@ -1,7 +1,8 @@
-"""Prints what a release offered and the tree lacks or has changed, and fails if there is any.
+"""Prints what a release offered and the tree lacks or has changed, and the new types that cannot grow. Fails if there is any.
 
-    python3 compare.py RELEASE_JSON_DIRECTORY TREE_JSON_DIRECTORY
+    python3 compare.py RELEASE_JSON_DIRECTORY TREE_JSON_DIRECTORY [LATER_RELEASE_JSON_DIRECTORY]
 
+The hidden items of the first release are protected too, and those of the later one are not.
 Each public item becomes a set of facts, and every fact of the release must still hold.
 """
 
@@ -153,7 +154,7 @@ class Describer:
                 numbers, has_private = [], False
         yield from self.members(".", numbers)
         # A further field breaks literals and patterns.
-        if not has_private and "non_exhaustive" not in self.item.json["attrs"]:
+        if not has_private and len(self.item.children(numbers)) == len(numbers) and "non_exhaustive" not in self.item.json["attrs"]:
             yield " fields", names(self.item.children(numbers))
 
     def text(self, node: Json) -> str:
@@ -225,12 +226,27 @@ def breaks(release: Workspace, tree: Workspace) -> Facts:
                     yield path + member, "is missing" if now is None else f"changed\n    was: {fact}\n    now: {now}"
 
 
-def main(release_directory: str, tree_directory: str) -> int:
-    release, tree = Workspace(Path(release_directory)), Workspace(Path(tree_directory))
-    if not release.paths:
-        sys.exit(f"error: {release_directory} describes no public item: remove it, and run the check again")
-    problems = [f"{name}: {problem}" for name, problem in dict(breaks(release, tree)).items()]
-    print(*problems, f"public API: {len(release.paths)} released paths, {len(problems)} problems", sep="\n")
+def closed_types(tree: Workspace, releases: list[Workspace]) -> Facts:
+    """The types that no release offers, and whose variants or fields a program could list."""
+    released = {item for name, item in tree.paths.items() if any(name in release.paths for release in releases)}
+    new = {item: path for (_, path), item in sorted(tree.paths.items(), reverse=True) if item.json and item not in released}
+    for item, path in new.items():
+        if item.kind in ("enum", "struct") and {" variants", " fields"} & dict(Describer(tree, item, {}).facts()).keys():
+            yield path, "is new and exhaustive: mark it #[non_exhaustive] or #[doc(hidden)], or make it pub(crate)"
+
+
+def main(release_directory: str, tree_directory: str, later_directory: str | None = None) -> int:
+    releases = [Workspace(Path(release_directory))]
+    offered = Workspace(Path(tree_directory), with_hidden=False)
+    found = dict(breaks(releases[0], Workspace(Path(tree_directory))))
+    if later_directory:
+        releases.append(Workspace(Path(later_directory), with_hidden=False))
+        found |= dict(breaks(releases[1], offered))
+    if not all(release.paths for release in releases):
+        sys.exit("error: a release's directory describes no public item: remove it, and run the check again")
+    found |= dict(closed_types(offered, releases))
+    problems = [f"{name}: {problem}" for name, problem in found.items()]
+    print(*problems, f"public API: {len(releases[0].paths)} released paths, {len(problems)} problems", sep="\n")
     return 1 if problems else 0
 
 

@@ -17,8 +17,9 @@ NAMESPACES = {"function": "value", "constant": "value", "static": "value", "macr
 
 
 class Crate:
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, with_hidden: bool) -> None:
         self.json: Json = json.loads(file.read_text())
+        self.with_hidden = with_hidden
 
     def item(self, number: int) -> "Item":
         return Item(self, str(number))
@@ -47,13 +48,18 @@ class Item:
         """The path of the definition, which may lead through private modules."""
         return "::".join(self.crate.json["paths"][self.number]["path"])
 
+    @property
+    def is_omitted(self) -> bool:
+        """Whether it has #[doc(hidden)], in a workspace that is read without such items."""
+        return not self.crate.with_hidden and bool(self.json) and {"other": "#[doc(hidden)]"} in self.json["attrs"]
+
     def children(self, numbers: list[int]) -> list["Item"]:
-        return [child for child in map(self.crate.item, numbers) if child.json]
+        return [child for child in map(self.crate.item, numbers) if child.json and not child.is_omitted]
 
 
 class Workspace:
-    def __init__(self, directory: Path) -> None:
-        crates = [Crate(file) for file in sorted(directory.glob("*.json"))]
+    def __init__(self, directory: Path, with_hidden: bool = True) -> None:
+        crates = [Crate(file, with_hidden) for file in sorted(directory.glob("*.json"))]
         items = (
             Item(crate, number) for crate in crates for number, path in crate.json["paths"].items() if path["crate_id"] == 0
         )
@@ -61,7 +67,8 @@ class Workspace:
         self.paths: dict[Name, Item] = {}
         for crate in crates:
             root = crate.item(crate.json["root"])
-            self.paths.update(self.walk(root.definition, [root]))
+            if not root.is_omitted:
+                self.paths.update(self.walk(root.definition, [root]))
 
     def resolve(self, item: Item) -> Item:
         return item if item.json else self.definitions.get((item.kind, item.definition), item)
@@ -81,6 +88,8 @@ class Workspace:
             name, item = child.json["name"], child
             if child.kind == "use":
                 name, item = child.inner["name"], self.resolve(child.crate.item(child.inner["id"]))
+                if item.is_omitted:
+                    continue
                 if child.inner["is_glob"]:
                     if item not in importers:
                         globbed |= self.exports(item, [*importers, module])
