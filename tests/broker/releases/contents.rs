@@ -127,7 +127,12 @@ fn partition(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
     let offset_at = |timestamp| offset_at(nodes, topic, number, timestamp);
     let (start, end) = (offset_at(-2), offset_at(-1));
     let mut lines = vec![format!("offsets {topic} {number} {start} {end}")];
-    let (batches, aborted) = read(nodes, topic, number, start, end);
+    let request = requests::list_offsets(topic, &[number], -1).with_isolation_level(1);
+    let stable = requests::listed(&nodes.ask(7, &request, |it| requests::listed(it).0)).1;
+    if stable < end {
+        lines.push(format!("open transaction {topic} {number} {stable}"));
+    }
+    let (batches, aborted) = read(nodes, topic, number, start, stable);
     lines.extend(producers(nodes, topic, number));
     if topic == COMPACTED {
         lines.extend(newest(&batches).iter().map(|(key, it)| format!("key {topic} {key} {it}")));

@@ -11,7 +11,7 @@ use kafka_protocol::messages::MetadataRequest;
 use super::levels::{admin_command, cluster_command};
 use super::nodes::{message, Nodes};
 use super::setup::Setup;
-use super::{files_below, workload};
+use super::{files_below, has_holes, workload};
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::{eventually, running};
@@ -24,7 +24,10 @@ pub fn break_and_heal(cluster: &mut Cluster, setup: &Setup, program: &Path) {
         eprintln!("{line}: {said}");
         is_done
     };
-    assert!(succeeds("topic create recovered --partitions=3 --replication-factor=2"));
+    // With a spare, no partition would need the recovery.
+    let no_spare = if has_holes(&setup.release) { " --config=spare.replica=false" } else { "" };
+    let create = format!("topic create recovered --partitions=3 --replication-factor=2{no_spare}");
+    assert!(succeeds(&create));
     let produce = |number| _ = workload::send(&nodes, "recovered", number, workload::plain(1, 100));
     (0..3).for_each(produce);
     wait_until_healed(cluster);

@@ -64,7 +64,7 @@ impl Source {
     }
 }
 
-/// Leaves a mirror in each state that lasts, except `diverged`.
+/// Leaves a mirror in each state that lasts, except those of `mirrors.rs`.
 pub fn store(setup: &Setup, nodes: &Nodes, source: &Source) {
     source.connect(setup);
     create(&source.nodes, "vanished", 1, &[]);
@@ -136,11 +136,11 @@ pub fn wait_for_reports(nodes: &Nodes) {
     eventually("the link has a group", || status(nodes)[0]["groups"][0].is_object());
 }
 
-fn link(nodes: &Nodes, line: &str) {
+pub fn link(nodes: &Nodes, line: &str) {
     succeed(&nodes.address(), &Vec::from_iter(["link"].into_iter().chain(line.split(' '))));
 }
 
-fn status(nodes: &Nodes) -> Vec<Value> {
+pub fn status(nodes: &Nodes) -> Vec<Value> {
     let mut body = String::new();
     eventually("the controller describes the links", || {
         let response = get(nodes.0[0], "/links/status");
@@ -151,7 +151,7 @@ fn status(nodes: &Nodes) -> Vec<Value> {
 }
 
 /// The states are in the order of links and topics.
-fn wait_for_states(nodes: &Nodes, states: &str) {
+pub fn wait_for_states(nodes: &Nodes, states: &str) {
     eventually(states, || {
         let links = status(nodes);
         let mirrors = links.iter().flat_map(|link| link["mirrors"].as_array().unwrap());
@@ -159,7 +159,7 @@ fn wait_for_states(nodes: &Nodes, states: &str) {
     });
 }
 
-fn wait_for_end(nodes: &Nodes, topic: &str, end: i64) {
+pub fn wait_for_end(nodes: &Nodes, topic: &str, end: i64) {
     eventually(&format!("{topic} is copied"), || contents::offset_at(nodes, topic, 0, -1) == end);
 }
 

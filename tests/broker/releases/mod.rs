@@ -6,8 +6,11 @@
 mod api;
 mod contents;
 mod healing;
+mod history;
+mod level_9;
 mod levels;
 mod links;
+mod mirrors;
 mod nodes;
 mod offline;
 mod outputs;
@@ -40,6 +43,8 @@ const BEFORE_LEVELS: &str = "26be897";
 const WITH_LEVELS: &str = "71c90a5";
 /// The first release with share groups, streams groups, links and a schema registry.
 const WITH_LINKS: &str = "7519e5a";
+/// The first release with holes in segments, spare replicas, write caching and the notes of links.
+const WITH_HOLES: &str = "37d7be3";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
 
 /// The endings that are opened. A killed node has both segments and a WAL to recover.
@@ -57,6 +62,11 @@ fn has_links(release: &str) -> bool {
     has_levels(release) && release != WITH_LEVELS
 }
 
+/// Whether this is [`WITH_HOLES`] or a later release.
+fn has_holes(release: &str) -> bool {
+    has_links(release) && release != WITH_LINKS
+}
+
 fn folder_of(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(release)
 }
@@ -65,7 +75,7 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS]
+    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES]
         .iter()
         .all(|known| names.iter().any(|name| name == known)));
     names

@@ -44,6 +44,7 @@ schema delete created --yes
 link status
 link create paused --topics=frozen|refused --dry-run
 link copy-access live.properties --dry-run
+link acknowledge live
 link promote paused --force
 link resume paused
 link pause live

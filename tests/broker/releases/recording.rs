@@ -9,7 +9,7 @@ use super::links::Source;
 use super::nodes::Nodes;
 use super::setup::Setup;
 use super::{contents, files_below, folder_of, has_levels, has_links, healing, offline};
-use super::{surface, tiered, workload, ENDINGS, FIRST};
+use super::{has_holes, level_9, mirrors, surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::{eventually, output, running, Broker};
 
@@ -24,25 +24,41 @@ pub fn given() -> (String, PathBuf) {
 fn record() {
     let (release, program) = given();
     std::fs::create_dir_all(folder_of(&release)).unwrap();
-    let mut surface = BTreeSet::new();
-    let source = has_links(&release).then(|| Source::create(running(&program)));
+    // An archive that exists is evidence, and is never recorded again.
+    let lacks = |name: &str| !folder_of(&release).join(format!("{name}.txt")).exists();
+    if lacks("surface") {
+        record_basics(&release, &program);
+    }
+    if has_links(&release) && lacks("mirrors") {
+        mirrors::record(&release, &program);
+    }
     for ending in ENDINGS {
-        if has_levels(&release) {
-            tiered::record(&release, &program, ending, source.as_ref());
+        if has_holes(&release) && lacks(&format!("level-9-{ending}")) {
+            level_9::record(&release, &program, ending);
         }
-        surface.extend(record_node(&release, &program, ending, source.as_ref()));
+    }
+}
+
+fn record_basics(release: &str, program: &Path) {
+    let mut surface = BTreeSet::new();
+    let source = has_links(release).then(|| Source::create(running(program)));
+    for ending in ENDINGS {
+        if has_levels(release) {
+            tiered::record(release, program, ending, source.as_ref());
+        }
+        surface.extend(record_node(release, program, ending, source.as_ref()));
         if release != FIRST {
-            surface.extend(record_cluster(&release, &program, ending, source.as_ref()));
+            surface.extend(record_cluster(release, program, ending, source.as_ref()));
         }
     }
     if let Some(source) = source {
-        source.archive(&release);
-        offline::record(&release, &program);
+        source.archive(release);
+        offline::record(release, program);
     }
-    if has_levels(&release) {
-        surface.extend(surface::of_tiered_archive(&release, &program));
+    if has_levels(release) {
+        surface.extend(surface::of_tiered_archive(release, program));
     }
-    store(&release, "surface", &surface.into_iter().map(|line| line + "\n").collect::<String>());
+    store(release, "surface", &surface.into_iter().map(|line| line + "\n").collect::<String>());
 }
 
 fn record_node(
@@ -131,7 +147,7 @@ fn record_cluster(
     metrics
 }
 
-fn is_compacted(folder: &Path) -> bool {
+pub fn is_compacted(folder: &Path) -> bool {
     files_below(folder).iter().any(|file| file.ends_with("compaction"))
 }
 

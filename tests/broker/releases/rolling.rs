@@ -1,9 +1,11 @@
 //! A cluster of an earlier release is upgraded node by node under load, for `tests/releases/upgrade`.
 //!
-//! If this build has a higher format level, the raise must wait for all nodes, and then keep the
-//! release out. Otherwise there is nothing to raise, and a node can still go back at the end.
+//! All nodes then go back to the release, and forward again. If this build has a higher format level,
+//! the raise must wait for all nodes. At the end, the newest release that lacks the level is refused.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -14,10 +16,11 @@ use super::links::Source;
 use super::nodes::Nodes;
 use super::recording::given;
 use super::setup::Setup;
-use super::{contents, has_levels, has_links, queues, schemas, workload};
+use super::{contents, files_below, has_holes, has_levels, has_links, history, level_9};
+use super::{queues, schemas, workload};
 use crate::cluster::{judge, tell, Cluster, TOPIC};
 use crate::load::Load;
-use crate::support::{eventually, running, Host};
+use crate::support::{eventually, running, Broker, Host};
 
 const PARTITIONS: usize = 6;
 
@@ -56,9 +59,13 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
         }
         source.iter().for_each(|source| workload::level_8(&setup, &nodes, source));
         replace(&mut cluster, &load, 3, new());
+        if has_holes(&release) {
+            level_9::store(&nodes);
+            workload::alter(&nodes, 4, "", "wal.keep.files", "always");
+        }
         workload::end(&nodes);
-        replace(&mut cluster, &load, 2, old());
-        replace(&mut cluster, &load, 2, new());
+        (1..=3).for_each(|node| replace(&mut cluster, &load, node, old()));
+        (1..=3).for_each(|node| replace(&mut cluster, &load, node, new()));
         eventually("it is raised", || cluster_command(&first, &["upgrade"]).0);
         load.wait_for_acknowledged(500);
     });
@@ -72,12 +79,8 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     });
     let node = cluster.node(3);
     node.terminate();
-    node.move_to(old());
-    if has_new_level {
-        assert_eq!(node.try_restart().and_then(|ended| ended.code()), Some(4));
-        node.wait_for_line("written by a newer version of Chronik");
-        node.move_to(new());
-    }
+    assert_refused_by_older_release(node);
+    node.move_to(if has_new_level { new() } else { old() });
     node.restart();
     contents::assert_same(
         &before,
@@ -88,6 +91,26 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
         queues::go_on(&nodes);
         schemas::go_on(&setup);
     }
+}
+
+/// The release says why it does not start, and changes no file.
+fn assert_refused_by_older_release(node: &mut Broker) {
+    let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases/build");
+    let built =
+        Command::new(build).arg(history::newest_below(FORMAT_LEVEL).commit).output().unwrap();
+    assert!(built.status.success(), "{built:?}");
+    let data = node.data_dir();
+    let checksums = || {
+        let files = files_below(&data).into_iter().filter(|file| !file.ends_with("lock"));
+        BTreeMap::from_iter(
+            files.map(|file| (file.clone(), crc32c::crc32c(&std::fs::read(file).unwrap()))),
+        )
+    };
+    let before = checksums();
+    node.move_to(running(Path::new(String::from_utf8(built.stdout).unwrap().trim())));
+    assert_eq!(node.try_restart().and_then(|ended| ended.code()), Some(4));
+    node.wait_for_line("written by a newer version of Chronik");
+    assert_eq!(checksums(), before);
 }
 
 /// Restarts a node with another binary, as the manual says.

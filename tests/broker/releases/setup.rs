@@ -21,7 +21,7 @@ pub const FLAGS: [&str; 8] = [
     "--shards=2",
 ];
 /// For releases with clusters.
-const LATER_FLAGS: [&str; 6] = [
+pub const LATER_FLAGS: [&str; 6] = [
     "--transaction-state-log-num-partitions=2",
     "--transactional-id-expiration-ms=2147483647",
     "--log-cleaner-backoff-ms=100",

@@ -97,6 +97,15 @@ pub fn records(nodes: &Nodes, first: i64) {
 
 /// What came with release 26be897.
 pub fn later_features(nodes: &Nodes) {
+    compacted(nodes);
+    transactions(nodes);
+    let join = requests::subscribe("consumer", "member", "orders");
+    let epoch = nodes.ask(1, &join, |it| it.error_code).member_epoch;
+    commit(nodes, "consumer", Some(("member".to_owned(), epoch)), 9);
+    secure(nodes);
+}
+
+pub fn compacted(nodes: &Nodes) {
     create(
         nodes,
         COMPACTED,
@@ -113,12 +122,11 @@ pub fn later_features(nodes: &Nodes) {
             BatchBuilder::new().record(BEGIN_MS, Some(key.as_bytes()), value),
         );
     }
+}
+
+pub fn transactions(nodes: &Nodes) {
     create(nodes, "transactions", 1, &[]);
-    [true, false, true, false].into_iter().for_each(|commits| transact(nodes, commits));
-    let join = requests::subscribe("consumer", "member", "orders");
-    let epoch = nodes.ask(1, &join, |it| it.error_code).member_epoch;
-    commit(nodes, "consumer", Some(("member".to_owned(), epoch)), 9);
-    secure(nodes);
+    [true, false, true, false].into_iter().for_each(|commits| transact(nodes, Some(commits)));
 }
 
 /// What came with format level 5.
@@ -181,7 +189,8 @@ fn secure(nodes: &Nodes) {
     });
 }
 
-fn transact(nodes: &Nodes, commits: bool) {
+/// Without a decision, the transaction stays open.
+pub fn transact(nodes: &Nodes, commits: Option<bool>) {
     let (id, epoch) = producer_id(nodes, Some(TRANSACTIONAL_ID));
     let producer = (TRANSACTIONAL_ID, ProducerId(id), epoch);
     let add = requests::add_partitions(producer, "transactions", &[0]);
@@ -190,6 +199,7 @@ fn transact(nodes: &Nodes, commits: bool) {
     });
     let batch = plain(epoch.into(), 3000).producer(id, epoch, 0).transactional();
     let offset = produce(nodes, "transactions", 0, batch.build().unwrap().bytes);
+    let Some(commits) = commits else { return };
     nodes.ask(3, &requests::end_transaction(producer, commits), |it| it.error_code);
     // Until the marker is there.
     contents::read(nodes, "transactions", 0, offset, offset + 2);

@@ -1,0 +1,119 @@
+//! The releases and their format levels, and the tables of the upgrade guide that follow from them.
+//!
+//! `UPDATE_GOLDEN=1 cargo test --test broker history::` rewrites those tables.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use shards::metadata::{enabled_between, FORMAT_LEVEL};
+
+use super::{releases, unpack, BEFORE_LEVELS, FIRST, WITH_HOLES, WITH_LEVELS, WITH_LINKS};
+
+pub struct Release {
+    pub commit: &'static str,
+    name: &'static str,
+    /// The highest format level that it supports.
+    pub level: u16,
+    /// What else a rollback to it needs.
+    condition: &'static str,
+}
+
+/// The releases that have clusters, oldest first.
+const RELEASES: [Release; 4] = [
+    Release {
+        commit: BEFORE_LEVELS,
+        name: "0.1.0 (December)",
+        level: 0,
+        condition: " Follow [its steps](#from-010-december).",
+    },
+    Release {
+        commit: WITH_LEVELS,
+        name: "0.2.0",
+        level: 5,
+        condition: " No data directory is [offline](recovery.md#one-of-several-disks-fails).",
+    },
+    Release { commit: WITH_LINKS, name: "0.3.0", level: 8, condition: "" },
+    Release { commit: WITH_HOLES, name: "0.4.0", level: 9, condition: "" },
+];
+
+/// The pages that describe each level, from level 1 on.
+const DETAILS: [&str; FORMAT_LEVEL as usize] = [
+    "",
+    "[Recovery](recovery.md)",
+    "[Metadata quorum](clusters.md#metadata-quorum), [shards](installing.md#processor), [multiple disks](installing.md#multiple-disks-jbod)",
+    "[Backup](backup.md)",
+    "[Leader placement](datacentres.md#leader-placement)",
+    "[Prefix ownership](backup.md#prefix-ownership)",
+    "[Queues](queues.md)",
+    "[Links](links.md)",
+    "[Kept WAL files](durability.md#kept-wal-files)",
+];
+
+/// The newest release that cannot open a cluster of this level.
+pub fn newest_below(level: u16) -> &'static Release {
+    RELEASES.iter().rfind(|release| release.level < level).unwrap()
+}
+
+#[test]
+fn every_release_is_listed_with_the_level_that_it_has_stored() {
+    let mut recorded = releases();
+    recorded.retain(|commit| commit != FIRST);
+    assert_eq!(recorded.len(), RELEASES.len(), "{recorded:?}");
+    for release in &RELEASES {
+        let unpacked = unpack(release.commit, "node-killed");
+        let node = std::fs::read_to_string(unpacked.path().join("data/node")).unwrap();
+        let stored = node.lines().find_map(|line| line.strip_prefix("format_level = "));
+        assert_eq!(stored.unwrap_or("0"), release.level.to_string(), "{}", release.name);
+    }
+}
+
+#[test]
+fn the_upgrade_guide_has_the_levels_and_the_conditions_of_a_rollback() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/upgrading.md");
+    let page = std::fs::read_to_string(&path).unwrap();
+    let expected = replace(&replace(&page, "rollback", &rollbacks()), "levels", &levels());
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        return std::fs::write(path, expected).unwrap();
+    }
+    let hint = "run `UPDATE_GOLDEN=1 cargo test --test broker history::`";
+    assert!(page == expected, "docs/upgrading.md is out of date: {hint}");
+}
+
+fn replace(page: &str, part: &str, text: &str) -> String {
+    let begin = format!("<!-- generated: {part} -->\n");
+    let (before, rest) = page.split_once(&begin).expect(&begin);
+    let end = rest.find("<!-- end -->").expect("each generated part has an end");
+    format!("{before}{begin}\n{text}\n{}", &rest[end..])
+}
+
+fn rollbacks() -> String {
+    let mut text = format!(
+        "`cluster upgrade` raises a cluster to format level {FORMAT_LEVEL}, and a new cluster starts there. \
+         **That ends a rollback to {} and all earlier releases for good.**\n\n\
+         | rollback to | condition |\n|---|---|\n",
+        newest_below(FORMAT_LEVEL).name
+    );
+    for Release { name, level, condition, .. } in RELEASES.iter().rev() {
+        let limit = match *level {
+            FORMAT_LEVEL => {
+                format!("It supports every format level of this version, up to {level}.")
+            }
+            0 => "The format level is still 0.".to_owned(),
+            _ => format!("The format level is at most {level}."),
+        };
+        writeln!(text, "| {name} | {limit}{condition} |").unwrap();
+    }
+    text + "| 0.1.0 (November) | You restore a copy of the data directory from before the [migration](#from-010-november). |\n"
+}
+
+fn levels() -> String {
+    let mut text = "| level | since | effect | see |\n|---|---|---|---|\n".to_owned();
+    let baseline = ((0, "The baseline formats."), "");
+    let later = enabled_between(0, FORMAT_LEVEL).zip(DETAILS);
+    for ((level, effect), details) in std::iter::once(baseline).chain(later) {
+        let first = RELEASES.iter().find(|release| release.level >= level);
+        let since = first.map_or(env!("CARGO_PKG_VERSION"), |release| release.name);
+        writeln!(text, "| {level} | {since} | {effect} | {details} |").unwrap();
+    }
+    text
+}
