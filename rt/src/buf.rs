@@ -121,6 +121,24 @@ impl Buf {
         Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
     }
 
+    /// Whether the whole allocation may be overwritten: no other buffer or `Bytes` shares it, and no
+    /// socket has ever got a reference to its pages.
+    #[doc(hidden)]
+    pub fn is_reclaimable(&mut self) -> bool {
+        Arc::get_mut(&mut self.memory)
+            .is_some_and(|memory| !matches!(memory, Memory::Huge(block) if block.is_lent()))
+    }
+
+    /// The whole allocation as an empty buffer, if it [may be overwritten](Self::is_reclaimable).
+    #[doc(hidden)]
+    pub fn reclaim(mut self) -> Option<Buf> {
+        let capacity = match &*self.memory {
+            Memory::Heap(heap) => heap.layout.size(),
+            Memory::Huge(block) => block.bytes(),
+        };
+        self.is_reclaimable().then(|| Buf { start: 0, capacity, len: 0, initialised: 0, ..self })
+    }
+
     /// Makes the kernel allocate the pages that were never written.
     pub fn faulted_in(self) -> Buf {
         for at in (self.initialised..self.capacity).step_by(BLOCK_BYTES) {
@@ -260,6 +278,18 @@ mod tests {
         drop(first);
         assert_eq!(second.split_off_unused().capacity(), 0);
         assert_eq!(second[..], [2; BLOCK_BYTES]);
+    }
+
+    #[test]
+    fn memory_is_reclaimed_only_from_its_last_user() {
+        for is_shared in [true, false] {
+            let mut slab = Buf::allocate(3 * BLOCK_BYTES);
+            let mut part = slab.split_to(1);
+            part.extend_from_slice(b"read later");
+            let _reader = is_shared.then(move || part.freeze());
+            let capacity = slab.reclaim().map(|whole| whole.capacity());
+            assert_eq!(capacity, (!is_shared).then_some(3 * BLOCK_BYTES));
+        }
     }
 
     #[test]

@@ -71,6 +71,15 @@ impl Block {
         }
         Some(Block { data, size })
     }
+
+    pub(crate) fn bytes(&self) -> usize {
+        SIZES[self.size]
+    }
+
+    pub(crate) fn is_lent(&self) -> bool {
+        let address = self.data.addr().get();
+        entry(address).load(SeqCst) == address | LENT
+    }
 }
 
 impl Drop for Block {

@@ -51,6 +51,16 @@ impl Pool {
         Pool::new(threads_max, Box::new(move || cpus::allow(&everywhere)))
     }
 
+    /// The same, but its threads run only on CPUs that have nothing else to do.
+    pub(crate) fn idle(threads_max: usize) -> Pool {
+        let everywhere = cpus::allowed();
+        let begin = move || {
+            cpus::allow(&everywhere);
+            cpus::run_last();
+        };
+        Pool::new(threads_max, Box::new(begin))
+    }
+
     /// Starts `work` at once. The future resolves to its result.
     pub(crate) fn run<T: Send + 'static>(
         &self,

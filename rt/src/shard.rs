@@ -208,6 +208,18 @@ impl Shard {
         }
     }
 
+    /// As [`Self::blocking`], at the lowest priority. On a busy host, the closure can take seconds.
+    #[doc(hidden)]
+    pub async fn when_idle<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, BlockingError> {
+        match &self.0.backend {
+            Backend::Uring(host) => host.when_idle(work).await,
+            Backend::Sim(host) => host.blocking(work).await,
+        }
+    }
+
     /// How this shard reaches the kernel; `None` in the simulator.
     pub fn io_backend(&self) -> Option<crate::IoBackend> {
         match &self.0.backend {

@@ -5,6 +5,7 @@
 
 mod bombs;
 mod budgets;
+mod cache;
 mod cli;
 mod clients;
 mod cluster;

@@ -28,3 +28,10 @@ pub(crate) fn allow(cpus: &[usize]) {
     // SAFETY: `set` is valid for its size; 0 means this thread.
     unsafe { libc::sched_setaffinity(0, std::mem::size_of::<libc::cpu_set_t>(), &set) };
 }
+
+/// Gives this thread the lowest priority, so that any other thread preempts it at once.
+pub(crate) fn run_last() {
+    // If a seccomp profile refuses this, the thread keeps its priority.
+    // SAFETY: all-zero is a valid value of this plain structure; 0 means this thread.
+    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) };
+}

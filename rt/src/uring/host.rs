@@ -69,6 +69,13 @@ impl Host {
         self.node.pool.run(work)
     }
 
+    pub(crate) fn when_idle<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, BlockingError>> {
+        self.node.idle.run(work)
+    }
+
     /// Blocking work with an I/O result.
     pub(super) async fn io<T: Send + 'static>(
         &self,

@@ -99,6 +99,8 @@ pub(crate) struct Node {
     pub(crate) pool: Pool,
     /// For host names: a resolver that does not answer must not delay work on files.
     pub(crate) names: Pool,
+    /// For work that must not take CPU time from any other thread.
+    pub(crate) idle: Pool,
     stop: AtomicBool,
     remotes: Mutex<Vec<Arc<Remote>>>,
     failure: Mutex<Option<LaunchError>>,
@@ -218,6 +220,7 @@ fn prepare(
     let node = Arc::new(Node {
         pool: Pool::unbound(POOL_THREADS_MAX),
         names: Pool::unbound(NAMES_THREADS_MAX),
+        idle: Pool::idle(count.into()),
         stop: AtomicBool::new(false),
         remotes: Mutex::default(),
         failure: Mutex::default(),

@@ -111,13 +111,19 @@ mod tests {
     }
 
     #[test]
-    fn a_late_reader_gets_its_own_bytes_after_their_buffer_was_freed() {
+    fn a_late_reader_gets_its_own_bytes_after_their_buffer_was_freed_or_reused() {
         allow_zero_copy(true);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut reused = None;
         let stalled = [1, 2, 3].map(|byte| {
             let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             near.set_nonblocking(true).unwrap();
-            let parts = [filled(8 << 20, byte)];
+            // As the cache does, this takes the previous slab if it may.
+            let mut slab = reused.take().unwrap_or_else(|| Buf::allocate_bulk(8 << 20));
+            let mut part = slab.split_to(8 << 20);
+            part.set_len(8 << 20);
+            part.fill(byte);
+            let parts = [part.freeze()];
             let mut sent = 0;
             let error = loop {
                 match super::super::net::send_or_lend(near.as_raw_fd(), &parts) {
@@ -126,6 +132,8 @@ mod tests {
                 }
             };
             assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+            drop(parts);
+            reused = slab.reclaim();
             (listener.accept().unwrap().0, vec![byte; sent])
         });
         for (mut far, sent) in stalled {

@@ -159,7 +159,7 @@ impl Cache {
     pub(super) fn new(shard: &Shard, budget: CacheBudget) -> Cache {
         Cache {
             shard: shard.clone(),
-            slabs: Slabs::new(budget.clone()).into(),
+            slabs: Slabs::new(shard, budget.clone()).into(),
             budget,
             chunks: RefCell::default(),
             ahead_bytes: Cell::default(),
@@ -182,12 +182,10 @@ impl Cache {
         self.allocate(Queue::Main, capacity).0
     }
 
-    /// Frees what other shards or the host need, and the memory of deleted segments.
+    /// Frees what other shards or the host need, and memory that has long been unused.
     pub async fn trim(&self) {
         self.slabs.borrow_mut().free_empty();
-        loop {
-            let Some(slab) = self.slabs.borrow_mut().take_excess() else { return };
-            self.evict(slab);
+        while self.slabs.borrow_mut().free_excess(|slab| self.evict(slab)) {
             self.shard.yield_now().await;
         }
     }
@@ -251,8 +249,8 @@ impl Cache {
         chunk
     }
 
-    fn evict(&self, slab: Rc<Slab>) {
-        slab.keys.take().into_iter().for_each(|key| self.remove(key, &slab));
+    fn evict(&self, slab: &Rc<Slab>) {
+        slab.keys.take().into_iter().for_each(|key| self.remove(key, slab));
     }
 
     /// Removes a chunk of this slab. Another one may have taken its place.

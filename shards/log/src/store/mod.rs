@@ -11,4 +11,5 @@ pub(crate) mod holes;
 pub(crate) mod reader;
 pub(crate) mod slabs;
 pub(crate) mod spans;
+mod stock;
 mod switch;

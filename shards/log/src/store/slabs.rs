@@ -1,6 +1,6 @@
 //! The memory of the cache: slabs, from which buffers are cut, and the order of their eviction.
 //!
-//! A slab is freed as a whole, so the cache does not fragment, and can use huge pages. Slabs of
+//! A slab is evicted as a whole, so the cache does not fragment, and can use huge pages. Slabs of
 //! written bytes enter the *main* queue. Those of disk reads enter the *probation* queue, which
 //! gets an eighth of a full cache. From there they move to the main queue unless they were read
 //! exactly once, so a single scan evicts little.
@@ -13,10 +13,12 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
+use std::time::Duration;
 
-use rt::{Buf, Shard, BLOCK_BYTES};
+use rt::{Buf, Instant, Shard, BLOCK_BYTES};
 
 use super::files::FileKey;
+use super::stock::Stock;
 
 /// The size of new slabs, by the bytes that the shard must have first. Below these, each buffer
 /// is a slab, so that an idle node stays small.
@@ -25,6 +27,11 @@ const SLAB_SIZES: [(u64, usize); 2] = [(128 << 20, 8 << 20), (8 << 20, 2 << 20)]
 const SEARCHED_SLABS: usize = 256;
 /// The maximum number of slabs that one call of `free_empty` frees.
 const FREED_AT_ONCE: usize = 16;
+/// A growing cache prepares at most this much memory ahead, which is what a flush round takes.
+const AHEAD_MAX_BYTES: u64 = 64 << 20;
+/// If no memory is ready, a slab of this age is reused. Newer records stay, because a consumer that
+/// starts just after its producer expects them in memory.
+const REUSED_AFTER: Duration = Duration::from_secs(60);
 
 /// The memory for cached segment bytes, which all shards of a node share.
 ///
@@ -57,6 +64,19 @@ impl CacheBudget {
     pub fn used_bytes(&self) -> u64 {
         self.0.used_bytes.load(Relaxed)
     }
+
+    /// Below the limit, so that a busy shard can grow before an idle one has noticed.
+    pub(super) fn target_bytes(&self) -> u64 {
+        self.limit_bytes() / 16 * 15
+    }
+
+    pub(super) fn add_used(&self, bytes: u64) {
+        self.0.used_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    pub(super) fn remove_used(&self, bytes: u64) {
+        self.0.used_bytes.fetch_sub(bytes, Relaxed);
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -70,6 +90,7 @@ pub(super) struct Slab {
     rest: RefCell<Buf>,
     address: usize,
     bytes: u64,
+    created: Instant,
     /// Its queue's clock when it entered.
     entered: Cell<u64>,
     /// The segments and positions of the chunks that it has had.
@@ -78,6 +99,12 @@ pub(super) struct Slab {
 }
 
 impl Slab {
+    /// Whether it has one of the usual sizes, and its memory may be overwritten now.
+    fn is_reusable(&self) -> bool {
+        SLAB_SIZES.iter().any(|size| size.1 as u64 == self.bytes)
+            && self.rest.borrow_mut().is_reclaimable()
+    }
+
     fn was_scanned(&self) -> bool {
         let filled = self.bytes - self.rest.borrow().capacity() as u64;
         (filled / 2..filled + filled / 2).contains(&self.served_bytes.get())
@@ -90,22 +117,21 @@ pub(super) struct Slabs {
     queues: [VecDeque<Rc<Slab>>; 2],
     /// The slab from which each queue's next buffer is cut.
     open: [Option<Rc<Slab>>; 2],
-    /// All their chunks are gone.
+    /// All their chunks are gone, and their memory cannot be used again.
     empty: Vec<Rc<Slab>>,
-    /// The next slab of a growing cache. The task that prepares it holds a clone.
-    prepared: Rc<Cell<Option<Buf>>>,
+    stock: Rc<Stock>,
     /// Of `queues` and `empty`.
     bytes: u64,
 }
 
 impl Slabs {
-    pub fn new(budget: CacheBudget) -> Slabs {
-        let (queues, open, empty, prepared) = Default::default();
-        Slabs { budget, queues, open, empty, prepared, bytes: 0 }
+    pub fn new(shard: &Shard, budget: CacheBudget) -> Slabs {
+        let (queues, open, empty) = Default::default();
+        Slabs { stock: Stock::new(shard, budget.clone()), budget, queues, open, empty, bytes: 0 }
     }
 
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.stock.bytes()
     }
 
     /// An empty buffer and its slab. `evict` must drop the chunks of the slabs that make room.
@@ -114,63 +140,89 @@ impl Slabs {
         shard: &Shard,
         queue: Queue,
         capacity: usize,
-        evict: impl Fn(Rc<Slab>),
+        evict: impl Fn(&Rc<Slab>),
     ) -> (Buf, Rc<Slab>) {
         let open = self.open[queue as usize].clone();
         let slab = open.filter(|it| it.rest.borrow().capacity() >= capacity).unwrap_or_else(|| {
-            let size = SLAB_SIZES.iter().find(|(from, _)| self.bytes >= *from);
-            let bytes = capacity.max(size.map_or(1, |it| it.1)).next_multiple_of(BLOCK_BYTES);
-            let before = self.bytes;
-            self.make_room(bytes as u64, evict);
-            let is_growing = self.bytes == before && size.is_some_and(|it| it.1 == bytes);
-            let prepared = is_growing.then(|| self.take_prepared(shard, bytes)).flatten();
-            self.add(queue, prepared.unwrap_or_else(|| shard.bulk_buffer(bytes)))
+            let memory = self.find_memory(shard, capacity, evict);
+            self.add(queue, memory, shard.now())
         });
         let buf = slab.rest.borrow_mut().split_to(capacity);
         (buf, slab)
     }
 
-    /// Takes the memory that a thread has faulted in, and has it prepare the next. In a virtual
-    /// machine, the first access to a huge page can take 4 ms, in which the shard would stand still.
-    fn take_prepared(&self, shard: &Shard, bytes: usize) -> Option<Buf> {
-        let buf = self.prepared.take().filter(|buf| buf.capacity() == bytes);
-        if Rc::strong_count(&self.prepared) == 1 {
-            let prepared = self.prepared.clone();
-            let own = shard.clone();
-            let prepare = async move {
-                let buf = own.bulk_buffer(bytes);
-                prepared.set(own.blocking(|| buf.faulted_in()).await.ok());
-            };
-            shard.spawn(prepare).detach();
+    fn find_memory(&mut self, shard: &Shard, capacity: usize, evict: impl Fn(&Rc<Slab>)) -> Buf {
+        let usual = SLAB_SIZES.iter().find(|(from, _)| self.bytes() >= *from).map(|size| size.1);
+        let bytes = capacity.max(usual.unwrap_or(1)).next_multiple_of(BLOCK_BYTES);
+        // A larger stock is the memory of deleted segments, which goes before any record.
+        let has_surplus = self.stock.bytes() > self.ahead_bytes();
+        if let Some(memory) = has_surplus.then(|| self.stock.take(capacity)).flatten() {
+            return memory;
         }
-        buf
+        self.make_room(bytes as u64, &evict);
+        let is_old = |slab: &&Rc<Slab>| shard.now() >= slab.created + REUSED_AFTER;
+        let can_reuse = |slabs: &Slabs| {
+            let oldest = slabs.queues[Queue::Main as usize].front().filter(is_old);
+            usual == Some(SLAB_SIZES[0].1) && oldest.is_some()
+        };
+        if self.stock.bytes() == 0 && can_reuse(self) {
+            let oldest = self.queues[Queue::Main as usize].pop_front().expect("it is old");
+            self.recycle(oldest, &evict);
+        }
+        let memory = self.stock.take(capacity).unwrap_or_else(|| shard.bulk_buffer(bytes));
+        if let Some(slab_bytes) = usual {
+            if self.stock.bytes() == 0 && !can_reuse(self) {
+                self.stock.replenish(slab_bytes, 1, true);
+            }
+            self.stock.replenish(slab_bytes, self.ahead_bytes(), false);
+        }
+        memory
+    }
+
+    /// The stock that a growing cache should have.
+    fn ahead_bytes(&self) -> u64 {
+        AHEAD_MAX_BYTES.min(self.bytes / 2).min(self.budget.limit_bytes() / 32)
     }
 
     /// Evicts about `bytes` at most, so that the caller does not wait for the cache to shrink.
-    fn make_room(&mut self, bytes: u64, evict: impl Fn(Rc<Slab>)) {
+    fn make_room(&mut self, bytes: u64, evict: impl Fn(&Rc<Slab>)) {
         let goal = self.bytes.saturating_sub(bytes);
         while self.bytes > goal {
-            let slab = self.empty.pop().or_else(|| self.take_old(bytes)).or_else(|| {
+            if self.free_one_empty() {
+                continue;
+            }
+            let slab = self.take_old(bytes).or_else(|| {
                 // The older slabs are on shards that have not freed them yet.
                 let is_full = self.budget.used_bytes() + bytes > self.budget.limit_bytes();
                 self.queues.iter_mut().filter(|_| is_full).find_map(VecDeque::pop_front)
             });
             let Some(slab) = slab else { return };
-            evict(self.release(slab));
+            self.recycle(slab, &evict);
         }
     }
 
-    fn add(&mut self, queue: Queue, buf: Buf) -> Rc<Slab> {
+    /// Evicts a slab, and keeps its memory if no reader or socket can still refer to it.
+    fn recycle(&mut self, slab: Rc<Slab>, evict: impl Fn(&Rc<Slab>)) {
+        let slab = self.release(slab);
+        evict(&slab);
+        let slab = Rc::into_inner(slab).filter(|slab| slab.is_reusable());
+        if let Some(memory) = slab.and_then(|slab| slab.rest.into_inner().reclaim()) {
+            self.stock.add(memory);
+        }
+    }
+
+    fn add(&mut self, queue: Queue, buf: Buf, now: Instant) -> Rc<Slab> {
         let slab = Rc::new(Slab {
             address: buf.as_ptr().addr(),
             bytes: buf.capacity() as u64,
             rest: buf.into(),
+            created: now,
             entered: Cell::default(),
             keys: RefCell::default(),
             served_bytes: Cell::default(),
         });
         self.bytes += slab.bytes;
-        self.budget.0.used_bytes.fetch_add(slab.bytes, Relaxed);
+        self.budget.add_used(slab.bytes);
         self.enter(queue, slab.clone());
         self.open[queue as usize].insert(slab).clone()
     }
@@ -187,34 +239,45 @@ impl Slabs {
         newest.find(|it| (it.address..it.address + it.bytes as usize).contains(&address)).cloned()
     }
 
-    /// Frees some of the slabs whose segments were deleted.
+    /// Keeps the memory of slabs whose segments were deleted, and frees some of what is not needed.
     pub fn free_empty(&mut self) {
+        let mut empty = Vec::new();
         for queue in &mut self.queues {
             queue.retain(|slab| {
                 let is_empty = Rc::strong_count(slab) == 1 && !slab.keys.borrow().is_empty();
-                self.empty.extend(is_empty.then(|| slab.clone()));
+                empty.extend(is_empty.then(|| slab.clone()));
                 !is_empty
             });
         }
-        for slab in self.empty.split_off(self.empty.len().saturating_sub(FREED_AT_ONCE)) {
-            self.release(slab);
+        for slab in empty {
+            match slab.is_reusable() {
+                true => self.recycle(slab, |_| {}),
+                false => self.empty.push(slab),
+            }
+        }
+        // Unmapping takes time.
+        for _ in 0..FREED_AT_ONCE {
+            if !self.free_one_empty() {
+                self.stock.take_expired();
+            }
         }
     }
 
-    /// A slab to evict, if the node has too many and this shard has some of the oldest.
-    pub fn take_excess(&mut self) -> Option<Rc<Slab>> {
-        let is_over = self.budget.used_bytes() > self.target_bytes();
-        let slab = self.empty.pop_if(|_| is_over).or_else(|| self.take_old(0))?;
-        Some(self.release(slab))
+    fn free_one_empty(&mut self) -> bool {
+        self.empty.pop().map(|slab| self.release(slab)).is_some()
     }
 
-    /// Below the limit, so that a busy shard can grow before an idle one has noticed.
-    fn target_bytes(&self) -> u64 {
-        self.budget.limit_bytes() / 16 * 15
+    /// Frees one slab, if the node has too many and this shard has unused ones or some of the oldest.
+    pub fn free_excess(&mut self, evict: impl Fn(&Rc<Slab>)) -> bool {
+        let is_over = self.budget.used_bytes() > self.budget.target_bytes();
+        if is_over && (self.free_one_empty() || self.stock.take(0).is_some()) {
+            return true;
+        }
+        self.take_old(0).map(|slab| evict(&self.release(slab))).is_some()
     }
 
     fn take_old(&mut self, needed_bytes: u64) -> Option<Rc<Slab>> {
-        let target = self.target_bytes().saturating_sub(needed_bytes);
+        let target = self.budget.target_bytes().saturating_sub(needed_bytes);
         if self.budget.used_bytes() <= target {
             return None;
         }
@@ -236,7 +299,7 @@ impl Slabs {
 
     fn release(&mut self, slab: Rc<Slab>) -> Rc<Slab> {
         self.bytes -= slab.bytes;
-        self.budget.0.used_bytes.fetch_sub(slab.bytes, Relaxed);
+        self.budget.remove_used(slab.bytes);
         for open in &mut self.open {
             open.take_if(|it| Rc::ptr_eq(it, &slab));
         }
@@ -246,6 +309,6 @@ impl Slabs {
 
 impl Drop for Slabs {
     fn drop(&mut self) {
-        self.budget.0.used_bytes.fetch_sub(self.bytes, Relaxed);
+        self.budget.remove_used(self.bytes);
     }
 }

@@ -71,6 +71,27 @@ fn a_removed_partition_leaves_only_the_open_slab() {
 }
 
 #[test]
+fn the_memory_of_a_removed_partition_is_used_again_and_returned_later() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, budget) = bench(&shard, 256 * MIB).await;
+        filled(&bench, 0, 30 * MIB).await.log.remove().await.unwrap();
+        let trim = async || {
+            for _ in 0..20 {
+                bench.context.trim_cache().await;
+            }
+            budget.used_bytes()
+        };
+        let kept_bytes = trim().await;
+        assert!(kept_bytes > 20 * MIB, "{kept_bytes}");
+        let second = filled(&bench, 1, 12 * MIB).await;
+        assert_eq!((trim().await, loaded(&bench, &second, 1).await), (kept_bytes, 0));
+        shard.sleep(Duration::from_secs(121)).await;
+        assert!(trim().await <= 16 * MIB);
+        assert_eq!(loaded(&bench, &second, 1).await, 0);
+    });
+}
+
+#[test]
 fn the_scrub_finds_damage_that_the_cache_hides() {
     rt::sim::run(1, |shard| async move {
         let (bench, _) = bench(&shard, 4 * MIB).await;
