@@ -477,6 +477,16 @@ impl File {
         on_file!(self, "allocate", file => file.allocate(len))
     }
 
+    /// Ensures that overwriting the file needs no further disk space, as far as the file system can
+    /// promise that. A copy of a file may be sparse, or share its blocks with the original.
+    #[doc(hidden)]
+    pub async fn reserve(&self) -> io::Result<()> {
+        match on_file!(self, "allocate", file => file.reserve()) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+            reserved => reserved,
+        }
+    }
+
     /// Closes this handle. Dropping the last clone closes the file as well.
     pub async fn close(self) -> io::Result<()> {
         drop(self);

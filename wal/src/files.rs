@@ -239,6 +239,8 @@ pub(crate) async fn put_in_line(
     flush: Flush,
 ) -> io::Result<LogFile> {
     let file = dir.open_file(spare, open_options(shard, flush)).await?;
+    // A frame that finds the disk full ends the process, whereas the caller can wait for space.
+    file.reserve().await?;
     let encoded = header.encode();
     let mut block = shard.buffer(encoded.len());
     block.extend_from_slice(&encoded);

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{Dir, Mutation, Shard};
+use rt::{Dir, File, FileOptions, Mutation, Shard};
 
 use crate::core::{Core, State, Stop, WalStats};
 use crate::error::{DiskError, WalError};
@@ -113,6 +113,7 @@ pub(crate) async fn open(
     let target = Target::choose(&found, &replayed);
     let (recovered, fences) = describe(&found, &replayed);
     tidy(shard, &dir, &mut found, target, &options).await?;
+    reserve_space(&dir, &mut found).await?;
     let header = target.header(&found, &replayed, identity, salts);
     let file = begin_file(shard, &dir, &mut found, header, &options).await?;
     let wal = build(shard, dir, configured, found, replayed, file, salts);
@@ -189,6 +190,28 @@ async fn tidy(
             dir.unlink(&file.name).await?;
         }
         dir.sync().await?;
+    }
+    Ok(())
+}
+
+/// The log relies on its files having their disk space, but a copy of the data directory may have
+/// made them sparse. A spare for which the disk has no space is removed, so that the log knows how
+/// much room it really has.
+async fn reserve_space(dir: &Dir, found: &mut LogFolder) -> Result<(), WalError> {
+    let is_reserved = async |file: &File| match file.reserve().await.map_err(DiskError::from) {
+        Err(error) if error.is_no_space() => Ok(false),
+        reserved => reserved.map(|()| true),
+    };
+    for (name, bytes) in std::mem::take(&mut found.spares) {
+        let spare = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
+        match is_reserved(&spare).await? {
+            true => found.spares.push((name, bytes)),
+            false => dir.unlink(&name).await?,
+        }
+    }
+    // These are checked again before their next use. A kept file is never written again.
+    for old in found.files.iter().filter(|file| !files::is_kept(&file.name)) {
+        is_reserved(&old.file).await?;
     }
     Ok(())
 }

@@ -449,6 +449,12 @@ impl Disk {
         Ok(self.file(inode)?.cache.len())
     }
 
+    /// The length of a file that lacks disk space for some of its bytes.
+    pub(super) fn sparse_len(&self, inode: u64) -> Option<u64> {
+        let pages = &self.file(inode).ok()?.cache;
+        (pages.allocated() * PAGE_BYTES < pages.len()).then_some(pages.len())
+    }
+
     pub(super) fn is_named(&self, inode: u64) -> bool {
         let mut dirs = self.reachable(false).into_iter().filter_map(|dir| self.dir(dir).ok());
         dirs.any(|dir| dir.cache.values().any(|named| *named == inode))

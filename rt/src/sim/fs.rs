@@ -302,6 +302,16 @@ impl File {
         let open = Rc::clone(&self.open);
         change(&self.host, self.device, move |disk| disk.allocate(open.inode, len)).await
     }
+
+    pub(crate) async fn reserve(&self) -> io::Result<()> {
+        let inode = self.open.inode;
+        let sparse =
+            self.host.world().state.borrow_mut().volume(self.device).disk.sparse_len(inode);
+        match sparse {
+            Some(len) => self.allocate(len).await,
+            None => Ok(()),
+        }
+    }
 }
 
 fn device_of(host: &Host, path: &Path) -> Device {

@@ -251,11 +251,11 @@ fn map(path: &Path) -> io::Result<memmap2::Mmap> {
     map.make_read_only()
 }
 
-fn allocate(fd: RawFd, len: u64) -> io::Result<()> {
+fn allocate(fd: RawFd, mode: libc::c_int, len: u64) -> io::Result<()> {
     let len = libc::off_t::try_from(len).map_err(io::Error::other)?;
     loop {
         // SAFETY: no pointers; the caller keeps the descriptor open.
-        if unsafe { libc::fallocate(fd, 0, 0, len) } == 0 {
+        if unsafe { libc::fallocate(fd, mode, 0, len) } == 0 {
             return Ok(());
         }
         let error = io::Error::last_os_error();
@@ -362,6 +362,24 @@ impl File {
 
     pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
         let copy = self.fd.as_fd().try_clone_to_owned()?;
-        host(&self.shard).io(move || allocate(copy.as_raw_fd(), len)).await
+        host(&self.shard).io(move || allocate(copy.as_raw_fd(), 0, len)).await
+    }
+
+    pub(crate) async fn reserve(&self) -> io::Result<()> {
+        let copy = self.fd.as_fd().try_clone_to_owned()?;
+        let status = self.status()?;
+        let len = status.st_size as u64;
+        let is_sparse = status.st_blocks as u64 * 512 < len;
+        let reserve = move || {
+            // On a full disk, XFS refuses both calls even if nothing is missing. So only the
+            // result for a sparse file counts. Most other file systems lack the first call.
+            let _ = allocate(copy.as_raw_fd(), libc::FALLOC_FL_UNSHARE_RANGE, len);
+            if is_sparse {
+                allocate(copy.as_raw_fd(), 0, len)
+            } else {
+                Ok(())
+            }
+        };
+        host(&self.shard).io(reserve).await
     }
 }
