@@ -16,7 +16,7 @@ use crate::segment::batch::{BatchFault, BatchHead};
 use crate::segment::index::{IndexBlock, INDEX_BLOCK_BYTES};
 use crate::segment::map::SegmentMap;
 use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
-use crate::store::holes::Holes;
+use crate::store::holes::{parse_holes_name, Holes};
 use crate::store::reader::SegmentReader;
 use crate::store::spans::{KeptStats, Usage};
 
@@ -145,6 +145,18 @@ pub struct KeptSurvey {
 impl KeptSurvey {
     pub async fn add(&mut self, dir: &Dir, base_offset: Offset) -> io::Result<()> {
         self.holes.extend(Holes::load(dir, base_offset, &self.usage).await?);
+        Ok(())
+    }
+
+    /// Adds all segments in a directory and in those below it.
+    #[doc(hidden)]
+    pub async fn add_all(&mut self, dir: &Dir) -> io::Result<()> {
+        for entry in dir.list().await?.into_iter().filter(|entry| entry.is_dir) {
+            match parse_holes_name(&entry.name) {
+                Some(base_offset) => self.add(dir, base_offset).await?,
+                None => Box::pin(self.add_all(&dir.open_subdir(&entry.name).await?)).await?,
+            }
+        }
         Ok(())
     }
 

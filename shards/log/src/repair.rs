@@ -6,6 +6,7 @@
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the folder.
 
+mod kept;
 mod placeholder;
 mod rewrite;
 mod scan;
@@ -413,6 +414,7 @@ impl LogSurvey {
         let missing = |offsets: Range<Offset>| FoundSegment {
             offsets,
             stretches: Vec::new(),
+            salvaged: Vec::new(),
             file_bytes: None,
             batches: None,
             map: None,
@@ -438,6 +440,9 @@ impl LogSurvey {
             };
             found.fault = found.fault.or_else(of_map);
         }
+        if file_bytes.is_none() {
+            self.salvage(&mut found).await?;
+        }
         found.map = map.ok();
         let behind = (next < offsets.end).then(|| missing(next..offsets.end));
         Ok(behind.into_iter().chain([found]).collect())
@@ -455,6 +460,7 @@ impl LogSurvey {
         let mut found = FoundSegment {
             offsets: active.base_offset..self.checkpoint.next_offset,
             stretches: Vec::new(),
+            salvaged: Vec::new(),
             file_bytes,
             batches: Some(active.batches),
             map: None,
@@ -467,6 +473,8 @@ impl LogSurvey {
             if found.fault.is_none() && length < active.written.0 {
                 found.fault = Some(format!("{length} bytes where {} were sealed", active.written));
             }
+        } else {
+            self.salvage(&mut found).await?;
         }
         if let (None, Err(fault)) = (&found.fault, &map) {
             found.fault = Some(format!("map: {fault}"));
@@ -505,7 +513,20 @@ impl LogSurvey {
         }
         let lost = found.lost();
         let records: i64 = lost.iter().map(|lost| lost.end.0 - lost.start.0).sum();
-        Ok((records > 0).then(|| format!("{records} records cannot be read")))
+        self.salvage(found).await?;
+        let outlook = match found.salvaged.len() {
+            0 => String::new(),
+            batches => format!(", but {batches} of their batches are intact in kept WAL files"),
+        };
+        Ok((records > 0).then(|| format!("{records} records cannot be read{outlook}")))
+    }
+
+    async fn salvage(&self, found: &mut FoundSegment) -> io::Result<()> {
+        let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
+        let (offsets, end) = (found.offsets.clone(), Position(u64::MAX));
+        let expected = Expected { context, identity, offsets, end, epochs };
+        found.salvaged = kept::salvage(&expected, &mut found.stretches).await?;
+        Ok(())
     }
 }
 

@@ -95,7 +95,7 @@ impl PartitionIdentity {
 }
 
 /// Replica and generation; `None` for a stranger.
-fn parse_replica_folder(name: &str) -> Option<(ReplicaId, u32)> {
+pub(crate) fn parse_replica_folder(name: &str) -> Option<(ReplicaId, u32)> {
     let (replica, generation) = name.split_once('-')?;
     let (replica, generation): (u64, u32) = (replica.parse().ok()?, generation.parse().ok()?);
     (format!("{replica}-{generation}") == name).then_some((ReplicaId(replica), generation))

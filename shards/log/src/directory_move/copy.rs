@@ -189,7 +189,9 @@ impl<'a> Copier<'a> {
         buffer.extend_from_slice(&bytes);
         buffer.resize_zeroed(padded_bytes);
         context.disk_budget.write(to, buffer, position, false).await?;
-        match context.files.reader_of(to.clone()).read(position, length).await? == bytes {
+        // The source is read again, because a bad read of it would otherwise become permanent.
+        let copied = context.files.reader_of(to.clone()).read(position, length).await?;
+        match copied == from.read_whole(position, length).await? {
             true => Ok(()),
             false => {
                 Err(io::Error::other(format!("{} differs from its source", to.path().display())))

@@ -1,7 +1,8 @@
 //! Fills the holes of segments from their kept WAL files, the oldest files first.
 //!
 //! A span's link is deleted only after its blocks are durable in the segment. Until then readers
-//! use the link, so a torn write harms nobody. Belongs to one shard, which runs one step at a time.
+//! use the link, so a torn write harms nobody. Only verified batches are copied, so a damaged span
+//! keeps its link until a repair. Belongs to one shard, which runs one step at a time.
 
 use std::io;
 use std::ops::Range;
@@ -14,6 +15,8 @@ use wal::read_errors::is_corruption;
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::partition::{PartitionInner, PartitionLog};
+use crate::read::blocks::VerifiedBytes;
+use crate::read::ReadError;
 use crate::store::holes::Holes;
 use crate::store::spans::Span;
 use crate::syncs::is_full;
@@ -135,7 +138,7 @@ impl LogContext {
         let Some(holes) = self.files.holes(identity, base).await? else { return Ok(()) };
         let file = self.files.segment(identity, base).await?;
         let reader = self.files.reader(identity, base).await?;
-        let mut left = pieces(&holes.spans(0, |_| true));
+        let mut left = Vec::from_iter(runs(&holes.spans(0, |_| true)).flat_map(pieces));
         while let Some(Range { start, end }) = left.pop() {
             match reader.read(start, (end - start) as usize).await {
                 Ok(bytes) if bytes.is_empty() => {}
@@ -187,23 +190,29 @@ impl PartitionInner {
         };
         let written = self.written(holes.base);
         let spans = holes.spans(0, |it| it.file_id <= newest_id && it.positions.end <= written);
-        let reader = files.reader_of(file.clone()).with_holes(Some(holes.clone()));
         let since = self.syncs.now();
         let mut loaded = files.cache.loaded_bytes();
-        for Range { start, end } in pieces(&spans) {
-            let (began, length) = (shard.now(), (end - start) as usize);
-            let bytes = reader.read_whole(start, length).await?;
-            if bytes.len() < length {
-                return Err(io::Error::other(format!("{} is truncated", file.path().display())));
+        let unreadable =
+            |error: ReadError| io::Error::other(format!("{}: {error}", file.path().display()));
+        for run in runs(&spans) {
+            assert!(
+                run.end <= written.next_multiple_of(BLOCK),
+                "only a round writes beyond its end"
+            );
+            let mut source =
+                VerifiedBytes::from(self, holes.base, run.start).await.map_err(unreadable)?;
+            for Range { start, end } in pieces(run) {
+                let began = shard.now();
+                let bytes = source.take((end - start) as usize).await.map_err(unreadable)?;
+                let gives_way = pause.is_some() && context.keeping.get().is_some();
+                if !is_current() || context.closing.get() || gives_way {
+                    return Ok(false);
+                }
+                if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
+                    return Ok(false);
+                }
+                context.pause_filling(pause, began, &mut loaded).await;
             }
-            let gives_way = pause.is_some() && context.keeping.get().is_some();
-            if !is_current() || context.closing.get() || gives_way {
-                return Ok(false);
-            }
-            if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
-                return Ok(false);
-            }
-            context.pause_filling(pause, began, &mut loaded).await;
         }
         let began = shard.now();
         if !shard.is_mutated(AnyMutation::ReleaseBeforeSync) {
@@ -226,14 +235,13 @@ impl PartitionInner {
 }
 
 /// The blocks that these spans touch.
-fn pieces(spans: &[Span]) -> Vec<Range<u64>> {
-    let mut pieces = Vec::new();
-    for run in spans.chunk_by(|left, right| left.positions.end == right.positions.start) {
-        let start = run[0].positions.start / BLOCK * BLOCK;
-        let end = run[run.len() - 1].positions.end.next_multiple_of(BLOCK);
-        pieces.extend(
-            (start..end).step_by(PIECE_BYTES as usize).map(|at| at..end.min(at + PIECE_BYTES)),
-        );
-    }
-    pieces
+fn runs(spans: &[Span]) -> impl Iterator<Item = Range<u64>> + '_ {
+    spans.chunk_by(|left, right| left.positions.end == right.positions.start).map(|run| {
+        run[0].positions.start / BLOCK * BLOCK
+            ..run[run.len() - 1].positions.end.next_multiple_of(BLOCK)
+    })
+}
+
+fn pieces(Range { start, end }: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    (start..end).step_by(PIECE_BYTES as usize).map(move |at| at..end.min(at + PIECE_BYTES))
 }

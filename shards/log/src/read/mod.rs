@@ -5,6 +5,7 @@
 //! batch) and the epoch (it must match the history). Damaged data is never returned. Belongs to one
 //! shard.
 
+pub(crate) mod blocks;
 pub(crate) mod entries;
 pub(crate) mod index_rebuild;
 pub(crate) mod lookup;
@@ -26,7 +27,7 @@ use super::types::{Local, Offset, Position};
 use crate::read::index_rebuild::rebuild_index;
 use crate::read::segment_identity::ForeignSegment;
 use crate::segment::batch::BatchFault;
-use crate::segment::index::{find, find_stored, Seek};
+use crate::segment::index::{find, search_stored, Seek, Sought};
 
 pub(crate) use walk::SegmentWalk;
 use walk::READ_MIN_BYTES;
@@ -183,7 +184,7 @@ impl PartitionLog {
             true => context
                 .files
                 .index(identity, part.base_offset)
-                .and_then(|index| find_stored(&index, part.base_offset, seek).ok()),
+                .and_then(|index| search_stored(&index, part.base_offset, seek).ok()),
             false => state.active_index.as_deref().map(|index| find(index, seek)),
         };
         entry.is_some_and(|entry| {
@@ -334,7 +335,7 @@ impl PartitionInner {
     pub async fn locate(
         &self,
         part: SegmentPart,
-        seek: Seek,
+        seek: impl Sought,
     ) -> Result<(BatchStart, bool), ReadError> {
         if !part.closed {
             return self.locate_active(part, seek).await;
@@ -346,7 +347,7 @@ impl PartitionInner {
             if index.is_empty() && (is_rebuilt || part.end.0 <= READ_MIN_BYTES) {
                 return Ok((start_of(part, None), false));
             }
-            if let Ok(entry) = find_stored(&index, part.base_offset, seek) {
+            if let Ok(entry) = search_stored(&index, part.base_offset, seek) {
                 let entry = entry.filter(|entry| entry.position < part.end);
                 return Ok((start_of(part, entry), entry.is_some()));
             }
@@ -360,7 +361,7 @@ impl PartitionInner {
     async fn locate_active(
         &self,
         part: SegmentPart,
-        seek: Seek,
+        seek: impl Sought,
     ) -> Result<(BatchStart, bool), ReadError> {
         self.load_active_index().await?;
         let state = self.state.borrow();

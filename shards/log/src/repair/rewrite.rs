@@ -11,6 +11,7 @@ use std::ops::Range;
 use rt::{Dir, File, FileOptions};
 use wal::Index;
 
+use super::kept::{self, Salvaged};
 use super::placeholder::{placeholder, PLACEHOLDER_OFFSETS_MAX};
 use super::scan::Stretch;
 use super::term_of;
@@ -32,6 +33,8 @@ pub(super) struct FoundSegment {
     pub offsets: Range<Offset>,
     /// What can be read; of a segment that is missing or another's, nothing.
     pub stretches: Vec<Stretch>,
+    /// The batches of `stretches` that only kept WAL files have.
+    pub salvaged: Vec<Salvaged>,
     /// Bytes of the file; none if it is missing.
     pub file_bytes: Option<u64>,
     /// How many batches it had, if that is known.
@@ -89,6 +92,15 @@ impl FoundSegment {
         let mut contents = Contents::default();
         if self.file_bytes.is_some() {
             context.salvage_holes(identity, base).await?;
+        }
+        if !self.salvaged.is_empty() {
+            let name = file_name(base, FileKind::Segment);
+            let file = match self.file_bytes {
+                Some(_) => dir.open_file(&name, WRITABLE).await?,
+                None => dir.create_file(&name, WRITABLE).await?,
+            };
+            kept::restore(context, (identity, base), &file, &self.salvaged).await?;
+            dir.sync().await?;
         }
         if let Some(aside) = aside.filter(|_| !self.is_whole()) {
             existing(dir.rename_into(&holes_name(base), aside, &holes_name(base)).await)?;

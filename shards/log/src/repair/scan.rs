@@ -126,7 +126,7 @@ impl Expected<'_> {
 }
 
 impl Stretch {
-    fn begin(at: u64, head: &BatchHead, placeholder: bool) -> Stretch {
+    pub fn begin(at: u64, head: &BatchHead, placeholder: bool) -> Stretch {
         let mut stretch = Stretch {
             bytes: at..at,
             offsets: head.base_offset..head.base_offset,
@@ -153,6 +153,24 @@ impl Stretch {
         if head.max_timestamp > self.max_timestamp.0 {
             self.max_timestamp = (head.max_timestamp, head.base_offset);
         }
+    }
+
+    /// Appends the next stretch if it follows without a gap. Returns whether it does.
+    pub fn join(&mut self, next: &Stretch) -> bool {
+        if (self.bytes.end, self.offsets.end) != (next.bytes.start, next.offsets.start) {
+            return false;
+        }
+        let last_epoch = self.last_epoch();
+        self.epochs.extend(next.epochs.iter().filter(|start| Some(start.epoch) != last_epoch));
+        self.bytes.end = next.bytes.end;
+        self.offsets.end = next.offsets.end;
+        self.batches += next.batches;
+        self.last = next.last;
+        self.has_placeholders |= next.has_placeholders;
+        if next.max_timestamp.0 > self.max_timestamp.0 {
+            self.max_timestamp = next.max_timestamp;
+        }
+        true
     }
 
     pub fn last_epoch(&self) -> Option<i32> {

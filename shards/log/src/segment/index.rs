@@ -150,7 +150,18 @@ pub enum Seek {
     Ordinal(u64),
 }
 
-impl Seek {
+/// A [`Seek`], or the last entry at or before a [`Position`].
+pub(crate) trait Sought: Copy {
+    fn accepts(self, entry: &IndexEntry) -> bool;
+}
+
+impl Sought for Position {
+    fn accepts(self, entry: &IndexEntry) -> bool {
+        entry.position <= self
+    }
+}
+
+impl Sought for Seek {
     fn accepts(self, entry: &IndexEntry) -> bool {
         match self {
             Seek::Offset(offset) => entry.offset <= offset,
@@ -161,7 +172,7 @@ impl Seek {
 }
 
 /// Searches entries in memory; `None` means the start of the segment.
-pub fn find(entries: &[IndexEntry], seek: Seek) -> Option<IndexEntry> {
+pub(crate) fn find(entries: &[IndexEntry], seek: impl Sought) -> Option<IndexEntry> {
     let after = entries.partition_point(|entry| seek.accepts(entry));
     after.checked_sub(1).map(|at| entries[at])
 }
@@ -171,6 +182,14 @@ pub fn find_stored(
     bytes: &[u8],
     base: Offset,
     seek: Seek,
+) -> Result<Option<IndexEntry>, FormatError> {
+    search_stored(bytes, base, seek)
+}
+
+pub(crate) fn search_stored(
+    bytes: &[u8],
+    base: Offset,
+    seek: impl Sought,
 ) -> Result<Option<IndexEntry>, FormatError> {
     if bytes.is_empty() || !bytes.len().is_multiple_of(INDEX_BLOCK_BYTES) {
         return Err(FieldError::Short.into());

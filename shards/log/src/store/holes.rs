@@ -11,13 +11,14 @@ use std::rc::Rc;
 
 use rt::{Dir, DirEntry, File, FileOptions, Instant, Shard, BLOCK_BYTES};
 use wal::read_errors::retry_transient;
-use wal::KeptFile;
+use wal::{KeptFile, ReplicaId};
 
 use super::files::{existing, FileKey, Files, FolderKey};
+use super::rebuild::Rebuilt;
 use super::spans::{Counted, Extent, Span, Usage};
-use crate::types::{Offset, PartitionIdentity};
+use crate::types::{parse_replica_folder, Offset, PartitionIdentity};
 
-pub(super) const TABLE: &str = "table";
+pub(crate) const TABLE: &str = "table";
 
 pub(crate) fn holes_name(base: Offset) -> String {
     format!("{:020}.holes", base.0)
@@ -31,6 +32,9 @@ pub(crate) fn parse_holes_name(name: &str) -> Option<Offset> {
 pub(crate) struct Holes {
     pub base: Offset,
     pub dir: Dir,
+    /// The owner of its batches in the kept files, if the directory's name gives it.
+    pub(super) replica: Option<ReplicaId>,
+    pub(super) rebuilt: Rebuilt,
     /// By their ends. They do not overlap.
     spans: RefCell<BTreeMap<u64, Counted>>,
     /// After an error, they are not filled before this time.
@@ -50,7 +54,11 @@ impl Holes {
         let count = |entry: DirEntry| Some(usage.count(Span::parse(&entry.name)?, entry.len));
         let spans = dir.list().await?.into_iter().filter_map(count);
         let spans = RefCell::new(spans.map(|it| (it.span.positions.end, it)).collect());
-        Ok(Some(Rc::new(Holes { base, dir, spans, retry_at: Cell::new(Instant::ZERO) })))
+        // A replica that was set aside has its topic and partition before the usual name.
+        let name = replica.path().file_name().and_then(|name| name.to_str()?.rsplit('.').next());
+        let replica = name.and_then(parse_replica_folder).map(|(replica, _)| replica);
+        let (rebuilt, retry_at) = (Rebuilt::default(), Cell::new(Instant::ZERO));
+        Ok(Some(Rc::new(Holes { base, dir, replica, rebuilt, spans, retry_at })))
     }
 
     /// The spans that end after a position, for as long as they are wanted.
@@ -82,6 +90,8 @@ impl Holes {
         mut start: u64,
         parts: &[(KeptFile, Vec<Extent>)],
     ) -> io::Result<File> {
+        assert!(start.is_multiple_of(BLOCK_BYTES as u64), "a hole begins with a block");
+        assert_eq!(self.spans(start, |_| true), [], "spans do not overlap");
         let options = FileOptions::READ_WRITE_DIRECT;
         let table = match existing(self.dir.open_file(TABLE, options).await)? {
             Some(table) => table,
@@ -98,13 +108,21 @@ impl Holes {
                 record_position: record_position.try_into().map_err(io::Error::other)?,
                 extents: extents.len().try_into().map_err(io::Error::other)?,
             };
+            let is_within =
+                |part: &Extent| u64::from(part.position) + u64::from(part.length) <= file.bytes;
+            assert!(
+                start < end && extents.iter().all(is_within),
+                "the kept file has a span's bytes"
+            );
             records.extend(span.encode(extents));
+            self.rebuilt.forget(&span);
             let name = span.name();
             // The link may exist even after an error.
             self.spans.borrow_mut().insert(end, usage.count(span, file.bytes));
             file.dir.link_into(&file.name, &self.dir, &name).await?;
             start = end;
         }
+        assert!(start.is_multiple_of(BLOCK_BYTES as u64), "a hole ends with a block");
         let length = records.len().next_multiple_of(BLOCK_BYTES);
         let mut buf = shard.buffer(length);
         buf.extend_from_slice(&records);

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{Buf, Dir, File, FileOptions, ReadWindow, Semaphore, Shard, BLOCK_BYTES};
+use rt::{Buf, Dir, File, FileOptions, Permit, ReadWindow, Semaphore, Shard, BLOCK_BYTES};
 
 use super::files::{existing, file_name, FileKind};
 use super::holes::{Holes, TABLE};
@@ -102,15 +102,15 @@ impl SegmentReader {
         length: usize,
     ) -> io::Result<(Bytes, bool)> {
         let wanted = position..position + length as u64;
-        let found = self.holes.as_ref().map(|holes| (&holes.dir, holes.within(&wanted)));
-        let Some((dir, spans)) = found.filter(|(_, spans)| !spans.is_empty()) else {
+        let found = self.holes.as_ref().map(|holes| (holes, holes.within(&wanted)));
+        let Some((holes, spans)) = found.filter(|(_, spans)| !spans.is_empty()) else {
             return Ok((self.read_file(&self.file, buf, wanted).await?, true));
         };
         let end = wanted.end.min(self.size().await?).max(position);
         let mut kept = Vec::new();
         let mut is_whole = true;
         for span in spans {
-            let read = Box::pin(self.read_span(dir, &span, position..end, &mut kept));
+            let read = Box::pin(self.read_span(holes, &span, position..end, &mut kept));
             is_whole &= existing(read.await)? == Some(true);
         }
         // The segment is read last, because it has the bytes of a span that has just been released.
@@ -135,20 +135,26 @@ impl SegmentReader {
     /// Adds the wanted bytes of a span to `kept`, with their positions. False if some are missing.
     async fn read_span(
         &self,
-        dir: &Dir,
+        holes: &Holes,
         span: &Span,
         wanted: Range<u64>,
         kept: &mut Vec<(u64, Bytes)>,
     ) -> io::Result<bool> {
-        let _open = match &self.limits {
-            Some(limits) => Some(limits.open.acquire(1).await),
-            None => None,
-        };
+        let mut open = self.open_permit().await;
         let options = FileOptions { direct: self.limits.is_some(), ..FileOptions::READ };
-        let table = dir.open_file(TABLE, options).await?;
-        let record = table.read_at(span.record_position.into(), span.record_bytes()).await?;
-        drop(table);
-        let Some(extents) = span.decode(&record) else { return Ok(false) };
+        let record = async {
+            let table = holes.dir.open_file(TABLE, options).await?;
+            table.read_at(span.record_position.into(), span.record_bytes()).await
+        };
+        let record = record.await;
+        let file = holes.dir.open_file(&span.name(), options).await?;
+        let mut extents = record.as_ref().ok().and_then(|record| span.decode(record));
+        if extents.is_none() {
+            // The rebuild reads other spans, which need permits too.
+            drop(open.take());
+            extents = Box::pin(self.rebuild(holes, span, &file)).await?;
+        }
+        let Some(extents) = extents else { return record.map(|_| false) };
         // Each piece has its position in the segment, and its range in the file.
         let mut pieces: Vec<(u64, Range<u64>)> = Vec::new();
         let mut start = span.positions.start;
@@ -159,7 +165,6 @@ impl SegmentReader {
             pieces.extend((from < to).then(|| (from, in_file(from)..in_file(to))));
             start = end;
         }
-        let file = dir.open_file(&span.name(), options).await?;
         let near = pieces.chunk_by(|(_, left), (_, right)| {
             (left.end..=left.end + GAP_MAX_BYTES).contains(&right.start)
         });
@@ -180,7 +185,11 @@ impl SegmentReader {
         Ok(true)
     }
 
-    async fn read_file(
+    async fn open_permit(&self) -> Option<Permit> {
+        Some(self.limits.as_ref()?.open.acquire(1).await)
+    }
+
+    pub async fn read_file(
         &self,
         file: &File,
         buf: Option<Buf>,

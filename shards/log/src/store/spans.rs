@@ -54,6 +54,12 @@ impl Span {
     }
 
     pub fn encode(&self, extents: &[Extent]) -> Vec<u8> {
+        let bytes: u64 = extents.iter().map(|extent| u64::from(extent.length)).sum();
+        assert_eq!(
+            (extents.len(), bytes),
+            (self.extents.into(), self.bytes()),
+            "extents fill their span"
+        );
         let numbers = extents.iter().flat_map(|it| [it.position, it.length]);
         let mut record: Vec<u8> = numbers.flat_map(u32::to_le_bytes).collect();
         record.extend(self.crc(&record));

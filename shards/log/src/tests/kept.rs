@@ -145,6 +145,30 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
 }
 
 #[test]
+fn a_bad_read_of_a_kept_file_does_not_become_permanent() {
+    rt::sim::run(1, |shard| async move {
+        let (Bench { context, .. }, partition) = with_holes(&shard).await;
+        let holes = context.files.all_holes(&identity(0)).remove(0);
+        let options = rt::FileOptions { write: true, ..rt::FileOptions::READ };
+        let kept = holes.dir.open_file(&holes.first().unwrap().name(), options).await.unwrap();
+        let flip = async || {
+            let at = kept.size().await.unwrap() - 100;
+            let mut buf = shard.buffer(1);
+            buf.extend_from_slice(&[kept.read_at(at, 1).await.unwrap()[0] ^ 1]);
+            kept.write_at(buf, at).await.unwrap();
+        };
+        let logs = [partition.log.clone()];
+        for is_flipped in [true, false] {
+            flip().await;
+            while context.fill_oldest(&logs, None).await {}
+            assert_eq!(context.kept().links > 0, is_flipped);
+            shard.sleep(Duration::from_secs(11)).await;
+        }
+        partition.check_from(Offset(0), 10_000).await.unwrap();
+    });
+}
+
+#[test]
 fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
     let world = World::new(1, Default::default());
     let node = world.add_node("node", 1, |shard| async move {

@@ -1,0 +1,95 @@
+//! Finds a replica's entries in a kept file, without the log that has written it.
+//!
+//! The frames name the owner of each record, so what segments know about their holes can be rebuilt
+//! from here. Damaged frames give what can be salvaged. Reads only, on any shard.
+
+use std::io;
+
+use bytes::Bytes;
+
+use crate::format::{blocks, FileHeader, FrameHeader, Laxness, RecordKind, BLOCK_BYTES};
+use crate::salvage::{Salvage, Salvaged};
+use crate::types::ReplicaId;
+
+const READ_BYTES: u64 = 1 << 20;
+/// The descriptor of an entry and the header of a batch fit into this.
+const PREFIX_BYTES: usize = 128;
+
+/// The entries of one replica whose payload is in the file, in the order in which they were written.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct KeptEntries {
+    pub entries: Vec<KeptEntry>,
+    /// Whether a frame is damaged or torn. Otherwise a later entry has always replaced an earlier one.
+    pub has_damage: bool,
+}
+
+/// The body of a record whose header is intact. The body itself may be damaged.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct KeptEntry {
+    pub position: u64,
+    pub length: u32,
+    pub crc: u32,
+    pub prefix: Bytes,
+}
+
+impl KeptEntries {
+    /// `read` returns bytes of the file by position and length, and fewer only at its end.
+    pub async fn find(
+        read: impl AsyncFn(u64, usize) -> io::Result<Bytes>,
+        replica: ReplicaId,
+    ) -> io::Result<KeptEntries> {
+        let mut found = KeptEntries::default();
+        let Ok(file) = FileHeader::decode(&read(0, BLOCK_BYTES as usize).await?) else {
+            return Ok(found);
+        };
+        // The end and the number of the last frame that was examined.
+        let mut done = BLOCK_BYTES;
+        let mut last = None;
+        for start in (0..file.file_bytes).step_by(READ_BYTES as usize) {
+            let bytes = read(start, READ_BYTES as usize).await?;
+            let positions = (start..).step_by(BLOCK_BYTES as usize);
+            let frames =
+                positions.zip(bytes.chunks(BLOCK_BYTES as usize)).filter_map(|(at, block)| {
+                    FrameHeader::read(&file, at, block, Laxness::default())
+                        .ok()
+                        .filter(|_| at >= done)
+                });
+            let frames = Vec::from_iter(frames);
+            let Some(newest) = frames.last() else { continue };
+            // Frames before the first intact header take at least a block each.
+            let lost_max = (frames[0].position - done) / BLOCK_BYTES;
+            let first = last.map_or(frames[0].number.0.saturating_sub(lost_max), |last| last + 1);
+            let end = newest.position + blocks(newest.whole_bytes());
+            let bytes = read(done, (end - done) as usize).await?;
+            let numbers = first..=newest.number.0;
+            let mut salvaged = Salvaged::default();
+            Salvage::new(&file, Laxness::default(), (done, &bytes), numbers.clone(), &mut salvaged)
+                .run();
+            found.has_damage |= salvaged.whole.len() < numbers.count();
+            found.add(&salvaged, (done, &bytes), replica);
+            done = end;
+            last = Some(newest.number.0);
+        }
+        Ok(found)
+    }
+
+    fn add(&mut self, salvaged: &Salvaged, (start, bytes): (u64, &Bytes), replica: ReplicaId) {
+        for record in &salvaged.records {
+            self.has_damage |= record.body.is_none();
+            let header = &record.header;
+            let is_entry = matches!(header.kind, RecordKind::Append | RecordKind::Relocated);
+            if is_entry && header.owner.replica == replica {
+                let body = &bytes[(record.location.position - start) as usize..];
+                self.entries.push(KeptEntry {
+                    position: record.location.position,
+                    length: header.body_length,
+                    crc: header.body_crc,
+                    // A slice would keep all frames in memory.
+                    prefix: Bytes::copy_from_slice(&body[..body.len().min(PREFIX_BYTES)]),
+                });
+            }
+        }
+    }
+}
