@@ -21,6 +21,7 @@ mod hostile;
 mod hosts;
 mod http;
 mod kept;
+mod kept_damage;
 mod kept_files;
 mod kill;
 mod load;

@@ -105,9 +105,10 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     gauge("chronik_dirty_bytes", help, stats.dirty_bytes);
     let help =
         "Size of the WAL files that are kept because segments have holes that point into them.";
-    gauge("chronik_kept_wal_bytes", help, context.kept().file_bytes);
+    let set_aside_bytes = broker.partition_table().storage().keeper.set_aside_bytes.get();
+    gauge("chronik_kept_wal_bytes", help, context.kept().file_bytes + set_aside_bytes);
     let help = "Bytes in kept WAL files that no segment needs.";
-    gauge("chronik_kept_wal_dead_bytes", help, context.kept().dead_bytes());
+    gauge("chronik_kept_wal_dead_bytes", help, context.kept().dead_bytes() + set_aside_bytes);
     let (failed, waiting) = broker.stats().blocked_compactions();
     let help = "Partitions whose latest log compaction pass failed.";
     gauge("chronik_compaction_failed_partitions", help, failed as u64);

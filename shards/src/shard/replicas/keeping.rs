@@ -65,6 +65,8 @@ pub(crate) struct Keeper {
     /// The limits have been checked, and allow further kept files.
     has_room: Cell<bool>,
     is_working: Cell<bool>,
+    /// On shard 0: the size of the kept files that have links below `damaged`.
+    pub set_aside_bytes: Cell<u64>,
 }
 
 impl Keeper {
@@ -89,6 +91,7 @@ impl Keeper {
             is_saturated: Cell::new(false),
             has_room: Cell::new(false),
             is_working: Cell::new(false),
+            set_aside_bytes: Cell::new(0),
         })
     }
 
