@@ -63,6 +63,8 @@ struct FileData {
     durable: Pages,
     /// The changes that `cache` has and `durable` has not, oldest first.
     pending: Vec<Pending>,
+    /// The end of the furthest write.
+    written_end: u64,
     open: Weak<Open>,
 }
 
@@ -210,6 +212,7 @@ impl Disk {
             cache: Pages::new(),
             durable: Pages::new(),
             pending: Vec::new(),
+            written_end: 0,
             open: Weak::new(),
         };
         let inode = self.add(dir, name, Inode::File(file))?;
@@ -455,6 +458,15 @@ impl Disk {
         (pages.allocated() * PAGE_BYTES < pages.len()).then_some(pages.len())
     }
 
+    /// Notes a write up to this position. Returns whether no earlier write has reached it.
+    pub(super) fn take_unwritten(&mut self, inode: u64, end: u64) -> bool {
+        self.file_mut(inode).is_ok_and(|file| {
+            let before = file.written_end;
+            file.written_end = before.max(end);
+            before < end
+        })
+    }
+
     pub(super) fn is_named(&self, inode: u64) -> bool {
         let mut dirs = self.reachable(false).into_iter().filter_map(|dir| self.dir(dir).ok());
         dirs.any(|dir| dir.cache.values().any(|named| *named == inode))
@@ -672,6 +684,7 @@ impl Inode {
         match self {
             Inode::Dir(dir) => Inode::Dir(dir.clone()),
             Inode::File(file) => Inode::File(FileData {
+                written_end: 0,
                 cache: file.cache.clone(),
                 durable: file.durable.clone(),
                 pending: file.pending.clone(),

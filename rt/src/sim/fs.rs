@@ -12,7 +12,7 @@ use super::disk::{Code, Disk, Open, Outcome, WriteFailure};
 use super::host::{Cost, Host};
 use super::volume::Device;
 use super::world::{Event, State};
-use super::{DiskState, NodeId, Removal};
+use super::{DiskState, NodeId, Operation, Removal};
 use crate::local::oneshot::{oneshot, Receiver};
 use crate::{Buf, DirEntry, FileOptions, Space};
 
@@ -217,12 +217,10 @@ impl File {
         let state = &mut *state;
         state.trace.add(&[5, node as u64, inode, position]);
         state.trace.add_bytes(&buf);
-        let transfer = buf.len() as u64 / 2;
-        let mut at = state.finish_time(device, Cost::Write, self.host.world().now.get()) + transfer;
-        if dsync {
-            let sync = state.volume(device).faults.sync_ns.0;
-            at += sync;
-        }
+        let bytes = buf.len() as u64;
+        let is_unwritten = state.volume(device).disk.take_unwritten(inode, position + bytes);
+        let cost = Cost::Write(Operation { bytes, is_durable: dsync, is_unwritten });
+        let at = state.finish_time(device, cost, self.host.world().now.get());
         let id = state.volume(device).disk.start_write(inode, position, buf, dsync);
         state.disk_step(node);
         let act = Box::new(move |state: &mut State, now| {
@@ -242,17 +240,18 @@ impl File {
 
     pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Bytes> {
         let (open, device) = (Rc::clone(&self.open), self.device);
-        let done = self.host.submit((device, false), Cost::Read, move |state| {
-            let faults = &mut state.volume(device).faults;
-            let chance = faults.read_error_per_million;
-            if let Some(code) = faults.fail_next_read.take() {
-                return Err(code);
-            }
-            if chance > 0 && state.rng.u32(..1_000_000) < chance {
-                return Err(libc::EIO);
-            }
-            state.volume(device).disk.read(open.inode, position, len)
-        });
+        let done =
+            self.host.submit((device, false), Cost::Read { bytes: len as u64 }, move |state| {
+                let faults = &mut state.volume(device).faults;
+                let chance = faults.read_error_per_million;
+                if let Some(code) = faults.fail_next_read.take() {
+                    return Err(code);
+                }
+                if chance > 0 && state.rng.u32(..1_000_000) < chance {
+                    return Err(libc::EIO);
+                }
+                state.volume(device).disk.read(open.inode, position, len)
+            });
         done.await.map(Bytes::from)
     }
 

@@ -13,19 +13,31 @@ use std::rc::Rc;
 use super::disk::Outcome;
 use super::volume::Device;
 use super::world::{answered, Event, Inner, State};
-use super::{DiskState, SERVICE_TTL};
+use super::{DiskState, Operation, SERVICE_TTL};
 use crate::error::BlockingError;
 use crate::local::oneshot::oneshot;
 use crate::pool::panic_text;
 use crate::{Instant, Services};
 
 /// The kind of an operation, which determines its latency.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum Cost {
-    Read,
-    Write,
+    Read { bytes: u64 },
+    Write(Operation),
     Sync,
     Metadata,
+}
+
+impl Cost {
+    /// Its number in the trace.
+    fn code(self) -> u64 {
+        match self {
+            Cost::Read { .. } => 0,
+            Cost::Write(_) => 1,
+            Cost::Sync => 2,
+            Cost::Metadata => 3,
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -106,7 +118,7 @@ impl Host {
             let (node, mut state) = (self.node, self.world.state.borrow_mut());
             let at = state.finish_time(self.device(0), Cost::Metadata, self.world.now.get());
             state.at(at, self.owner(), move |state, now| {
-                state.trace.add(&[4, node as u64, Cost::Metadata as u64, now]);
+                state.trace.add(&[4, node as u64, Cost::Metadata.code(), now]);
                 // The caller may no longer wait.
                 let _ = sender.send(());
             });
@@ -130,7 +142,7 @@ impl Host {
             let mut state = self.world.state.borrow_mut();
             let at = state.finish_time(device, cost, self.world.now.get());
             let act = Box::new(move |state: &mut State, now| {
-                state.trace.add(&[4, device.node as u64, cost as u64, now]);
+                state.trace.add(&[4, device.node as u64, cost.code(), now]);
                 let has_failed = state.volume(device).state == DiskState::Failed;
                 let result = if has_failed { Err(libc::EIO) } else { act(state) };
                 // The result is dropped if the caller no longer waits.
@@ -145,12 +157,25 @@ impl Host {
 impl State {
     /// The time at which an operation that begins now will be complete.
     pub(super) fn finish_time(&mut self, device: Device, cost: Cost, now: u64) -> u64 {
-        let is_limited = matches!(cost, Cost::Write | Cost::Sync);
-        let now = if is_limited { self.volume(device).admit(now) } else { now };
-        let faults = &self.volume(device).faults;
+        let is_limited = matches!(cost, Cost::Write(_) | Cost::Sync);
+        let volume = self.volume(device);
+        let now = if is_limited { volume.admit(now) } else { now };
+        let operation = match cost {
+            Cost::Read { bytes } => Some(Operation { bytes, ..Operation::default() }),
+            Cost::Write(operation) => Some(operation),
+            Cost::Sync => Some(Operation { is_durable: true, ..Operation::default() }),
+            Cost::Metadata => None,
+        };
+        if let Some((modelled, operation)) = volume.modelled.as_mut().zip(operation) {
+            return modelled.submit(Instant::from_nanos(now), operation).as_nanos();
+        }
+        let faults = &volume.faults;
         let (low, high) = match cost {
-            Cost::Read => faults.read_ns,
-            Cost::Write => faults.write_ns,
+            Cost::Read { .. } => faults.read_ns,
+            Cost::Write(Operation { bytes, is_durable, .. }) => {
+                let more = bytes / 2 + if is_durable { faults.sync_ns.0 } else { 0 };
+                (faults.write_ns.0 + more, faults.write_ns.1 + more)
+            }
             Cost::Sync => faults.sync_ns,
             Cost::Metadata => faults.metadata_ns,
         };

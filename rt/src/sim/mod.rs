@@ -13,6 +13,7 @@ mod disk;
 pub(crate) mod fs;
 mod host;
 mod link;
+mod model;
 pub(crate) mod net;
 mod network;
 mod objects;
@@ -23,6 +24,7 @@ mod world;
 
 pub(crate) use host::Host;
 pub use link::Link;
+pub use model::{DeviceModel, ModelledDevice, Operation};
 pub use objects::{Bucket, BucketCounts, BucketFaults};
 pub use seeds::{assert_revealed, for_seeds};
 pub use volume::DiskState;
@@ -469,6 +471,12 @@ impl Disk<'_> {
 
     pub fn set_faults(&self, faults: DiskFaults) {
         self.with(|volume| volume.faults = faults);
+    }
+
+    /// From now on, the model decides how long reads, writes and syncs take.
+    #[doc(hidden)]
+    pub fn set_model(&self, model: DeviceModel) {
+        self.with(|volume| volume.modelled = Some(ModelledDevice::new(model)));
     }
 
     /// Limits the writes and syncs per second.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::disk::Disk;
 use super::world::{Event, Node, State};
-use super::DiskFaults;
+use super::{DiskFaults, ModelledDevice};
 
 /// Whether a disk responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,7 @@ pub(super) struct Volume {
     /// The completions of the operations that hang, oldest first.
     pub(super) held: Vec<Event>,
     pub(super) iops_max: u64,
+    pub(super) modelled: Option<ModelledDevice>,
     /// The latest period with writes or syncs, and their number.
     period: (u64, u64),
 }
@@ -46,6 +47,7 @@ impl Volume {
             state: DiskState::Working,
             held: Vec::new(),
             iops_max: u64::MAX,
+            modelled: None,
             period: (0, 0),
         }
     }

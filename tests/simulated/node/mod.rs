@@ -4,6 +4,7 @@ mod back_pressure;
 mod compat;
 mod consumers;
 mod deleted_topics;
+mod devices;
 mod fetch;
 mod idempotence;
 mod one_node;

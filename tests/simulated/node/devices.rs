@@ -1,0 +1,121 @@
+//! A whole node on the models of devices: the latency beside housekeeping, and that nothing starves.
+//!
+//! The models are scaled down, because the simulator moves real bytes. `rt/tests/scheduler.rs` runs the
+//! scheduler alone at their full speed. Only virtual time is judged.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+use rt::sim::{DeviceModel, NodeId, World, WorldOptions};
+use shards::Broker;
+
+use crate::node::talk::{self, add_broker, begin_client, create, run_client, PRODUCE_VERSION};
+
+const SECOND: Duration = Duration::from_secs(1);
+const BATCH_BYTES: usize = 16_000;
+const PARTITIONS: i32 = 4;
+/// Each model is this many times slower than its preset.
+const SLOWDOWN: u32 = 50;
+
+struct Node {
+    world: World,
+    id: NodeId,
+    address: SocketAddr,
+    broker: Broker,
+}
+
+fn slowed(model: DeviceModel) -> DeviceModel {
+    DeviceModel {
+        latency: model.latency * SLOWDOWN,
+        flush: model.flush * SLOWDOWN,
+        unwritten: model.unwritten * SLOWDOWN,
+        bytes_per_second: model.bytes_per_second / u64::from(SLOWDOWN),
+        iops: model.iops / u64::from(SLOWDOWN),
+        ..model
+    }
+}
+
+impl Node {
+    fn start(model: DeviceModel, settings: &'static [(&str, &str)]) -> Node {
+        let world = World::new(1, WorldOptions { net_fragment: false, ..WorldOptions::default() });
+        let options = move || {
+            let partitions = PARTITIONS.to_string();
+            let own = [("num.partitions", partitions.as_str()), ("log.retention.ms", "-1")];
+            let mut options = talk::options(&[&own[..], settings].concat());
+            options.wal_budget_bytes = 64 << 20;
+            options.wal_file_bytes = Some(4 << 20);
+            options.cache_bytes = 32 << 20;
+            options
+        };
+        let started = Rc::new(Cell::new(None));
+        let slot = started.clone();
+        let (id, address) =
+            add_broker(&world, 1, options, async move |broker| slot.set(Some(broker.clone())));
+        run_client(&world, address, async |_, client| create(client).await);
+        world.run_for(10 * SECOND);
+        world.disk(id).set_model(model);
+        Node { world, id, address, broker: started.take().unwrap() }
+    }
+
+    /// Each producer sends a batch in each `interval`, or as fast as it can. Returns the sorted latencies.
+    fn load(&self, producers: u32, interval: Duration, time: Duration) -> Vec<Duration> {
+        let latencies = Rc::new(RefCell::new(Vec::new()));
+        let (seen, address) = (latencies.clone(), self.address);
+        begin_client(&self.world, address, async move |shard, _| {
+            let (shard, seen, end) = (&shard, &seen, shard.now() + time);
+            let produce = async |number: u32| {
+                let mut client = talk::connect(shard, address).await;
+                let batch =
+                    BatchBuilder::new().record(1_000, Some(b"key"), Some(&[0; BATCH_BYTES]));
+                let request = talk::produce_request(
+                    number as i32 % PARTITIONS,
+                    60_000,
+                    batch.build().unwrap().bytes,
+                );
+                let mut due = shard.now() + interval * number / producers;
+                while due < end && shard.now() < end {
+                    shard.sleep_until(due).await;
+                    let began = shard.now();
+                    let response = client.call(&request, PRODUCE_VERSION).await.unwrap();
+                    assert_eq!(requests::produced(&response).0, 0);
+                    seen.borrow_mut().push(shard.now() - began);
+                    due = due + interval;
+                }
+            };
+            rt::join_all((0..producers).map(produce)).await;
+        });
+        self.world.run_for(time);
+        let mut latencies = latencies.take();
+        latencies.sort();
+        latencies
+    }
+
+    fn kept_files(&self) -> usize {
+        let files = self.world.disk(self.id).files();
+        files
+            .iter()
+            .filter(|file| file.extension().is_some_and(|extension| extension == "kept"))
+            .count()
+    }
+}
+
+#[test]
+fn flushes_add_little_to_the_tail_latency() {
+    for (name, model) in
+        [("cloud", DeviceModel::CLOUD_VOLUME), ("virtual", DeviceModel::VIRTUAL_DISK)]
+    {
+        let model = slowed(model);
+        let node = Node::start(model, &[]);
+        let transfer = SECOND.mul_f64(BATCH_BYTES as f64 / model.bytes_per_second as f64);
+        // A tenth of the bandwidth, for 20 MB.
+        let latencies = node.load(8, transfer * 80, transfer * 12_500);
+        let p99 = latencies[latencies.len() * 99 / 100];
+        let ratio = p99.as_secs_f64() / (model.latency + transfer).as_secs_f64();
+        println!("{name}: the p99 is {ratio:.1} times the latency of the device");
+        assert!(ratio <= 4.0 && node.kept_files() == 0, "{name}: {ratio}");
+        assert!(node.broker.partition_table().storage().context().stats().flushed_bytes > 10 << 20);
+    }
+}
