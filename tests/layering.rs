@@ -343,6 +343,63 @@ fn the_store_is_the_bottom_of_the_log_and_alone_reads_segments() {
     report(problems);
 }
 
+/// The timers of the storage, by file and argument. None of them paces I/O, as only `rt::disk` may.
+const STORAGE_TIMERS: &[(&str, &[&str])] = &[
+    // Further attempts after a full disk or an error.
+    ("wal/src/read_errors.rs", &["RETRY_PAUSE"]),
+    ("shards/log/src/flush/filling.rs", &["RETRY_PAUSE"]),
+    ("shards/log/src/flush/staged_batches.rs", &["FULL_DISK_PAUSE"]),
+    ("shards/log/src/successor.rs", &["pause"]),
+    ("shards/src/shard/replicas/import.rs", &["FULL_PAUSE"]),
+    // When work begins. The writer's deadline is the scheduler's, or that of an empty frame.
+    ("wal/src/background.rs", &["fill_from", "deadline"]),
+    ("wal/src/reached.rs", &["NAMED_AFTER"]),
+    ("wal/src/writer.rs", &["deadline"]),
+    ("shards/log/src/flush/segment_flush.rs", &["FULL_DISK_PAUSE", "due"]),
+    ("shards/src/shard/replicas/compaction.rs", &["due()"]),
+    ("shards/src/shard/replicas/scan.rs", &["FIRST_PAUSE", "(took * PAUSE_FACTOR)"]),
+    // Periodic checks and timeouts.
+    ("shards/log/src/directory_move/mod.rs", &["QUIESCE_TIMEOUT"]),
+    ("shards/src/shard/replicas/proof.rs", &["broker.options().replication.election_timeout"]),
+    ("shards/src/shard/replicas/set_aside.rs", &["INTERVAL"]),
+    (
+        "shards/src/shard/replicas/storage.rs",
+        &["PRESSURE_CHECK", "RAISE_EVERY", "Duration::from_secs(1)"],
+    ),
+    ("shards/src/shard/replicas/synced.rs", &["INTERVAL"]),
+    ("shards/src/shard/replicas/throttles.rs", &["INTERVAL"]),
+    ("shards/src/shard/replicas/upkeep.rs", &["check", "Duration::from_millis(check_ms"]),
+];
+
+#[test]
+fn only_the_scheduler_paces_the_disks() {
+    let is_storage = |name: &str| {
+        let folders = ["wal/src/", "shards/log/src/", "shards/src/shard/replicas/"];
+        folders.iter().any(|folder| name.starts_with(folder)) && !is_test_file(name)
+    };
+    let mut problems = Vec::new();
+    for (name, source) in sources(is_storage) {
+        let code = shipped(&source);
+        let listed = STORAGE_TIMERS.iter().filter(|(file, _)| *file == name);
+        // Each entry allows one call.
+        let mut allowed = Vec::from_iter(listed.flat_map(|(_, arguments)| arguments.iter()));
+        for (at, call) in
+            [".sleep(", ".sleep_until("].iter().flat_map(|call| code.match_indices(call))
+        {
+            let argument = code[at + call.len()..].trim_start();
+            match allowed.iter().position(|start| argument.starts_with(**start)) {
+                Some(entry) => _ = allowed.remove(entry),
+                None => problems.push(format!(
+                    "{name}:{}: state a class and a debt (rt::disk), or list this timer in STORAGE_TIMERS",
+                    line_of(&code, at)
+                )),
+            }
+        }
+        problems.extend(allowed.iter().map(|start| format!("{name}: it has no timer `{start}`")));
+    }
+    report(problems);
+}
+
 #[test]
 fn only_the_client_and_admin_crates_build_requests() {
     let mut problems = Vec::new();

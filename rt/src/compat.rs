@@ -6,11 +6,15 @@ use std::any::Any;
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::time::Duration;
 
+use bytes::Bytes;
+
+use crate::disk::{Disk, Work};
 use crate::error::located;
 use crate::fs::{Dir, DirInner};
 use crate::sim::World;
-use crate::{AnyMutation, Shard};
+use crate::{AnyMutation, Buf, Instant, Shard};
 
 /// The former names of [`crate::thread_channel`].
 pub mod cross {
@@ -122,5 +126,78 @@ impl World {
     /// Switches a deliberate fault of the storage on, on every node.
     pub fn add_mutation(&self, mutation: StorageMutation) {
         self.mutate(mutation.current());
+    }
+}
+
+/// Background writes that take turns in the scheduler of their disk.
+#[derive(Clone)]
+pub struct DiskBudget(Shard);
+
+impl DiskBudget {
+    pub fn of(shard: &Shard) -> DiskBudget {
+        DiskBudget(shard.clone())
+    }
+
+    /// As [`crate::File::write_at`]. An urgent write gets the largest share of the disk.
+    pub async fn write(
+        &self,
+        file: &crate::File,
+        buf: Buf,
+        position: u64,
+        is_urgent: bool,
+    ) -> io::Result<Buf> {
+        let work = if is_urgent { Work::flush(1.0) } else { Work::maintenance(0.5) };
+        Disk::of(&self.0, file).write(work, file, buf, position).await
+    }
+}
+
+/// The rate of short WAL frames on a disk with an IOPS limit.
+pub struct FrameBudget(std::sync::Arc<crate::disk::Device>);
+
+impl FrameBudget {
+    /// That of the disk with this file.
+    pub fn of(shard: &Shard, file: &crate::File) -> FrameBudget {
+        FrameBudget(Disk::of(shard, file).device)
+    }
+
+    /// The number of frames that all shards have written.
+    pub fn frames(&self) -> u64 {
+        self.0.frame_rate.frames()
+    }
+
+    /// The time until which a frame must wait, if any. `turn` holds its place between calls.
+    pub fn wait(&self, now: Instant, bytes: u64, turn: &mut Option<Instant>) -> Option<Instant> {
+        self.0.frame_rate.wait(now, bytes, turn)
+    }
+
+    /// Reports a frame that has just become durable.
+    pub fn note(&self, now: Instant, bytes: u64, took: Duration) {
+        self.0.frame_rate.note(now, bytes, took);
+    }
+}
+
+/// Reads that take turns in the scheduler of their disk.
+pub struct ReadWindow(Shard);
+
+impl ReadWindow {
+    pub fn of(shard: &Shard) -> ReadWindow {
+        ReadWindow(shard.clone())
+    }
+
+    /// As [`crate::File::read_at`]. `buf` must be empty, and its capacity must be that of the blocks
+    /// with these bytes.
+    pub async fn read(
+        &self,
+        file: &crate::File,
+        buf: Buf,
+        at: u64,
+        length: usize,
+    ) -> io::Result<Bytes> {
+        Disk::of(&self.0, file).read(Work::READ, file, buf, at, length).await
+    }
+
+    /// Reports the time of a write and its fsync, for which clients have waited.
+    pub fn note_write(&self, file: &crate::File, took: Duration) {
+        Disk::of(&self.0, file).device.meter.note_commit(self.0.now(), 0, took);
     }
 }

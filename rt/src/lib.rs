@@ -16,10 +16,10 @@ mod buf;
 mod checksum;
 mod compat;
 mod datagrams;
-mod disk_budget;
+#[doc(hidden)]
+pub mod disk;
 mod epoll;
 mod error;
-mod frame_budget;
 mod fs;
 mod huge_pages;
 mod linux;
@@ -32,7 +32,6 @@ mod pending_io;
 mod pool;
 pub mod preflight;
 mod process;
-mod read_window;
 mod ring;
 mod select;
 mod services;
@@ -50,11 +49,11 @@ pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};
 #[allow(deprecated)]
-pub use compat::{cross, use_small_pages, LockGuard, StorageMutation};
+pub use compat::{
+    cross, use_small_pages, DiskBudget, FrameBudget, LockGuard, ReadWindow, StorageMutation,
+};
 pub use datagrams::DatagramSocket;
-pub use disk_budget::DiskBudget;
 pub use error::{os_code, BlockingError, Elapsed};
-pub use frame_budget::FrameBudget;
 pub use fs::{Dir, DirEntry, File, FileOptions, Mapped, Space};
 pub use huge_pages::restrict_huge_pages;
 pub use local::channel::{bounded, channel};
@@ -67,7 +66,6 @@ pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects
 pub use pending_io::PendingIo;
 pub use preflight::{keep_freed_memory, preflight, raise_open_files};
 pub use process::ProcessUsage;
-pub use read_window::ReadWindow;
 pub use select::{either, first, join_all, Either};
 pub use services::{Service, Services};
 pub use shard::{Shard, ShardId, ShardStats};

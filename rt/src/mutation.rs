@@ -159,4 +159,6 @@ pub enum AnyMutation {
     TableNotSynced,
     /// Readers get the zeros of a hole.
     ServeHoles,
+    /// Maintenance gets the disk only while nothing is committed.
+    StarveMaintenance,
 }

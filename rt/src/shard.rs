@@ -64,6 +64,8 @@ pub(crate) struct Core {
     pub(crate) common: Common,
     pub(crate) backend: Backend,
     pub(crate) pending_io: PendingIo,
+    /// The disks that this shard has used, so that it finds them without a lock.
+    pub(crate) devices: RefCell<crate::disk::Devices>,
     /// The shard's main future has returned or its node has crashed.
     pub(crate) ended: Cell<bool>,
 }

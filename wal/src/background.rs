@@ -3,17 +3,17 @@
 //! A full disk is not an error of the log: it continues with the files that exist, and the task
 //! tries again to create more. Any other error poisons the log. One task per shard's log.
 
-use std::cell::Cell;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::disk::Work;
 use rt::Either;
 
 use crate::core::{Core, Stop};
 use crate::error::DiskError;
-use crate::files::{self, Pace};
+use crate::files;
 use crate::format::FileHeader;
 use crate::types::FileSequence;
 
@@ -169,28 +169,20 @@ async fn make_spare(
     goes_on: impl Fn(&Core) -> bool,
 ) -> Result<Option<String>, DiskError> {
     let bytes = core.options.file_bytes;
-    let last = Cell::new((core.state().gather.newest(), core.frame_budget.frames()));
-    let pace = |left| {
+    let work = |left| {
         let is_next = matches!(next(core), Next::Prepare(_));
         let state = core.state();
-        let newest = (state.gather.newest(), core.frame_budget.frames());
-        let is_calm = last.replace(newest) == newest;
-        let lag_bytes = state.gather.fill_lag(left, bytes);
-        if !goes_on(core) {
-            Pace::Stop
-        } else if !state.files.contains_key(&state.gather.file()) {
-            Pace::Fast
-        } else if is_next && lag_bytes > 0 {
-            Pace::Steady { lag_bytes }
-        } else if is_calm {
-            Pace::Calm
-        } else {
-            Pace::Slow
-        }
+        let lag = state.gather.fill_lag(left, bytes) as f64 / bytes as f64;
+        goes_on(core).then(|| match state.files.contains_key(&state.gather.file()) {
+            false => Work::flush(1.0),
+            // The whole debt is due when the file is an eighth behind, which is its margin.
+            true if is_next => Work::flush(8.0 * lag),
+            true => Work::maintenance(0.0),
+        })
     };
     let made = match core.is_keeping() {
         true => Some(files::allocate_spare(&core.shard, &core.dir, bytes).await?),
-        false => files::make_spare(&core.shard, &core.dir, bytes, pace).await?,
+        false => files::make_spare(&core.shard, &core.dir, bytes, work).await?,
     };
     if made.is_some() && std::mem::take(&mut core.state_mut().disk_full) {
         tracing::info!(shard = core.shard.id().0, "there is space for further log files again");

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rt::disk::Disk;
 use rt::{Dir, Gate, Instant, Mutation, Notify, Semaphore, Shard};
 
 use crate::error::{DiskError, WalError};
@@ -109,8 +110,7 @@ pub(crate) struct Core {
     pub keeps_until: Cell<Instant>,
     /// See [`crate::Wal::byte_microseconds`].
     pub byte_microseconds: Cell<u64>,
-    pub read_window: rt::ReadWindow,
-    pub frame_budget: rt::FrameBudget,
+    pub disk: Disk,
     /// The last entry of each replica that was found damaged by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
@@ -185,11 +185,7 @@ impl Core {
         state: State,
     ) -> Core {
         Core {
-            frame_budget: rt::FrameBudget::of(
-                &shard,
-                &state.oldest().expect("a log has a file").file,
-            ),
-            read_window: rt::ReadWindow::of(&shard),
+            disk: Disk::of(&shard, &state.oldest().expect("a log has a file").file),
             shard,
             dir,
             options,

@@ -7,9 +7,9 @@
 //! blocks. Errors are returned; the caller decides whether the log has failed.
 
 use std::io;
-use std::time::Duration;
 
-use rt::{Dir, DiskBudget, File, FileOptions, Gate, Mutation, Shard};
+use rt::disk::{Disk, Work};
+use rt::{Dir, File, FileOptions, Gate, Mutation, Shard};
 
 use crate::format::FileHeader;
 use crate::options::Flush;
@@ -24,16 +24,6 @@ const DAMAGED_SUFFIX: &str = ".damaged";
 /// How far the log is known to reach; see `reached.rs`.
 pub(crate) const REACHED_FILE: &str = "reached";
 const FILL_BYTES: u64 = 1 << 20;
-/// What is written at once while no frames are written, and the least pause after it. The first frame after a
-/// quiet time need not wait long, and other nodes may share the disk.
-const CALM_FILL_BYTES: u64 = 256 << 10;
-const CALM_FILL_PAUSE: Duration = Duration::from_millis(2);
-/// What is written at once while frames are written too, and the pause after it. Larger pieces would delay
-/// them.
-const SLOW_FILL_BYTES: u64 = 64 << 10;
-const SLOW_FILL_PAUSE: Duration = Duration::from_millis(20);
-/// After a write that the disk has held up. Frames may need the file by then.
-const FILL_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// What a name in the log's folder means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,30 +118,15 @@ pub(crate) fn open_options(shard: &Shard, flush: Flush) -> FileOptions {
     FileOptions { dsync: flush == Flush::Dsync && !early, ..FileOptions::READ_WRITE_DIRECT }
 }
 
-/// How a spare file is created from here on.
-pub(crate) enum Pace {
-    /// Frames wait for the file.
-    Fast,
-    /// Nobody waits for the file, and nothing else is written.
-    Calm,
-    /// Frames are written, and come first.
-    Slow,
-    /// The same, but the log would need the file before it is filled. Short pieces would not keep up with long frames.
-    Steady { lag_bytes: u64 },
-    /// The log ends: no file is needed any more.
-    Stop,
-}
-
-/// Creates a spare file filled with zeros; durable except for its name. `pace` is asked before each piece, with
-/// the number of bytes that are missing.
-/// `None` if it has said to stop.
+/// Creates a spare file filled with zeros; durable except for its name. `work` is asked before each piece, with
+/// the number of bytes that are missing. If it returns `None`, so does this function.
 pub(crate) async fn make_spare(
     shard: &Shard,
     dir: &Dir,
     bytes: u64,
-    pace: impl Fn(u64) -> Pace,
+    work: impl Fn(u64) -> Option<Work>,
 ) -> io::Result<Option<String>> {
-    new_spare(dir, spare_name(shard), async |name| fill(shard, dir, name, bytes, pace).await).await
+    new_spare(dir, spare_name(shard), async |name| fill(shard, dir, name, bytes, work).await).await
 }
 
 /// The same without writing. Each frame of its first use costs the file system a journal commit.
@@ -190,39 +165,20 @@ async fn fill(
     dir: &Dir,
     name: &str,
     bytes: u64,
-    pace: impl Fn(u64) -> Pace,
+    work: impl Fn(u64) -> Option<Work>,
 ) -> io::Result<bool> {
     let options = FileOptions { read: false, ..FileOptions::READ_WRITE_DIRECT };
     let file = dir.create_file(name, options).await?;
     let mut zeros = shard.buffer(FILL_BYTES.min(bytes) as usize);
-    let (budget, mut position) = (DiskBudget::of(shard), 0);
-    let mut slow_turns = 0;
+    let disk = Disk::of(shard, &file);
+    let mut position = 0;
     while position < bytes {
-        let (piece, pause) = match pace(bytes - position) {
-            Pace::Fast => (FILL_BYTES, None),
-            Pace::Calm => (CALM_FILL_BYTES, Some(CALM_FILL_PAUSE)),
-            Pace::Slow => {
-                // All shards together write as much as a single one would.
-                slow_turns = (slow_turns + 1) % shard.count();
-                if slow_turns != shard.id().0 {
-                    shard.sleep(SLOW_FILL_PAUSE).await;
-                    continue;
-                }
-                (SLOW_FILL_BYTES, Some(SLOW_FILL_PAUSE))
-            }
-            Pace::Steady { lag_bytes } => {
-                (lag_bytes.next_multiple_of(SLOW_FILL_BYTES).min(FILL_BYTES), None)
-            }
-            Pace::Stop => return Ok(false),
-        };
-        let began = shard.now();
-        zeros.resize_zeroed(piece.min(bytes - position) as usize);
-        zeros = budget.write(&file, zeros, position, pause.is_none()).await?;
+        let Some(work) = work(bytes - position) else { return Ok(false) };
+        zeros.resize_zeroed(
+            disk.step_bytes(work).min(zeros.capacity()).min((bytes - position) as usize),
+        );
+        zeros = disk.write(work, &file, zeros, position).await?;
         position += zeros.len() as u64;
-        if let Some(pause) = pause {
-            let taken = shard.now().saturating_since(began);
-            shard.sleep(pause.max((3 * taken).min(FILL_PAUSE_MAX))).await;
-        }
     }
     file.sync().await?;
     file.close().await?;

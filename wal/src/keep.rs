@@ -52,18 +52,20 @@ impl Wal {
         Ok(Some(KeptFile { dir: core.dir.clone(), name: file.name.clone(), id, bytes }))
     }
 
-    /// The sum of each frame's bytes times the microseconds of its turn and its write, modulo 2^64.
-    /// Its rate of change is the average number of bytes that wait for the disk.
-    pub fn byte_microseconds(&self) -> u64 {
-        self.core.byte_microseconds.get()
+    /// Whether copying the batches to their segments would slow producers down.
+    #[doc(hidden)]
+    pub fn is_disk_saturated(&self) -> bool {
+        self.core.disk.is_saturated()
+    }
+
+    /// The directory in which kept files have their first name.
+    #[doc(hidden)]
+    pub fn dir(&self) -> &Dir {
+        &self.core.dir
     }
 }
 
 impl Core {
-    pub fn count_waiting(&self, bytes: u64, time: Duration) {
-        self.byte_microseconds.update(|sum| sum.wrapping_add(bytes * time.as_micros() as u64));
-    }
-
     pub fn is_keeping(&self) -> bool {
         self.shard.now() < self.keeps_until.get()
     }

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rt::disk::Work;
 use rt::{Dir, File, FileOptions, Mutation, Shard};
 
 use crate::core::{Core, State, Stop, WalStats};
@@ -282,7 +283,7 @@ async fn begin_file(
         Some(spare) => spare,
         None => {
             let bytes = options.first_file_bytes;
-            let made = files::make_spare(shard, dir, bytes, |_| files::Pace::Fast).await;
+            let made = files::make_spare(shard, dir, bytes, |_| Some(Work::flush(1.0))).await;
             let made = made.map_err(|error| no_room(bytes, error.into()))?;
             (made.expect("the first log file cannot be refused"), bytes)
         }

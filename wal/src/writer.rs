@@ -1,8 +1,7 @@
 //! The task that writes frames, one at a time.
 //!
 //! The records that arrive while a frame is being written form the next one, which is written as
-//! soon as the previous one is durable, unless the log is filling up ([`pause_after`]) or the
-//! disk is short of operations ([`rt::FrameBudget`]). An empty frame
+//! soon as the previous one is durable and the disk's scheduler allows it. An empty frame
 //! confirms the last one. A file must be prepared before frames are written to it. After any error the log has
 //! failed; nothing is repeated. One task per shard.
 
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::disk::{Commit, Commits};
 use rt::{Buf, Instant, Mutation};
 
 use crate::core::{Core, DurableFrame, State, Stop, CONFIRM_AFTER};
@@ -20,24 +20,16 @@ use crate::gather::Frame;
 use crate::options::{Flush, WalOptions};
 use crate::types::{FileSequence, FrameNumber};
 
-/// The longest pause after a frame, as a multiple of the time of its write and in absolute terms.
-const PAUSE_FACTOR_MAX: f64 = 8.0;
-const PAUSE_MAX: Duration = Duration::from_millis(50);
-
 pub(crate) async fn run(core: Rc<Core>) {
-    let mut turn = None;
+    let mut commits = Commits::new(core.disk.clone());
     loop {
-        match next(&core, &mut turn) {
+        match next(&core, &mut commits) {
             Next::Write(frame) => {
-                let Ok(pause) = write(&core, *frame).await else { return };
-                if let Some(pause) = pause {
-                    core.shard.sleep(pause).await;
-                }
+                let Ok(commit) = write(&core, *frame).await else { return };
+                commits.done(core.last_written.get(), commit);
             }
             Next::WaitUntil(deadline) => {
-                let (began, bytes) = (core.shard.now(), core.state().gather.backlog_bytes());
                 rt::either(core.writer_bell.notified(), core.shard.sleep_until(deadline)).await;
-                core.count_waiting(bytes, core.shard.now().saturating_since(began));
             }
             Next::Wait => core.writer_bell.notified().await,
             Next::Done => {
@@ -56,7 +48,7 @@ enum Next {
 }
 
 /// Decides what to do next, without I/O.
-fn next(core: &Core, turn: &mut Option<Instant>) -> Next {
+fn next(core: &Core, commits: &mut Commits) -> Next {
     let mut state = core.state_mut();
     if state.poisoned.is_some() {
         return Next::Done;
@@ -81,7 +73,7 @@ fn next(core: &Core, turn: &mut Option<Instant>) -> Next {
         }
     }
     if is_empty_due || !state.gather.is_empty() {
-        if let Some(due) = core.frame_budget.wait(now, state.gather.backlog_bytes(), turn) {
+        if let Some(due) = commits.wait(now, state.gather.backlog_bytes()) {
             return Next::WaitUntil(due);
         }
     }
@@ -101,29 +93,23 @@ fn next(core: &Core, turn: &mut Option<Instant>) -> Next {
     }
 }
 
-/// Leaves the disk to the flush of segments if that is far behind, and the more so the less room is left.
-/// Otherwise the log would fill, and stop all producers until a whole round has ended. Short frames take little from the
-/// flush. A log with few live records does not wait for it, however many files these keep in use.
-fn pause_after(
-    state: &State,
-    options: &WalOptions,
-    bytes: u64,
-    took: Duration,
-) -> Option<Duration> {
+/// The part of the log that is used, if a frame of this size takes the disk from the flush of segments.
+/// Short frames take little. A log with few live records does not wait for the flush, however many
+/// files these keep in use.
+fn debt(state: &State, options: &WalOptions, bytes: u64) -> f64 {
     let budget = state.budget_bytes(options);
     if bytes < options.frame_max_bytes / 4 || state.index.live_by_file().sum::<u64>() < budget / 5 {
-        return None;
+        return 0.0;
     }
     if state.gather.backlog_bytes() > (budget / 16).max(8 * options.frame_max_bytes) {
         // The flush's checkpoints wait behind these frames, as on a follower that catches up.
-        return None;
+        return 0.0;
     }
-    let factor = budget as f64 / 2.0 / state.data_room_bytes(options).max(1) as f64 - 1.0;
-    (factor > 0.0).then(|| took.mul_f64(factor.min(PAUSE_FACTOR_MAX)).min(PAUSE_MAX))
+    1.0 - state.data_room_bytes(options).clamp(1, budget) as f64 / budget as f64
 }
 
-/// Returns the pause before the next frame. After an error the log has failed already.
-async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, WalError> {
+/// After an error the log has failed already.
+async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Commit, WalError> {
     let file = prepared(core, &frame).await?;
     if let Err(error) = payloads_durable(core, &mut frame).await {
         core.poison(error);
@@ -152,10 +138,10 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, Wa
         Ok(buf) => {
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
-            core.frame_budget.note(core.last_written.get(), bytes, took);
-            core.read_window.note_write(&file.file, took);
-            core.count_waiting(bytes, took);
-            Ok(pause_after(&core.state(), &core.options, bytes, took))
+            core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
+            let state = core.state();
+            let has_next = !state.gather.is_empty();
+            Ok(Commit { bytes, took, has_next, debt: debt(&state, &core.options, bytes) })
         }
         Err(error) => {
             core.poison(error);

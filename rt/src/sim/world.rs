@@ -266,6 +266,7 @@ impl Inner {
                 common: Arc::clone(&common),
                 backend: Backend::Sim(Host::new(Rc::clone(self), number, life)),
                 pending_io: crate::PendingIo::default(),
+                devices: Default::default(),
                 ended: Cell::new(false),
             });
             let shard = Shard(Rc::clone(&core));

@@ -142,6 +142,7 @@ fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
         common: Arc::clone(&spec.common),
         backend: Backend::Uring(host),
         pending_io: crate::PendingIo::default(),
+        devices: Default::default(),
         ended: Cell::new(false),
     })
 }

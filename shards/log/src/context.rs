@@ -8,15 +8,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 
-use rt::{Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
+use rt::{Dir, Instant, Mapped, Notify, Semaphore, Shard};
 
-use super::activity::Activity;
 use super::partition::PartitionInner;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
 use crate::flush::keeping::Keeping;
 use crate::flush::lanes::Lanes;
-use crate::flush::round_pace::RoundPace;
+use crate::flush::schedule::RoundDebt;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use crate::store::files::Files;
 use crate::store::slabs::CacheBudget;
@@ -79,19 +78,16 @@ pub struct LogContext {
     /// One round, or one switch to another disk, at a time.
     pub(super) round: Semaphore,
     pub(super) lanes: Lanes,
-    /// How fast the current round writes.
-    pub(super) round_pace: RoundPace,
+    pub(super) round_debt: RoundDebt,
     pub(super) keeping: Cell<Option<Keeping>>,
     /// Held while a round copies the batches of a hole to the cache, which needs no disk.
     pub(super) caching: Semaphore,
     /// Segment writes in flight to each disk.
     writes: Vec<Semaphore>,
-    pub(super) disk_budget: DiskBudget,
     /// The bytes of staged batches that are being written.
     pub(super) staging: Semaphore,
     /// When each of those writes began, oldest first.
     pub(super) staged_since: RefCell<VecDeque<Instant>>,
-    pub(super) activity: Activity,
     /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
     pub(super) decompression: Semaphore,
     /// The passes of compaction and copies from other replicas that run now.
@@ -151,9 +147,7 @@ impl LogContext {
         let writes = (0..files.disks.count())
             .map(|_| Semaphore::new(options.writes_in_flight.max(1)))
             .collect();
-        let activity = Activity::new(&shard);
         Rc::new(LogContext {
-            disk_budget: DiskBudget::of(&shard),
             shard,
             files,
             reader,
@@ -164,19 +158,24 @@ impl LogContext {
             bell: Notify::new(),
             round: Semaphore::new(1),
             lanes: Lanes::default(),
-            round_pace: RoundPace::default(),
+            round_debt: RoundDebt::default(),
             keeping: Cell::default(),
             caching: Semaphore::new(1),
             writes,
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),
-            activity,
             decompression: Semaphore::new(1),
             copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),
             closing: Cell::new(false),
         })
+    }
+
+    /// Lets kept files be freed in steps, which needs a sync of the WAL's directory.
+    #[doc(hidden)]
+    pub fn set_wal_dir(&self, dir: Dir) {
+        self.files.reclaim.wal_dir.replace(Some(dir));
     }
 
     /// For a replica that may have a folder on a disk that is offline. If it needs a new one, it gets it on the first disk.
@@ -259,7 +258,6 @@ impl LogContext {
 
     /// Adds a batch of `partition` to the cache. The partition must not be borrowed.
     pub(super) fn cached(&self, partition: &Rc<PartitionInner>, base_offset: Offset, length: u32) {
-        self.round_pace.arrived(length);
         let mut cache = self.cache.borrow_mut();
         cache.bytes += charge(length);
         let partition = Rc::downgrade(partition);

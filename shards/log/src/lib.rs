@@ -8,7 +8,6 @@
 //! over `rt` (`read`, `index_rebuild`, `lookup`, `segment_flush`; `repair` for a stopped broker). Everything belongs to one shard.
 //! Nothing here uses Kafka's protocol, or Raft beyond index and term.
 
-mod activity;
 mod checkpoint;
 mod codec;
 mod compaction;

@@ -264,8 +264,12 @@ impl PartitionLog {
     pub fn commit(&self, entries: impl IntoIterator<Item = LogEntry>) {
         let context = &self.inner.context;
         let now_ms = context.shard.wall_ms();
-        context.activity.committed(now_ms);
         for entry in entries {
+            if let LogEntry::Batch(batch @ crate::types::CommittedBatch { staged: None, .. }) =
+                &entry
+            {
+                context.round_debt.arrived(batch.length);
+            }
             let in_memory = match &entry {
                 LogEntry::Batch(batch) => match &batch.payload {
                     Payload::Memory { .. } => Some((batch.base_offset, batch.length)),
@@ -391,6 +395,7 @@ impl PartitionLog {
         drop(context.between_rounds(self.identity()).await);
         let _turn = self.inner.files_turn.acquire(1).await;
         self.inner.leave_dirty_list();
+        context.files.free_large_files(&self.inner.identity).await?;
         context.files.remove_replica(&self.inner.identity).await
     }
 }

@@ -229,7 +229,7 @@ impl PartitionLog {
         let (mut batch, mut pace) = (source.next().await?, Pace::new(context, limits.bytes_per_s));
         while batch.is_some() {
             context.files.make_dir(&log.identity).await?;
-            let mut writer = SegmentWriter::new(log);
+            let mut writer = SegmentWriter::new(log, pace.debt());
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
                 self.check_present()?;
                 if !space.take(fitting.bytes.len() as u64).await {

@@ -23,7 +23,7 @@ mod inspect;
 mod kept;
 mod power;
 mod record_times;
-mod round_pace;
+mod schedule;
 mod segment_identity;
 mod starts;
 mod state_file;

@@ -1,15 +1,20 @@
 //! Metrics of a shard's disk, network and processor usage.
 
 use net::ErrorCode;
+use rt::disk::{Class, Disk};
 use wal::Pressure;
 
 use crate::metrics::{Kind, Labels, Samples};
+use crate::shard::disks::slow::directory_of;
 use crate::shard::Broker;
 
 pub fn io(broker: &Broker, samples: &mut Samples) {
     let labels = &shard_labels(broker);
     wal(broker, samples, labels);
     segments(broker, samples, labels);
+    if broker.shard().id().0 == 0 {
+        disks(broker, samples);
+    }
     connections(broker, samples, labels);
     requests(broker, samples);
     executor(broker, samples, labels);
@@ -114,6 +119,39 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     gauge("chronik_compaction_failed_partitions", help, failed as u64);
     let help = "Partitions whose log compaction is blocked by a lagging or unreachable replica.";
     gauge("chronik_compaction_waiting_partitions", help, waiting as u64);
+}
+
+/// A disk with several data directories has the name of one of them.
+fn disks(broker: &Broker, samples: &mut Samples) {
+    for disk in Disk::all(broker.shard()) {
+        let directory = directory_of(broker, disk.path());
+        let help = "1 while commits saturate the disk, so that WAL files are kept; otherwise 0.";
+        let is_saturated = f64::from(u8::from(disk.is_saturated()));
+        samples.gauge(
+            "chronik_io_saturated",
+            help,
+            &Labels::of(&[("directory", &directory)]),
+            is_saturated,
+        );
+        for class in Class::ALL {
+            let stats = disk.stats(class);
+            let name = format!("{class:?}").to_lowercase();
+            let labels = &Labels::of(&[("directory", &directory), ("class", &name)]);
+            let help = "Bytes read or written through the disk's scheduler, by class of work.";
+            samples.counter("chronik_io_bytes_total", help, labels, stats.bytes);
+            let help = "Time that operations have waited for the disk's scheduler.";
+            samples.add(
+                "chronik_io_wait_seconds_total",
+                help,
+                Kind::Counter,
+                labels,
+                stats.waited.as_secs_f64(),
+            );
+            let help =
+                "How far a class of work is behind, from 0 to 1. Above 0.5, it delays producers.";
+            samples.gauge("chronik_io_debt", help, labels, stats.debt);
+        }
+    }
 }
 
 fn connections(broker: &Broker, samples: &mut Samples, labels: &Labels) {

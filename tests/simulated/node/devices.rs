@@ -1,7 +1,7 @@
 //! A whole node on the models of devices: the latency beside housekeeping, and that nothing starves.
 //!
-//! The models are scaled down, because the simulator moves real bytes. `rt/tests/scheduler.rs` runs the
-//! scheduler alone at their full speed. Only virtual time is judged.
+//! The simulator moves real bytes, so `rt/tests/scheduler.rs` covers the fast models and many shards.
+//! Only virtual time is judged.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::sim::{DeviceModel, NodeId, World, WorldOptions};
+use rt::AnyMutation;
 use shards::Broker;
 
 use crate::node::talk::{self, add_broker, begin_client, create, run_client, PRODUCE_VERSION};
@@ -17,25 +18,12 @@ use crate::node::talk::{self, add_broker, begin_client, create, run_client, PROD
 const SECOND: Duration = Duration::from_secs(1);
 const BATCH_BYTES: usize = 16_000;
 const PARTITIONS: i32 = 4;
-/// Each model is this many times slower than its preset.
-const SLOWDOWN: u32 = 50;
 
 struct Node {
     world: World,
     id: NodeId,
     address: SocketAddr,
     broker: Broker,
-}
-
-fn slowed(model: DeviceModel) -> DeviceModel {
-    DeviceModel {
-        latency: model.latency * SLOWDOWN,
-        flush: model.flush * SLOWDOWN,
-        unwritten: model.unwritten * SLOWDOWN,
-        bytes_per_second: model.bytes_per_second / u64::from(SLOWDOWN),
-        iops: model.iops / u64::from(SLOWDOWN),
-        ..model
-    }
 }
 
 impl Node {
@@ -107,7 +95,6 @@ fn flushes_add_little_to_the_tail_latency() {
     for (name, model) in
         [("cloud", DeviceModel::CLOUD_VOLUME), ("virtual", DeviceModel::VIRTUAL_DISK)]
     {
-        let model = slowed(model);
         let node = Node::start(model, &[]);
         let transfer = SECOND.mul_f64(BATCH_BYTES as f64 / model.bytes_per_second as f64);
         // A tenth of the bandwidth, for 20 MB.
@@ -118,4 +105,56 @@ fn flushes_add_little_to_the_tail_latency() {
         assert!(ratio <= 4.0 && node.kept_files() == 0, "{name}: {ratio}");
         assert!(node.broker.partition_table().storage().context().stats().flushed_bytes > 10 << 20);
     }
+}
+
+/// Overloads a slow disk. Returns what has made no progress meanwhile.
+fn starved(mutation: Option<AnyMutation>) -> Vec<&'static str> {
+    let settings = &[
+        ("log.cleanup.policy", "compact"),
+        ("log.segment.bytes", "1048576"),
+        ("log.cleaner.backoff.ms", "500"),
+    ];
+    let slow = DeviceModel {
+        latency: SECOND / 500,
+        bytes_per_second: 4_000_000,
+        ..DeviceModel::VIRTUAL_DISK
+    };
+    let node = Node::start(slow, settings);
+    mutation.inspect(|mutation| node.world.mutate(*mutation));
+    let context = node.broker.partition_table().storage().context();
+    node.load(16, Duration::ZERO, 15 * SECOND);
+    assert!(node.kept_files() > 0, "the disk is saturated");
+    let progress = || {
+        let stats = context.stats();
+        [
+            node.broker.wal().stats().recycled_files,
+            stats.compaction_passes,
+            node.broker.stats().scanned_bytes(),
+        ]
+    };
+    let before = progress();
+    begin_client(&node.world, node.address, async |_, client| {
+        client.call(&requests::set_config((4, ""), "wal.keep.files", "never"), 1).await.unwrap();
+    });
+    let mut is_filled = false;
+    for _ in 0..12 {
+        assert!(!node.load(16, Duration::ZERO, 10 * SECOND).is_empty());
+        is_filled |= context.kept().links == 0;
+    }
+    let after = progress();
+    let names = ["the WAL", "compaction", "the scrub"].into_iter().enumerate();
+    let starved = names.filter(|(at, _)| after[*at] == before[*at]).map(|(_, name)| name);
+    starved.chain((!is_filled).then_some("filling")).collect()
+}
+
+#[test]
+fn no_class_starves_on_an_overloaded_disk() {
+    assert_eq!(starved(None), [""; 0]);
+}
+
+#[test]
+#[ignore = "long: .ci/run sim-long runs it"]
+fn a_class_that_starves_is_revealed() {
+    let starved = starved(Some(AnyMutation::StarveMaintenance));
+    assert!(starved.contains(&"compaction") && starved.contains(&"filling"), "{starved:?}");
 }

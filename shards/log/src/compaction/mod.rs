@@ -12,7 +12,6 @@
 mod filter;
 mod key_map;
 mod pace;
-mod replaced;
 mod space;
 mod swap;
 mod writer;
@@ -27,10 +26,10 @@ use crate::partition::{PartitionInner, PartitionLog};
 use crate::read::{BatchStart, ReadError, SegmentWalk};
 use crate::segment::map::ClosedFacts;
 use crate::state::SegmentPart;
+use crate::store::reclaim;
 use crate::types::Offset;
 use filter::{Filter, Horizons};
 use key_map::KeyMap;
-use replaced::Replaced;
 
 pub use filter::{AbortedTransaction, Transactions};
 pub(crate) use pace::Pace;
@@ -200,7 +199,7 @@ impl PartitionInner {
             return Ok(Some(Due::Keys));
         }
         if let Some((part, _)) = sources.get(clean).filter(|_| config.max_lag_ms < i64::MAX) {
-            let first = self.walk(*part).await?.head(0).await?;
+            let first = self.walk(*part, 0.5).await?.head(0).await?;
             if first.is_some_and(|it| now_ms.saturating_sub(it.max_timestamp) > config.max_lag_ms) {
                 return Ok(Some(Due::Keys));
             }
@@ -210,11 +209,14 @@ impl PartitionInner {
         Ok((is_due && sources[0].0.base_offset < compacted.clean).then_some(Due::Horizons))
     }
 
-    async fn walk(&self, part: SegmentPart) -> Result<SegmentWalk<'_>, ReadError> {
+    async fn walk(&self, part: SegmentPart, debt: f64) -> Result<SegmentWalk<'_>, ReadError> {
         self.check_origin(part).await?;
-        Ok(SegmentWalk::new(self, part, BatchStart::first(part.base_offset)))
+        Ok(SegmentWalk::maintaining(self, part, BatchStart::first(part.base_offset), debt))
     }
 }
+
+/// The scheduler cuts each read into steps.
+const READ_BYTES: u64 = 2 << 20;
 
 struct Pass<'a> {
     log: &'a PartitionInner,
@@ -233,7 +235,7 @@ impl Pass<'_> {
             (neighbours, rest) = rest.split_at(self.mergeable(rest));
             let (facts, mut segment) = (neighbours[neighbours.len() - 1].1, None);
             if !self.is_unchanged(neighbours).await? {
-                let mut writer = SegmentWriter::new(self.log);
+                let mut writer = SegmentWriter::new(self.log, self.pace.debt());
                 let copied = self.copy(neighbours, &mut writer).await;
                 segment = Some(writer.finish(copied, facts.closed_ms).await?);
             }
@@ -246,15 +248,28 @@ impl Pass<'_> {
             next.entries_start = next.entries_start.max((facts.last_index, facts.next_offset));
             match segment {
                 Some(segment) => {
-                    let replaced = Replaced::hold(self.log, neighbours).await;
+                    let replaced = self.open(neighbours).await;
                     swap(self.log, segment, next).await?;
-                    replaced.free(&self.log.context).await;
+                    // Only now, because a power cut could have brought a shortened file back.
+                    for file in replaced {
+                        reclaim::shorten(&self.log.context.shard, &file).await;
+                    }
                 }
                 // Only the horizons differ. If a restart forgets that, the next pass is early.
                 None => self.log.state.borrow_mut().compacted = next,
             }
         }
         Ok(())
+    }
+
+    /// Opens some of the files that a swap will replace, so that it does not free them at once.
+    async fn open(&self, sources: &[Source]) -> Vec<rt::File> {
+        let mut files = Vec::new();
+        for (part, _) in sources.iter().take(reclaim::FILES_MAX as usize) {
+            files
+                .extend(self.log.context.files.segment(&self.log.identity, part.base_offset).await);
+        }
+        files
     }
 
     /// Whether this is one clean copy, which this pass would only write again. It reads up to the
@@ -265,7 +280,8 @@ impl Pass<'_> {
         {
             return Ok(false);
         }
-        let (mut walk, unfinished) = (self.log.walk(*part).await?, self.filter.unfinished());
+        let (mut walk, unfinished) =
+            (self.log.walk(*part, self.pace.debt()).await?, self.filter.unfinished());
         while let Some(batch) = self.next(&mut walk).await? {
             let is_same = match self.filter.apply(&batch) {
                 Some(kept) => kept.bytes == batch.bytes,
@@ -281,7 +297,7 @@ impl Pass<'_> {
 
     async fn map_keys(&mut self, dirty: &[Source]) -> Result<(), ReadError> {
         for (part, _) in dirty {
-            let mut walk = self.log.walk(*part).await?;
+            let mut walk = self.log.walk(*part, self.pace.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
                 if !self.filter.map(&batch) {
                     return Ok(());
@@ -307,7 +323,7 @@ impl Pass<'_> {
         writer: &mut SegmentWriter<'_>,
     ) -> Result<(), ReadError> {
         for (part, _) in sources {
-            let mut walk = self.log.walk(*part).await?;
+            let mut walk = self.log.walk(*part, self.pace.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
                 let Some(kept) = self.filter.apply(&batch) else {
                     writer.skip(&batch.header).await?;
@@ -330,8 +346,8 @@ impl Pass<'_> {
         if self.log.removed.get() || self.log.context.closing.get() {
             return Err(ReadError::Removed);
         }
-        let Some(head) = walk.head(self.pace.step_bytes()).await? else { return Ok(None) };
-        let mut bytes = walk.batch_and_more(&head, self.pace.step_bytes()).await?;
+        let Some(head) = walk.head(READ_BYTES).await? else { return Ok(None) };
+        let mut bytes = walk.batch_and_more(&head, READ_BYTES).await?;
         self.log.context.count(|stats| stats.compaction_read_bytes += u64::from(head.length));
         self.pace.after(head.length.into()).await;
         Ok(Some(Batch::split_from(&mut bytes).expect("the walk has verified it")))

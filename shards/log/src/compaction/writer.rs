@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use net::batch::{Batch, BatchHeader};
 use net::rewrite::filler;
+use rt::disk::{Disk, Work};
 use rt::{Buf, File, FileOptions, Mutation};
 use wal::{Index, Term};
 
-use super::pace::step_bytes;
 use super::swap::{discard, temporary_name};
 use crate::checkpoint::BLOCK;
 use crate::partition::PartitionInner;
@@ -25,6 +25,7 @@ use crate::types::{LastBatch, Offset, Position};
 /// Takes batches in order. It must end with [`SegmentWriter::finish`], also after an error.
 pub(crate) struct SegmentWriter<'a> {
     log: &'a PartitionInner,
+    work: Work,
     /// Created by the first write.
     file: Option<File>,
     /// The bytes after `written`.
@@ -47,11 +48,12 @@ impl PartitionInner {
 }
 
 impl SegmentWriter<'_> {
-    pub fn new(log: &PartitionInner) -> SegmentWriter<'_> {
+    pub fn new(log: &PartitionInner, debt: f64) -> SegmentWriter<'_> {
         let (buffer, cursor) =
             (log.context.shard.buffer(BLOCK as usize), IndexCursor::new(Offset(0)));
         SegmentWriter {
             log,
+            work: Work::maintenance(debt),
             file: None,
             buffer,
             written: 0,
@@ -179,10 +181,10 @@ impl SegmentWriter<'_> {
                     .await?
             }
         };
-        let next = context.shard.buffer(step_bytes(context) as usize);
+        let disk = Disk::of(&context.shard, &file);
+        let next = context.shard.buffer(disk.step_bytes(self.work));
         let full = std::mem::replace(&mut self.buffer, next);
-        self.written +=
-            context.disk_budget.write(&file, full, self.written, false).await?.len() as u64;
+        self.written += disk.write(self.work, &file, full, self.written).await?.len() as u64;
         Ok(self.file.insert(file).clone())
     }
 

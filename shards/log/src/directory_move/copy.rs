@@ -9,8 +9,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
-use std::time::Duration;
 
+use rt::disk::{throttle, Disk, Work};
 use rt::{Dir, DirEntry, File, FileOptions};
 
 use crate::checkpoint::BLOCK;
@@ -20,10 +20,6 @@ use crate::store::holes::parse_holes_name;
 use crate::store::reader::SegmentReader;
 use crate::successor::CopyLimits;
 use crate::types::Offset;
-
-const STEP_BYTES: u64 = 1 << 20;
-/// A throttled copy looks at its limit and for a cancellation this often.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The number of moves that run on the node.
 #[derive(Clone, Default)]
@@ -148,7 +144,7 @@ impl<'a> Copier<'a> {
     async fn copy(&self, name: &str, bytes: Range<u64>) -> io::Result<()> {
         let from = self.source.open_file(name, FileOptions::READ_DIRECT).await?;
         let files = &self.log.inner.context.files;
-        let from = files.reader_of(from).with_holes(match parse_name(name) {
+        let from = files.reader_of(from).for_work(self.work()).with_holes(match parse_name(name) {
             Some((base, FileKind::Segment)) => files.holes(self.log.identity(), base).await?,
             _ => None,
         });
@@ -157,9 +153,10 @@ impl<'a> Copier<'a> {
             Some(file) => file,
             None => self.target.create_file(name, options).await?,
         };
+        let disk = Disk::of(&self.log.inner.context.shard, &to);
         let mut position = bytes.start;
         while position < bytes.end {
-            let length = STEP_BYTES.min(bytes.end - position);
+            let length = (disk.step_bytes(self.work()) as u64).min(bytes.end - position);
             if self.is_throttled {
                 self.wait_for(length).await?;
             }
@@ -188,9 +185,14 @@ impl<'a> Copier<'a> {
         let mut buffer = context.shard.buffer(padded_bytes);
         buffer.extend_from_slice(&bytes);
         buffer.resize_zeroed(padded_bytes);
-        context.disk_budget.write(to, buffer, position, false).await?;
+        Disk::of(&context.shard, to).write(self.work(), to, buffer, position).await?;
         // The source is read again, because a bad read of it would otherwise become permanent.
-        let copied = context.files.reader_of(to.clone()).read(position, length).await?;
+        let copied = context
+            .files
+            .reader_of(to.clone())
+            .for_work(self.work())
+            .read(position, length)
+            .await?;
         match copied == from.read_whole(position, length).await? {
             true => Ok(()),
             false => {
@@ -199,20 +201,23 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Waits until these bytes may be copied.
-    async fn wait_for(&self, bytes: u64) -> io::Result<()> {
-        let mut owed_bytes = bytes as f64;
-        loop {
+    /// The last part of a move is not throttled, because readers and rounds wait for it.
+    fn work(&self) -> Work {
+        Work::maintenance(if self.is_throttled { 0.4 } else { 1.0 })
+    }
+
+    /// Waits until these bytes may be copied. It notices within a second that the limit has changed.
+    async fn wait_for(&self, mut bytes: u64) -> io::Result<()> {
+        let shard = &self.log.inner.context.shard;
+        while bytes > 0 {
             self.log.check_wanted(self.disk)?;
+            let rate = (self.limits)().bytes_per_s.max(1);
             let moves = self.running.0.load(Ordering::Relaxed);
-            let rate = (self.limits)().bytes_per_s.max(1) as f64 / moves as f64;
-            let pause = Duration::from_secs_f64(owed_bytes / rate);
-            self.log.inner.context.shard.sleep(pause.min(PAUSE_MAX)).await;
-            if pause <= PAUSE_MAX {
-                return Ok(());
-            }
-            owed_bytes = (owed_bytes - rate * PAUSE_MAX.as_secs_f64()).max(0.0);
+            let part = bytes.min((rate / moves / 4).max(1));
+            throttle(shard, shard.now(), part * moves, rate).await;
+            bytes -= part;
         }
+        Ok(())
     }
 }
 

@@ -9,7 +9,8 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::{AnyMutation, File, Instant};
+use rt::disk::{Disk, Work};
+use rt::{AnyMutation, File};
 use wal::read_errors::is_corruption;
 
 use crate::checkpoint::BLOCK;
@@ -22,24 +23,21 @@ use crate::store::spans::Span;
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity};
 
+/// A repair copies in pieces of this size.
 const PIECE_BYTES: u64 = 512 << 10;
 /// Several files in a step share its syncs, but none is freed before it ends.
 const FILES_PER_STEP: usize = 4;
-/// While consumers read from the disk, filling pauses for this multiple of its own time.
-const PAUSE_BESIDE_READERS: u32 = 15;
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// A step with pauses starts no further segment after this time.
+/// Above this debt, filling goes on although the disk is saturated.
+const URGENT_DEBT: f64 = 0.5;
+/// A step that is not urgent starts no further segment after this time.
 const STEP_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl LogContext {
     /// Fills the holes that these logs have in their oldest kept files. Returns whether it has
-    /// filled any.
-    ///
-    /// `pause` is the multiple of its own time for which it pauses while producers write. It also
-    /// pauses half of the time on an idle node, and ends when keeping resumes. Urgent filling,
-    /// with `None`, does none of that.
-    pub async fn fill_oldest(&self, logs: &[PartitionLog], pause: Option<u32>) -> bool {
+    /// filled any. With a debt up to 0.5, it ends when keeping resumes.
+    #[doc(hidden)]
+    pub async fn fill_holes(&self, logs: &[PartitionLog], debt: f64) -> bool {
         let mut due = Vec::new();
         for log in logs.iter().map(|it| &it.inner).filter(|it| it.compacting.available() > 0) {
             for holes in self.files.all_holes(&log.identity) {
@@ -50,17 +48,17 @@ impl LogContext {
         }
         let Some(oldest) = due.iter().map(|it| it.0).min() else { return false };
         // A slow step must be short, because the caller checks the free space between steps.
-        let is_short = pause.is_none_or(|it| it > 1 && self.activity.is_busy());
+        let is_short = debt > URGENT_DEBT || (debt < URGENT_DEBT && self.files.has_commits());
         let newest =
             self.files.usage.id_after(oldest, if is_short { 0 } else { FILES_PER_STEP - 1 });
         let mut has_filled = false;
         let deadline = self.shard.now() + STEP_MAX;
         for (_, log, holes) in due.into_iter().filter(|it| it.0 <= newest) {
             let gives_way = self.keeping.get().is_some() || self.shard.now() > deadline;
-            if self.closing.get() || (pause.is_some() && gives_way) {
+            if self.closing.get() || (debt <= URGENT_DEBT && gives_way) {
                 break;
             }
-            match log.fill(&holes, newest, pause).await {
+            match log.fill(&holes, newest, debt).await {
                 Ok(is_done) => has_filled |= is_done,
                 Err(_) if log.written(holes.base) == 0 => {}
                 Err(error) => {
@@ -75,17 +73,6 @@ impl LogContext {
             }
         }
         has_filled
-    }
-
-    /// Pauses after work that began at `began`. `loaded` is what consumers had read from the disk
-    /// before the previous pause.
-    async fn pause_filling(&self, pause: Option<u32>, began: Instant, loaded: &mut u64) {
-        let Some(beside_producers) = pause else { return };
-        let mut factor = if self.activity.is_busy() { beside_producers } else { 1 };
-        if std::mem::replace(loaded, self.files.cache.loaded_bytes()) < *loaded {
-            factor = factor.max(PAUSE_BESIDE_READERS);
-        }
-        self.shard.sleep(PAUSE_MAX.min(self.shard.now().saturating_since(began) * factor)).await;
     }
 
     /// False if the disk has failed a write, which stops the broker.
@@ -106,8 +93,9 @@ impl LogContext {
         file: &File,
         position: u64,
         bytes: &[u8],
+        work: Work,
     ) -> io::Result<()> {
-        let (own, block) = (self.files.reader_of(file.clone()), BLOCK as usize);
+        let (own, block) = (self.files.reader_of(file.clone()).for_work(work), BLOCK as usize);
         // Equal bytes alone could be those of a write whose sync has failed.
         let is_durable = async |at: usize| {
             let start = position + at as u64;
@@ -124,7 +112,7 @@ impl LogContext {
         if !new.is_empty() {
             let mut buf = self.shard.buffer(new.len());
             buf.extend_from_slice(&bytes[new.clone()]);
-            self.disk_budget.write(file, buf, position + new.start as u64, false).await?;
+            Disk::of(&self.shard, file).write(work, file, buf, position + new.start as u64).await?;
         }
         Ok(())
     }
@@ -145,7 +133,7 @@ impl LogContext {
                 Ok(bytes) => {
                     let mut bytes = bytes.to_vec();
                     bytes.resize(bytes.len().next_multiple_of(BLOCK as usize), 0);
-                    self.write_blocks(&holes, &file, start, &bytes).await?;
+                    self.write_blocks(&holes, &file, start, &bytes, Work::maintenance(1.0)).await?;
                 }
                 Err(error) if !is_corruption(&self.shard, &error) => return Err(error),
                 Err(_) if end - start == BLOCK => {}
@@ -170,12 +158,7 @@ impl PartitionInner {
     }
 
     /// False if the segment is being moved or has been replaced, keeping resumes, or the broker must stop.
-    async fn fill(
-        &self,
-        holes: &Rc<Holes>,
-        newest_id: u64,
-        pause: Option<u32>,
-    ) -> io::Result<bool> {
+    async fn fill(&self, holes: &Rc<Holes>, newest_id: u64, debt: f64) -> io::Result<bool> {
         let PartitionInner { context, identity, .. } = self;
         let LogContext { files, shard, .. } = &**context;
         let Some(no_move) = self.compacting.try_acquire(1) else { return Ok(false) };
@@ -191,7 +174,7 @@ impl PartitionInner {
         let written = self.written(holes.base);
         let spans = holes.spans(0, |it| it.file_id <= newest_id && it.positions.end <= written);
         let since = self.syncs.now();
-        let mut loaded = files.cache.loaded_bytes();
+        let (disk, work) = (Disk::of(shard, &file), Work::maintenance(debt));
         let unreadable =
             |error: ReadError| io::Error::other(format!("{}: {error}", file.path().display()));
         for run in runs(&spans) {
@@ -200,22 +183,25 @@ impl PartitionInner {
                 "only a round writes beyond its end"
             );
             let mut source =
-                VerifiedBytes::from(self, holes.base, run.start).await.map_err(unreadable)?;
-            for Range { start, end } in pieces(run) {
-                let began = shard.now();
-                let bytes = source.take((end - start) as usize).await.map_err(unreadable)?;
-                let gives_way = pause.is_some() && context.keeping.get().is_some();
+                VerifiedBytes::from(self, holes.base, run.start, debt).await.map_err(unreadable)?;
+            let mut start = run.start;
+            while start < run.end {
+                let length = disk.step_bytes(work).min((run.end - start) as usize);
+                let bytes = source.take(length).await.map_err(unreadable)?;
+                let gives_way = debt <= URGENT_DEBT && context.keeping.get().is_some();
                 if !is_current() || context.closing.get() || gives_way {
                     return Ok(false);
                 }
-                if !context.survives(context.write_blocks(holes, &file, start, &bytes).await)? {
+                if !context
+                    .survives(context.write_blocks(holes, &file, start, &bytes, work).await)?
+                {
                     return Ok(false);
                 }
-                context.pause_filling(pause, began, &mut loaded).await;
+                start += length as u64;
             }
         }
-        let began = shard.now();
         if !shard.is_mutated(AnyMutation::ReleaseBeforeSync) {
+            let _turn = disk.turn(work, 0).await;
             match self.syncs.sync(&file, since).await {
                 Err(error) if !is_full(&error) => {
                     context.fail(error);
@@ -229,7 +215,6 @@ impl PartitionInner {
             return Ok(false);
         }
         drop((turn, no_move));
-        context.pause_filling(pause, began, &mut loaded).await;
         Ok(true)
     }
 }

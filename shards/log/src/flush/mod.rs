@@ -5,7 +5,7 @@ pub(crate) mod filling;
 pub(crate) mod flush_plan;
 pub(crate) mod keeping;
 pub(crate) mod lanes;
-pub(crate) mod round_pace;
+pub(crate) mod schedule;
 pub(crate) mod segment_flush;
 pub(crate) mod segment_writes;
 pub(crate) mod staged_batches;

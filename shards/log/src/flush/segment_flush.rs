@@ -167,10 +167,10 @@ impl Flusher {
             if stopping || self.due() {
                 let urgent = self.control.pressed.replace(false) || stopping;
                 if !urgent {
-                    self.spread();
+                    self.context.plan_round();
                 }
                 let report = self.round_with(stopping).await?;
-                self.context.round_pace.hurry();
+                self.context.round_debt.hurry();
                 if stopping {
                     return Ok(());
                 }
@@ -190,18 +190,10 @@ impl Flusher {
         }
     }
 
-    /// Lets the next round take its time.
-    fn spread(&self) {
-        let dirty = self.context.dirty.borrow();
-        let now = self.context.shard.now();
-        let gathered = dirty.since.map_or(Duration::ZERO, |since| now.saturating_since(since));
-        self.context.round_pace.spread(now, dirty.bytes, gathered);
-    }
-
     /// The WAL is short of space, so a round must run now.
     pub fn wal_pressure(&self) {
         self.control.pressed.set(true);
-        self.context.round_pace.hurry();
+        self.context.round_debt.hurry();
         self.context.bell.notify_one();
     }
 
@@ -216,7 +208,7 @@ impl Flusher {
     /// One more round, then `run` returns.
     pub fn stop(&self) {
         self.control.stopping.set(true);
-        self.context.round_pace.hurry();
+        self.context.round_debt.hurry();
         self.context.bell.notify_one();
     }
 
@@ -275,7 +267,7 @@ impl Flusher {
                 let Flusher { context, control, .. } = &flusher;
                 if let Err(error) = flusher.flush(&partitions).await {
                     control.error.set(control.error.take().or(Some(error)));
-                    context.round_pace.hurry();
+                    context.round_debt.hurry();
                     context.bell.notify_one();
                 }
                 context.end_lane(lane);
@@ -290,19 +282,15 @@ impl Flusher {
         self.control.error.take().map_or(Ok(()), Err)
     }
 
-    async fn flush(&self, mut partitions: &[Rc<PartitionInner>]) -> Result<(), FlushError> {
+    async fn flush(&self, partitions: &[Rc<PartitionInner>]) -> Result<(), FlushError> {
         let (context, count, mut full) = (&self.context, partitions.len(), Vec::new());
         // The index files of a group are open beside the segments that the shard keeps open.
         let files = context.options.open_files_max / 8 / context.files.disks.count();
         // A round that keeps WAL files writes little to any partition.
         let many = if context.keeping.get().is_some() { GROUP_MAX } else { MANY_PARTITIONS };
         let width = if count > many { WIDTH_FOR_MANY } else { WIDTH };
-        while !partitions.is_empty() {
-            let is_slow = context.pace_slow_partitions(count, &partitions[0].identity).await;
-            let size = if is_slow { width } else { files.clamp(WIDTH, GROUP_MAX) };
-            let (group, rest) = partitions.split_at(size.min(partitions.len()));
+        for group in partitions.chunks(files.clamp(WIDTH, GROUP_MAX)) {
             self.flush_group(group, width, &mut full).await?;
-            partitions = rest;
         }
         self.control.report.borrow_mut().full += full.len();
         self.make_space(full).await

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use rt::disk::{give_way, Disk};
 use rt::{AnyMutation, File, Mutation};
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
@@ -29,10 +29,6 @@ use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
 /// The most that is read back from the WAL at once for one partition.
 const READ_BACK_BATCHES: usize = 32;
 const READ_BACK_BYTES: usize = 512 << 10;
-/// The shortest pause after a copy that only the cache gets.
-const COPY_PAUSE_MIN: Duration = Duration::from_micros(50);
-/// A copy takes longer only if the process was stopped meanwhile.
-const COPY_PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// The writes for a partition, which must be synced and then applied to its state.
 pub(super) struct Written {
@@ -171,12 +167,13 @@ async fn write_segment(
                 let Range { start, end } = hole.positions;
                 holes.entry(base).or_insert(hole);
                 let cached = in_memory(segment, run.slice(start..end));
-                write_run(partition, segment, &cached, None).await?;
+                write_run(partition, segment, &cached, Target::Cache(&file)).await?;
+                partition.context.round_debt.written(cached.position - start);
                 vec![run.slice(run.position..start), run.slice(end..run.end)]
             }
         };
         for run in copied {
-            write_run(partition, segment, &run, Some(&file)).await?;
+            write_run(partition, segment, &run, Target::Disk(&file)).await?;
             bytes += run.end - run.position;
         }
     }
@@ -201,15 +198,24 @@ fn in_memory(segment: &SegmentWrite, run: Run) -> Run {
     run.slice((run.end - bytes as u64).next_multiple_of(BLOCK)..run.end)
 }
 
-/// Copies pieces of batches into aligned buffers and writes those, one after the other. Without a
-/// file, only the cache gets them.
+/// Who gets the bytes of a run in this segment.
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    Disk(&'a File),
+    /// They are in a hole.
+    Cache(&'a File),
+}
+
+/// Copies pieces of batches into aligned buffers and writes those, one after the other.
 async fn write_run(
     partition: &PartitionInner,
     segment: &SegmentWrite,
     run: &Run,
-    file: Option<&File>,
+    target: Target<'_>,
 ) -> Result<(), FlushError> {
     let context = &partition.context;
+    let (Target::Disk(file) | Target::Cache(file)) = target;
+    let disk = Disk::of(&context.shard, file);
     let end = run.end.next_multiple_of(BLOCK);
     assert!(run.position.is_multiple_of(BLOCK), "a direct write begins with a block");
     assert!(run.position >= segment.from.0, "written blocks are never written again");
@@ -217,9 +223,13 @@ async fn write_run(
     let (mut pieces, mut loaded) = (&run.pieces[..], VecDeque::new());
     let mut current: Bytes = Bytes::new();
     while position < end {
-        let _alone = if file.is_none() { Some(context.caching.acquire(1).await) } else { None };
-        let began = context.shard.now();
-        let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
+        // Few buffers are filled ahead of their writes, and the cache gets one at a time.
+        let _permit = match target {
+            Target::Disk(_) => context.writes(&partition.identity).acquire(1).await,
+            Target::Cache(_) => context.caching.acquire(1).await,
+        };
+        let most = disk.step_bytes(context.round_work()).min(context.options.write_bytes) as u64;
+        let most = most.next_multiple_of(BLOCK).max(BLOCK);
         let length = (end - position).min(most) as usize;
         let mut buf = context.files.cache.buffer(length);
         while buf.len() < length {
@@ -237,18 +247,12 @@ async fn write_run(
         assert!(buf.len() == length || segment.closed, "a whole block of batches");
         let unpadded = buf.len();
         buf.resize_zeroed(length);
-        match file {
-            Some(file) => {
-                buf = context.write_for_round(&partition.identity, file, buf, position).await?
-            }
-            // Requests get as much time as the copy took. After a mere yield, each of a request's
-            // steps would wait for another copy.
-            None => {
-                let took = context.shard.now().saturating_since(began);
-                context.note_progress(&partition.identity);
-                context.shard.sleep(took.clamp(COPY_PAUSE_MIN, COPY_PAUSE_MAX)).await
-            }
+        match target {
+            Target::Disk(_) => buf = disk.write(context.round_work(), file, buf, position).await?,
+            Target::Cache(_) => give_way(&context.shard).await,
         }
+        context.round_debt.written(length as u64);
+        context.note_progress(&partition.identity);
         // These batches are committed, so a repeated round writes the same bytes.
         let bytes = buf.freeze().slice(..unpadded);
         context.files.keep_written(&partition.identity, segment.base_offset, position, bytes);
@@ -348,7 +352,7 @@ async fn write_index(
         let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);
         buf.extend_from_slice(block);
         let _turn = context.writes(&partition.identity).acquire(1).await;
-        file.write_at(buf, position).await?;
+        Disk::of(&context.shard, &file).write(context.round_work(), &file, buf, position).await?;
         end = position + INDEX_BLOCK_BYTES as u64;
     }
     if segment.closed {
@@ -369,7 +373,10 @@ pub(super) async fn sync_partition(
         let flushed = partition.state.borrow().flushed;
         return Ok(state_file::keep(partition, &producers, flushed).await?);
     };
-    let unsynced = partition.context.shard.broken(Mutation::CheckpointBeforeSync);
+    let context = &partition.context;
+    let disk = Disk::of(&context.shard, written.files.values().next().expect("a file was written"));
+    let turn = disk.turn(context.round_work(), 0).await;
+    let unsynced = context.shard.broken(Mutation::CheckpointBeforeSync);
     for file in written.files.values().filter(|_| !unsynced) {
         partition.syncs.sync(file, written.since).await?;
     }
@@ -385,6 +392,7 @@ pub(super) async fn sync_partition(
         let name = file_name(*base_offset, FileKind::Map);
         dir.replace(&name, &map.encode(&partition.identity)).await?;
     }
+    drop(turn);
     Ok(state_file::keep(partition, &producers, written.applied.flushed).await?)
 }
 

@@ -11,6 +11,9 @@ use super::{ReadError, SegmentWalk};
 use crate::partition::PartitionInner;
 use crate::types::{Offset, Position};
 
+/// Each read repeats the batch in which the last one has ended, so it should be far longer.
+const READ_BYTES: u64 = 1 << 20;
+
 pub(crate) struct VerifiedBytes<'a> {
     log: &'a PartitionInner,
     base: Offset,
@@ -26,12 +29,13 @@ impl<'a> VerifiedBytes<'a> {
         log: &'a PartitionInner,
         base: Offset,
         position: u64,
+        debt: f64,
     ) -> Result<Self, ReadError> {
         let part = log.state.borrow().segment_at(base).filter(|part| part.base_offset == base);
         let mut walk = None;
         if let Some(part) = part {
             let (start, _) = log.locate(part, Position(position)).await?;
-            walk = Some(SegmentWalk::new(log, part, start));
+            walk = Some(SegmentWalk::maintaining(log, part, start, debt));
         }
         Ok(VerifiedBytes { log, base, walk, position, rest: Bytes::new() })
     }
@@ -54,10 +58,10 @@ impl<'a> VerifiedBytes<'a> {
     async fn next(&mut self, wanted: usize) -> Result<Bytes, ReadError> {
         while let Some(walk) = &mut self.walk {
             let start = walk.at().position.0;
-            match walk.head(wanted as u64).await? {
+            match walk.head(READ_BYTES).await? {
                 Some(head) if start + u64::from(head.length) <= self.position => walk.pass(&head),
                 Some(head) => {
-                    let mut batch = walk.batch_and_more(&head, wanted as u64).await?;
+                    let mut batch = walk.batch_and_more(&head, READ_BYTES).await?;
                     batch.advance((self.position - start) as usize);
                     return Ok(batch);
                 }

@@ -8,6 +8,9 @@ use crate::segment::index::Seek;
 use crate::state::SegmentPart;
 use crate::types::Offset;
 
+/// The scrub has a rate of its own, but a repair may wait for a verification.
+const DEBT: f64 = 0.3;
+
 impl PartitionLog {
     /// Whether both handles are of one log.
     pub fn is_same(&self, other: &PartitionLog) -> bool {
@@ -43,11 +46,11 @@ impl PartitionInner {
         max_bytes: u64,
     ) -> Result<(Offset, u64), ReadError> {
         let (start, is_indexed) = self.locate(part, Seek::Offset(from)).await?;
-        match SegmentWalk::new(self, part, start).verify(from, max_bytes).await {
+        match SegmentWalk::maintaining(self, part, start, DEBT).verify(from, max_bytes).await {
             // The index may be what is damaged.
             Err(error @ ReadError::Damaged { .. }) if is_indexed => {
                 let start = self.relocate(part, Seek::Offset(from), start).await?.ok_or(error)?;
-                SegmentWalk::new(self, part, start).verify(from, max_bytes).await
+                SegmentWalk::maintaining(self, part, start, DEBT).verify(from, max_bytes).await
             }
             done => done,
         }

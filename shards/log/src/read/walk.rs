@@ -7,6 +7,7 @@ use std::io;
 
 use bytes::{Buf, Bytes};
 use net::batch::{BatchHeader, HEADER_BYTES};
+use rt::disk::Work;
 use rt::AnyMutation;
 
 use super::{BatchStart, Damage, ReadAnswer, ReadError};
@@ -30,6 +31,7 @@ pub(crate) struct SegmentWalk<'a> {
     bytes: Bytes,
     origin: Origin,
     is_cached: bool,
+    work: Work,
     /// False after a read ahead has failed.
     reads_ahead: bool,
 }
@@ -38,7 +40,26 @@ impl<'a> SegmentWalk<'a> {
     /// Reads the disk, and leaves the cache alone.
     pub fn new(inner: &'a PartitionInner, part: SegmentPart, at: BatchStart) -> Self {
         let (bytes, origin) = Default::default();
-        SegmentWalk { inner, part, at, bytes, origin, is_cached: false, reads_ahead: true }
+        SegmentWalk {
+            inner,
+            part,
+            at,
+            bytes,
+            origin,
+            is_cached: false,
+            work: Work::READ,
+            reads_ahead: true,
+        }
+    }
+
+    /// The same for maintenance with this debt.
+    pub fn maintaining(
+        inner: &'a PartitionInner,
+        part: SegmentPart,
+        at: BatchStart,
+        debt: f64,
+    ) -> Self {
+        SegmentWalk { work: Work::maintenance(debt), ..SegmentWalk::new(inner, part, at) }
     }
 
     /// Reads through the cache. The caller must hold a permit of `PartitionInner::readers`.
@@ -240,7 +261,7 @@ impl<'a> SegmentWalk<'a> {
     async fn read(&self, length: usize) -> io::Result<(Bytes, Origin)> {
         let files = &self.inner.context.files;
         let reader = files.reader(&self.inner.identity, self.part.base_offset).await?;
-        Ok((reader.read(self.at.position.0, length).await?, Origin::default()))
+        Ok((reader.for_work(self.work).read(self.at.position.0, length).await?, Origin::default()))
     }
 
     /// What the cache may keep. Staged batches after the sealed position can still be truncated.

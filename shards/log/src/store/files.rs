@@ -17,6 +17,7 @@ use super::cache::Cache;
 use super::disks::{Disks, Home};
 use super::holes::Holes;
 use super::reader::{ReadLimits, SegmentReader};
+use super::reclaim::Reclaim;
 use super::slabs::CacheBudget;
 use super::spans::Usage;
 use crate::types::{DirectoryMove, Offset, PartitionIdentity};
@@ -202,6 +203,7 @@ pub(crate) struct Files {
     pub(super) listed: RefCell<BTreeSet<FolderKey>>,
     pub(super) holes: RefCell<BTreeMap<FileKey, Rc<Holes>>>,
     pub usage: Rc<Usage>,
+    pub reclaim: Reclaim,
     /// Held while folders are made or removed.
     pub folders_turn: Semaphore,
     /// The requested moves to other data directories.
@@ -228,6 +230,7 @@ impl Files {
             listed: RefCell::default(),
             holes: RefCell::default(),
             usage: Rc::default(),
+            reclaim: Reclaim::default(),
             folders_turn: Semaphore::new(1),
             moves: RefCell::default(),
             opened: Cell::new(0),
@@ -523,7 +526,7 @@ impl Files {
         // The disk may have been full when the folder was to be made.
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(()) };
         for kind in FileKind::ALL {
-            existing(dir.unlink(&file_name(base, kind)).await)?;
+            self.unlink(&dir, &file_name(base, kind)).await?;
         }
         Ok(())
     }
@@ -556,6 +559,10 @@ impl Files {
         }
         topic.remove_subdir_all(&identity.partition_folder()).await?;
         topic.sync().await
+    }
+
+    pub(super) fn forget_replica(&self, identity: &PartitionIdentity) {
+        self.forget(&FolderKey::range(identity));
     }
 
     /// Lets go of folders and of all that is in them.

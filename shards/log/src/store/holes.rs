@@ -210,7 +210,7 @@ impl Files {
         spans: &[Span],
     ) -> io::Result<()> {
         for span in spans {
-            existing(holes.dir.unlink(&span.name()).await)?;
+            self.unlink(&holes.dir, &span.name()).await?;
         }
         existing(retry_transient(&self.shard, || holes.dir.sync()).await)?;
         for span in spans {
@@ -224,7 +224,11 @@ impl Files {
 
     /// Durably deletes all spans of a segment. This must precede its deletion or replacement.
     pub async fn remove_holes(&self, identity: &PartitionIdentity, base: Offset) -> io::Result<()> {
-        if self.holes(identity, base).await?.is_some() {
+        if let Some(holes) = self.holes(identity, base).await? {
+            let has_commits = self.has_commits();
+            for span in holes.spans(0, |_| has_commits) {
+                self.unlink(&holes.dir, &span.name()).await?;
+            }
             let dir = self.dir(identity).await?;
             existing(dir.remove_subdir_all(&holes_name(base)).await)?;
             dir.sync().await?;

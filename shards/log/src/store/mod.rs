@@ -11,6 +11,7 @@ pub(crate) mod files;
 pub(crate) mod holes;
 pub(crate) mod reader;
 pub(crate) mod rebuild;
+pub(crate) mod reclaim;
 pub(crate) mod slabs;
 pub(crate) mod spans;
 mod stock;

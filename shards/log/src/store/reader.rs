@@ -7,7 +7,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{Buf, Dir, File, FileOptions, Permit, ReadWindow, Semaphore, Shard, BLOCK_BYTES};
+use rt::disk::{Disk, Work};
+use rt::{Buf, Dir, File, FileOptions, Permit, Semaphore, Shard, BLOCK_BYTES};
 
 use super::files::{existing, file_name, FileKind};
 use super::holes::{Holes, TABLE};
@@ -22,17 +23,12 @@ const OPEN_MAX: u64 = 8;
 /// What the readers of a shard share.
 pub(super) struct ReadLimits {
     shard: Shard,
-    window: ReadWindow,
     open: Semaphore,
 }
 
 impl ReadLimits {
     pub fn new(shard: &Shard) -> ReadLimits {
-        ReadLimits {
-            shard: shard.clone(),
-            window: ReadWindow::of(shard),
-            open: Semaphore::new(OPEN_MAX),
-        }
+        ReadLimits { shard: shard.clone(), open: Semaphore::new(OPEN_MAX) }
     }
 }
 
@@ -42,15 +38,21 @@ pub(crate) struct SegmentReader {
     holes: Option<Rc<Holes>>,
     /// None if no broker runs whose writes the reads could delay.
     limits: Option<Rc<ReadLimits>>,
+    work: Work,
 }
 
 impl SegmentReader {
     pub(super) fn new(limits: &Rc<ReadLimits>, file: File) -> SegmentReader {
-        SegmentReader { file, holes: None, limits: Some(limits.clone()) }
+        SegmentReader { file, holes: None, limits: Some(limits.clone()), work: Work::READ }
     }
 
     pub fn with_holes(self, holes: Option<Rc<Holes>>) -> SegmentReader {
         SegmentReader { holes, ..self }
+    }
+
+    /// For reads that no client waits for.
+    pub fn for_work(self, work: Work) -> SegmentReader {
+        SegmentReader { work, ..self }
     }
 
     /// Opens a segment of a stopped broker.
@@ -60,6 +62,7 @@ impl SegmentReader {
             file,
             holes: Holes::load(dir, base, &Rc::default()).await?,
             limits: None,
+            work: Work::READ,
         })
     }
 
@@ -196,11 +199,11 @@ impl SegmentReader {
         range: Range<u64>,
     ) -> io::Result<Bytes> {
         let (position, length) = (range.start, (range.end - range.start) as usize);
-        let Some(ReadLimits { shard, window, .. }) = self.limits.as_deref() else {
+        let Some(ReadLimits { shard, .. }) = self.limits.as_deref() else {
             return file.read_at(position, length).await;
         };
         let buf = buf.unwrap_or_else(|| shard.buffer(buffer_bytes(position, length)));
-        window.read(file, buf, position, length).await
+        Disk::of(shard, file).read(self.work, file, buf, position, length).await
     }
 }
 

@@ -80,26 +80,63 @@ fn filling_and_retention_leave_ordinary_segments() {
     });
 }
 
+/// Makes the scheduler of each disk see commits, until the task is dropped.
+pub(super) fn commit_all_the_time(shard: &Shard) -> rt::Task<()> {
+    let own = shard.clone();
+    shard.spawn(async move {
+        loop {
+            rt::disk::Disk::all(&own).iter().for_each(|disk| disk.note_staged(1));
+            own.sleep(Duration::from_millis(50)).await;
+        }
+    })
+}
+
+#[test]
+fn large_files_are_freed_in_steps_beside_producers_unless_they_have_another_name() {
+    for (is_busy, is_linked) in [(true, false), (true, true), (false, false)] {
+        rt::sim::run(1, move |shard| async move {
+            let bench = Bench::start(shard.clone(), Rc::default(), LogOptions::default()).await;
+            let partition = bench.open(0, SegmentConfig::default()).await;
+            (0..80).for_each(|_| drop(partition.batch(1, 100_000, 1)));
+            bench.flusher.round().await.unwrap();
+            let data = shard.create_dir("/data").await.unwrap();
+            if is_linked {
+                let dir = bench.context.files.dir(&identity(0)).await.unwrap();
+                dir.link_into("00000000000000000000.log", &data, "backup").await.unwrap();
+            }
+            let _producer = is_busy.then(|| commit_all_the_time(&shard));
+            shard.yield_now().await;
+            let before = bench.context.available_bytes().await;
+            let freed = async || -> u64 { bench.context.available_bytes().await - before };
+            partition.log.remove().await.unwrap();
+            assert_eq!(freed().await > 7_000_000, !is_busy);
+            shard.sleep(Duration::from_secs(1)).await;
+            assert_eq!(freed().await > 7_000_000, !is_linked);
+            if is_linked {
+                assert!(data.read("backup").await.unwrap().len() > 7_000_000);
+            }
+        });
+    }
+}
+
 #[test]
 fn filling_yields_to_producers_but_not_to_an_idle_node() {
-    let duration = |pause, is_busy| {
+    let duration = |pause, is_busy: bool| {
         rt::sim::run(1, move |shard| async move {
             let (Bench { context, .. }, partition) = with_holes(&shard).await;
             context.set_keeping(None);
             shard.sleep(Duration::from_secs(1)).await;
+            let _producer = is_busy.then(|| commit_all_the_time(&shard));
             let logs = [partition.log];
             let began = shard.now();
             while context.kept().links > 0 {
-                if is_busy {
-                    context.activity.committed(shard.wall_ms());
-                }
                 assert!(context.fill_oldest(&logs, Some(pause)).await);
             }
             shard.now().saturating_since(began)
         })
     };
     assert_eq!(duration(16, false), duration(1, false));
-    assert!(duration(16, true) > 6 * duration(1, true));
+    assert!(duration(16, true) > 3 * duration(1, true));
 }
 
 #[test]
@@ -284,7 +321,7 @@ fn holes_without_their_bytes_are_revealed() {
 }
 
 #[test]
-fn a_round_pauses_between_its_copies_to_the_cache() {
+fn a_round_copies_the_batches_of_its_holes_to_the_cache() {
     rt::sim::run(1, |shard| async move {
         let options = LogOptions { write_bytes: 4096, ..LogOptions::default() };
         let bench = Bench::start(shard.clone(), Rc::default(), options).await;
@@ -294,13 +331,7 @@ fn a_round_pauses_between_its_copies_to_the_cache() {
             partition.batch(1, 3_000, 1);
         }
         let Bench { context, flusher, .. } = bench;
-        shard.spawn(async move { flusher.round().await.unwrap() }).detach();
-        while context.stats().rounds == 0 {
-            let before = context.files.cache.bytes();
-            shard.sleep(Duration::from_micros(20)).await;
-            let copied = context.files.cache.bytes() - before;
-            assert!(copied <= 2 * 4096, "{copied} bytes without a pause");
-        }
+        flusher.round().await.unwrap();
         assert!(context.kept().live_bytes > 30_000 && context.files.cache.bytes() > 110_000);
     });
 }

@@ -169,7 +169,7 @@ fn producers_wait(broker: &Broker) -> bool {
         || logs.held_back() != HeldBack::Nobody
 }
 
-fn directory_of(broker: &Broker, file: &Path) -> String {
+pub(crate) fn directory_of(broker: &Broker, file: &Path) -> String {
     let directories = broker.data_folders().map(|it| it.path()).filter(|it| file.starts_with(it));
     absolute(directories.max_by_key(|it| it.as_os_str().len()).unwrap_or(file))
 }

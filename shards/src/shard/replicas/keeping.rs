@@ -1,25 +1,19 @@
 //! Decides when a shard keeps WAL files instead of copying their batches, and when it fills the holes.
 //!
-//! The disk counts as saturated while many bytes wait for it in the frames of all shards. A single
-//! producer that waits for each fsync does not reach that, and would gain nothing. One per shard.
+//! It keeps them while the scheduler finds the disk saturated, because kept files make cold reads
+//! slower, and deleted records stay in them. One per shard.
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::Arc;
-use std::time::Duration;
 
 use log::{Keeping, LogContext};
 use metadata::{Image, KEPT_FILES_LEVEL};
-use rt::{Instant, Shard};
+use rt::Shard;
 use wal::Wal;
 
 use super::storage::Partitions;
 use crate::config::{broker, BrokerView, Options, Settings};
 
-/// The average over [`SAMPLE`] from which on the disk is saturated.
-const SATURATED_BYTES: u64 = 192 << 10;
-const SAMPLE: Duration = Duration::from_secs(1);
 const BATCH_MIN_BYTES: u64 = 4 << 10;
 const LINK_MIN_BYTES: u64 = 32 << 10;
 /// Each link takes memory, and time at a start.
@@ -27,10 +21,13 @@ const LINKS_MAX: u64 = 200_000;
 /// Deleted records stay on the disk for as long as their file is kept.
 const AGE_MAX_MS: i64 = 24 * HOUR_MS;
 const HOUR_MS: i64 = 3600 * 1000;
-/// Beside producers, filling at first pauses for this multiple of its own time, so that it delays
-/// few requests. The multiple halves with each hour that the oldest file has waited. Otherwise the
-/// holes of a long peak would reach [`AGE_MAX_MS`], and be filled during the next day's peak.
-const FIRST_PAUSE: u32 = 64;
+/// The debt of filling rises with the age of the oldest file, and reaches [`AWAITED_DEBT`] after this
+/// time. Otherwise the holes of a long peak would reach [`AGE_MAX_MS`], and be filled during the next one.
+const LATE_MS: i64 = 6 * HOUR_MS;
+/// An operator waits for the holes to be filled, or the next peak needs the links.
+const AWAITED_DEBT: f64 = 0.5;
+/// A limit is exceeded.
+const URGENT_DEBT: f64 = 0.8;
 
 /// The values of `wal.keep.files`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,10 +36,6 @@ enum Mode {
     Auto,
     Always,
 }
-
-/// [`Wal::byte_microseconds`] of all shards.
-#[derive(Clone, Default)]
-struct Load(Arc<AtomicU64>);
 
 pub(crate) struct Keeper {
     shard: Shard,
@@ -56,11 +49,9 @@ pub(crate) struct Keeper {
     /// The live bytes after the last step of filling. Fewer mean that records were deleted.
     live_bytes: Cell<u64>,
     mode: Cell<Mode>,
-    load: Load,
-    /// What this shard has added to the load.
-    reported: Cell<u64>,
-    /// The time and the load at the beginning of the current sample.
-    sample: Cell<(Instant, u64)>,
+    /// The WAL's records and their bytes at the last tick.
+    counted: Cell<(u64, u64)>,
+    /// Whether the disk is saturated with batches that are worth keeping.
     is_saturated: Cell<bool>,
     /// The limits have been checked, and allow further kept files.
     has_room: Cell<bool>,
@@ -85,9 +76,7 @@ impl Keeper {
             floor_bytes: Cell::new(0),
             live_bytes: Cell::new(u64::MAX),
             mode: Cell::new(Mode::Never),
-            load: shard.common(Load::default),
-            reported: Cell::new(0),
-            sample: Cell::new((shard.now(), 0)),
+            counted: Cell::default(),
             is_saturated: Cell::new(false),
             has_room: Cell::new(false),
             is_working: Cell::new(false),
@@ -107,7 +96,7 @@ impl Keeper {
 
     /// To be called a few times a second.
     pub fn tick(self: &Rc<Self>, wal: &Wal) {
-        self.measure(wal.byte_microseconds());
+        self.measure(wal);
         let is_needed = self.wanted().is_some() || self.context.kept().links > 0;
         self.has_room.set(self.has_room.get() && is_needed);
         self.apply();
@@ -116,18 +105,13 @@ impl Keeper {
         }
     }
 
-    fn measure(&self, own: u64) {
-        self.load.0.fetch_add(own.wrapping_sub(self.reported.replace(own)), Relaxed);
-        let (now, load) = (self.shard.now(), self.load.0.load(Relaxed));
-        let (began, before) = self.sample.get();
-        let elapsed = now.saturating_since(began);
-        if elapsed >= SAMPLE {
-            let waiting_bytes = load.wrapping_sub(before) / elapsed.as_micros() as u64;
-            // Keeping itself shortens the frames.
-            let least = SATURATED_BYTES >> u32::from(self.is_saturated.get());
-            self.is_saturated.set(waiting_bytes >= least);
-            self.sample.set((now, load));
-        }
+    fn measure(&self, wal: &Wal) {
+        let stats = wal.stats();
+        let (records, bytes) = self.counted.replace((stats.records, stats.body_bytes));
+        // Rounds would only wait longer for batches that they copy anyway. Each batch may bring a
+        // second record for its commit.
+        let are_short = stats.body_bytes - bytes < (stats.records - records) * BATCH_MIN_BYTES / 2;
+        self.is_saturated.set(wal.is_disk_saturated() && !are_short);
     }
 
     fn wanted(&self) -> Option<Keeping> {
@@ -173,12 +157,12 @@ impl Keeper {
             }
             let logs: Vec<_> =
                 self.partitions.borrow().values().map(|it| it.borrow().log().clone()).collect();
-            let pause = match self.mode.get() {
-                Mode::Auto if kept.links <= LINKS_MAX / 2 => pause_at(age_ms),
-                // An operator waits for the holes to be filled, or the next peak needs the links.
-                _ => 1,
+            let debt = match self.mode.get() {
+                _ if !has_room => URGENT_DEBT,
+                Mode::Auto if kept.links <= LINKS_MAX / 2 => debt_at(age_ms),
+                _ => AWAITED_DEBT,
             };
-            let has_filled = self.context.fill_oldest(&logs, has_room.then_some(pause)).await;
+            let has_filled = self.context.fill_holes(&logs, debt).await;
             self.live_bytes.set(self.context.kept().live_bytes);
             if !has_filled {
                 break;
@@ -188,8 +172,8 @@ impl Keeper {
     }
 }
 
-fn pause_at(age_ms: i64) -> u32 {
-    FIRST_PAUSE >> (age_ms / HOUR_MS).clamp(0, FIRST_PAUSE.ilog2().into())
+fn debt_at(age_ms: i64) -> f64 {
+    AWAITED_DEBT * age_ms.clamp(0, LATE_MS) as f64 / LATE_MS as f64
 }
 
 #[cfg(test)]
@@ -198,7 +182,7 @@ mod tests {
 
     #[test]
     fn filling_speeds_up_long_before_it_becomes_urgent() {
-        let pauses = [-5, 0, 1, 5, 6, 100].map(|hours| pause_at(hours * HOUR_MS));
-        assert_eq!(pauses, [64, 64, 32, 2, 1, 1]);
+        let debts = [-5, 0, 3, 6, 100].map(|hours| debt_at(hours * HOUR_MS));
+        assert_eq!(debts, [0.0, 0.0, 0.25, 0.5, 0.5]);
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use log::{Offset, ReadError};
+use rt::disk::throttle;
 
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
@@ -17,12 +18,6 @@ const FIRST_PAUSE: Duration = Duration::from_secs(15);
 const PAUSE_FACTOR: u32 = 100;
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
-
-#[derive(Clone, Copy)]
-pub(super) enum Pace {
-    BytesPerSecond(u64),
-    HalfOfTheTime,
-}
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -41,7 +36,7 @@ pub(crate) async fn follow(broker: Broker) {
         let first = shard.wall_ms().unsigned_abs() as usize % groups.len().max(1);
         groups.rotate_left(first);
         for partition in groups.into_iter().filter_map(|group| broker.partition(group)) {
-            scan(&broker, &partition, Pace::BytesPerSecond(rate)).await;
+            scan(&broker, &partition, rate).await;
             shard.yield_now().await;
         }
         let took = shard.now().saturating_since(began);
@@ -50,7 +45,7 @@ pub(crate) async fn follow(broker: Broker) {
 }
 
 /// Returns whether all segments of a partition were read without a fault.
-pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, pace: Pace) -> bool {
+pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, bytes_per_second: u64) -> bool {
     let (mut from, end) = (Offset(0), Offset(partition.borrow().high_watermark()));
     let (shard, log) = (broker.shard(), partition.borrow().log().clone());
     // A snapshot may replace the log meanwhile.
@@ -83,13 +78,7 @@ pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, pace: Pace) 
         };
         from = next;
         broker.stats().count_scanned(bytes);
-        let pause = match pace {
-            Pace::BytesPerSecond(rate) => {
-                Duration::from_secs_f64(bytes.max(STEP_MIN_BYTES) as f64 / rate as f64)
-            }
-            Pace::HalfOfTheTime => shard.now().saturating_since(began),
-        };
-        shard.sleep(pause).await;
+        throttle(shard, began, bytes.max(STEP_MIN_BYTES), bytes_per_second).await;
     }
     true
 }

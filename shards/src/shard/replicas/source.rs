@@ -13,7 +13,7 @@ use metadata::NodeId;
 use replication::Place;
 use wal::{Fields, GroupId, ReplicaId};
 
-use super::scan::{scan, Pace};
+use super::scan::scan;
 use crate::partition::Verification;
 use crate::shard::Broker;
 
@@ -56,7 +56,7 @@ pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
         partition.borrow_mut().verification = Verification::Running;
         let (shard, broker) = (broker.shard(), broker.clone());
         let verifying = async move {
-            let is_whole = scan(&broker, &partition, Pace::HalfOfTheTime).await;
+            let is_whole = scan(&broker, &partition, u64::MAX).await;
             let end = broker.shard().now();
             let until = end + end.saturating_since(now) + VALID_FOR;
             let passed = is_whole.then_some(Verification::Passed(until));

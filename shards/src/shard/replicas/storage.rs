@@ -89,6 +89,7 @@ impl Storage {
             ..LogOptions::default()
         };
         let context = LogContext::on_disks(shard.clone(), topics, reader, limits);
+        context.set_wal_dir(wal.dir().clone());
         let partitions = Partitions::default();
         let sink = Sink { groups: groups.clone(), partitions: partitions.clone() };
         let flusher = Flusher::new(&context, Rc::new(sink));

@@ -7,14 +7,13 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::disk_budget::DISKS;
-use crate::{File, Instant, Shard};
+use crate::Instant;
 
 /// A frame of this size is limited by bandwidth. It never waits, and its time shows no stall.
 const LONG_BYTES: u64 = 256 << 10;
+/// Limiters count in periods of 10 ms or more, however fast their disk is.
 const STALL: Duration = Duration::from_millis(6);
 const WINDOW_NS: u64 = 400_000_000;
 /// A window counts only with this many stalls, and this many frames for each. With fewer frames,
@@ -27,15 +26,9 @@ const RENEW_PERCENT: u64 = 6;
 const LIFETIME_NS: u64 = 20_000_000_000;
 const WAIT_MAX_NS: u64 = 50_000_000;
 
-/// One shard's handle to the budget of a disk.
-pub struct FrameBudget {
-    disks: Arc<[Disk]>,
-    number: usize,
-}
-
 /// Times are in nanoseconds. Updates of different shards may interleave, which only shifts a sample.
 #[derive(Default)]
-struct Disk {
+pub(crate) struct FrameRate {
     frames: AtomicU64,
     window_began: AtomicU64,
     frames_before: AtomicU64,
@@ -51,22 +44,15 @@ struct Disk {
     next_turn: AtomicU64,
 }
 
-impl FrameBudget {
-    /// That of the disk with this file.
-    pub fn of(shard: &Shard, file: &File) -> FrameBudget {
-        let disks = shard.common(|| (0..DISKS).map(|_| Disk::default()).collect());
-        FrameBudget { disks, number: file.device() as usize % DISKS }
-    }
-
+impl FrameRate {
     /// The number of frames that all shards have written.
     pub fn frames(&self) -> u64 {
-        self.disks[self.number].frames.load(Relaxed)
+        self.frames.load(Relaxed)
     }
 
     /// The time until which a frame must wait, if any. `turn` holds its place between calls.
     pub fn wait(&self, now: Instant, bytes: u64, turn: &mut Option<Instant>) -> Option<Instant> {
-        let disk = &self.disks[self.number];
-        let due = *turn.get_or_insert_with(|| Instant::from_nanos(disk.take_turn(now.as_nanos())));
+        let due = *turn.get_or_insert_with(|| Instant::from_nanos(self.take_turn(now.as_nanos())));
         *turn = (due > now && bytes < LONG_BYTES).then_some(due);
         *turn
     }
@@ -74,11 +60,13 @@ impl FrameBudget {
     /// Reports a frame that has just become durable.
     pub fn note(&self, now: Instant, bytes: u64, took: Duration) {
         let stall = (bytes < LONG_BYTES && took >= STALL).then_some(took.as_nanos() as u64);
-        self.disks[self.number].note(now.as_nanos(), stall);
+        self.count(now.as_nanos(), stall);
     }
-}
 
-impl Disk {
+    pub fn is_limited(&self, now: Instant) -> bool {
+        now.as_nanos() < self.limited_until.load(Relaxed)
+    }
+
     fn take_turn(&self, now: u64) -> u64 {
         if now >= self.limited_until.load(Relaxed) {
             return now;
@@ -88,7 +76,7 @@ impl Disk {
         self.next_turn.fetch_update(Relaxed, Relaxed, advance).map_or(now, own)
     }
 
-    fn note(&self, now: u64, stall: Option<u64>) {
+    fn count(&self, now: u64, stall: Option<u64>) {
         let frames = self.frames.fetch_add(1, Relaxed) + 1;
         // One stall delays the frames of all shards.
         if let Some(took) = stall.filter(|took| self.stall_ended.load(Relaxed) + took <= now) {
@@ -133,13 +121,13 @@ mod tests {
 
     /// The sorted times of one writer's frames in a minute. `delay` gets the start of each.
     fn write(mut delay: impl FnMut(u64) -> u64) -> Vec<u64> {
-        let (disk, mut now, mut times) = (Disk::default(), 0, Vec::new());
+        let (disk, mut now, mut times) = (FrameRate::default(), 0, Vec::new());
         while now < 60_000 * MS {
             let began = disk.take_turn(now);
             let took = MS / 10 + delay(began);
             times.push(began + took - now);
             now = began + took;
-            disk.note(now, (took >= STALL.as_nanos() as u64).then_some(took));
+            disk.count(now, (took >= STALL.as_nanos() as u64).then_some(took));
         }
         times.sort();
         times

@@ -15,7 +15,12 @@ where
     F: Future<Output = ()> + 'static,
 {
     rt::sim::run(1, |shard| async move {
-        let options = LogOptions { dirty_bytes: 6 << 20, dirty_age: AGE, ..LogOptions::default() };
+        let options = LogOptions {
+            dirty_bytes: 6 << 20,
+            dirty_age: AGE,
+            write_bytes: 32 << 10,
+            ..LogOptions::default()
+        };
         let bench = Rc::new(Bench::start(shard.clone(), Rc::default(), options).await);
         let (partition, other) = (
             bench.open(0, SegmentConfig::default()).await,
@@ -24,6 +29,7 @@ where
         for _ in 0..20 {
             partition.batch(1, 100_000, 1);
         }
+        let _producer = super::kept::commit_all_the_time(&shard);
         let flusher = bench.flusher.clone();
         shard.spawn(async move { flusher.run().await }).detach();
         shard.sleep(AGE + Duration::from_millis(20)).await;

@@ -1,0 +1,106 @@
+//! The commits of one shard's WAL: when the next frame may begin, and whether they saturate the disk.
+//!
+//! A frame waits only if the disk is out of operations (`frame_rate`), or if the flush is owed its
+//! share. Saturation alone delays none. One frame is in flight at a time.
+
+use std::time::Duration;
+
+use super::{Class, Disk};
+use crate::Instant;
+
+/// The longest pause after a frame, as a multiple of the time of its write and in absolute terms.
+const PAUSE_FACTOR_MAX: f64 = 8.0;
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+const SAMPLE: Duration = Duration::from_millis(250);
+/// The disk is saturated if frames follow each other without a break for this part of the time, ...
+const BACK_TO_BACK: f64 = 0.5;
+/// ... or if commits alone take this part of its bandwidth.
+const BANDWIDTH: f64 = 0.35;
+/// It stays saturated down to this part of either limit, because keeping files relieves it.
+const HYSTERESIS: f64 = 0.8;
+
+/// A frame that has just become durable.
+pub struct Commit {
+    pub bytes: u64,
+    pub took: Duration,
+    /// Whether the next frame is already waiting.
+    pub has_next: bool,
+    /// The part of the WAL that waits for the flush, if further frames would take the disk from it.
+    pub debt: f64,
+}
+
+/// Call [`Commits::wait`] before each frame until it allows it, and [`Commits::done`] afterwards.
+pub struct Commits {
+    disk: Disk,
+    /// The place of the next frame in the disk's rate.
+    turn: Option<Instant>,
+    pause_until: Instant,
+    /// When the next frame first asked.
+    asked: Option<Instant>,
+    /// The end of the last frame, if the next one was waiting then.
+    followed: Option<Instant>,
+    sample: Sample,
+}
+
+#[derive(Default)]
+struct Sample {
+    began: Instant,
+    committed_bytes: u64,
+    back_to_back: Duration,
+    /// Whether the sample before it exceeded a limit.
+    follows_load: bool,
+}
+
+impl Commits {
+    pub fn new(disk: Disk) -> Commits {
+        let (turn, pause_until, asked, followed, sample) = Default::default();
+        Commits { disk, turn, pause_until, asked, followed, sample }
+    }
+
+    /// The time until which a frame of this size must wait, if any.
+    pub fn wait(&mut self, now: Instant, bytes: u64) -> Option<Instant> {
+        self.asked.get_or_insert(now);
+        match self.pause_until > now {
+            true => Some(self.pause_until),
+            false => self.disk.device.frame_rate.wait(now, bytes, &mut self.turn),
+        }
+    }
+
+    pub fn done(&mut self, now: Instant, Commit { bytes, took, has_next, debt }: Commit) {
+        self.disk.device.frame_rate.note(now, bytes, took);
+        self.disk.device.meter.note_commit(now, bytes, took);
+        let waited = self.asked.take().map_or(Duration::ZERO, |asked| now - took - asked);
+        self.disk.device.meter.note_commit_wait(waited, debt);
+        // From half on, the flush gets more of the disk the less room is left. Otherwise the WAL
+        // would fill, and stop all producers until a whole round has ended.
+        let factor = (0.5 / (1.0 - debt) - 1.0).clamp(0.0, PAUSE_FACTOR_MAX);
+        self.pause_until = now + took.mul_f64(factor).min(PAUSE_MAX);
+        let followed = std::mem::replace(&mut self.followed, has_next.then_some(now));
+        self.sample.back_to_back += followed.map_or(Duration::ZERO, |since| now - since);
+        if now >= self.sample.began + SAMPLE {
+            self.end_sample(now);
+        }
+    }
+
+    fn end_sample(&mut self, now: Instant) {
+        let meter = &self.disk.device.meter;
+        let seconds = (now - self.sample.began).as_secs_f64();
+        let committed_bytes = self.disk.stats(Class::Commit).bytes;
+        let rate = (committed_bytes - self.sample.committed_bytes) as f64 / seconds;
+        let by_bandwidth =
+            meter.bytes_per_second().map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
+        let by_time = self.sample.back_to_back.as_secs_f64() / seconds / BACK_TO_BACK;
+        let limit = if meter.is_saturated(now) { HYSTERESIS } else { 1.0 };
+        let is_loaded = by_bandwidth.max(by_time) >= limit;
+        // One stall of the disk fills a sample too.
+        if is_loaded && self.sample.follows_load {
+            meter.note_saturation(now + 4 * SAMPLE);
+        }
+        self.sample = Sample {
+            began: now,
+            committed_bytes,
+            back_to_back: Duration::ZERO,
+            follows_load: is_loaded,
+        };
+    }
+}

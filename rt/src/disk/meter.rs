@@ -1,0 +1,166 @@
+//! Measures a disk: the latency of its commits, its bandwidth, and how much other work a commit
+//! tolerates beside it.
+//!
+//! Sizes follow the delay that they cause, so they fit a device without a constant for its kind. All
+//! shards update the values without a lock. Two updates may overwrite each other, which loses a sample.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::queue::{Conditions, Use, STEP_MAX_BYTES, WINDOW_MAX_BYTES};
+use super::{Class, ClassStats};
+use crate::Instant;
+
+const STEP_MIN_BYTES: u64 = 64 << 10;
+const READ_WINDOW_MIN_BYTES: u64 = 256 << 10;
+/// A commit is late if it takes this multiple of its usual time: beside a background operation, which
+/// should last as long as two commits, and beside reads, for which clients wait too.
+const LATE_BESIDE_BACKGROUND: u64 = 3;
+const LATE_BESIDE_READS: u64 = 8;
+/// For this long after an operation, clients count as using the disk.
+const ACTIVE: Duration = Duration::from_millis(200);
+
+/// Times are in nanoseconds.
+pub(crate) struct Meter {
+    /// The median time of commits that had the disk to themselves; 0 before the first.
+    usual: AtomicU64,
+    /// The rate of the fastest recent flushes; 0 before the first.
+    bytes_per_second: AtomicU64,
+    step_bytes: AtomicU64,
+    read_window_bytes: AtomicU64,
+    /// [`Use`] of each queued class.
+    uses: [(AtomicU64, AtomicU64); 3],
+    commits_until: AtomicU64,
+    saturated_until: AtomicU64,
+    committed_bytes: AtomicU64,
+    commits_waited: AtomicU64,
+    /// In thousandths.
+    commit_debt: AtomicU64,
+}
+
+impl Default for Meter {
+    fn default() -> Meter {
+        let zero = AtomicU64::default;
+        Meter {
+            usual: zero(),
+            bytes_per_second: zero(),
+            step_bytes: (2 * STEP_MIN_BYTES).into(),
+            read_window_bytes: READ_WINDOW_MIN_BYTES.into(),
+            uses: Default::default(),
+            commits_until: zero(),
+            saturated_until: zero(),
+            committed_bytes: zero(),
+            commits_waited: zero(),
+            commit_debt: zero(),
+        }
+    }
+}
+
+impl Meter {
+    pub fn note_commit(&self, now: Instant, bytes: u64, took: Duration) {
+        self.note_staged(now, bytes);
+        let took = took.as_nanos() as u64;
+        let usual = self.usual.load(Relaxed);
+        // A write that has just ended may still be in the device's cache, which this commit flushes.
+        let overlaps = |class: &Class| {
+            self.use_of(*class).until.as_nanos() > now.as_nanos().saturating_sub(took + usual)
+        };
+        let step = self.step_bytes.load(Relaxed);
+        let background = [Class::Flush, Class::Maintenance].into_iter().filter(overlaps);
+        match background.map(|class| self.use_of(class).bytes).max() {
+            _ if usual == 0 => self.usual.store(took, Relaxed),
+            _ if overlaps(&Class::Read) => {
+                let is_late = took > LATE_BESIDE_READS * usual;
+                adapt(&self.read_window_bytes, is_late, READ_WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
+            }
+            // A sync or a short write says nothing about the size of a step.
+            Some(bytes) if bytes < step / 2 => {}
+            Some(_) => adapt(
+                &self.step_bytes,
+                took > LATE_BESIDE_BACKGROUND * usual,
+                STEP_MIN_BYTES,
+                STEP_MAX_BYTES,
+            ),
+            // Equal steps in both directions find the median, which stalls do not move.
+            None if took > usual => self.usual.store(usual + usual / 32 + 1, Relaxed),
+            None => self.usual.store(usual - usual / 33, Relaxed),
+        }
+    }
+
+    pub fn note_staged(&self, now: Instant, bytes: u64) {
+        self.committed_bytes.fetch_add(bytes, Relaxed);
+        self.commits_until.store((now + ACTIVE).as_nanos(), Relaxed);
+    }
+
+    pub fn note_commit_wait(&self, waited: Duration, debt: f64) {
+        if !waited.is_zero() {
+            self.commits_waited.fetch_add(waited.as_nanos() as u64, Relaxed);
+        }
+        self.commit_debt.store((debt * 1000.0) as u64, Relaxed);
+    }
+
+    /// A write of a flush. Commits may have delayed it, so only fast ones raise the estimate.
+    pub fn note_write(&self, bytes: u64, took: Duration) {
+        if bytes >= STEP_MIN_BYTES && !took.is_zero() {
+            let before = self.bytes_per_second.load(Relaxed);
+            let rate = (bytes as f64 / took.as_secs_f64()) as u64;
+            self.bytes_per_second.store(rate.max(before - before / 256), Relaxed);
+        }
+    }
+
+    pub(super) fn note_use(&self, class: Class, Use { until, bytes }: Use) {
+        self.uses[class as usize].0.store(until.as_nanos(), Relaxed);
+        self.uses[class as usize].1.store(bytes, Relaxed);
+    }
+
+    pub fn note_saturation(&self, until: Instant) {
+        self.saturated_until.store(until.as_nanos(), Relaxed);
+    }
+
+    /// A disk that `lacks_operations` gets fewer and longer ones.
+    pub(super) fn conditions(&self, now: Instant, lacks_operations: bool) -> Conditions {
+        let has_commits = now.as_nanos() < self.commits_until.load(Relaxed);
+        let last_read = self.use_of(Class::Read).until;
+        let step_bytes = self.step_bytes.load(Relaxed) * if lacks_operations { 4 } else { 1 };
+        Conditions {
+            has_commits,
+            has_reads: last_read > Instant::ZERO && now < last_read + ACTIVE,
+            step_bytes: if has_commits { step_bytes } else { STEP_MAX_BYTES },
+            read_window_bytes: if has_commits {
+                self.read_window_bytes.load(Relaxed)
+            } else {
+                WINDOW_MAX_BYTES
+            },
+        }
+    }
+
+    pub fn is_saturated(&self, now: Instant) -> bool {
+        now.as_nanos() < self.saturated_until.load(Relaxed)
+    }
+
+    pub fn bytes_per_second(&self) -> Option<u64> {
+        Some(self.bytes_per_second.load(Relaxed)).filter(|rate| *rate > 0)
+    }
+
+    pub fn commit_stats(&self, now: Instant) -> ClassStats {
+        let is_current = now.as_nanos() < self.commits_until.load(Relaxed);
+        ClassStats {
+            bytes: self.committed_bytes.load(Relaxed),
+            waited: Duration::from_nanos(self.commits_waited.load(Relaxed)),
+            debt: if is_current { self.commit_debt.load(Relaxed) as f64 / 1000.0 } else { 0.0 },
+        }
+    }
+
+    fn use_of(&self, class: Class) -> Use {
+        let (until, bytes) = &self.uses[class as usize];
+        Use { until: Instant::from_nanos(until.load(Relaxed)), bytes: bytes.load(Relaxed) }
+    }
+}
+
+/// A size settles where about one in nine of the commits beside it is late.
+fn adapt(bytes: &AtomicU64, is_late: bool, least: u64, most: u64) {
+    let before = bytes.load(Relaxed);
+    let after = if is_late { before - before / 8 } else { before + before / 64 };
+    bytes.store(after.clamp(least, most), Relaxed);
+}

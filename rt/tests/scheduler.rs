@@ -1,0 +1,280 @@
+//! The scheduler on the models of devices, at their full speed. The loads move no bytes: each
+//! operation only takes the time that the model gives it. Only virtual time is judged.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use chronik_rt::disk::{Class, Commit, Commits, Disk, Work};
+use chronik_rt::sim::{DeviceModel, ModelledDevice, Operation, World, WorldOptions};
+use chronik_rt::{Buf, DiskBudget, FileOptions, FrameBudget, Instant, ReadWindow, Shard};
+
+const BATCH_BYTES: u64 = 16 << 10;
+const FRAME_MAX_BYTES: u64 = 2 << 20;
+const BEHIND_MAX_BYTES: u64 = 16 << 20;
+const MODELS: [(&str, DeviceModel); 4] = [
+    ("datacentre NVMe", DeviceModel::DATACENTRE_NVME),
+    ("consumer NVMe", DeviceModel::CONSUMER_NVME),
+    ("cloud volume", DeviceModel::CLOUD_VOLUME),
+    ("virtual disk", DeviceModel::VIRTUAL_DISK),
+];
+
+#[derive(Clone, Copy)]
+struct Load {
+    /// Of all shards together; `None` is as much as the disk takes.
+    bytes_per_second: Option<f64>,
+    has_housekeeping: bool,
+    has_readers: bool,
+}
+
+/// What has happened after the warm-up.
+#[derive(Default)]
+struct Outcome {
+    latencies: Vec<Duration>,
+    /// In the order of [`Class::ALL`].
+    bytes: [u64; 4],
+    is_saturated: bool,
+}
+
+struct Bench {
+    shard: Shard,
+    disk: Disk,
+    device: Rc<RefCell<ModelledDevice>>,
+    outcome: Rc<RefCell<Outcome>>,
+    warm_at: Instant,
+    unflushed_bytes: Cell<u64>,
+}
+
+const WARM_UP: Duration = Duration::from_millis(1500);
+
+impl Bench {
+    async fn operate(&self, class: Class, bytes: u64) {
+        let operation =
+            Operation { bytes, is_durable: class == Class::Commit, is_unwritten: false };
+        let end = self.device.borrow_mut().submit(self.shard.now(), operation);
+        self.shard.sleep_until(end).await;
+        if self.shard.now() >= self.warm_at {
+            self.outcome.borrow_mut().bytes[class as usize] += bytes;
+        }
+    }
+
+    async fn step(&self, class: Class, work: Work) -> u64 {
+        let bytes = self.disk.step_bytes(work);
+        let _turn = self.disk.turn(work, bytes).await;
+        self.operate(class, bytes as u64).await;
+        bytes as u64
+    }
+
+    /// Batches arrive at random times.
+    async fn commit(&self, load: Load) {
+        let Bench { shard, disk, .. } = self;
+        let rate =
+            load.bytes_per_second.map(|rate| rate / f64::from(shard.count()) / BATCH_BYTES as f64);
+        let gap = || {
+            let chance = (1 + shard.random() % 1000) as f64 / 1000.0;
+            rate.map_or(Duration::ZERO, |rate| Duration::from_secs_f64(-chance.ln() / rate))
+        };
+        let mut commits = Commits::new(disk.clone());
+        let mut next = shard.now() + gap();
+        loop {
+            shard.sleep_until(next).await;
+            while let Some(until) = commits.wait(shard.now(), BATCH_BYTES) {
+                shard.sleep_until(until).await;
+            }
+            let mut arrivals = Vec::new();
+            while next <= shard.now() && (arrivals.len() as u64) < FRAME_MAX_BYTES / BATCH_BYTES {
+                arrivals.push(next);
+                next = next + gap();
+            }
+            let (began, bytes) = (shard.now(), arrivals.len() as u64 * BATCH_BYTES);
+            self.operate(Class::Commit, bytes).await;
+            let now = shard.now();
+            commits
+                .done(now, Commit { bytes, took: now - began, has_next: next <= now, debt: 0.0 });
+            self.unflushed_bytes.update(|unflushed| unflushed + bytes);
+            let mut outcome = self.outcome.borrow_mut();
+            outcome.is_saturated = disk.is_saturated();
+            if now >= self.warm_at && rate.is_some() {
+                outcome.latencies.extend(arrivals.iter().map(|arrival| now - *arrival));
+            }
+        }
+    }
+
+    /// As a flush round does, it keeps the WAL's files instead while the disk is saturated.
+    async fn flush(&self) {
+        loop {
+            let unflushed = self.unflushed_bytes.get();
+            if self.disk.is_saturated() {
+                self.unflushed_bytes.set(0);
+            } else if unflushed >= 1 << 20 {
+                let debt = unflushed as f64 / BEHIND_MAX_BYTES as f64;
+                let written = self.step(Class::Flush, Work::flush(debt)).await;
+                self.unflushed_bytes.update(|unflushed| unflushed.saturating_sub(written));
+                continue;
+            }
+            self.shard.sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    async fn repeat(&self, class: Class, work: Work) {
+        loop {
+            self.step(class, work).await;
+        }
+    }
+}
+
+/// Returns the outcome with rates in place of bytes.
+fn run(model: DeviceModel, shards: u16, load: Load) -> Outcome {
+    let time = Duration::from_secs_f64((1e9 / model.bytes_per_second as f64).clamp(0.5, 4.0));
+    let world = World::new(1, WorldOptions::default());
+    let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
+    let outcome = Rc::<RefCell<Outcome>>::default();
+    let shared = outcome.clone();
+    world.add_node("node", shards, move |shard| {
+        let (device, outcome) = (device.clone(), shared.clone());
+        async move {
+            let warm_at = shard.now() + WARM_UP;
+            let dir = shard.create_dir("/data").await.unwrap();
+            let file = dir
+                .create_file(&shard.id().to_string(), FileOptions::READ_WRITE_DIRECT)
+                .await
+                .unwrap();
+            let disk = Disk::of(&shard, &file);
+            let bench = Rc::new(Bench {
+                shard: shard.clone(),
+                disk,
+                device,
+                outcome,
+                warm_at,
+                unflushed_bytes: Cell::new(0),
+            });
+            let [flusher, scrubber, reader] = [(); 3].map(|()| bench.clone());
+            if load.has_housekeeping {
+                shard.spawn(async move { flusher.flush().await }).detach();
+                shard
+                    .spawn(async move {
+                        scrubber.repeat(Class::Maintenance, Work::maintenance(0.0)).await
+                    })
+                    .detach();
+            }
+            if load.has_readers {
+                shard.spawn(async move { reader.repeat(Class::Read, Work::READ).await }).detach();
+            }
+            bench.commit(load).await
+        }
+    });
+    world.run_for(WARM_UP + time);
+    let mut outcome = outcome.take();
+    outcome.latencies.sort();
+    outcome.bytes = outcome.bytes.map(|bytes| (bytes as f64 / time.as_secs_f64()) as u64);
+    outcome
+}
+
+impl Outcome {
+    fn p99(&self) -> Duration {
+        self.latencies[self.latencies.len() * 99 / 100]
+    }
+
+    fn rate(&self, class: Class) -> f64 {
+        self.bytes[class as usize] as f64
+    }
+}
+
+const PEAK: Load = Load { bytes_per_second: None, has_housekeeping: true, has_readers: false };
+
+/// Each result is compared with the same commits on a device that does nothing else.
+#[test]
+fn housekeeping_costs_little_bandwidth_and_little_tail_latency() {
+    let mut misses = Vec::new();
+    for ((name, model), shards) in MODELS.into_iter().flat_map(|model| [(model, 1), (model, 32)]) {
+        let with_and_without = |bytes_per_second| {
+            [true, false].map(|has_housekeeping| {
+                run(model, shards, Load { bytes_per_second, has_housekeeping, ..PEAK })
+            })
+        };
+        let [peak, alone] = with_and_without(None).map(|outcome| outcome.rate(Class::Commit));
+        let of_device = peak / model.bytes_per_second as f64;
+        let mut line = format!("{name}, {shards} shards: the peak is {of_device:.2} of the device");
+        let mut is_met = peak >= 0.9 * alone && (shards == 1 || of_device >= 0.9);
+        // The p99 of a light load is so short that one step of a flush counts for more.
+        for (part, ratio_max) in [(0.5, 4.0), (0.1, 5.0)] {
+            let [busy, quiet] = with_and_without(Some(peak * part));
+            let ratio = busy.p99().div_duration_f64(quiet.p99());
+            line += &format!(
+                "; at {part}, the p99 is {:.0?}, or {ratio:.1} times its own (keeps: {})",
+                busy.p99(),
+                busy.is_saturated
+            );
+            is_met &= ratio <= ratio_max;
+        }
+        println!("{line}");
+        misses.extend((!is_met).then_some(line));
+    }
+    assert_eq!(misses, [""; 0]);
+}
+
+#[test]
+fn every_class_makes_progress_at_the_peak() {
+    for ((name, model), shards) in MODELS.into_iter().flat_map(|model| [(model, 1), (model, 32)]) {
+        let outcome = run(model, shards, Load { has_readers: true, ..PEAK });
+        println!("{name}, {shards} shards: {:?}", outcome.bytes);
+        let classes = [Class::Commit, Class::Read, Class::Maintenance];
+        assert!(classes.iter().all(|class| outcome.rate(*class) > 0.0) && outcome.is_saturated);
+        assert!(outcome.rate(Class::Read) > 0.04 * model.bytes_per_second as f64);
+    }
+}
+
+#[test]
+fn a_light_load_is_flushed_and_not_kept() {
+    let load = Load { bytes_per_second: Some(30e6), ..PEAK };
+    for model in [DeviceModel::DATACENTRE_NVME, DeviceModel::VIRTUAL_DISK] {
+        let outcome = run(model, 1, load);
+        assert!(!outcome.is_saturated && outcome.rate(Class::Flush) > 25e6, "{:?}", outcome.bytes);
+    }
+}
+
+#[test]
+fn urgent_flushes_do_not_starve_maintenance_and_a_stuck_operation_stops_nobody() {
+    chronik_rt::sim::run(1, |shard| async move {
+        let dir = shard.create_dir("/data").await.unwrap();
+        let disk =
+            Disk::of(&shard, &dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap());
+        let flush = async |shard: Shard, disk: Disk| loop {
+            let _turn = disk.turn(Work::flush(1.0), 1 << 20).await;
+            shard.sleep(Duration::from_millis(1)).await;
+        };
+        let flushes =
+            Vec::from_iter((0..50).map(|_| shard.spawn(flush(shard.clone(), disk.clone()))));
+        shard.sleep(Duration::from_millis(10)).await;
+        let began = shard.now();
+        let stuck = disk.turn(Work::maintenance(0.0), 1 << 20).await;
+        assert!(shard.now() - began < Duration::from_millis(5));
+        drop(flushes);
+        drop(disk.turn(Work::maintenance(0.0), 0).await);
+        assert!((1000..1010).contains(&(shard.now() - began).as_millis()));
+        drop(stuck);
+    });
+}
+
+#[test]
+fn the_released_budgets_use_the_scheduler() {
+    chronik_rt::sim::run(1, |shard| async move {
+        let dir = shard.create_dir("/data").await.unwrap();
+        let file = dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap();
+        let mut buf: Buf = shard.buffer(4096);
+        buf.extend_from_slice(&[7; 4096]);
+        DiskBudget::of(&shard).write(&file, buf, 0, false).await.unwrap();
+        let window = ReadWindow::of(&shard);
+        assert_eq!(window.read(&file, shard.buffer(4096), 1, 2).await.unwrap()[..], [7, 7]);
+        window.note_write(&file, Duration::from_millis(1));
+        let disk = Disk::of(&shard, &file);
+        assert_eq!(
+            [Class::Maintenance, Class::Read].map(|class| disk.stats(class).bytes),
+            [4096; 2]
+        );
+        assert!(disk.has_commits());
+        let frames = FrameBudget::of(&shard, &file);
+        frames.note(shard.now(), 4096, Duration::from_millis(1));
+        assert_eq!((frames.frames(), frames.wait(shard.now(), 4096, &mut None)), (1, None));
+    });
+}
