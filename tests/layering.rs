@@ -361,11 +361,8 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     // Periodic checks and timeouts.
     ("shards/log/src/directory_move/mod.rs", &["QUIESCE_TIMEOUT"]),
     ("shards/src/shard/replicas/proof.rs", &["broker.options().replication.election_timeout"]),
-    ("shards/src/shard/replicas/set_aside.rs", &["INTERVAL"]),
-    (
-        "shards/src/shard/replicas/storage.rs",
-        &["PRESSURE_CHECK", "RAISE_EVERY", "Duration::from_secs(1)"],
-    ),
+    ("shards/src/shard/replicas/set_aside.rs", &["INTERVAL", "COUNT_EVERY"]),
+    ("shards/src/shard/replicas/storage.rs", &["PRESSURE_CHECK", "RAISE_EVERY"]),
     ("shards/src/shard/replicas/synced.rs", &["INTERVAL"]),
     ("shards/src/shard/replicas/throttles.rs", &["INTERVAL"]),
     ("shards/src/shard/replicas/upkeep.rs", &["check", "Duration::from_millis(check_ms"]),

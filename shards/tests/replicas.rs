@@ -248,10 +248,14 @@ fn append(shard: &Shard, partition: &PartitionRef, model: &Rc<RefCell<Model>>) {
 }
 
 async fn read(partition: &PartitionRef, log: &PartitionLog) -> Contents {
-    let log_start = log.log_start();
-    let up_to = log.log_end();
-    let request = ReadRequest { from: log_start, up_to, max_bytes: u64::MAX, at_least_one: true };
-    let batches = log.read(request).await.expect("readable").batches;
+    let (log_start, batches) = loop {
+        let (from, up_to) = (log.log_start(), log.log_end());
+        match log.read(ReadRequest { from, up_to, max_bytes: u64::MAX, at_least_one: true }).await {
+            // The log start has advanced during the read.
+            Err(chronik_shards::log::ReadError::OutOfRange { .. }) => {}
+            read => break (from, read.expect("readable").batches),
+        }
+    };
     let producers = partition.borrow().producers().changes(Index(0), usize::MAX).bytes;
     Contents { log_start, batches, epochs: log.epochs(), producers }
 }

@@ -138,17 +138,20 @@ fn a_repair_discards_no_batch_that_a_kept_file_has() {
 #[test]
 fn the_metrics_show_kept_files_that_only_a_damaged_segment_holds() {
     let mut broker = stopped_node();
-    let (holes, links) = first_holes(&broker);
-    fs::remove_file(&links[1]).unwrap();
-    fs::remove_file(holes.join("table")).unwrap();
+    let (_, links) = first_holes(&broker);
+    let file_of = |link: &Path| fs::metadata(link).unwrap().ino();
+    let lost = file_of(&links[0]);
+    for link in links.iter().filter(|link| file_of(link) == lost) {
+        fs::remove_file(link).unwrap();
+    }
     repair(&broker);
+    let kept = |broker: &Broker, directory| files(&broker.data_dir().join(directory), ".kept");
+    assert!(!kept(&broker, "damaged").is_empty());
     broker.restart();
     Wire::connect(broker.port()).request(5, &requests::delete_topic("orders", TIMEOUT_MS, 5));
-    let kept = |directory| files(&broker.data_dir().join(directory), ".kept");
-    eventually("the topic is deleted", || kept("topics").is_empty());
+    eventually("the topic is deleted", || kept(&broker, "topics").is_empty());
     let is_shown = || metric(&broker, "chronik_kept_wal_dead_bytes") > 0.0;
     eventually("the files are counted", is_shown);
-    assert!(!kept("damaged").is_empty());
     fs::remove_dir_all(broker.data_dir().join("damaged")).unwrap();
     eventually("they are gone", || metric(&broker, "chronik_kept_wal_bytes") == 0.0);
 }

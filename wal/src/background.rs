@@ -177,6 +177,8 @@ async fn make_spare(
             false => Work::flush(1.0),
             // The whole debt is due when the file is an eighth behind, which is its margin.
             true if is_next => Work::flush(8.0 * lag),
+            // Without another spare, frames could soon wait for this one.
+            true if state.spares.is_empty() => Work::flush(0.0),
             true => Work::maintenance(0.0),
         })
     };

@@ -117,6 +117,10 @@ pub(crate) async fn open(
     reserve_space(&dir, &mut found).await?;
     let header = target.header(&found, &replayed, identity, salts);
     let file = begin_file(shard, &dir, &mut found, header, &options).await?;
+    // These are checked again before their next use. A kept file is never written again.
+    for old in found.files.iter().filter(|file| !files::is_kept(&file.name)) {
+        is_reserved(&old.file).await?;
+    }
     let wal = build(shard, dir, configured, found, replayed, file, salts);
     settle(&wal, fences).await?;
     if let Some(mark) = mark {
@@ -199,10 +203,6 @@ async fn tidy(
 /// made them sparse. A spare for which the disk has no space is removed, so that the log knows how
 /// much room it really has.
 async fn reserve_space(dir: &Dir, found: &mut LogFolder) -> Result<(), WalError> {
-    let is_reserved = async |file: &File| match file.reserve().await.map_err(DiskError::from) {
-        Err(error) if error.is_no_space() => Ok(false),
-        reserved => reserved.map(|()| true),
-    };
     for (name, bytes) in std::mem::take(&mut found.spares) {
         let spare = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
         match is_reserved(&spare).await? {
@@ -210,11 +210,14 @@ async fn reserve_space(dir: &Dir, found: &mut LogFolder) -> Result<(), WalError>
             false => dir.unlink(&name).await?,
         }
     }
-    // These are checked again before their next use. A kept file is never written again.
-    for old in found.files.iter().filter(|file| !files::is_kept(&file.name)) {
-        is_reserved(&old.file).await?;
-    }
     Ok(())
+}
+
+async fn is_reserved(file: &File) -> Result<bool, DiskError> {
+    match file.reserve().await.map_err(DiskError::from) {
+        Err(error) if error.is_no_space() => Ok(false),
+        reserved => reserved.map(|()| true),
+    }
 }
 
 /// The file that recovery begins.

@@ -121,7 +121,8 @@ impl Queue {
         let lane = &mut self.lanes[class as usize];
         if start > now {
             lane.waiting[place].waker = Some(waker.clone());
-            return Some(start);
+            // The class that is to go first may lose that place while both sleep.
+            return Some(if place == 0 { start.min(now + PAUSE_MAX) } else { start });
         }
         let request = lane.waiting.remove(place).expect("it was found");
         lane.stats.bytes += request.bytes;

@@ -499,6 +499,12 @@ impl Disk<'_> {
         self.world.inner.state.borrow().nodes[self.device.node].operations
     }
 
+    /// The bytes of all writes to the disks of the node since the world began.
+    #[doc(hidden)]
+    pub fn written_bytes(&self) -> u64 {
+        self.world.inner.state.borrow().nodes[self.device.node].written_bytes
+    }
+
     /// The contents of the disk after a crash at this moment. The node continues undisturbed. Only
     /// `seed` decides what survives, so one run can be tested with a crash at each of its steps.
     pub fn after(&self, kind: CrashKind, seed: u64) -> DiskImage {

@@ -95,6 +95,7 @@ pub(super) struct Node {
     /// The number of writes, syncs and directory changes, each counted when it begins and when it
     /// is complete.
     pub(super) operations: u64,
+    pub(super) written_bytes: u64,
     pub(super) polls: u64,
     pub(super) wake_ups: u64,
     pub(super) wall_offset_ms: i64,
@@ -225,6 +226,7 @@ impl Inner {
                     options.disk.clone(),
                 )],
                 operations: 0,
+                written_bytes: 0,
                 polls: 0,
                 wake_ups: 0,
                 wall_offset_ms: 0,

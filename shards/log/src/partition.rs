@@ -390,12 +390,15 @@ impl PartitionLog {
     pub async fn remove(&self) -> std::io::Result<()> {
         self.inner.removed.set(true);
         let context = &self.inner.context;
-        let _copy = self.inner.succession.acquire(1).await;
+        let copy = self.inner.succession.acquire(1).await;
         // Later rounds leave it out, and must not wait for its disk.
         drop(context.between_rounds(self.identity()).await);
-        let _turn = self.inner.files_turn.acquire(1).await;
+        // Freeing can take long. Whoever takes these meanwhile must be able to see `removed`.
+        drop((copy, self.inner.files_turn.acquire(1).await));
         self.inner.leave_dirty_list();
         context.files.free_large_files(&self.inner.identity).await?;
+        let _copy = self.inner.succession.acquire(1).await;
+        let _turn = self.inner.files_turn.acquire(1).await;
         context.files.remove_replica(&self.inner.identity).await
     }
 }

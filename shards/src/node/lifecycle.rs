@@ -138,6 +138,9 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     if broker.options().healing.scan_bytes_per_second > 0 {
         shard.spawn(scan::follow(broker.clone())).detach();
     }
+    if shard.id().0 == 0 {
+        shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();
+    }
     crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)
 }

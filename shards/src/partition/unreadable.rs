@@ -60,7 +60,10 @@ impl Partition {
              stop the broker and run `chronik-server repair`"
         );
         if let ReadError::Damaged { offset, .. } | ReadError::Wal { offset, .. } = *error {
-            self.unreadable = Some(Unreadable { offset, reason });
+            // A segment that retention has just deleted must not hide corruption.
+            if offset >= self.log.log_start() || self.unreadable().is_none() {
+                self.unreadable = Some(Unreadable { offset, reason });
+            }
         }
     }
 

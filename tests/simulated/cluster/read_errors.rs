@@ -169,7 +169,7 @@ fn a_shortage_of_memory_or_files_is_not_corruption() {
 }
 
 #[test]
-fn a_replica_with_a_lost_kept_file_or_table_is_re_replicated() {
+fn a_lost_kept_file_is_re_replicated_and_a_lost_table_rebuilt() {
     for_seeds(4, |seed| {
         let cluster = cluster(seed, Reader::ScrubOfKept);
         let suffix = [".kept", "/table"][seed as usize % 2];
@@ -177,6 +177,9 @@ fn a_replica_with_a_lost_kept_file_or_table_is_re_replicated() {
         let file = files.find(|it| it.to_string_lossy().ends_with(suffix)).expect("a hole");
         assert!(cluster.disk(1).remove_file(file));
         cluster.world.run_for(60 * SECOND);
-        assert_eq!((refills(&cluster), records_at(&cluster, 1)), (1, RECORDS));
+        assert_eq!(
+            (refills(&cluster), records_at(&cluster, 1)),
+            (usize::from(suffix == ".kept"), RECORDS)
+        );
     });
 }

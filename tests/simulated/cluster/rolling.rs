@@ -86,9 +86,14 @@ fn nodes_restart_in_turn_while_replicas_move() {
             let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
             let asked = node % NODES + 1;
             // The node stops and starts again while partitions are moving.
-            cluster.client(move |client| async move { client.moves_under_way(asked).await });
+            cluster.client(move |client| async move {
+                client.moves_under_way(asked, PARTITIONS / 4).await
+            });
+            let began = cluster.world.now();
             cluster.stop(node);
-            cluster.client(move |client| async move { client.moves_under_way(asked).await });
+            println!("node {node} has stopped in {:?}", cluster.world.now() - began);
+            // Only the moves to that node are sure to wait for it.
+            cluster.client(move |client| async move { client.moves_under_way(asked, 1).await });
             cluster.revive(node);
             assert!(cluster.world.run_until(|_| moved.get(), LIMIT), "moves are refused");
         }
@@ -109,12 +114,12 @@ fn nodes_restart_in_turn_while_replicas_move() {
 }
 
 impl ClusterClient {
-    /// Waits until a node lists moves of at least a quarter of the partitions.
-    async fn moves_under_way(&self, asked: usize) {
+    /// Waits until a node lists moves of at least this many partitions.
+    async fn moves_under_way(&self, asked: usize, least: usize) {
         let request = ListPartitionReassignmentsRequest::default().with_topics(None);
         loop {
             let topics = self.call(asked, &request, 0).await.topics;
-            if topics.iter().any(|topic| topic.partitions.len() >= PARTITIONS / 4) {
+            if topics.iter().any(|topic| topic.partitions.len() >= least) {
                 return;
             }
             self.shard.sleep(Duration::from_millis(10)).await;

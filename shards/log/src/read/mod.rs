@@ -165,6 +165,11 @@ impl PartitionLog {
             return Err(ReadError::Removed);
         }
         if matches!(answer, Err(ReadError::Damaged { .. })) {
+            // Retention may have deleted the segment during the read.
+            let (log_start, log_end) = (self.log_start(), self.log_end());
+            if request.from < log_start {
+                return Err(ReadError::OutOfRange { asked: request.from, log_start, log_end });
+            }
             inner.context.count(|stats| stats.damaged_reads += 1);
         }
         answer

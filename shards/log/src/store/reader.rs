@@ -104,6 +104,21 @@ impl SegmentReader {
         position: u64,
         length: usize,
     ) -> io::Result<(Bytes, bool)> {
+        let read = self.read_parts(buf, position, length).await;
+        let is_complete = read.as_ref().is_ok_and(|(bytes, _)| bytes.len() == length);
+        // A removed file shrinks while it is open (`reclaim`), which is no damage.
+        if !is_complete && self.file.is_named().await.is_ok_and(|is_named| !is_named) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        read
+    }
+
+    async fn read_parts(
+        &self,
+        buf: Option<Buf>,
+        position: u64,
+        length: usize,
+    ) -> io::Result<(Bytes, bool)> {
         let wanted = position..position + length as u64;
         let found = self.holes.as_ref().map(|holes| (holes, holes.within(&wanted)));
         let Some((holes, spans)) = found.filter(|(_, spans)| !spans.is_empty()) else {

@@ -104,6 +104,8 @@ fn large_files_are_freed_in_steps_beside_producers_unless_they_have_another_name
                 let dir = bench.context.files.dir(&identity(0)).await.unwrap();
                 dir.link_into("00000000000000000000.log", &data, "backup").await.unwrap();
             }
+            let reader = bench.context.files.reader(&identity(0), Offset(0)).await.unwrap();
+            let reader = is_busy.then_some(reader);
             let _producer = is_busy.then(|| commit_all_the_time(&shard));
             shard.yield_now().await;
             let before = bench.context.available_bytes().await;
@@ -112,6 +114,13 @@ fn large_files_are_freed_in_steps_beside_producers_unless_they_have_another_name
             assert_eq!(freed().await > 7_000_000, !is_busy);
             shard.sleep(Duration::from_secs(1)).await;
             assert_eq!(freed().await > 7_000_000, !is_linked);
+            if let Some(reader) = reader {
+                let read = reader.read(0, 4096).await.map(drop).map_err(|error| error.kind());
+                assert_eq!(
+                    read,
+                    if is_linked { Ok(()) } else { Err(std::io::ErrorKind::NotFound) }
+                );
+            }
             if is_linked {
                 assert!(data.read("backup").await.unwrap().len() > 7_000_000);
             }

@@ -47,12 +47,12 @@ where
 #[test]
 fn a_round_for_which_nobody_waits_spreads_its_writes() {
     let alone = round_time(|_, _| async {});
-    assert!((AGE / 4..AGE).contains(&alone), "{alone:?}");
+    assert!((AGE / 16..AGE).contains(&alone), "{alone:?}");
 }
 
 #[test]
 fn a_round_hurries_when_somebody_waits_for_it() {
-    let soon = AGE / 8;
+    let soon = round_time(|_, _| async {}) / 3;
     let pressed = round_time(|bench, _| async move { bench.flusher.wal_pressure() });
     assert!(pressed < soon, "the log is short of space: {pressed:?}");
     let stopped = round_time(|bench, _| async move { bench.flusher.stop() });

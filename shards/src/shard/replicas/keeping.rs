@@ -21,11 +21,13 @@ const LINKS_MAX: u64 = 200_000;
 /// Deleted records stay on the disk for as long as their file is kept.
 const AGE_MAX_MS: i64 = 24 * HOUR_MS;
 const HOUR_MS: i64 = 3600 * 1000;
-/// The debt of filling rises with the age of the oldest file, and reaches [`AWAITED_DEBT`] after this
+/// The debt of filling rises with the age of the oldest file, and reaches [`LATE_DEBT`] after this
 /// time. Otherwise the holes of a long peak would reach [`AGE_MAX_MS`], and be filled during the next one.
 const LATE_MS: i64 = 6 * HOUR_MS;
-/// An operator waits for the holes to be filled, or the next peak needs the links.
-const AWAITED_DEBT: f64 = 0.5;
+const LATE_DEBT: f64 = 0.5;
+/// An operator waits for the holes to be filled, or the next peak needs the links. Only above 0.5 are
+/// several of the short reads of a hole in flight.
+const AWAITED_DEBT: f64 = 0.6;
 /// A limit is exceeded.
 const URGENT_DEBT: f64 = 0.8;
 
@@ -173,7 +175,7 @@ impl Keeper {
 }
 
 fn debt_at(age_ms: i64) -> f64 {
-    AWAITED_DEBT * age_ms.clamp(0, LATE_MS) as f64 / LATE_MS as f64
+    LATE_DEBT * age_ms.clamp(0, LATE_MS) as f64 / LATE_MS as f64
 }
 
 #[cfg(test)]

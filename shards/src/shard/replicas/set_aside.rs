@@ -28,8 +28,7 @@ use crate::shard::Broker;
 /// `chronik-server repair` keeps files there too.
 const FOLDER: &str = "damaged";
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Kept WAL files are counted once in this many intervals.
-const COUNT_EVERY: u64 = 5;
+const COUNT_EVERY: Duration = Duration::from_secs(10);
 
 /// Why the files of a removed replica are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,11 +171,7 @@ pub(crate) async fn open(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
 /// Deletes the files that are no longer needed. Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let has_set_aside = &broker.partition_table().inner.has_set_aside;
-    for round in 0_u64.. {
-        if broker.shard().id().0 == 0 && round.is_multiple_of(COUNT_EVERY) {
-            // A directory may be deleted meanwhile. The next round counts again.
-            let _ = count_kept_files(&broker).await;
-        }
+    loop {
         broker.shard().sleep(INTERVAL).await;
         if !has_set_aside.replace(false) {
             continue;
@@ -194,7 +189,15 @@ pub(crate) async fn follow(broker: Broker) {
 }
 
 /// A kept WAL file has records of all partitions of its shard, including those that were deleted
-/// since. So the metrics must show the files that only `damaged` still holds.
+/// since. So the metrics must show the files that only `damaged` still holds. Runs on one shard.
+pub(crate) async fn follow_kept_files(broker: Broker) {
+    loop {
+        // A directory may be deleted meanwhile. The next round counts again.
+        let _ = count_kept_files(&broker).await;
+        broker.shard().sleep(COUNT_EVERY).await;
+    }
+}
+
 async fn count_kept_files(broker: &Broker) -> io::Result<()> {
     let mut survey = KeptSurvey::default();
     for data in broker.data_folders() {

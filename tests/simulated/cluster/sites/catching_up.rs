@@ -40,10 +40,10 @@ fn with_gap(plan: Plan, batches: usize, settings: &'static [(&str, &str)]) -> Cl
 
 /// Starts node 3. Gives the time in which its disk receives the middle 80% of the batches.
 fn catch_up(cluster: &Cluster, batches: usize) -> Duration {
-    let (world, free) = (&cluster.world, || cluster.disk(3).space().available_bytes as usize);
-    let (before, began) = (free(), world.now());
+    let (world, written) = (&cluster.world, || cluster.disk(3).written_bytes() as usize);
+    let (before, began) = (written(), world.now());
     let has = |percent: usize| {
-        while before.saturating_sub(free()) < batches * BATCH_BYTES * percent / 100 {
+        while written() - before < batches * BATCH_BYTES * percent / 100 {
             assert!(world.now() - began < seconds(60), "it does not catch up");
             world.run_for(ms(5));
         }
