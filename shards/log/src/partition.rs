@@ -265,10 +265,8 @@ impl PartitionLog {
         let context = &self.inner.context;
         let now_ms = context.shard.wall_ms();
         for entry in entries {
-            if let LogEntry::Batch(batch @ crate::types::CommittedBatch { staged: None, .. }) =
-                &entry
-            {
-                context.round_debt.arrived(batch.length);
+            if let LogEntry::Batch(batch) = &entry {
+                context.round_debt.arrived(batch.length, batch.staged.is_some());
             }
             let in_memory = match &entry {
                 LogEntry::Batch(batch) => match &batch.payload {

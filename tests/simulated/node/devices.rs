@@ -24,6 +24,7 @@ struct Node {
     id: NodeId,
     address: SocketAddr,
     broker: Broker,
+    batch_bytes: usize,
 }
 
 impl Node {
@@ -51,19 +52,19 @@ impl Node {
         run_client(&world, address, async |_, client| create(client).await);
         world.run_for(10 * SECOND);
         world.disk(id).set_model(model);
-        Node { world, id, address, broker: started.take().unwrap() }
+        Node { world, id, address, broker: started.take().unwrap(), batch_bytes: BATCH_BYTES }
     }
 
     /// Each producer sends a batch in each `interval`, or as fast as it can. Returns the sorted latencies.
     fn load(&self, producers: u32, interval: Duration, time: Duration) -> Vec<Duration> {
         let latencies = Rc::new(RefCell::new(Vec::new()));
-        let (seen, address) = (latencies.clone(), self.address);
+        let (seen, address, batch_bytes) = (latencies.clone(), self.address, self.batch_bytes);
         begin_client(&self.world, address, async move |shard, _| {
             let (shard, seen, end) = (&shard, &seen, shard.now() + time);
             let produce = async |number: u32| {
                 let mut client = talk::connect(shard, address).await;
                 let batch =
-                    BatchBuilder::new().record(1_000, Some(b"key"), Some(&[0; BATCH_BYTES]));
+                    BatchBuilder::new().record(1_000, Some(b"key"), Some(&vec![0; batch_bytes]));
                 let request = talk::produce_request(
                     number as i32 % PARTITIONS,
                     60_000,
@@ -111,6 +112,14 @@ fn flushes_add_little_to_the_tail_latency() {
         assert!(ratio <= 4.0 && node.kept_files() == 0, "{name}: {ratio}");
         assert!(node.broker.partition_table().storage().context().stats().flushed_bytes > 7 << 20);
     }
+}
+
+#[test]
+fn rounds_keep_up_with_staged_batches() {
+    let node = Node { batch_bytes: 500_000, ..Node::start(DeviceModel::CLOUD_VOLUME, &[]) };
+    node.load(8, Duration::ZERO, 2 * SECOND);
+    let stats = node.broker.partition_table().storage().context().stats();
+    assert!(stats.staged_bytes > 150 << 20 && stats.dirty_bytes < 64 << 20, "{stats:?}");
 }
 
 /// Overloads a slow disk. Returns what has made no progress meanwhile.

@@ -21,6 +21,8 @@ const KEEPING_PARTITION_BYTES: u64 = 2 << 20;
 const PARTITIONS_PER_AGE: usize = 128;
 /// ... unless their records would get older than this multiple of it.
 const AGES_MAX: usize = 12;
+/// A staged byte adds this much less to the debt than a byte that the round must write.
+const STAGED_DIVISOR: u64 = 4;
 /// The least debt of a round for which the removal or the move of a partition waits.
 const AWAITED_DEBT: f64 = 0.6;
 
@@ -30,12 +32,17 @@ pub(crate) struct RoundDebt {
     plan: Cell<Option<(Instant, Duration)>>,
     /// Five quarters of the bytes that have arrived during rounds, less those that were written.
     behind_bytes: Cell<u64>,
+    /// The staged bytes that have arrived during this round. A round writes only their edges, but a
+    /// start must read all that no checkpoint includes.
+    staged_bytes: Cell<u64>,
 }
 
 impl RoundDebt {
-    /// A batch that a round will have to write was committed.
-    pub fn arrived(&self, length: u32) {
-        if self.plan.get().is_some() {
+    /// A batch was committed.
+    pub fn arrived(&self, length: u32, is_staged: bool) {
+        if is_staged {
+            self.staged_bytes.update(|bytes| bytes + u64::from(length));
+        } else if self.plan.get().is_some() {
             self.behind_bytes.update(|bytes| bytes + u64::from(length) * 5 / 4);
         }
     }
@@ -81,6 +88,7 @@ impl LogContext {
         let now = self.shard.now();
         let gathered = dirty.since.map_or(Duration::ZERO, |since| now - since);
         self.round_debt.plan.set(Some((now, gathered.max(self.options.dirty_age))));
+        self.round_debt.staged_bytes.set(0);
         // What the last round was behind carries over, so that a steady load has a steady pace.
         self.round_debt
             .behind_bytes
@@ -91,7 +99,9 @@ impl LogContext {
     pub(crate) fn round_work(&self) -> Work {
         let plan = self.round_debt.plan.get().filter(|_| !self.crowding.is_urgent());
         let Some((began, time)) = plan else { return Work::flush(1.0) };
-        let by_bytes = self.round_debt.behind_bytes.get() as f64 / self.behind_max_bytes() as f64;
+        let RoundDebt { behind_bytes, staged_bytes, .. } = &self.round_debt;
+        let behind_bytes = behind_bytes.get() + staged_bytes.get() / STAGED_DIVISOR;
+        let by_bytes = behind_bytes as f64 / self.behind_max_bytes() as f64;
         let by_time =
             (self.shard.now() - began).as_nanos() as f64 / (2 * time.as_nanos()).max(1) as f64;
         let least = if self.round.has_waiters() { AWAITED_DEBT } else { 0.0 };
