@@ -157,21 +157,21 @@ fn the_metrics_show_kept_files_that_only_a_damaged_segment_holds() {
 }
 
 #[test]
-fn the_export_of_an_active_segment_says_what_it_lacks() {
+fn an_export_says_what_it_lacks() {
     let broker = stopped_node();
     let mut segments = files(&broker.data_dir(), ".log");
     segments.sort();
-    let said = [0, 1].map(|at| {
-        let copy = broker.data_dir().with_file_name(format!("copy-{at}"));
+    let export = |at: usize, name: &str| {
+        let copy = broker.data_dir().with_file_name(name);
         let paths = [&segments[at], &copy].map(|path| path.to_str().unwrap());
         let ended = run(&["inspect", "--export-segment", paths[0], paths[1]]);
         assert!(ended.status.success(), "{ended:?}");
         String::from_utf8(ended.stderr).unwrap()
-    });
-    assert!(
-        said[0].is_empty() && said[1].contains(&format!("before offset {}", BATCHES - 1)),
-        "{said:?}"
-    );
+    };
+    assert_eq!(export(0, "closed"), "");
+    assert!(export(1, "active").contains(&format!("before offset {}", BATCHES - 1)));
+    fs::remove_dir_all(first_holes(&broker).0).unwrap();
+    assert!(export(0, "damaged").contains("is damaged"));
 }
 
 #[test]

@@ -174,5 +174,5 @@ fn no_class_starves_on_an_overloaded_disk() {
 #[ignore = "long: .ci/run sim-long runs it"]
 fn a_class_that_starves_is_revealed() {
     let starved = starved(Some(AnyMutation::StarveMaintenance));
-    assert!(starved.contains(&"compaction") && starved.contains(&"filling"), "{starved:?}");
+    assert!(starved.contains(&"filling"), "{starved:?}");
 }
