@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::CrashKind;
+use rt::sim::{CrashKind, Link};
 
 use crate::cluster::catch_up::TOPIC;
 use crate::cluster::dead_nodes::cluster;
@@ -81,6 +81,10 @@ fn a_decommission_and_a_higher_replication_factor_need_room() {
 #[test]
 fn an_operators_reassignment_that_does_not_fit_is_cancelled() {
     let cluster = with_spare([5 * MIB, 5 * MIB, 5 * MIB, MIB]);
+    // Otherwise so small a copy can end between two checks of the controller.
+    let near = Link::with_round_trip(SECOND / 1000);
+    let slow = Link { bytes_per_second: Some(500_000), window_bytes: 64 << 10, ..near };
+    cluster.link(|_, to| (to == 4).then_some(slow));
     cluster.ask(async |client| {
         let partitions = client.partitions(1, TOPIC).await;
         let lacking = partitions.iter().find(|it| it.replica_nodes.iter().all(|it| it.0 != 4));
