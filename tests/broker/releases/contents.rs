@@ -96,7 +96,20 @@ pub fn restorable(setup: &Setup, nodes: &Nodes) -> String {
     lines.join("\n") + "\n"
 }
 
+/// A spare is shown in place of a replica that starts late, so only the number of replicas is stable.
+fn without_pairs(contents: &str) -> String {
+    let has_spare =
+        |line: &str| ["replicas spared ", "replicas wanted "].iter().any(|it| line.starts_with(it));
+    let lines =
+        contents.lines().map(|line| match line.split_once('[').filter(|_| has_spare(line)) {
+            Some((partition, nodes)) => format!("{partition}{}", nodes.split(',').count()),
+            None => line.to_owned(),
+        });
+    Vec::from_iter(lines).join("\n")
+}
+
 pub fn assert_same(expected: &str, found: &str, what: &str) {
+    let (expected, found) = (without_pairs(expected), without_pairs(found));
     let (expected, found): (BTreeSet<_>, BTreeSet<_>) =
         (expected.lines().collect(), found.lines().collect());
     let lost: Vec<_> = expected.difference(&found).take(10).collect();

@@ -30,8 +30,8 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             }
             cluster.wait_until_ready();
             let nodes = Nodes::of_cluster(&cluster);
-            let expected = without_pairs(&recorded(release, &name));
-            let found = || without_pairs(&contents::of(&nodes, false));
+            let expected = recorded(release, &name);
+            let found = || contents::of(&nodes, false);
             contents::assert_same(&expected, &found(), &name);
             assert!((1..=3).all(|node| has_links_to_wal(cluster.node(node))));
             fill_holes(&mut cluster);
@@ -39,18 +39,6 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             write_without_a_node(&mut cluster);
         }
     }
-}
-
-/// A spare is shown in place of a replica that starts late, so only the number of replicas is stable.
-fn without_pairs(contents: &str) -> String {
-    let has_spare =
-        |line: &str| ["replicas spared ", "replicas wanted "].iter().any(|it| line.starts_with(it));
-    let lines =
-        contents.lines().map(|line| match line.split_once('[').filter(|_| has_spare(line)) {
-            Some((partition, nodes)) => format!("{partition}{}", nodes.split(',').count()),
-            None => line.to_owned(),
-        });
-    Vec::from_iter(lines).join("\n")
 }
 
 /// Each node's copy is verified, not only that of the leader.
