@@ -17,8 +17,8 @@ pub(super) const STEP_MAX_BYTES: u64 = 1 << 20;
 pub(super) const WINDOW_MAX_BYTES: u64 = 4 << 20;
 /// A stall of the disk must not be followed by a pause that is 31 times as long.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// A class that has begun nothing for this long begins an operation whatever is before it. So a write
-/// that hangs, or a shard that stands still, only slows the others down.
+/// If a class has started no operation for this long, its next one starts without waiting for others.
+/// So a hanging write or a stalled shard delays the others, but does not stop them.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The least share of maintenance while no client uses the disk. Other nodes may be using it.
 const IDLE_SHARE: f64 = 0.5;

@@ -391,7 +391,7 @@ impl PartitionLog {
         let copy = self.inner.succession.acquire(1).await;
         // Later rounds leave it out, and must not wait for its disk.
         drop(context.between_rounds(self.identity()).await);
-        // Freeing can take long. Whoever takes these meanwhile must be able to see `removed`.
+        // Freeing is slow, so release both locks first. Other tasks take them before they check `removed`.
         drop((copy, self.inner.files_turn.acquire(1).await));
         self.inner.leave_dirty_list();
         context.files.free_large_files(&self.inner.identity).await?;

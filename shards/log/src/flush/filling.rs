@@ -27,8 +27,8 @@ use crate::types::{Offset, PartitionIdentity};
 const PIECE_BYTES: u64 = 512 << 10;
 /// Several files in a step share its syncs, but none is freed before it ends.
 const FILES_PER_STEP: usize = 4;
-/// Above this debt, filling goes on although the disk is saturated.
-const URGENT_DEBT: f64 = 0.5;
+/// Filling with at most this debt stops when the shard keeps WAL files again.
+const YIELDING_DEBT_MAX: f64 = 0.5;
 /// A step that is not urgent starts no further segment after this time.
 const STEP_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -48,14 +48,15 @@ impl LogContext {
         }
         let Some(oldest) = due.iter().map(|it| it.0).min() else { return false };
         // A slow step must be short, because the caller checks the free space between steps.
-        let is_short = debt > URGENT_DEBT || (debt < URGENT_DEBT && self.files.has_commits());
+        let is_short =
+            debt > YIELDING_DEBT_MAX || (debt < YIELDING_DEBT_MAX && self.files.has_commits());
         let newest =
             self.files.usage.id_after(oldest, if is_short { 0 } else { FILES_PER_STEP - 1 });
         let mut has_filled = false;
         let deadline = self.shard.now() + STEP_MAX;
         for (_, log, holes) in due.into_iter().filter(|it| it.0 <= newest) {
             let gives_way = self.keeping.get().is_some() || self.shard.now() > deadline;
-            if self.closing.get() || (debt <= URGENT_DEBT && gives_way) {
+            if self.closing.get() || (debt <= YIELDING_DEBT_MAX && gives_way) {
                 break;
             }
             match log.fill(&holes, newest, debt).await {
@@ -188,7 +189,7 @@ impl PartitionInner {
             while start < run.end {
                 let length = disk.step_bytes(work).min((run.end - start) as usize);
                 let bytes = source.take(length).await.map_err(unreadable)?;
-                let gives_way = debt <= URGENT_DEBT && context.keeping.get().is_some();
+                let gives_way = debt <= YIELDING_DEBT_MAX && context.keeping.get().is_some();
                 if !is_current() || context.closing.get() || gives_way {
                     return Ok(false);
                 }

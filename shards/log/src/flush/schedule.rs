@@ -21,7 +21,7 @@ const KEEPING_PARTITION_BYTES: u64 = 2 << 20;
 const PARTITIONS_PER_AGE: usize = 128;
 /// ... unless their records would get older than this multiple of it.
 const AGES_MAX: usize = 12;
-/// A staged byte adds this much less to the debt than a byte that the round must write.
+/// Staged bytes are divided by this number before they add to the debt.
 const STAGED_DIVISOR: u64 = 4;
 /// The least debt of a round for which the removal or the move of a partition waits.
 const AWAITED_DEBT: f64 = 0.6;
