@@ -77,6 +77,14 @@ fn first_holes(broker: &Broker) -> (PathBuf, Vec<PathBuf>) {
     (holes, links)
 }
 
+/// The links of all segments to the file of this one.
+fn names_of(broker: &Broker, link: &Path) -> Vec<PathBuf> {
+    let file_of = |link: &Path| fs::metadata(link).unwrap().ino();
+    let mut links = files(&broker.data_dir().join("topics"), ".kept");
+    links.retain(|other| file_of(other) == file_of(link));
+    links
+}
+
 fn range_of(link: &Path) -> std::ops::Range<i64> {
     let mut numbers = link.file_name().unwrap().to_str().unwrap().split('-').map(str::parse);
     numbers.next().unwrap().unwrap()..numbers.next().unwrap().unwrap()
@@ -136,12 +144,33 @@ fn a_repair_discards_no_batch_that_a_kept_file_has() {
 }
 
 #[test]
+fn a_repair_finds_the_batches_of_deleted_links_through_other_segments() {
+    for loses_directory in [false, true] {
+        let mut broker = stopped_node();
+        let (holes, links) = first_holes(&broker);
+        if loses_directory {
+            fs::remove_dir_all(holes).unwrap();
+        } else {
+            // Each partition needs a link that the repair of the other one removes.
+            let replica = holes.parent().unwrap();
+            let first = names_of(&broker, &links[0]).into_iter();
+            let last = names_of(&broker, links.last().unwrap()).into_iter();
+            let own = first.filter(|link| link.starts_with(replica));
+            for link in own.chain(last.filter(|link| !link.starts_with(replica))) {
+                fs::remove_file(link).unwrap();
+            }
+        }
+        assert_ne!(repair(&broker), "no partition needs a repair\n");
+        broker.restart();
+        assert_eq!(served(&broker), 2 * BATCHES);
+    }
+}
+
+#[test]
 fn the_metrics_show_kept_files_that_only_a_damaged_segment_holds() {
     let mut broker = stopped_node();
     let (_, links) = first_holes(&broker);
-    let file_of = |link: &Path| fs::metadata(link).unwrap().ino();
-    let lost = file_of(&links[0]);
-    for link in links.iter().filter(|link| file_of(link) == lost) {
+    for link in names_of(&broker, &links[0]) {
         fs::remove_file(link).unwrap();
     }
     repair(&broker);

@@ -9,13 +9,13 @@ use bytes::Bytes;
 
 use crate::format::{blocks, FileHeader, FrameHeader, Laxness, RecordKind, BLOCK_BYTES};
 use crate::salvage::{Salvage, Salvaged};
-use crate::types::ReplicaId;
+use crate::types::{Owner, ReplicaId};
 
 const READ_BYTES: u64 = 1 << 20;
 /// The descriptor of an entry and the header of a batch fit into this.
 const PREFIX_BYTES: usize = 128;
 
-/// The entries of one replica whose payload is in the file, in the order in which they were written.
+/// The entries whose payload is in the file, in the order in which they were written.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct KeptEntries {
@@ -28,6 +28,7 @@ pub struct KeptEntries {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct KeptEntry {
+    pub owner: Owner,
     pub position: u64,
     pub length: u32,
     pub crc: u32,
@@ -35,10 +36,12 @@ pub struct KeptEntry {
 }
 
 impl KeptEntries {
+    /// Finds those of one replica, or of all.
+    ///
     /// `read` returns bytes of the file by position and length, and fewer only at its end.
     pub async fn find(
         read: impl AsyncFn(u64, usize) -> io::Result<Bytes>,
-        replica: ReplicaId,
+        replica: Option<ReplicaId>,
     ) -> io::Result<KeptEntries> {
         let mut found = KeptEntries::default();
         let Ok(file) = FileHeader::decode(&read(0, BLOCK_BYTES as usize).await?) else {
@@ -75,14 +78,20 @@ impl KeptEntries {
         Ok(found)
     }
 
-    fn add(&mut self, salvaged: &Salvaged, (start, bytes): (u64, &Bytes), replica: ReplicaId) {
+    fn add(
+        &mut self,
+        salvaged: &Salvaged,
+        (start, bytes): (u64, &Bytes),
+        replica: Option<ReplicaId>,
+    ) {
         for record in &salvaged.records {
             self.has_damage |= record.body.is_none();
             let header = &record.header;
             let is_entry = matches!(header.kind, RecordKind::Append | RecordKind::Relocated);
-            if is_entry && header.owner.replica == replica {
+            if is_entry && replica.is_none_or(|replica| replica == header.owner.replica) {
                 let body = &bytes[(record.location.position - start) as usize..];
                 self.entries.push(KeptEntry {
+                    owner: header.owner,
                     position: record.location.position,
                     length: header.body_length,
                     crc: header.body_crc,

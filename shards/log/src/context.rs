@@ -3,7 +3,7 @@
 //!
 //! Belongs to one shard. It contains no partition state, and only weak references to partitions.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
@@ -17,6 +17,7 @@ use crate::flush::keeping::Keeping;
 use crate::flush::lanes::Lanes;
 use crate::flush::schedule::RoundDebt;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
+use crate::repair::kept_index::KeptIndex;
 use crate::store::files::Files;
 use crate::store::slabs::CacheBudget;
 
@@ -97,6 +98,8 @@ pub struct LogContext {
     fault: RefCell<Option<io::Error>>,
     /// The broker is stopping: writes do not wait for disk space any more.
     pub(super) closing: Cell<bool>,
+    /// Only a repair sets it.
+    pub(super) kept_index: OnceCell<KeptIndex>,
 }
 
 /// Partitions with whole blocks to write or segments to give up, in the order they became so.
@@ -168,6 +171,7 @@ impl LogContext {
             copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),
+            kept_index: OnceCell::new(),
             closing: Cell::new(false),
         })
     }

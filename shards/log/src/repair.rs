@@ -7,6 +7,7 @@
 //! shard, with nobody else in the folder.
 
 mod kept;
+pub(crate) mod kept_index;
 mod placeholder;
 mod rewrite;
 mod scan;
@@ -59,6 +60,8 @@ pub struct LogSurvey {
     refusal: Option<String>,
     /// Epochs and producers are lost.
     is_state_lost: bool,
+    /// Compaction may have replaced the segments below this offset.
+    compacted_end: Offset,
 }
 
 /// A batch that stands in a segment behind all that the checkpoint speaks of.
@@ -198,6 +201,7 @@ impl LogSurvey {
             damaged: Vec::new(),
             active: None,
             is_state_lost: refusal.is_some(),
+            compacted_end: Offset(0),
             refusal,
         }
     }
@@ -280,6 +284,17 @@ impl LogSurvey {
         self.damaged.iter().chain(active).any(|segment| !segment.is_whole())
     }
 
+    /// Puts back the batches that only kept WAL files have. Call it for all damaged partitions
+    /// before any is repaired, because a repair removes links that another partition may need.
+    #[doc(hidden)]
+    pub async fn restore_kept(&self) -> io::Result<()> {
+        let segments = self.damaged.iter().chain(&self.active);
+        for segment in segments.filter(|segment| !segment.salvaged.is_empty()) {
+            segment.restore(&self.context, &self.identity).await?;
+        }
+        Ok(())
+    }
+
     /// Makes the damaged segments whole; `aside` is where files that are replaced get a second name.
     /// With `close` the segment that was being written is closed, and the checkpoint that must follow is
     /// given: without it the partition cannot be opened any more. If the producers are lost,
@@ -292,6 +307,7 @@ impl LogSurvey {
     ) -> io::Result<Option<Bytes>> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let workshop = Workshop { context, identity, epochs, aside };
+        self.restore_kept().await?;
         for segment in &self.damaged {
             segment.mend(&workshop).await?;
         }
@@ -340,7 +356,9 @@ impl LogSurvey {
     }
 
     async fn look(&mut self) -> io::Result<()> {
-        crate::compaction::recover(&self.context, &self.identity, &self.checkpoint).await?;
+        let compacted =
+            crate::compaction::recover(&self.context, &self.identity, &self.checkpoint).await?;
+        self.compacted_end = compacted.entries_start.1;
         let listed = self.context.files.list(&self.identity).await?;
         let flushed = self.checkpoint.next_offset;
         let active = self.checkpoint.active.as_ref().filter(|active| active.sealed.0 > 0);
@@ -415,6 +433,7 @@ impl LogSurvey {
             offsets,
             stretches: Vec::new(),
             salvaged: Vec::new(),
+            is_restored: false.into(),
             file_bytes: None,
             batches: None,
             map: None,
@@ -428,6 +447,7 @@ impl LogSurvey {
         let known = Ends::new(map.as_ref().ok(), facts.map(|facts| facts.last));
         let batches = facts.map(|facts| facts.batches);
         let mut found = FoundSegment { file_bytes, batches, ..missing(offsets.start..next) };
+        found.map = map.clone().ok();
         if let Some(length) = file_bytes {
             found.fault = self.read_batches(&mut found, Position(length), known).await?;
             let of_map = || match (&map, facts) {
@@ -443,8 +463,10 @@ impl LogSurvey {
         if file_bytes.is_none() {
             self.salvage(&mut found).await?;
         }
-        found.map = map.ok();
-        let behind = (next < offsets.end).then(|| missing(next..offsets.end));
+        let mut behind = (next < offsets.end).then(|| missing(next..offsets.end));
+        if let Some(behind) = &mut behind {
+            self.salvage(behind).await?;
+        }
         Ok(behind.into_iter().chain([found]).collect())
     }
 
@@ -461,6 +483,7 @@ impl LogSurvey {
             offsets: active.base_offset..self.checkpoint.next_offset,
             stretches: Vec::new(),
             salvaged: Vec::new(),
+            is_restored: false.into(),
             file_bytes,
             batches: Some(active.batches),
             map: None,
@@ -525,7 +548,11 @@ impl LogSurvey {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let (offsets, end) = (found.offsets.clone(), Position(u64::MAX));
         let expected = Expected { context, identity, offsets, end, epochs };
-        found.salvaged = kept::salvage(&expected, &mut found.stretches).await?;
+        // The map of a copy has no last index, which helps if the state of compaction is lost.
+        let facts = found.map.as_ref().and_then(|map| map.closed);
+        let is_original = found.offsets.start >= self.compacted_end
+            && facts.is_none_or(|facts| facts.last_index > Index(0));
+        found.salvaged = kept::salvage(&expected, &mut found.stretches, is_original).await?;
         Ok(())
     }
 }

@@ -270,6 +270,9 @@ impl Site {
         if self.mended.is_some() {
             by_shard.entry(crate::META_SHARD).or_default();
         }
+        for segments in by_shard.values().flatten().filter_map(|plan| plan.segments.as_ref()) {
+            segments.restore_kept().await?;
+        }
         let aside = Aside::new(&self.folders, self.shard.wall_ms()).await?;
         for (number, plans) in by_shard {
             let metadata = self.mended.as_ref().filter(|_| number == crate::META_SHARD);

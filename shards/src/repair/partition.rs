@@ -68,7 +68,7 @@ pub enum Remedy {
 /// What a repair does.
 pub struct Plan {
     identity: PartitionIdentity,
-    segments: Option<LogSurvey>,
+    pub(super) segments: Option<LogSurvey>,
     /// Nothing but closed segments is damaged.
     only_closed: bool,
     /// Only segments are damaged, so the log of entries stays what other replicas know it to be.

@@ -1,4 +1,4 @@
-//! Finds the batches that a segment lacks in its kept WAL files, and puts them back.
+//! Finds the batches that a segment lacks in kept WAL files, and puts them back.
 //!
 //! This needs neither the table nor the names of the links, nor the segment file. A batch counts if
 //! it is the replica's own, is intact, and has the leader epoch of its offset. Two batches with the
@@ -8,22 +8,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
-use rt::{File, FileOptions};
+use rt::{Dir, File, FileOptions};
 use wal::read_errors::is_corruption;
 
+use super::kept_index::KeptIndex;
 use super::scan::{Expected, Stretch};
 use crate::context::LogContext;
 use crate::segment::batch::BatchHead;
 use crate::store::holes::{Holes, TABLE};
 use crate::store::spans::{Extent, Span};
-use crate::types::{Offset, PartitionIdentity};
+use crate::types::Offset;
 
 /// A batch that only a kept file has.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Salvaged {
     /// Its future position in the segment.
     position: u64,
-    link: String,
+    link: (Dir, String),
     extent: Extent,
     head: BatchHead,
 }
@@ -35,28 +36,36 @@ struct Gap {
 }
 
 /// Adds what the kept files have to the `stretches` of a segment, as if [`restore`] had run.
+///
+/// The files of other segments count only if `is_original`. In a copy that compaction has made,
+/// their batches would bring removed records back.
 pub(super) async fn salvage(
     expected: &Expected<'_>,
     stretches: &mut Vec<Stretch>,
+    is_original: bool,
 ) -> io::Result<Vec<Salvaged>> {
     let gaps = gaps(expected, stretches);
-    let holes = expected.context.files.holes(expected.identity, expected.offsets.start).await?;
-    let Some(holes) = holes.filter(|_| !gaps.is_empty()) else { return Ok(Vec::new()) };
     let mut found = BTreeMap::new();
-    let mut scanned = BTreeSet::new();
-    for link in
-        holes.dir.list().await?.into_iter().filter(|entry| !entry.is_dir && entry.name != TABLE)
-    {
-        // Any file may be useful if its name is damaged. The names of one file have one id.
-        let is_useful = Span::parse(&link.name).is_none_or(|span| {
-            let Range { start, end } = span.positions;
-            let overlaps = gaps.iter().any(|gap| gap.bytes.start < end && start < gap.bytes.end);
-            overlaps && scanned.insert(span.file_id)
-        });
-        if is_useful {
-            match search(expected, &holes, &link.name, &gaps, &mut found).await {
-                Err(error) if is_corruption(&expected.context.shard, &error) => {}
-                searched => searched?,
+    let holes = expected.context.files.holes(expected.identity, expected.offsets.start).await?;
+    if let Some(holes) = holes.filter(|_| !gaps.is_empty()) {
+        for name in useful_links(&holes, &gaps).await? {
+            search(expected, (&holes.dir, &name), &gaps, &mut found).await?;
+        }
+    }
+    let lacks = |found: &BTreeMap<Offset, Salvaged>, offsets: &Range<Offset>| {
+        gaps.iter().any(|gap| {
+            let mut next = gap.offsets.start.max(offsets.start);
+            while let Some(batch) = found.get(&next) {
+                next = batch.head.next_offset();
+            }
+            next < gap.offsets.end.min(offsets.end)
+        })
+    };
+    if is_original && lacks(&found, &expected.offsets) {
+        let index = KeptIndex::of(expected.context).await?;
+        for ((dir, name), offsets) in index.files(expected.identity.owner) {
+            if lacks(&found, offsets) {
+                search(expected, (dir, name), &gaps, &mut found).await?;
             }
         }
     }
@@ -71,13 +80,12 @@ pub(super) async fn salvage(
 /// Durably writes the batches to their positions, where no intact batch is.
 pub(super) async fn restore(
     context: &LogContext,
-    (identity, base): (&PartitionIdentity, Offset),
     segment: &File,
     salvaged: &[Salvaged],
 ) -> io::Result<()> {
-    let holes = context.files.holes(identity, base).await?.ok_or(io::ErrorKind::NotFound)?;
     for batch in salvaged {
-        let kept = holes.dir.open_file(&batch.link, FileOptions::READ).await?;
+        let (dir, name) = &batch.link;
+        let kept = dir.open_file(name, FileOptions::READ).await?;
         let bytes = read(context, &kept, batch.extent).await?;
         // The kept file goes afterwards, so a bad read must not become permanent.
         if BatchHead::parse(&bytes) != Ok(batch.head) || batch.head.verify_crc(&bytes).is_err() {
@@ -99,29 +107,55 @@ fn gaps(expected: &Expected<'_>, stretches: &[Stretch]) -> Vec<Gap> {
     gaps.filter(|gap| !gap.offsets.is_empty()).collect()
 }
 
+/// The segment's own links whose files may have batches of these gaps.
+async fn useful_links(holes: &Holes, gaps: &[Gap]) -> io::Result<Vec<String>> {
+    let mut chosen = BTreeSet::new();
+    // Any file may be useful if its name is damaged. The names of one file have one id.
+    let is_useful = |name: &String| {
+        Span::parse(name).map_or(name != TABLE, |span| {
+            let Range { start, end } = span.positions;
+            let overlaps = gaps.iter().any(|gap| gap.bytes.start < end && start < gap.bytes.end);
+            overlaps && chosen.insert(span.file_id)
+        })
+    };
+    let files = holes.dir.list().await?.into_iter().filter(|entry| !entry.is_dir);
+    Ok(files.map(|entry| entry.name).filter(is_useful).collect())
+}
+
+/// Adds a file's batches of these gaps to `found`, as far as the disk can read it.
 async fn search(
     expected: &Expected<'_>,
-    holes: &Holes,
-    link: &str,
+    (dir, link): (&Dir, &str),
     gaps: &[Gap],
     found: &mut BTreeMap<Offset, Salvaged>,
 ) -> io::Result<()> {
-    let kept = holes.dir.open_file(link, FileOptions::READ).await?;
-    let reader = expected.context.files.reader_of(kept.clone());
-    for batch in reader.kept_batches(holes, &kept).await?.0 {
-        if !gaps.iter().any(|gap| gap.offsets.contains(&batch.base_offset)) {
-            continue;
+    let Expected { context, identity, epochs, .. } = expected;
+    let searched = async {
+        let kept = dir.open_file(link, FileOptions::READ).await?;
+        let reader = context.files.reader_of(kept.clone());
+        for batch in reader.kept_batches(Some(identity.owner.replica), &kept).await?.0 {
+            if !gaps.iter().any(|gap| gap.offsets.contains(&batch.offsets.start)) {
+                continue;
+            }
+            let bytes = read(context, &kept, batch.extent).await?;
+            let Ok(head) = BatchHead::parse(&bytes) else { continue };
+            let is_committed = epochs.epoch_at(head.base_offset) == Some(head.epoch);
+            if is_committed && head.verify_crc(&bytes).is_ok() {
+                let salvaged = Salvaged {
+                    position: 0,
+                    link: (dir.clone(), link.to_owned()),
+                    extent: batch.extent,
+                    head,
+                };
+                found.insert(head.base_offset, salvaged);
+            }
         }
-        let bytes = read(expected.context, &kept, batch.extent).await?;
-        let Ok(head) = BatchHead::parse(&bytes) else { continue };
-        let is_committed = expected.epochs.epoch_at(head.base_offset) == Some(head.epoch);
-        if is_committed && head.verify_crc(&bytes).is_ok() {
-            let salvaged =
-                Salvaged { position: 0, link: link.to_owned(), extent: batch.extent, head };
-            found.insert(head.base_offset, salvaged);
-        }
+        Ok(())
+    };
+    match searched.await {
+        Err(error) if is_corruption(&context.shard, &error) => Ok(()),
+        searched => searched,
     }
-    Ok(())
 }
 
 /// Packs batches into a gap. They get their former positions if none before them is lost.

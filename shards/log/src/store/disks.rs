@@ -21,7 +21,7 @@ struct Turn(Arc<AtomicUsize>);
 
 pub(crate) struct Disks {
     /// The folder `topics` of each data folder.
-    roots: Vec<Dir>,
+    pub roots: Vec<Dir>,
     /// The folders of topics that are known to exist, by topic and disk.
     topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
     turn: Turn,

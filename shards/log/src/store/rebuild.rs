@@ -7,18 +7,20 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
+use net::batch::HEADER_BYTES;
 use rt::{File, Semaphore};
-use wal::{KeptEntries, KeptEntry};
+use wal::{KeptEntries, KeptEntry, Owner, ReplicaId};
 
 use super::holes::Holes;
 use super::reader::SegmentReader;
 use super::spans::{Extent, Span};
+use crate::segment::batch::BatchHead;
 use crate::types::Offset;
 
 /// The bytes of an entry before its batch (`raft/FORMAT.md`).
 const DESCRIPTOR_BYTES: u32 = 32;
-const BATCH_HEADER_BYTES: u64 = 61;
 const READ_BYTES: u64 = 1 << 20;
 
 /// What has been rebuilt of one segment's table.
@@ -46,8 +48,8 @@ impl Rebuilt {
 
 /// A batch in a kept file, according to its header. It may be damaged, or may never have been committed.
 pub(crate) struct KeptBatch {
-    pub base_offset: Offset,
-    next_offset: Offset,
+    pub owner: Owner,
+    pub offsets: Range<Offset>,
     pub extent: Extent,
     crc: u32,
 }
@@ -71,8 +73,9 @@ impl SegmentReader {
             return Ok(extents);
         }
         let mut extents = None;
-        if let Some(first) = first {
-            let (batches, has_damage) = self.kept_batches(holes, kept).await?;
+        // Other partitions have the same offsets, so nothing is safe without the owner.
+        if let Some(first) = first.filter(|_| holes.replica.is_some()) {
+            let (batches, has_damage) = self.kept_batches(holes.replica, kept).await?;
             extents = chain(span, first, &batches, has_damage);
         }
         let outcome = if extents.is_some() { "was rebuilt" } else { "cannot be rebuilt" };
@@ -81,14 +84,12 @@ impl SegmentReader {
         Ok(extents)
     }
 
-    /// The replica's batches in a kept file, and whether the file has a damaged frame.
+    /// The batches of one replica or of all in a kept file, and whether it has a damaged frame.
     pub async fn kept_batches(
         &self,
-        holes: &Holes,
+        replica: Option<ReplicaId>,
         kept: &File,
     ) -> io::Result<(Vec<KeptBatch>, bool)> {
-        // Other partitions have the same offsets, so nothing is safe without the owner.
-        let Some(replica) = holes.replica else { return Ok((Vec::new(), false)) };
         let read = async |at, length| self.read_file(kept, None, at..at + length as u64).await;
         let found = KeptEntries::find(read, replica).await?;
         Ok((found.entries.iter().filter_map(KeptBatch::of).collect(), found.has_damage))
@@ -99,18 +100,18 @@ impl SegmentReader {
         let reached = holes.rebuilt.reached.get().filter(|(at, _)| *at <= position);
         let (mut at, mut offset) = reached.unwrap_or((0, holes.base));
         let mut bytes = bytes::Bytes::new();
-        while at + BATCH_HEADER_BYTES <= position {
-            if (bytes.len() as u64) < BATCH_HEADER_BYTES {
+        while at + HEADER_BYTES as u64 <= position {
+            if bytes.len() < HEADER_BYTES {
                 bytes = Box::pin(self.read(at, READ_BYTES.min(position - at) as usize)).await?;
             }
-            let header = parse_header(&bytes).filter(|(base_offset, ..)| *base_offset == offset);
-            let Some((_, next_offset, length)) = header else { return Ok(None) };
+            let head = BatchHead::parse(&bytes).ok().filter(|head| head.base_offset == offset);
+            let Some(head @ BatchHead { length, .. }) = head else { return Ok(None) };
             if at + u64::from(length) > position {
                 break;
             }
             bytes = bytes.slice(bytes.len().min(length as usize)..);
             at += u64::from(length);
-            offset = next_offset;
+            offset = head.next_offset();
         }
         holes.rebuilt.reached.set(Some((at, offset)));
         Ok(Some((at, offset)))
@@ -120,11 +121,11 @@ impl SegmentReader {
 impl KeptBatch {
     fn of(entry: &KeptEntry) -> Option<KeptBatch> {
         let header = entry.prefix.get(DESCRIPTOR_BYTES as usize..)?;
-        let (base_offset, next_offset, length) = parse_header(header)?;
+        let head @ BatchHead { length, .. } = BatchHead::parse(header).ok()?;
         let position = u32::try_from(entry.position).ok()? + DESCRIPTOR_BYTES;
         let batch = KeptBatch {
-            base_offset,
-            next_offset,
+            owner: entry.owner,
+            offsets: head.base_offset..head.next_offset(),
             extent: Extent { position, length },
             crc: entry.crc,
         };
@@ -140,7 +141,7 @@ fn chain(
     has_damage: bool,
 ) -> Option<Vec<Extent>> {
     let mut by_offset = BTreeMap::<Offset, Vec<&KeptBatch>>::new();
-    batches.iter().for_each(|batch| by_offset.entry(batch.base_offset).or_default().push(batch));
+    batches.iter().for_each(|batch| by_offset.entry(batch.offsets.start).or_default().push(batch));
     let mut extents = Vec::new();
     while start < span.positions.end {
         // A leader change may have replaced a batch. Nothing replaces a committed one, so that is
@@ -156,20 +157,9 @@ fn chain(
             length: end.min(span.positions.end).checked_sub(from)? as u32,
         });
         start = end;
-        offset = batch.next_offset;
+        offset = batch.offsets.end;
     }
     (extents.len() == usize::from(span.extents)).then_some(extents)
-}
-
-/// The base offset, the next offset and the whole length of a batch of magic 2.
-fn parse_header(bytes: &[u8]) -> Option<(Offset, Offset, u32)> {
-    let header = bytes.get(..BATCH_HEADER_BYTES as usize).filter(|header| header[16] == 2)?;
-    let unsigned = |at: usize| u32::try_from(i32::from_be_bytes(*header[at..].first_chunk()?)).ok();
-    let base_offset = i64::from_be_bytes(*header.first_chunk()?);
-    let next_offset = base_offset.checked_add(i64::from(unsigned(23)?) + 1)?;
-    let length =
-        Some(unsigned(8)? + 12).filter(|length| u64::from(*length) >= BATCH_HEADER_BYTES)?;
-    Some((Offset(base_offset), Offset(next_offset), length))
 }
 
 #[cfg(test)]
@@ -179,8 +169,8 @@ mod tests {
     #[test]
     fn a_replaced_batch_is_never_taken_for_the_committed_one() {
         let batch = |offset, position, crc| KeptBatch {
-            base_offset: Offset(offset),
-            next_offset: Offset(offset + 1),
+            owner: Owner::default(),
+            offsets: Offset(offset)..Offset(offset + 1),
             extent: Extent { position, length: 3000 },
             crc,
         };

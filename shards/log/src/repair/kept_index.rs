@@ -1,0 +1,78 @@
+//! Which of the node's kept WAL files have batches of which replica.
+//!
+//! Segments share kept files, so the file of a deleted link often has another name. A repair builds
+//! this index once, when it first misses a batch. Reads only, while the broker is stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+use rt::{Dir, FileOptions, BLOCK_BYTES};
+use wal::read_errors::is_transient;
+use wal::Owner;
+
+use crate::context::LogContext;
+use crate::store::spans::Span;
+use crate::types::Offset;
+
+#[derive(Default)]
+pub(crate) struct KeptIndex {
+    /// One link of each file.
+    links: Vec<(Dir, String)>,
+    /// The range of a replica's offsets in a file, by the file's place in `links`.
+    offsets: BTreeMap<(Owner, usize), Range<Offset>>,
+    /// The first block identifies a file. The ids in the names are unique only within a shard.
+    headers: BTreeSet<Vec<u8>>,
+}
+
+impl KeptIndex {
+    pub async fn of(context: &LogContext) -> io::Result<&KeptIndex> {
+        if let Some(index) = context.kept_index.get() {
+            return Ok(index);
+        }
+        let mut index = KeptIndex::default();
+        let mut dirs = context.files.disks.roots.clone();
+        while let Some(dir) = dirs.pop() {
+            for entry in searched(dir.list().await)?.unwrap_or_default() {
+                if entry.is_dir {
+                    dirs.extend(searched(dir.open_subdir(&entry.name).await)?);
+                } else if Span::parse(&entry.name).is_some() {
+                    searched(index.add(context, &dir, entry.name).await)?;
+                }
+            }
+        }
+        Ok(context.kept_index.get_or_init(|| index))
+    }
+
+    /// The files with batches of this replica, and the range of their offsets.
+    pub fn files(&self, owner: Owner) -> impl Iterator<Item = (&(Dir, String), &Range<Offset>)> {
+        let own = self.offsets.range((owner, 0)..(owner, usize::MAX));
+        own.map(|((_, place), offsets)| (&self.links[*place], offsets))
+    }
+
+    async fn add(&mut self, context: &LogContext, dir: &Dir, name: String) -> io::Result<()> {
+        let kept = dir.open_file(&name, FileOptions::READ).await?;
+        if !self.headers.insert(kept.read_at(0, BLOCK_BYTES).await?.to_vec()) {
+            return Ok(());
+        }
+        let (batches, _) = context.files.reader_of(kept.clone()).kept_batches(None, &kept).await?;
+        for batch in batches {
+            let Range { start, end } = batch.offsets;
+            let known = self.offsets.entry((batch.owner, self.links.len())).or_insert(start..end);
+            *known = known.start.min(start)..known.end.max(end);
+        }
+        self.links.push((dir.clone(), name));
+        Ok(())
+    }
+}
+
+/// One partition's unreadable files must not prevent the repair of another.
+fn searched<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if !is_transient(&error) => {
+            tracing::warn!("the search for lost records skips a file: {error}");
+            Ok(None)
+        }
+        outcome => outcome.map(Some),
+    }
+}
