@@ -5,14 +5,15 @@
 
 use std::io;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 
 use super::{ReadError, SegmentWalk};
 use crate::partition::PartitionInner;
 use crate::types::{Offset, Position};
 
-/// Each read repeats the batch in which the last one has ended, so it should be far longer.
-const READ_BYTES: u64 = 1 << 20;
+/// Each read repeats the batch in which the last one has ended, so it covers several steps. A longer
+/// one would delay requests while its pieces are joined.
+const STEPS_PER_READ: u64 = 4;
 
 pub(crate) struct VerifiedBytes<'a> {
     log: &'a PartitionInner,
@@ -46,7 +47,7 @@ impl<'a> VerifiedBytes<'a> {
         while bytes.len() < length {
             let missing = length - bytes.len();
             if self.rest.is_empty() {
-                self.rest = self.next(missing).await?;
+                self.rest = self.next(missing, STEPS_PER_READ * length as u64).await?;
             }
             let part = self.rest.split_to(missing.min(self.rest.len()));
             self.position += part.len() as u64;
@@ -55,20 +56,25 @@ impl<'a> VerifiedBytes<'a> {
         Ok(bytes)
     }
 
-    async fn next(&mut self, wanted: usize) -> Result<Bytes, ReadError> {
+    async fn next(&mut self, mut wanted: usize, read_bytes: u64) -> Result<Bytes, ReadError> {
         while let Some(walk) = &mut self.walk {
             let start = walk.at().position.0;
-            match walk.head(READ_BYTES).await? {
+            match walk.head(read_bytes).await? {
                 Some(head) if start + u64::from(head.length) <= self.position => walk.pass(&head),
                 Some(head) => {
-                    let mut batch = walk.batch_and_more(&head, READ_BYTES).await?;
-                    batch.advance((self.position - start) as usize);
-                    return Ok(batch);
+                    let skipped = (self.position - start) as usize;
+                    let batch = walk.batch_and_more(&head, read_bytes).await;
+                    if batch.is_ok() || head.next_offset() > self.log.state.borrow().log_start {
+                        return Ok(batch?.slice(skipped..));
+                    }
+                    // Nothing reports a corrupt batch that is deleted, so no repair would come.
+                    wanted = wanted.min(head.length as usize - skipped);
+                    break;
                 }
                 None => self.walk = None,
             }
         }
-        // The end of the last batch is not in the segment yet, so two reads must agree instead.
+        // This batch is deleted, or its end is not in the segment yet. Two reads must agree instead.
         let reader = self.log.context.files.reader(&self.log.identity, self.base).await?;
         let bytes = reader.read_whole(self.position, wanted).await?;
         if bytes.len() < wanted || bytes != reader.read_whole(self.position, wanted).await? {

@@ -192,7 +192,16 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
 
 #[test]
 fn a_bad_read_of_a_kept_file_does_not_become_permanent() {
-    rt::sim::run(1, |shard| async move {
+    filling_resumes_after_a_flipped_bit(false);
+}
+
+#[test]
+fn a_corrupt_batch_below_the_log_start_does_not_block_filling() {
+    filling_resumes_after_a_flipped_bit(true);
+}
+
+fn filling_resumes_after_a_flipped_bit(is_deleted: bool) {
+    rt::sim::run(1, move |shard| async move {
         let (Bench { context, .. }, partition) = with_holes(&shard).await;
         let holes = context.files.all_holes(&identity(0)).remove(0);
         let options = rt::FileOptions { write: true, ..rt::FileOptions::READ };
@@ -205,12 +214,15 @@ fn a_bad_read_of_a_kept_file_does_not_become_permanent() {
         };
         let logs = [partition.log.clone()];
         for is_flipped in [true, false] {
-            flip().await;
+            match is_flipped || !is_deleted {
+                true => flip().await,
+                false => partition.log.set_log_start(Offset(12)),
+            }
             while context.fill_oldest(&logs, None).await {}
             assert_eq!(context.kept().links > 0, is_flipped);
             shard.sleep(Duration::from_secs(11)).await;
         }
-        partition.check_from(Offset(0), 10_000).await.unwrap();
+        partition.check_from(partition.log.log_start(), 10_000).await.unwrap();
     });
 }
 
