@@ -15,6 +15,7 @@ use crate::huge_pages::Block;
 
 /// Alignment of memory, positions and lengths in direct I/O.
 pub const BLOCK_BYTES: usize = 4096;
+const FAULT_STEP_BYTES: usize = 8 * BLOCK_BYTES;
 
 /// A buffer of fixed capacity, aligned to 4096 bytes.
 pub struct Buf {
@@ -141,9 +142,27 @@ impl Buf {
 
     /// Makes the kernel allocate the pages that were never written.
     pub fn faulted_in(self) -> Buf {
+        self.faulted_in_steps(|| {})
+    }
+
+    /// The same for a thread that must not delay others on its CPU.
+    ///
+    /// If `is_latency_first`, it avoids huge pages on a host where each of them stalls a CPU.
+    #[doc(hidden)]
+    pub fn faulted_in_background(self, is_latency_first: bool) -> Buf {
+        let memory = Arc::clone(&self.memory);
+        let Memory::Huge(block) = &*memory else { return self.faulted_in() };
+        // Even a thread of the lowest priority can keep its CPU until the next tick of the kernel.
+        block.prepare(is_latency_first, || self.faulted_in_steps(std::thread::yield_now))
+    }
+
+    fn faulted_in_steps(self, between: fn()) -> Buf {
         for at in (self.initialised..self.capacity).step_by(BLOCK_BYTES) {
             // SAFETY: the byte lies within our own memory, and beyond the content.
             unsafe { self.data().add(at).write_volatile(0) };
+            if at.is_multiple_of(FAULT_STEP_BYTES) {
+                between();
+            }
         }
         self
     }

@@ -13,8 +13,11 @@
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
+
+use crate::linux::clock;
 
 const PAGE_BYTES: usize = 2 << 20;
 const LARGEST_BYTES: usize = 4 * PAGE_BYTES;
@@ -32,6 +35,14 @@ static FREE: [Mutex<Vec<usize>>; SIZES.len()] = [const { Mutex::new(Vec::new()) 
 /// of 1 TiB apart share an entry, and only the first of them can be lent.
 static LENDABLE: [AtomicUsize; 1 << 17] = [const { AtomicUsize::new(0) }; 1 << 17];
 const LENT: usize = 1;
+
+/// Many kernels cannot preempt the clearing of a huge page. That is short, unless the host of a
+/// virtual machine must provide the memory first.
+const SLOW_PAGE: Duration = Duration::from_millis(1);
+/// The host counts as slow once [`SLOW_BLOCKS`] has reached this.
+const SLOW_BLOCKS_MIN: usize = 3;
+/// Rises with each block whose huge pages were slow, and falls with each other one.
+static SLOW_BLOCKS: AtomicUsize = AtomicUsize::new(0);
 
 /// Allows transparent huge pages only for the blocks of this file. If an older kernel would use them
 /// for all memory, they are disabled. Call this before threads start.
@@ -74,6 +85,26 @@ impl Block {
 
     pub(crate) fn bytes(&self) -> usize {
         SIZES[self.size]
+    }
+
+    /// Chooses the size of the pages that `fault_in` gets, and measures how long huge ones take.
+    pub(crate) fn prepare<T>(&self, is_latency_first: bool, fault_in: impl FnOnce() -> T) -> T {
+        let slow_blocks = SLOW_BLOCKS.load(SeqCst);
+        if is_latency_first && slow_blocks >= SLOW_BLOCKS_MIN {
+            // SAFETY: the block is mapped, and this advice leaves its content alone.
+            unsafe {
+                libc::madvise(self.data.as_ptr().cast(), self.bytes(), libc::MADV_NOHUGEPAGE)
+            };
+            return fault_in();
+        }
+        let began = clock::thread_time();
+        let result = fault_in();
+        let per_page = (clock::thread_time() - began) / self.bytes().div_ceil(PAGE_BYTES) as u32;
+        let change = if per_page > SLOW_PAGE { 1 } else { -1 };
+        // Two threads may overwrite each other, which loses a sample.
+        SLOW_BLOCKS
+            .store(slow_blocks.saturating_add_signed(change).min(2 * SLOW_BLOCKS_MIN), SeqCst);
+        result
     }
 
     pub(crate) fn is_lent(&self) -> bool {
@@ -141,6 +172,32 @@ fn map_aligned(bytes: usize) -> Option<NonNull<u8>> {
 mod tests {
     use super::*;
     use crate::Buf;
+
+    /// Whether the kernel has the advice against huge pages for this block.
+    fn has_small_pages(block: &Block) -> bool {
+        let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let is_own = |line: &str| {
+            let mut ends = line.split(['-', ' ']).map(|end| usize::from_str_radix(end, 16).ok());
+            Some((ends.next()??..ends.next()??).contains(&block.data.addr().get()))
+        };
+        let mut lines = maps.lines().skip_while(|line| is_own(line) != Some(true));
+        lines.find(|line| line.starts_with("VmFlags:")).unwrap().contains(" nh")
+    }
+
+    #[test]
+    fn slow_huge_pages_are_avoided_only_for_latency() {
+        let block = Block { data: map_aligned(LARGEST_BYTES).unwrap(), size: 2 };
+        let slow_faults = || {
+            let end = clock::thread_time() + 8 * SLOW_PAGE;
+            while clock::thread_time() < end {}
+        };
+        (0..SLOW_BLOCKS_MIN).for_each(|_| block.prepare(true, slow_faults));
+        block.prepare(false, slow_faults);
+        assert!(!has_small_pages(&block));
+        block.prepare(true, slow_faults);
+        let has_choice = std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+        assert_eq!(has_small_pages(&block), has_choice);
+    }
 
     #[test]
     fn blocks_are_aligned_and_do_not_overlap_when_they_are_reused() {

@@ -19,7 +19,12 @@ pub(crate) fn wall_ms() -> i64 {
     nanos(libc::CLOCK_REALTIME) / 1_000_000
 }
 
-/// Reads a clock of the kernel, which keeps both of them within 63 bits of nanoseconds.
+/// The CPU time of this thread so far.
+pub(crate) fn thread_time() -> Duration {
+    Duration::from_nanos(nanos(libc::CLOCK_THREAD_CPUTIME_ID) as u64)
+}
+
+/// Reads a clock of the kernel, which keeps all of them within 63 bits of nanoseconds.
 fn nanos(clock: libc::clockid_t) -> i64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is valid for the call.

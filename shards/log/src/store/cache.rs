@@ -11,6 +11,7 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use rt::disk::give_way;
 use rt::{Buf, Notify, Shard, BLOCK_BYTES};
 
 use super::files::{FileKey, Files};
@@ -22,14 +23,18 @@ const LOAD_MIN_BYTES: u64 = 16 << 10;
 const LOAD_MAX_BYTES: u64 = 1 << 20;
 /// Chunks that were read ahead and are still unused take at most this part of the cache.
 const AHEAD_DIVISOR: u64 = 4;
+/// The number of chunks that are dropped between two chances for requests to run.
+const DROPPED_AT_ONCE: usize = 128;
+/// The maximum number of unused slabs that one call of `trim` returns to the kernel.
+const FREED_AT_ONCE: usize = 16;
 
 pub(crate) struct Cache {
     shard: Shard,
     pub budget: CacheBudget,
     /// By segment and first position. Neighbours may overlap.
-    chunks: RefCell<BTreeMap<(FileKey, u64), Rc<Chunk>>>,
+    chunks: RefCell<BTreeMap<FileKey, BTreeMap<u64, Rc<Chunk>>>>,
     slabs: RefCell<Slabs>,
-    ahead_bytes: Cell<u64>,
+    ahead_bytes: Rc<Cell<u64>>,
     loaded_bytes: Cell<u64>,
 }
 
@@ -77,7 +82,7 @@ impl Files {
                 Some(chunk) => chunk,
                 None => self.load(segment, at, want.max(missing as u64), false).await?,
             };
-            self.cache.end_ahead(&chunk);
+            chunk.end_ahead(&self.cache.ahead_bytes);
             if chunk.bytes.get().is_none() {
                 chunk.loaded.notified().await;
             }
@@ -162,7 +167,7 @@ impl Cache {
             slabs: Slabs::new(shard, budget.clone()).into(),
             budget,
             chunks: RefCell::default(),
-            ahead_bytes: Cell::default(),
+            ahead_bytes: Rc::default(),
             loaded_bytes: Cell::default(),
         }
     }
@@ -184,7 +189,13 @@ impl Cache {
 
     /// Frees what other shards or the host need, and memory that has long been unused.
     pub async fn trim(&self) {
-        self.slabs.borrow_mut().free_empty();
+        self.slabs.borrow_mut().collect_empty();
+        for _ in 0..FREED_AT_ONCE {
+            if !self.slabs.borrow_mut().free_unused() {
+                break;
+            }
+            give_way(&self.shard).await;
+        }
         while self.slabs.borrow_mut().free_excess(|slab| self.evict(slab)) {
             self.shard.yield_now().await;
         }
@@ -193,16 +204,30 @@ impl Cache {
     /// Drops the chunks of these segments, including those that are being read.
     pub(super) fn forget(&self, segments: RangeInclusive<FileKey>) {
         let mut chunks = self.chunks.borrow_mut();
-        let keys = (*segments.start(), 0)..=(*segments.end(), u64::MAX);
-        while let Some((&key, chunk)) = chunks.range(keys.clone()).next() {
-            self.end_ahead(chunk);
-            chunks.remove(&key);
+        let keys = Vec::from_iter(chunks.range(segments).map(|(key, _)| *key));
+        let removed = Vec::from_iter(keys.iter().filter_map(|key| chunks.remove(key)));
+        let mut removed = removed.into_iter().flat_map(BTreeMap::into_values);
+        let ahead_bytes = self.ahead_bytes.clone();
+        let mut drop_some = move || {
+            let step = removed.by_ref().take(DROPPED_AT_ONCE);
+            step.inspect(|chunk| chunk.end_ahead(&ahead_bytes)).count() == DROPPED_AT_ONCE
+        };
+        // No reader finds them any more. Dropping those of a GB at once would stall the shard.
+        if drop_some() {
+            let shard = self.shard.clone();
+            let drop_rest = async move {
+                give_way(&shard).await;
+                while drop_some() {
+                    give_way(&shard).await;
+                }
+            };
+            self.shard.spawn(drop_rest).detach();
         }
     }
 
     fn find(&self, key: FileKey, position: u64) -> Option<Rc<Chunk>> {
         let chunks = self.chunks.borrow();
-        let (_, chunk) = chunks.range((key, 0)..=(key, position)).next_back()?;
+        let (_, chunk) = chunks.get(&key)?.range(..=position).next_back()?;
         (position < chunk.positions.end).then(|| chunk.clone())
     }
 
@@ -213,7 +238,11 @@ impl Cache {
         Range { start, end }: Range<u64>,
         is_ahead: bool,
     ) -> Rc<Chunk> {
-        let next = self.chunks.borrow().range((key, start)..(key, end)).next().map(|it| it.0 .1);
+        let next = self
+            .chunks
+            .borrow()
+            .get(&key)
+            .and_then(|chunks| Some(*chunks.range(start..end).next()?.0));
         let end = next.unwrap_or(end);
         let length = (end - start) as usize;
         let (buf, slab) = self.allocate(Queue::Probation, buffer_bytes(start, length));
@@ -239,12 +268,14 @@ impl Cache {
     }
 
     fn insert(&self, key: FileKey, positions: Range<u64>, slab: Rc<Slab>) -> Rc<Chunk> {
-        let key = (key, positions.start);
-        slab.keys.borrow_mut().push(key);
+        let start = positions.start;
+        slab.keys.borrow_mut().push((key, start));
         let (bytes, loaded, verified, is_ahead) = Default::default();
         let chunk = Rc::new(Chunk { positions, bytes, loaded, slab, verified, is_ahead });
-        if let Some(replaced) = self.chunks.borrow_mut().insert(key, chunk.clone()) {
-            self.end_ahead(&replaced);
+        if let Some(replaced) =
+            self.chunks.borrow_mut().entry(key).or_default().insert(start, chunk.clone())
+        {
+            replaced.end_ahead(&self.ahead_bytes);
         }
         chunk
     }
@@ -254,22 +285,33 @@ impl Cache {
     }
 
     /// Removes a chunk of this slab. Another one may have taken its place.
-    fn remove(&self, key: (FileKey, u64), slab: &Rc<Slab>) {
-        let mut chunks = self.chunks.borrow_mut();
-        if let Some(chunk) = chunks.get(&key).filter(|it| Rc::ptr_eq(&it.slab, slab)) {
-            self.end_ahead(chunk);
-            chunks.remove(&key);
+    fn remove(&self, (key, position): (FileKey, u64), slab: &Rc<Slab>) {
+        let mut segments = self.chunks.borrow_mut();
+        let Some(chunks) = segments.get_mut(&key) else { return };
+        if let Some(chunk) = chunks.get(&position).filter(|it| Rc::ptr_eq(&it.slab, slab)) {
+            chunk.end_ahead(&self.ahead_bytes);
+            chunks.remove(&position);
+        }
+        if chunks.is_empty() {
+            segments.remove(&key);
         }
     }
+}
 
-    fn end_ahead(&self, chunk: &Chunk) {
-        if chunk.is_ahead.take() {
-            self.ahead_bytes.update(|bytes| bytes - (chunk.positions.end - chunk.positions.start));
+impl Chunk {
+    fn end_ahead(&self, ahead_bytes: &Cell<u64>) {
+        if self.is_ahead.take() {
+            ahead_bytes.update(|bytes| bytes - (self.positions.end - self.positions.start));
         }
     }
 }
 
 impl Origin {
+    #[cfg(test)]
+    pub fn is_shared(&self) -> bool {
+        self.0.iter().any(|chunk| Rc::strong_count(chunk) > 1)
+    }
+
     /// Whether this process has written these bytes, or a reader has found them intact.
     pub fn is_verified(&self, positions: &Range<u64>) -> bool {
         let covers = |chunk: &Rc<Chunk>| {

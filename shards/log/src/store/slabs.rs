@@ -25,8 +25,6 @@ use super::stock::Stock;
 const SLAB_SIZES: [(u64, usize); 2] = [(128 << 20, 8 << 20), (8 << 20, 2 << 20)];
 /// The number of recent slabs that `holding` searches for a written buffer.
 const SEARCHED_SLABS: usize = 256;
-/// The maximum number of slabs that one call of `free_empty` frees.
-const FREED_AT_ONCE: usize = 16;
 /// A growing cache prepares at most this much memory ahead, which is what a flush round takes.
 const AHEAD_MAX_BYTES: u64 = 64 << 20;
 /// If no memory is ready, a slab of this age is reused. Newer records stay, because a consumer that
@@ -239,8 +237,8 @@ impl Slabs {
         newest.find(|it| (it.address..it.address + it.bytes as usize).contains(&address)).cloned()
     }
 
-    /// Keeps the memory of slabs whose segments were deleted, and frees some of what is not needed.
-    pub fn free_empty(&mut self) {
+    /// Keeps the memory of slabs whose segments were deleted.
+    pub fn collect_empty(&mut self) {
         let mut empty = Vec::new();
         for queue in &mut self.queues {
             queue.retain(|slab| {
@@ -255,12 +253,11 @@ impl Slabs {
                 false => self.empty.push(slab),
             }
         }
-        // Unmapping takes time.
-        for _ in 0..FREED_AT_ONCE {
-            if !self.free_one_empty() {
-                self.stock.take_expired();
-            }
-        }
+    }
+
+    /// Returns one slab that is not needed to the kernel. False if there is none.
+    pub fn free_unused(&mut self) -> bool {
+        self.free_one_empty() || self.stock.take_expired().is_some()
     }
 
     fn free_one_empty(&mut self) -> bool {

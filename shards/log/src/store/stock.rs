@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::disk::Disk;
 use rt::{Buf, Instant, Shard};
 
 use super::slabs::CacheBudget;
@@ -74,9 +75,10 @@ impl Stock {
             let has_room = || budget.used_bytes() + slab_bytes as u64 <= budget.target_bytes();
             while stock.bytes() < wanted_bytes && has_room() {
                 let buf = shard.bulk_buffer(slab_bytes);
+                let has_commits = Disk::all(shard).iter().any(Disk::has_commits);
                 let prepared = match is_needed {
                     true => shard.blocking(|| buf.faulted_in()).await,
-                    false => shard.when_idle(|| buf.faulted_in()).await,
+                    false => shard.when_idle(move || buf.faulted_in_background(has_commits)).await,
                 };
                 // Another shard may have used the room meanwhile.
                 let Some(buf) = prepared.ok().filter(|_| has_room()) else { break };

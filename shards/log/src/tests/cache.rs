@@ -71,12 +71,30 @@ fn a_removed_partition_leaves_only_the_open_slab() {
 }
 
 #[test]
+fn the_chunks_of_a_large_segment_are_hidden_at_once_and_freed_in_steps() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, _) = bench(&shard, 256 * MIB).await;
+        let _partition = filled(&bench, 0, 20 * MIB).await;
+        let (files, last) = (&bench.context.files, 19 * MIB);
+        let segment =
+            crate::store::cache::Sealed { identity: &identity(0), base: Offset(0), end: last + 1 };
+        let (_, origin) = files.read_cached(segment, last, 1, 1).await.unwrap();
+        files.forget_chunks(&identity(0), Offset(0));
+        assert!(!files.has_cached(&identity(0), Offset(0), last..last + 1));
+        assert!(origin.is_shared());
+        shard.sleep(Duration::from_millis(1)).await;
+        assert!(!origin.is_shared());
+    });
+}
+
+#[test]
 fn the_memory_of_a_removed_partition_is_used_again_and_returned_later() {
     rt::sim::run(1, |shard| async move {
         let (bench, budget) = bench(&shard, 256 * MIB).await;
         filled(&bench, 0, 30 * MIB).await.log.remove().await.unwrap();
         let trim = async || {
             for _ in 0..20 {
+                shard.yield_now().await;
                 bench.context.trim_cache().await;
             }
             budget.used_bytes()
