@@ -85,8 +85,9 @@ fn next(core: &Core) -> Next {
 async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskError> {
     let spare = {
         // Written spares are saved for short frames, which suffer most from journal commits.
+        let will_keep = core.is_keeping() && core.disk.is_saturated();
         let spares = &mut core.state_mut().spares;
-        let best = spares.iter().position(|it| files::is_unwritten(it) == core.is_keeping());
+        let best = spares.iter().position(|it| files::is_unwritten(it) == will_keep);
         spares.remove(best.unwrap_or(0))
     };
     let spare = match spare {

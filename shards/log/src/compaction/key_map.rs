@@ -1,13 +1,16 @@
 //! The last offset of each key, in a fixed amount of memory.
 //!
 //! Like Kafka, it keeps a hash of 128 bits instead of the key. The hash has a secret of its own in
-//! each pass, so a client cannot construct a key that replaces another one. Pure.
+//! each pass, so a client cannot construct a key that replaces another one. It does no I/O.
 
+use rt::disk::give_way;
+use rt::Shard;
 use siphasher::sip128::SipHasher13;
 
 /// The two halves of a hash, and the offset plus one; 0 there means that the slot is free.
 type Slot = [u64; 3];
 const SLOTS_MIN: u64 = 16;
+const CLEARED_AT_ONCE: usize = 2048;
 
 /// A hash table with linear probing, at most 90% full.
 pub(super) struct KeyMap {
@@ -19,10 +22,16 @@ pub(super) struct KeyMap {
 
 impl KeyMap {
     /// A map for `keys` keys, or for as many as fit into `max_bytes`.
-    pub fn new(keys: u64, max_bytes: u64, secret: [u8; 16]) -> KeyMap {
-        let slots = (2 * keys).min(max_bytes / size_of::<Slot>() as u64).max(SLOTS_MIN) as usize;
-        let hasher = SipHasher13::new_with_key(&secret);
-        KeyMap { hasher, slots: vec![[0; 3]; slots], room: slots * 9 / 10 }
+    pub async fn new(shard: &Shard, keys: u64, max_bytes: u64) -> KeyMap {
+        let count = (2 * keys).min(max_bytes / size_of::<Slot>() as u64).max(SLOTS_MIN) as usize;
+        let hasher = SipHasher13::new_with_key(&shard.entropy());
+        // Untouched memory would cost a page fault for each key of a batch, while requests wait.
+        let mut slots = Vec::with_capacity(count);
+        while slots.len() < count {
+            slots.resize(count.min(slots.len() + CLEARED_AT_ONCE), [0; 3]);
+            give_way(shard).await;
+        }
+        KeyMap { hasher, slots, room: count * 9 / 10 }
     }
 
     /// False if the key is new and the map is full.

@@ -120,7 +120,7 @@ impl PartitionLog {
         };
         let records =
             dirty.iter().map(|(part, _)| part.next_offset.0 - part.base_offset.0).sum::<i64>();
-        let keys = KeyMap::new(records as u64, limits.key_map_bytes, context.shard.entropy());
+        let keys = KeyMap::new(&context.shard, records as u64, limits.key_map_bytes).await;
         let horizons = Horizons {
             now_ms: context.shard.wall_ms(),
             delete_retention_ms: config.delete_retention_ms,

@@ -19,6 +19,8 @@ const LARGE_BYTES: u64 = 2 << 20;
 /// Discarding takes a disk far less time than writing.
 const STEPS_AT_ONCE: u64 = 4;
 const WORK: Work = Work::maintenance(0.25);
+/// Without commits the steps need no pauses. They stay short, because a producer may return.
+const IDLE_WORK: Work = Work::maintenance(0.6);
 
 pub(crate) struct Reclaim {
     open: Semaphore,
@@ -39,7 +41,8 @@ impl Files {
 
     /// Removes a name, which may be missing. It does not wait until the file's space is free.
     pub(super) async fn unlink(&self, dir: &Dir, name: &str) -> io::Result<()> {
-        self.unlink_with(dir, name, self.reclaim.open.try_acquire(1)).await
+        let permit = self.reclaim.open.try_acquire(1).filter(|_| self.has_commits());
+        self.unlink_with(dir, name, permit).await
     }
 
     /// Removes the large files of a replica that is gone for good, as fast as they can be freed.
@@ -65,7 +68,7 @@ impl Files {
 
     async fn unlink_with(&self, dir: &Dir, name: &str, permit: Option<Permit>) -> io::Result<()> {
         let mut held = None;
-        if let Some(permit) = permit.filter(|_| self.has_commits()) {
+        if let Some(permit) = permit {
             // A file that cannot be opened is freed at once.
             held = dir.open_file(name, FileOptions::READ_WRITE_DIRECT).await.ok().zip(Some(permit));
         }
@@ -107,9 +110,9 @@ pub(crate) async fn shorten(shard: &Shard, file: &File) {
         let mut length = if file.is_named().await? { 0 } else { file.size().await? };
         // Closing the file would free the rest on the shard's own thread.
         while length > 0 {
-            let step_bytes = STEPS_AT_ONCE * disk.step_bytes(WORK) as u64;
-            length = if disk.has_commits() { length.saturating_sub(step_bytes) } else { 0 };
-            let _turn = disk.turn(WORK, 0).await;
+            let work = if disk.has_commits() { WORK } else { IDLE_WORK };
+            let _turn = disk.turn(work, 0).await;
+            length = length.saturating_sub(STEPS_AT_ONCE * disk.step_bytes(WORK) as u64);
             file.set_len(length).await?;
         }
         io::Result::Ok(())
