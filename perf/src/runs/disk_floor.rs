@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use super::cluster::NODES;
+use super::lab::Turn;
+use crate::error::PerfError;
 use crate::null::durable::Log;
 
 /// The sorted latencies of records of 1 KB, one in each `interval`. The logs are made in `folder`.
@@ -39,6 +41,30 @@ pub fn latencies(folder: &Path, records: u32, interval: Duration) -> io::Result<
     rustix::fs::sync();
     all.sort_unstable();
     Ok(all)
+}
+
+/// Waits until durable writes have not stalled for three seconds, but for at most a scaled minute.
+///
+/// An earlier turn can stall the disk for long: by discarding its files, or because a virtual machine
+/// returns its memory to the host.
+pub(super) fn wait_until_quiet(turn: &Turn<'_>) -> Result<(), PerfError> {
+    let wait = || {
+        let path = turn.tools.work.join("quiet");
+        let mut log = Log::create(&path)?;
+        fs::remove_file(&path)?;
+        let mut stalled = Instant::now();
+        let deadline = stalled + Duration::from_secs(turn.scaled(60));
+        while Instant::now() < deadline.min(stalled + Duration::from_secs(3)) {
+            let began = Instant::now();
+            log.gather(&[1]);
+            log.write()?;
+            if began.elapsed() > Duration::from_millis(30) {
+                stalled = Instant::now();
+            }
+        }
+        Ok(())
+    };
+    wait().map_err(PerfError::io("writing to the disk without a broker"))
 }
 
 /// Returns how long after its due time each record was durable.

@@ -48,16 +48,35 @@ pub fn rate(turn: &mut Turn<'_>, pattern: Pattern) -> Result<f64, PerfError> {
             format!("--rw=randread --bs={kib}k --size=512M --time_based --iodepth={depth} --iodepth_batch={depth}")
         }
     };
+    let report = report(turn, &format!("--name=limit --rw={direction} {pattern}"))?;
+    number(&report, &format!("/jobs/0/{direction}/bw_bytes")).ok_or(PerfError::Malformed("fio"))
+}
+
+/// The p99 of 2,000 durable overwrites of 16 KiB a second, optionally beside as many bytes that are
+/// appended to another file, as a flush to segments does.
+pub fn commit_p99_ms(turn: &mut Turn<'_>, has_copy: bool) -> Result<f64, PerfError> {
+    let mut jobs = "--ioengine=psync --rw=write --size=128M --name=commits --bs=16k --overwrite=1 \
+                    --time_based --sync=dsync --rate_iops=2000"
+        .to_owned();
+    if has_copy {
+        jobs +=
+            " --name=copy --new_group --bs=128k --fallocate=none --fdatasync=16 --rate_iops=250";
+    }
+    let p99_ns = number(&report(turn, &jobs)?, "/jobs/0/write/clat_ns/percentile/99.000000");
+    Ok(p99_ns.ok_or(PerfError::Malformed("fio"))? / 1e6)
+}
+
+fn report(turn: &mut Turn<'_>, jobs: &str) -> Result<Value, PerfError> {
     let usual =
-        "--name=limit --direct=1 --ioengine=libaio --unlink=1 --thread --group_reporting --output-format=json";
-    let mut arguments: Vec<String> =
-        format!("{usual} --rw={direction} {pattern}").split(' ').map(str::to_owned).collect();
+        "--direct=1 --ioengine=libaio --unlink=1 --thread --group_reporting --output-format=json";
+    let mut arguments = Vec::from_iter(usual.split(' ').map(str::to_owned));
     arguments.push(format!("--runtime={}ms", turn.scaled(2_000).max(200)));
     arguments.push(format!("--directory={}", turn.tools.work.display()));
+    arguments.extend(jobs.split(' ').map(str::to_owned));
     turn.note("fio", &arguments);
     let report: Value = serde_json::from_str(&run(Command::new("fio").args(arguments))?)
         .map_err(|error| PerfError::Codec(format!("fio: {error}")))?;
     // With online discard, freeing the files would stall the next load.
     rustix::fs::sync();
-    number(&report, &format!("/jobs/0/{direction}/bw_bytes")).ok_or(PerfError::Malformed("fio"))
+    Ok(report)
 }

@@ -8,6 +8,7 @@
 pub mod cluster;
 mod compat;
 pub mod counters;
+mod curve;
 pub mod disk_floor;
 mod fio;
 pub mod java_producer;
@@ -16,6 +17,8 @@ pub mod kernel_setting;
 pub mod lab;
 pub mod machine;
 pub mod metrics;
+#[doc(hidden)]
+pub mod paired;
 pub mod plot;
 pub mod record;
 pub mod report;

@@ -17,31 +17,17 @@ const COLUMNS: usize = 2;
 
 /// The picture of a row.
 pub fn row(row: &Row, records: &[Record]) -> String {
-    let panels = row.figures.iter().map(|figure| (row, figure, figure.title));
-    picture(&format!("{}: {}", row.name, row.title), panels, records)
-}
-
-/// A picture with a titled panel for each of these figures that has results.
-pub(super) fn picture<'a>(
-    title: &str,
-    panels: impl Iterator<Item = (&'a Row, &'a Figure, &'static str)>,
-    records: &[Record],
-) -> String {
-    let panels: Vec<_> = panels
-        .map(|(row, figure, title)| (Figure { title, ..*figure }, bars(row, figure, records)))
+    let panels: Vec<_> = row
+        .figures
+        .iter()
+        .map(|figure| (figure, bars(row, figure, records)))
         .filter(|(_, bars)| !bars.is_empty())
         .collect();
     let most_bars = panels.iter().map(|(_, bars)| bars.len()).max().unwrap_or(0);
     let panel_height = TITLE_HEIGHT + most_bars * BAR_STEP + 14;
     let width = PANEL_WIDTH * COLUMNS.min(panels.len()).max(1);
     let height = TITLE_HEIGHT + panels.len().div_ceil(COLUMNS) * panel_height;
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
-         viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
-         <text x=\"10\" y=\"20\" font-size=\"15\" font-weight=\"bold\">{}</text>\n",
-        escaped(title),
-    );
+    let mut out = begin(&format!("{}: {}", row.name, row.title), width, height);
     for (nth, (figure, bars)) in panels.iter().enumerate() {
         let x = nth % COLUMNS * PANEL_WIDTH;
         let y = TITLE_HEIGHT + nth / COLUMNS * panel_height;
@@ -49,6 +35,17 @@ pub(super) fn picture<'a>(
     }
     out.push_str("</svg>\n");
     out
+}
+
+/// The beginning of a picture, up to its title.
+pub(super) fn begin(title: &str, width: usize, height: usize) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
+         viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
+         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
+         <text x=\"10\" y=\"20\" font-size=\"15\" font-weight=\"bold\">{}</text>\n",
+        escaped(title),
+    )
 }
 
 fn bars(row: &Row, figure: &Figure, records: &[Record]) -> Vec<(Subject, Spread)> {
@@ -93,7 +90,7 @@ fn panel(out: &mut String, (x, y): (usize, usize), figure: &Figure, bars: &[(Sub
     }
 }
 
-fn colour(subject: Subject) -> &'static str {
+pub(super) fn colour(subject: Subject) -> &'static str {
     match subject {
         Subject::Null => "#b8b8b8",
         Subject::NullDurable => "#8c8c8c",

@@ -1,99 +1,103 @@
 //! The figures of the manual: which rows they need, and how one run of those becomes its tables and its plot.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::plot;
 use super::record::{self, Record, Spread};
 use super::rows::{self, Row};
-use super::subject::Subject;
+use super::subject::Subject::{
+    self, Chronik, ChronikOther, ChronikRelaxed, Kafka, Null, NullDurable,
+};
 use super::table::shown;
+use super::{curve, paired};
 use crate::error::PerfError;
 
-/// The page's text between these lines is replaced.
+/// Each pair of these lines in the page gets the next table. The last pair gets all that are left.
 const BEGIN: &str = "<!-- perf/run report writes from here -->\n";
 const END: &str = "<!-- to here -->\n";
-
-/// What a figure could reach at best.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Limit {
-    Unknown,
-    /// Another figure of Chronik's turn, with its label.
-    Own(&'static str, &'static str),
-    /// The same figure of the broker that only writes each request once.
-    DurableNull,
-}
 
 struct Line {
     row: &'static str,
     figure: &'static str,
     title: &'static str,
-    limit: Limit,
+    /// Ours, then Kafka, and then the matching null broker, as far as the line has them.
+    subjects: &'static [Subject],
 }
 
-const fn line(row: &'static str, figure: &'static str, title: &'static str, limit: Limit) -> Line {
-    Line { row, figure, title, limit }
-}
-
-struct Table {
+const fn line(
+    row: &'static str,
+    figure: &'static str,
     title: &'static str,
     subjects: &'static [Subject],
-    lines: &'static [Line],
+) -> Line {
+    Line { row, figure, title, subjects }
 }
 
-const FIO: Limit = Limit::Own("fio_mb_s", "fio");
-const KERNEL: Limit = Limit::Own("kernel_requests_s", "kernel");
-const ALL: &[Subject] =
-    &[Subject::Chronik, Subject::ChronikOther, Subject::Kafka, Subject::KafkaFlush];
-const WITH_CACHING: &[Subject] = &[
-    Subject::Chronik,
-    Subject::ChronikRelaxed,
-    Subject::ChronikOther,
-    Subject::Kafka,
-    Subject::KafkaFlush,
-    Subject::Null,
-];
+const ALONE: &[Subject] = &[Chronik];
+const BOTH: &[Subject] = &[Chronik, Kafka];
+const DURABLE: &[Subject] = &[Chronik, Kafka, NullDurable];
+const COLUMNS: [&str; 5] = ["Chronik", "Kafka", "ratio", "null broker", "ratio"];
 
 #[rustfmt::skip]
-static TABLES: [Table; 4] = [
-    Table { title: "One core, light client", subjects: ALL, lines: &[
-        line("core-small-requests", "requests_s", "one record of 100 B in each request, requests/s", KERNEL),
-        line("core-one-producer", "mb_s", "one producer, batches of 16 KB, MB/s", FIO),
-        line("core-16-producers", "mb_s", "16 producers and partitions, MB/s", FIO),
-        line("core-500-producers", "mb_s", "500 producers and partitions, MB/s", FIO),
-        line("core-large-batches", "mb_s", "batches of 1 MB, MB/s", FIO),
-        line("core-lz4", "mb_s", "lz4, MB/s before compression", Limit::Unknown),
-        line("core-zstd", "mb_s", "zstd, MB/s before compression", Limit::Unknown),
-        line("core-tail", "consumed_mb_s", "16 consumers at the tail, MB/s", Limit::Unknown),
-    ] },
-    Table { title: "Two shared cores, Kafka's tools", subjects: WITH_CACHING, lines: &[
-        line("small-records", "mb_s", "records of 100 B, acks=1, MB/s", Limit::DurableNull),
-        line("defaults", "mb_s", "default batches, MB/s", Limit::DurableNull),
-        line("large-batches", "mb_s", "batches of 1 MB, MB/s", Limit::DurableNull),
-    ] },
-    Table { title: "Three nodes on the same two cores", subjects: &[Subject::Chronik, Subject::ChronikOther], lines: &[
-        line("replicated", "default_mb_s", "three replicas, default batches, MB/s", Limit::Unknown),
-        line("replicated-latency", "25_p99_us", "p99 at a quarter of the peak, µs", Limit::Own("floor_p99_us", "disk")),
-    ] },
-    Table { title: "Failover and restart", subjects: &[Subject::Chronik], lines: &[
-        line("fail-over", "gap_p50_ms", "median pause after `kill -9` of a leader, ms", Limit::Unknown),
-        line("restart", "first_produce_ms", "first acknowledgement after `kill -9` and a start, ms", Limit::Unknown),
-    ] },
+static TABLES: [&[Line]; 6] = [
+    &[
+        line("defaults", "mb_s", "default settings, MB/s", DURABLE),
+        line("defaults", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
+        line("defaults", "mb_s", "with `write.caching`, MB/s", &[ChronikRelaxed, Kafka, Null]),
+        line("small-records", "mb_s", "records of 100 B, MB/s", DURABLE),
+        line("hundred-partitions", "mb_s", "100 partitions, MB/s", DURABLE),
+        line("large-batches", "mb_s", "batches of 1 MB, MB/s", BOTH),
+        line("first-run", "mb_s", "the first run against a new node, MB/s", BOTH),
+    ],
+    &[
+        line("consumer", "mb_s", "MB/s", BOTH),
+        line("consumer", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
+    ],
+    &[
+        line("load-curve", "25_p99_ms", "p99 at a quarter, ms", BOTH),
+        line("load-curve", "50_p99_ms", "p99 at half, ms", BOTH),
+        line("load-curve", "75_p99_ms", "p99 at three quarters, ms", BOTH),
+    ],
+    &[
+        line("replicated-defaults", "mb_s", "the producer tool, MB/s", ALONE),
+        line("fail-over", "gap_p50_ms", "median pause after `kill -9` of a leader, ms", ALONE),
+    ],
+    &[
+        line("housekeeping", "disk_p99_ms", "fio on the quiet disk", ALONE),
+        line("housekeeping", "copying_disk_p99_ms", "fio beside a second write of each byte", ALONE),
+        line("housekeeping", "new_p99_ms", "a new node, whose cache grows", ALONE),
+        line("housekeeping", "peak_p99_ms", "directly after a peak", ALONE),
+        line("housekeeping", "deletion_p99_ms", "while the peak's topic is deleted", ALONE),
+        line("housekeeping", "compaction_p99_ms", "beside compaction", ALONE),
+        line("housekeeping", "scrub_p99_ms", "beside the scrub", ALONE),
+    ],
+    &[
+        line("core-small-requests", "requests_s", "one record of 100 B in each request, requests/s", BOTH),
+        line("core-one-producer", "mb_s", "one producer, MB/s", BOTH),
+        line("core-16-producers", "mb_s", "16 producers, MB/s", BOTH),
+        line("core-16-producers", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
+    ],
 ];
-
-/// The further figures of the rows on one core.
-const DETAILS: [&str; 6] =
-    ["p50_ms", "p99_ms", "cpu_s_per_gb", "written_per_byte", "broker_cores", "client_cores"];
 
 /// The rows of the report, each with the subjects that it compares.
 pub fn rows() -> impl Iterator<Item = (&'static Row, Vec<Subject>)> {
-    TABLES.iter().flat_map(|table| {
-        table.lines.iter().map(|line| {
-            let limit = (line.limit == Limit::DurableNull).then_some(Subject::NullDurable);
-            (line.row(), table.subjects.iter().copied().chain(limit).collect())
-        })
+    let by_row =
+        TABLES.iter().flat_map(|lines| lines.chunk_by(|left, right| left.row == right.row));
+    by_row.map(|lines| {
+        let subjects = lines.iter().flat_map(|line| line.subjects).chain(&[ChronikOther]);
+        (lines[0].row(), Vec::from_iter(BTreeSet::from_iter(subjects.copied())))
     })
+}
+
+/// The rounds and the scale of a row in a report. Rows that need their full size get fewer rounds.
+#[doc(hidden)]
+pub fn effort(row: &Row, rounds: u32, scale: f64) -> (u32, f64) {
+    match row.name {
+        "load-curve" | "housekeeping" => (rounds.div_ceil(4), (4.0 * scale).min(1.0)),
+        _ => (rounds, scale),
+    }
 }
 
 /// Replaces the figures in `page` with the results in `folder`, and draws the plot beside it.
@@ -101,91 +105,48 @@ pub fn write(folder: &Path, page: &Path) -> Result<(), PerfError> {
     let (records, picture) = (record::load(folder)?, page.with_extension("svg"));
     let failed = |path: &Path| PerfError::io(path.display().to_string());
     let text = fs::read_to_string(page).map_err(failed(page))?;
-    let parts =
-        text.split_once(BEGIN).and_then(|(head, rest)| Some((head, rest.split_once(END)?.1)));
-    let (head, tail) = parts.ok_or_else(|| {
-        PerfError::Unfit(format!("{} lacks the lines {BEGIN:?} and {END:?}", page.display()))
-    })?;
-    let name = picture.file_name().unwrap_or_default().display();
-    let figures = figures(&records, &name.to_string())?;
-    let panels = TABLES[0].lines.iter().map(|line| (line.row(), line.figure(), line.title));
-    fs::write(&picture, plot::picture(TABLES[0].title, panels, &records))
-        .map_err(failed(&picture))?;
-    fs::write(page, [head, BEGIN, &figures, END, tail].concat()).map_err(failed(page))
-}
-
-fn figures(records: &[Record], picture: &str) -> Result<String, PerfError> {
-    let origin = |it: &Record| (it.commit.clone(), it.machine.line(), it.scale.to_string());
-    let first = records.first().map(origin);
-    let only = first.filter(|first| records.iter().all(|it| origin(it) == *first));
-    let (commit, machine, scale) = only.ok_or_else(|| {
-        PerfError::Unfit("a report needs the results of one commit, machine and scale".to_owned())
-    })?;
-    let first_line = &TABLES[0].lines[0];
-    let rounds = first_line.spread(records, Subject::Chronik).map_or(0, |it| it.count);
-    let mut out = format!(
-        "\nCommit {commit} on {machine}. Each figure is the median and the range of {rounds} turns at scale {scale}.\n\
-         A figure with * was not sustained in at least one turn.\n\n![{}]({picture})\n",
-        TABLES[0].title
-    );
-    for table in &TABLES {
-        table.write(&mut out, records);
+    let unmarked =
+        || PerfError::Unfit(format!("{} lacks the lines {BEGIN:?} and {END:?}", page.display()));
+    let mut tables = TABLES.iter().map(|lines| table(lines, &records)).chain([origin(&records)?]);
+    let (head, marked) = text.split_once(BEGIN).ok_or_else(unmarked)?;
+    let mut places = marked.split(BEGIN).peekable();
+    let mut out = head.to_owned();
+    while let Some(place) = places.next() {
+        let count = if places.peek().is_some() { 1 } else { usize::MAX };
+        let results = String::from_iter(tables.by_ref().take(count));
+        out.extend([BEGIN, &results, "\n", END, place.split_once(END).ok_or_else(unmarked)?.1]);
     }
-    details(&mut out, records);
-    Ok(out + "\n")
+    fs::write(&picture, curve::picture(&records)).map_err(failed(&picture))?;
+    fs::write(page, out).map_err(failed(page))
 }
 
-impl Table {
-    fn write(&self, out: &mut String, records: &[Record]) {
-        let has_limit = self.lines.iter().any(|line| line.limit != Limit::Unknown);
-        let subjects = Vec::from_iter(self.subjects.iter().filter(|it| has_run(records, **it)));
-        let titles = subjects.iter().map(|subject| subject.title());
-        let titles = titles.chain(has_limit.then_some("limit"));
-        head(out, self.title, &Vec::from_iter(["load"].into_iter().chain(titles)));
-        for line in self.lines {
-            let _ = write!(out, "| `{}` | {} |", line.row, line.title);
-            for &subject in &subjects {
-                let _ = write!(out, " {} |", line.cell(records, *subject));
-            }
-            if has_limit {
-                let _ = write!(out, " {} |", line.limit(records));
-            }
-            out.push('\n');
-        }
-    }
+fn origin(records: &[Record]) -> Result<String, PerfError> {
+    let origin =
+        |record: &Record| format!("\nCommit {} on {}.\n", record.commit, record.machine.line());
+    let is_alike = |pair: &[Record]| {
+        origin(&pair[0]) == origin(&pair[1])
+            && (pair[0].row != pair[1].row || pair[0].scale == pair[1].scale)
+    };
+    records.first().filter(|_| records.windows(2).all(is_alike)).map(origin).ok_or_else(|| {
+        PerfError::Unfit(
+            "a report needs the results of one commit and machine, and one scale for each row"
+                .to_owned(),
+        )
+    })
 }
 
-fn has_run(records: &[Record], subject: Subject) -> bool {
-    records.iter().any(|it| it.subject == subject.name())
-}
-
-fn head(out: &mut String, title: &str, columns: &[&str]) {
-    let rules = "---|".repeat(columns.len());
-    let _ = write!(out, "\n### {title}\n\n| row | {} |\n|---|{rules}\n", columns.join(" | "));
-}
-
-fn details(out: &mut String, records: &[Record]) {
-    let lines = TABLES[0].lines;
-    let figures =
-        Vec::from_iter(lines[0].row().figures.iter().filter(|it| DETAILS.contains(&it.name)));
-    let mut title = "Latency and cost on one core".to_owned();
-    if has_run(records, Subject::ChronikOther) {
-        let _ = write!(title, " (in brackets: {})", Subject::ChronikOther.title());
-    }
-    head(out, &title, &Vec::from_iter(figures.iter().map(|it| it.title)));
+fn table(lines: &[Line], records: &[Record]) -> String {
+    let columns = &COLUMNS[..2 * lines[0].subjects.len() - 1];
+    let rules = "---|".repeat(columns.len() + 3);
+    let mut out = format!("\n| | {} | row | rounds |\n|{rules}\n", columns.join(" | "));
     for line in lines {
-        let _ = write!(out, "| `{}` |", line.row);
-        for figure in &figures {
-            let median = |subject: Subject| {
-                let spread = record::spread(records, line.row, subject.name(), figure.name);
-                spread.map(|it| format!("{:.*}", figure.decimals, it.median))
-            };
-            let other =
-                median(Subject::ChronikOther).map_or(String::new(), |it| format!(" ({it})"));
-            let _ = write!(out, " {}{other} |", median(Subject::Chronik).unwrap_or_default());
-        }
-        out.push('\n');
+        let mut cells = line.cells(records);
+        cells.resize(columns.len(), String::new());
+        let rounds = line.spread(records, line.subjects[0]).map_or(0, |spread| spread.count);
+        let _ =
+            writeln!(out, "| {} | {} | `{}` | {rounds} |", line.title, cells.join(" | "), line.row);
     }
+    out
 }
 
 impl Line {
@@ -202,21 +163,27 @@ impl Line {
         record::spread(records, self.row, subject.name(), self.figure)
     }
 
+    fn cells(&self, records: &[Record]) -> Vec<String> {
+        let ours = self.subjects[0];
+        let mut cells = vec![self.cell(records, ours)];
+        for &theirs in &self.subjects[1..] {
+            let ratio = paired::ratio(records, (self.row, self.figure), [ours, theirs]);
+            cells.extend([self.cell(records, theirs), ratio.unwrap_or_default()]);
+        }
+        cells
+    }
+
     fn cell(&self, records: &[Record], subject: Subject) -> String {
         let sustained = record::spread(records, self.row, subject.name(), "is_sustained");
         let mark = if sustained.is_some_and(|it| it.min == 0.0) { " *" } else { "" };
-        shown(self.spread(records, subject), self.figure().decimals) + mark
-    }
-
-    fn limit(&self, records: &[Record]) -> String {
-        let (label, spread) = match self.limit {
-            Limit::Unknown => ("", None),
-            Limit::Own(figure, label) => {
-                (label, record::spread(records, self.row, Subject::Chronik.name(), figure))
+        let decimals = self.figure().decimals;
+        match self.spread(records, subject) {
+            // The interval of the ratio takes the place of the range.
+            Some(spread) if self.subjects.len() > 1 => {
+                format!("{:.decimals$}{mark}", spread.median)
             }
-            Limit::DurableNull => ("durable null", self.spread(records, Subject::NullDurable)),
-        };
-        spread.map_or(String::new(), |it| format!("{label}: {:.0}", it.median))
+            spread => shown(spread, decimals),
+        }
     }
 }
 
@@ -225,9 +192,9 @@ mod tests {
     use super::*;
     use crate::runs::machine::Machine;
 
-    fn append(folder: &Path, subject: &str, commit: &str, figures: &[(&str, f64)]) {
+    fn append(folder: &Path, (row, subject): (&str, &str), commit: &str, figures: &[(&str, f64)]) {
         let record = Record {
-            row: "core-16-producers".to_owned(),
+            row: row.to_owned(),
             subject: subject.to_owned(),
             started_ms: 1,
             commit: commit.to_owned(),
@@ -246,27 +213,31 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (folder, page) = (folder.path(), folder.path().join("page.md"));
         fs::write(&page, manual).unwrap();
-        append(folder, "chronik", "abc", &[("mb_s", 200.0), ("fio_mb_s", 500.0), ("p50_ms", 5.0)]);
-        append(folder, "kafka", "abc", &[("mb_s", 150.0), ("is_sustained", 0.0)]);
+        for (ours, theirs) in [(200.0, 100.0), (202.0, 100.0)] {
+            append(folder, ("core-16-producers", "chronik"), "abc", &[("mb_s", ours)]);
+            append(
+                folder,
+                ("core-16-producers", "kafka"),
+                "abc",
+                &[("mb_s", theirs), ("is_sustained", 0.0)],
+            );
+        }
+        append(folder, ("load-curve", "kafka"), "abc", &[("25_p50_ms", 1.0), ("50_p50_ms", 10.0)]);
         write(folder, &page).unwrap();
         let text = fs::read_to_string(&page).unwrap();
-        assert!(text.contains("partitions, MB/s | 200 | 150 * | fio: 500 |\n"), "{text}");
-        assert!(text.contains("| `core-16-producers` | 5.0 |"), "{text}");
+        assert!(
+            text.contains("| 201 | 100 * | 2.01 (1.89 to 2.14) | `core-16-producers` | 2 |\n"),
+            "{text}"
+        );
+        assert_eq!(text.matches(BEGIN).count(), TABLES.len() + 1);
         assert!(text.starts_with(manual.split_once(BEGIN).unwrap().0));
-        assert!(text.ends_with(manual.split_once(END).unwrap().1));
-        assert!(fs::read_to_string(folder.join("page.svg")).unwrap().contains(">200</text>"));
+        assert!(text.ends_with(manual.rsplit_once(END).unwrap().1));
+        assert!(fs::read_to_string(folder.join("page.svg"))
+            .unwrap()
+            .contains("85.0,290.0 170.0,180.0"));
 
-        append(folder, "chronik", "def", &[("mb_s", 900.0)]);
+        append(folder, ("defaults", "chronik"), "def", &[("mb_s", 900.0)]);
         assert!(write(folder, &page).unwrap_err().to_string().contains("one commit"));
         assert_eq!(fs::read_to_string(&page).unwrap(), text);
-    }
-
-    #[test]
-    fn every_limit_is_a_figure_of_its_row() {
-        for line in TABLES.iter().flat_map(|table| table.lines) {
-            if let Limit::Own(figure, _) = line.limit {
-                assert!(line.row().figures.iter().any(|it| it.name == figure), "{figure}");
-            }
-        }
     }
 }

@@ -43,6 +43,11 @@ pub struct Stage {
     /// The duration of the turns that the running brokers of each subject have had.
     worked: BTreeMap<Subject, Duration>,
     producers: Vec<JavaProducer>,
+    /// Whether the current turn does not count.
+    #[doc(hidden)]
+    pub is_warming_up: bool,
+    /// The rate of which the loads of the row `load-curve` are parts.
+    pub(super) peak_mb_s: Option<f64>,
 }
 
 impl Stage {

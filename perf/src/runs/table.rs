@@ -4,10 +4,10 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::plot;
 use super::record::{self, Record, Spread};
 use super::rows::{self, Figure, Row, ROWS};
 use super::subject::Subject;
+use super::{paired, plot};
 use crate::error::PerfError;
 
 /// Writes `README.md` and a plot per row beside the raw results.
@@ -124,6 +124,11 @@ fn ratio(out: &mut String, row: &Row, other: Subject, records: &[Record]) {
             Some(ratio) => _ = write!(out, " {ratio:.2} |"),
             None => out.push_str(" |"),
         }
+    }
+    out.push_str(" |\n| the same by rounds, with its 95% interval |");
+    for figure in row.figures {
+        let ratio = paired::ratio(records, (row.name, figure.name), [Subject::Chronik, other]);
+        let _ = write!(out, " {} |", ratio.unwrap_or_default());
     }
     out.push_str(" |\n");
 }

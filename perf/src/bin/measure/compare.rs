@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use std::{env, fs};
 
 use chronik_perf::runs::lab::Tools;
+use chronik_perf::runs::paired::Estimate;
 use chronik_perf::runs::record::{self, Figures, Record};
 use chronik_perf::runs::rows::{self, Figure, Row};
 use chronik_perf::runs::stage::Setup;
@@ -17,15 +18,18 @@ use chronik_perf::PerfError;
 use clap::ArgMatches;
 use rustix::fs::{access, Access};
 
-use crate::paired::Estimate;
 use crate::session::Session;
 
 /// Both binaries run as this subject, so the rows treat them alike and skip fio's measurements.
 const RUNS_AS: Subject = Subject::ChronikOther;
 /// The rows whose load comes from Kafka's tools.
-const KAFKA_ROWS: [&str; 13] = [
+const KAFKA_ROWS: [&str; 17] = [
     "small-records",
     "defaults",
+    "hundred-partitions",
+    "first-run",
+    "load-curve",
+    "replicated-defaults",
     "eight-shards",
     "busy-neighbour",
     "large-batches",

@@ -2,7 +2,6 @@
 //! two binaries, and prints the figures of one broker alone. `perf/run` builds and calls it.
 
 mod compare;
-mod paired;
 mod session;
 
 use std::path::PathBuf;
@@ -220,16 +219,22 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
             true => usual.contains(subject) && tools.server_of(*subject).is_ok(),
             false => subjects.contains(subject) && row.suits(*subject),
         };
-        let asked: Vec<_> = Subject::ALL.into_iter().filter(wanted).collect();
+        let mut asked: Vec<_> = Subject::ALL.into_iter().filter(wanted).collect();
         if asked.is_empty() {
             println!("{}: not a question to any of these", row.name);
         }
+        let mut count = rounds(matches);
+        if matches.get_many::<String>("row").into_iter().flatten().eq(["report"]) {
+            (count, session.scale) = report::effort(row, count, scale(matches));
+        }
         session.warm_up(row, &asked)?;
-        for round in 1..=rounds(matches) {
+        for round in 1..=count {
             for subject in &asked {
                 let record = session.ask(row, *subject, &format!("round {round} {subject}"))?;
                 record::append(out, &Record { row: name.to_owned(), ..record })?;
             }
+            // No subject always follows the same one.
+            asked.reverse();
         }
     }
     write_pages(matches)

@@ -22,7 +22,7 @@ const FALLING: f64 = 0.95;
 pub struct Session<'a> {
     pub tools: &'a Tools,
     pub stage: Stage,
-    scale: f64,
+    pub scale: f64,
     machine: Machine,
     commit: String,
     congestion: KernelSetting,
@@ -50,7 +50,8 @@ impl<'a> Session<'a> {
         if row.setup == Setup::Fresh {
             return Ok(());
         }
-        // Kafka is last in a round. Here it is first, so that it warms up with its producer.
+        self.stage.is_warming_up = true;
+        // Kafka is first, so that it warms up with its producer.
         for &subject in subjects.iter().rev() {
             self.stage.prepare(subject, self.tools)?;
             let mut last_cost = f64::INFINITY;
@@ -64,6 +65,7 @@ impl<'a> Session<'a> {
                 last_cost = cost.map_or(last_cost, |it| it.min(last_cost));
             }
         }
+        self.stage.is_warming_up = false;
         Ok(())
     }
 

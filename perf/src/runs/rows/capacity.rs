@@ -105,7 +105,7 @@ pub const SMALL_REQUESTS: Row = row(
 pub const ONE_PRODUCER: Row = row(
     ("core-one-producer", "one core, one producer"),
     "batches of 16 KB, 5 in flight",
-    ">= 1.5 x release 0.2.0",
+    ">= Kafka",
     |turn| {
         measure(
             turn,
@@ -179,20 +179,26 @@ fn measure(
     }
     topics::create(&broker.address(), &[TOPIC.to_owned()], shape.partitions, 1, &[])?;
     turn.note("light load", &[format!("{shape:?}")]);
-    let client = || {
-        let mut cpus = CpuSet::new();
-        cpus.set(client_cpu);
-        sched_setaffinity(None, &cpus)
-            .map_err(|it| PerfError::io("pinning the client")(it.into()))?;
-        drive((&broker, subject), shape, scale)
-    };
-    figures.extend(
-        thread::scope(|scope| scope.spawn(client).join()).expect("the client does not panic")?,
-    );
+    figures.extend(on_cpu(client_cpu, || drive((&broker, subject), shape, scale))?);
     Ok(figures)
 }
 
-fn two_cpus() -> Result<[usize; 2], PerfError> {
+/// Runs a client, and the processes that it starts, on one CPU.
+pub(super) fn on_cpu<T: Send>(
+    cpu: usize,
+    client: impl FnOnce() -> Result<T, PerfError> + Send,
+) -> Result<T, PerfError> {
+    let pinned = || {
+        let mut cpus = CpuSet::new();
+        cpus.set(cpu);
+        sched_setaffinity(None, &cpus)
+            .map_err(|it| PerfError::io("pinning the client")(it.into()))?;
+        client()
+    };
+    thread::scope(|scope| scope.spawn(pinned).join()).expect("the client does not panic")
+}
+
+pub(super) fn two_cpus() -> Result<[usize; 2], PerfError> {
     let allowed =
         sched_getaffinity(None).map_err(|it| PerfError::io("the allowed CPUs")(it.into()))?;
     let mut cpus = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu));

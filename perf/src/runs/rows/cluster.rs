@@ -58,13 +58,12 @@ const LARGE: Load = Load { records: 1_000_000, replicas: REPLICAS, ..peak::BIG }
 /// Each load with three replicas and with one, on the same cluster.
 pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = turn.cluster()?;
-    let default = Load { records: 500_000, ..peak::DEFAULTS };
     let mut figures = Figures::new();
     for (name, topic, replicas, load) in [
         ("big", "big", REPLICAS, LARGE),
         ("big_one", "big-one", 1, LARGE),
-        ("default", "default", REPLICAS, default),
-        ("default_one", "default-one", 1, default),
+        ("default", "default", REPLICAS, peak::SHORT),
+        ("default_one", "default-one", 1, peak::SHORT),
     ] {
         let load = Load { topic, replicas, ..load };
         let found = peak::measure_on(turn, &load, &*cluster)?;
@@ -73,6 +72,15 @@ pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         cluster.rest(Duration::from_secs(1))?;
     }
     Ok(figures)
+}
+
+pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let cluster = turn.cluster()?;
+    peak::measure_on(
+        turn,
+        &Load { records: 1_000_000, replicas: REPLICAS, ..peak::DEFAULTS },
+        &*cluster,
+    )
 }
 
 pub fn large_batches(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {

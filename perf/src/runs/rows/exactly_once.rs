@@ -155,7 +155,7 @@ pub(super) fn one_p99_us(turn: &mut Turn<'_>, broker: &str) -> Result<f64, PerfE
     produced(&turn.loadgen(broker, &flags)?, "latency/p99_us")
 }
 
-fn start_compaction(broker: &str, topic: &'static str) -> Result<Instant, PerfError> {
+pub(super) fn start_compaction(broker: &str, topic: &'static str) -> Result<Instant, PerfError> {
     let request =
         requests::set_config((requests::TOPIC_RESOURCE, topic), "cleanup.policy", "compact");
     let begin = Instant::now();

@@ -7,8 +7,10 @@ mod cost;
 mod endurance;
 mod exactly_once;
 mod healing;
+mod housekeeping;
 pub mod idle;
 mod latency;
+pub(super) mod load_curve;
 mod peak;
 mod reading;
 mod recovery;
@@ -70,7 +72,7 @@ pub static ROWS: &[Row] = &[
         alias: Some("P1"),
         title: "small records",
         how: "kafka-producer-perf-test, 100 B, 6 partitions, acks=1, batch 8196",
-        target: ">= Kafka",
+        target: ">= 1.1 x Kafka",
         setup: Setup::Node,
         subjects: EVERY,
         figures: peak::FIGURES,
@@ -81,11 +83,33 @@ pub static ROWS: &[Row] = &[
         alias: Some("P2"),
         title: "defaults, acks=all",
         how: "kafka-producer-perf-test, 1 KB, default batch and linger, 6 partitions",
-        target: ">= 1.25 x Kafka",
+        target: ">= 1.2 x Kafka at 0.45 of its CPU time; >= 1.5 x with write.caching",
         setup: Setup::Node,
         subjects: EVERY,
         figures: peak::FIGURES,
         run: peak::defaults,
+    },
+    Row {
+        name: "hundred-partitions",
+        alias: None,
+        title: "defaults with 100 partitions",
+        how: "as defaults, with consecutive records in different partitions, as with keys",
+        target: ">= 1.2 x Kafka",
+        setup: Setup::Node,
+        subjects: EVERY,
+        figures: peak::FIGURES,
+        run: peak::hundred_partitions,
+    },
+    Row {
+        name: "first-run",
+        alias: None,
+        title: "the first run against a new node",
+        how: "as defaults, with a new broker and a new JVM for the tool, and without a warm-up",
+        target: ">= 1.1 x Kafka",
+        setup: Setup::Fresh,
+        subjects: BESIDE,
+        figures: peak::FIGURES,
+        run: peak::first_run,
     },
     Row {
         name: "eight-shards",
@@ -114,7 +138,7 @@ pub static ROWS: &[Row] = &[
         alias: Some("P3"),
         title: "large batches, acks=all",
         how: "kafka-producer-perf-test, 1 KB from a file, batch 1 MB, linger 10, 6 partitions",
-        target: ">= 1.4 x Kafka",
+        target: ">= 1.3 x Kafka",
         setup: Setup::Node,
         subjects: EVERY,
         figures: peak::FIGURES,
@@ -175,6 +199,8 @@ pub static ROWS: &[Row] = &[
         figures: latency::PART_FIGURES,
         run: latency::parts_of_peak,
     },
+    housekeeping::ROW,
+    load_curve::ROW,
     Row {
         name: "end-to-end",
         alias: Some("P7"),
@@ -352,6 +378,17 @@ pub static ROWS: &[Row] = &[
         subjects: BESIDE,
         figures: cluster::THROUGHPUT_FIGURES,
         run: cluster::throughput,
+    },
+    Row {
+        name: "replicated-defaults",
+        alias: None,
+        title: "default batches with three replicas",
+        how: "as defaults, on three nodes",
+        target: ">= 1.25 x release 0.4.0",
+        setup: Setup::Cluster,
+        subjects: BESIDE,
+        figures: peak::FIGURES,
+        run: cluster::defaults,
     },
     Row {
         name: "replicated-large-batches",
@@ -631,8 +668,7 @@ impl Row {
     pub fn suits(&self, subject: Subject) -> bool {
         self.subjects.contains(&subject)
             || Subject::VARIANTS.contains(&subject)
-            || super::report::rows()
-                .any(|(row, its)| row.name == self.name && its.contains(&subject))
+            || (subject == Subject::ChronikRelaxed && self.subjects.contains(&Subject::Null))
     }
 }
 

@@ -12,6 +12,7 @@ use crate::load::topics;
 use crate::runs::kafka;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
+use crate::runs::stage::Stage;
 use crate::runs::subject::{Brokers, Running};
 
 const PARTITIONS: usize = 6;
@@ -41,6 +42,7 @@ pub const DURABILITY_FIGURES: &[Figure] = &[
 #[derive(Clone, Copy)]
 pub struct Load {
     pub topic: &'static str,
+    pub partitions: usize,
     pub replicas: i16,
     pub records: u64,
     pub record_bytes: u64,
@@ -55,6 +57,7 @@ pub struct Load {
 
 pub const BIG: Load = Load {
     topic: "perf",
+    partitions: PARTITIONS,
     replicas: 1,
     records: 4_000_000,
     record_bytes: 1_024,
@@ -68,6 +71,8 @@ pub const BIG: Load = Load {
 pub const DEFAULTS: Load =
     Load { records: 1_500_000, from_file: false, properties: &["acks=all"], ..BIG };
 
+pub const SHORT: Load = Load { records: 500_000, ..DEFAULTS };
+
 pub fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let properties = &["acks=1", "batch.size=8196"];
     let load = Load { records: 6_000_000, record_bytes: 100, from_file: false, properties, ..BIG };
@@ -76,6 +81,21 @@ pub fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &DEFAULTS)
+}
+
+pub fn hundred_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let properties = &["partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"];
+    measure(turn, &Load { partitions: 100, properties, ..DEFAULTS })
+}
+
+/// What a newcomer sees: neither the broker nor the tool's JVM has run before.
+pub fn first_run(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let broker = Running::start(turn.subject, turn.tools, &[])?;
+    topics::create(&broker.address(), &[DEFAULTS.topic.to_owned()], PARTITIONS, 1, &[])?;
+    let mut new = Turn { stage: &mut Stage::default(), commands: Vec::new(), ..*turn };
+    let figures = measure_once(&mut new, &DEFAULTS, &broker, turn.scaled(DEFAULTS.records));
+    turn.commands = new.commands;
+    figures
 }
 
 pub fn defaults_on_eight_shards(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
@@ -116,7 +136,7 @@ pub fn measure_on(
     broker: &dyn Brokers,
 ) -> Result<Figures, PerfError> {
     let (topic, replicas) = (load.topic.to_owned(), load.replicas);
-    topics::create(&broker.address(), &[topic], PARTITIONS, replicas, &[])?;
+    topics::create(&broker.address(), &[topic], load.partitions, replicas, &[])?;
     let records = turn.scaled(load.records) / load.processes;
     loop {
         run(turn, load, broker, (records / 5).max(1))?;
@@ -124,6 +144,15 @@ pub fn measure_on(
             break;
         }
     }
+    measure_once(turn, load, broker, records)
+}
+
+fn measure_once(
+    turn: &mut Turn<'_>,
+    load: &Load,
+    broker: &dyn Brokers,
+    records: u64,
+) -> Result<Figures, PerfError> {
     let before = broker.usage()?;
     let results = run(turn, load, broker, records)?;
     let after = broker.usage()?;

@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+use super::record::Record;
+use super::subject::Subject;
+
 /// The 97.5% quantiles of Student's t for 1 to 10 degrees of freedom.
 const T_QUANTILES: [f64; 10] =
     [12.7062, 4.3027, 3.1824, 2.7764, 2.5706, 2.4469, 2.3646, 2.3060, 2.2622, 2.2281];
@@ -82,6 +85,24 @@ impl Estimate {
             verdict,
         })
     }
+}
+
+/// The ratio of two subjects' results in the rounds of a row, with its interval, for a table.
+pub(super) fn ratio(
+    records: &[Record],
+    (row, figure): (&str, &str),
+    [ours, theirs]: [Subject; 2],
+) -> Option<String> {
+    let values = |subject: Subject| {
+        let own = records
+            .iter()
+            .filter(move |record| record.row == row && record.subject == subject.name());
+        own.filter_map(|record| record.figures.get(figure).copied())
+    };
+    let rounds = Vec::from_iter(values(theirs).zip(values(ours)).map(<[f64; 2]>::from));
+    let Estimate { change, interval, .. } = Estimate::of(&rounds).filter(|found| found.is_ratio)?;
+    let interval = interval.map(|[low, high]| format!(" ({low:.2} to {high:.2})"));
+    Some(format!("{change:.2}{}", interval.unwrap_or_default()))
 }
 
 /// Half the width of the confidence interval of the mean, unless the values have no variance.
