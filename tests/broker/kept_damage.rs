@@ -167,6 +167,18 @@ fn a_repair_finds_the_batches_of_deleted_links_through_other_segments() {
 }
 
 #[test]
+fn a_repair_restores_nothing_that_compaction_may_have_removed() {
+    let mut broker = stopped_node();
+    let (holes, _) = first_holes(&broker);
+    fs::remove_dir_all(holes.parent().unwrap()).unwrap();
+    repair(&broker);
+    broker.restart();
+    // Only the active segment is known not to be a compacted copy.
+    let closed = 8_000_000 / batch(&[&value(0, 0)]).len() as i64;
+    assert_eq!(served(&broker), 2 * BATCHES - closed);
+}
+
+#[test]
 fn the_metrics_show_kept_files_that_only_a_damaged_segment_holds() {
     let mut broker = stopped_node();
     let (_, links) = first_holes(&broker);

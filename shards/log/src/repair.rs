@@ -284,13 +284,14 @@ impl LogSurvey {
         self.damaged.iter().chain(active).any(|segment| !segment.is_whole())
     }
 
-    /// Puts back the batches that only kept WAL files have. Call it for all damaged partitions
-    /// before any is repaired, because a repair removes links that another partition may need.
+    /// Links the damaged segments to the kept WAL files with their batches. Call it for all damaged
+    /// partitions before any is repaired, because a repair removes links that another may need.
     #[doc(hidden)]
-    pub async fn restore_kept(&self) -> io::Result<()> {
+    pub async fn link_kept(&self) -> io::Result<()> {
         let segments = self.damaged.iter().chain(&self.active);
         for segment in segments.filter(|segment| !segment.salvaged.is_empty()) {
-            segment.restore(&self.context, &self.identity).await?;
+            kept::link(&self.context, (&self.identity, segment.offsets.start), &segment.salvaged)
+                .await?;
         }
         Ok(())
     }
@@ -307,7 +308,7 @@ impl LogSurvey {
     ) -> io::Result<Option<Bytes>> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let workshop = Workshop { context, identity, epochs, aside };
-        self.restore_kept().await?;
+        self.link_kept().await?;
         for segment in &self.damaged {
             segment.mend(&workshop).await?;
         }
@@ -433,7 +434,6 @@ impl LogSurvey {
             offsets,
             stretches: Vec::new(),
             salvaged: Vec::new(),
-            is_restored: false.into(),
             file_bytes: None,
             batches: None,
             map: None,
@@ -483,7 +483,6 @@ impl LogSurvey {
             offsets: active.base_offset..self.checkpoint.next_offset,
             stretches: Vec::new(),
             salvaged: Vec::new(),
-            is_restored: false.into(),
             file_bytes,
             batches: Some(active.batches),
             map: None,
@@ -534,12 +533,14 @@ impl LogSurvey {
             found.stretches.clear();
             return Ok(Some("another segment stands in its place".to_owned()));
         }
-        let lost = found.lost();
-        let records: i64 = lost.iter().map(|lost| lost.end.0 - lost.start.0).sum();
+        let count = |found: &FoundSegment| -> i64 {
+            found.lost().iter().map(|lost| lost.end.0 - lost.start.0).sum()
+        };
+        let records = count(found);
         self.salvage(found).await?;
-        let outlook = match found.salvaged.len() {
+        let outlook = match records - count(found) {
             0 => String::new(),
-            batches => format!(", but {batches} of their batches are intact in kept WAL files"),
+            intact => format!(", but {intact} of them are intact in kept WAL files"),
         };
         Ok((records > 0).then(|| format!("{records} records cannot be read{outlook}")))
     }
@@ -548,10 +549,14 @@ impl LogSurvey {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let (offsets, end) = (found.offsets.clone(), Position(u64::MAX));
         let expected = Expected { context, identity, offsets, end, epochs };
-        // The map of a copy has no last index, which helps if the state of compaction is lost.
+        // The state of compaction may be lost too, so the segment needs evidence of its own. A copy
+        // has no last index and no holes, and is never the active segment.
+        let base = found.offsets.start;
         let facts = found.map.as_ref().and_then(|map| map.closed);
-        let is_original = found.offsets.start >= self.compacted_end
-            && facts.is_none_or(|facts| facts.last_index > Index(0));
+        let has_evidence = facts.is_some_and(|facts| facts.last_index > Index(0))
+            || self.checkpoint.active.as_ref().is_some_and(|active| active.base_offset == base)
+            || context.files.holes(identity, base).await?.is_some();
+        let is_original = has_evidence && base >= self.compacted_end;
         found.salvaged = kept::salvage(&expected, &mut found.stretches, is_original).await?;
         Ok(())
     }

@@ -271,7 +271,7 @@ impl Site {
             by_shard.entry(crate::META_SHARD).or_default();
         }
         for segments in by_shard.values().flatten().filter_map(|plan| plan.segments.as_ref()) {
-            segments.restore_kept().await?;
+            segments.link_kept().await?;
         }
         let aside = Aside::new(&self.folders, self.shard.wall_ms()).await?;
         for (number, plans) in by_shard {

@@ -15,9 +15,13 @@ use super::kept_index::KeptIndex;
 use super::scan::{Expected, Stretch};
 use crate::context::LogContext;
 use crate::segment::batch::BatchHead;
+use crate::store::files::existing;
 use crate::store::holes::{Holes, TABLE};
 use crate::store::spans::{Extent, Span};
-use crate::types::Offset;
+use crate::types::{Offset, PartitionIdentity};
+
+/// The prefix of the links that a repair makes to the kept files of other segments.
+const FOUND: &str = "found_";
 
 /// A batch that only a kept file has.
 #[derive(Clone)]
@@ -77,15 +81,45 @@ pub(super) async fn salvage(
     Ok(salvaged)
 }
 
+/// Gives a segment durable links of its own to the files with these batches. They are no spans, so
+/// only a repair reads them.
+pub(super) async fn link(
+    context: &LogContext,
+    (identity, base): (&PartitionIdentity, Offset),
+    salvaged: &[Salvaged],
+) -> io::Result<()> {
+    context.files.make_dir(identity).await?;
+    let own = &context.files.make_holes(identity, base).await?.dir;
+    for batches in salvaged.chunk_by(|left, right| left.link.1 == right.link.1) {
+        let (dir, name) = &batches[0].link;
+        if dir.path() != own.path() && !own.exists(&own_name(name)).await? {
+            match dir.link_into(name, own, &own_name(name)).await {
+                Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+                linked => linked?,
+            }
+        }
+    }
+    own.sync().await
+}
+
+fn own_name(link: &str) -> String {
+    format!("{FOUND}{link}")
+}
+
 /// Durably writes the batches to their positions, where no intact batch is.
 pub(super) async fn restore(
     context: &LogContext,
+    (identity, base): (&PartitionIdentity, Offset),
     segment: &File,
     salvaged: &[Salvaged],
 ) -> io::Result<()> {
+    let holes = context.files.holes(identity, base).await?.ok_or(io::ErrorKind::NotFound)?;
     for batch in salvaged {
         let (dir, name) = &batch.link;
-        let kept = dir.open_file(name, FileOptions::READ).await?;
+        let kept = match existing(dir.open_file(name, FileOptions::READ).await)? {
+            Some(kept) => kept,
+            None => holes.dir.open_file(&own_name(name), FileOptions::READ).await?,
+        };
         let bytes = read(context, &kept, batch.extent).await?;
         // The kept file goes afterwards, so a bad read must not become permanent.
         if BatchHead::parse(&bytes) != Ok(batch.head) || batch.head.verify_crc(&bytes).is_err() {
@@ -95,7 +129,12 @@ pub(super) async fn restore(
         buf.extend_from_slice(&bytes);
         segment.write_at(buf, batch.position).await?;
     }
-    segment.sync().await
+    segment.sync().await?;
+    // The directory may move to `damaged`, where these links would hold files that no metric counts.
+    for entry in holes.dir.list().await?.iter().filter(|entry| entry.name.starts_with(FOUND)) {
+        holes.dir.unlink(&entry.name).await?;
+    }
+    Ok(())
 }
 
 fn gaps(expected: &Expected<'_>, stretches: &[Stretch]) -> Vec<Gap> {
@@ -139,7 +178,9 @@ async fn search(
             }
             let bytes = read(context, &kept, batch.extent).await?;
             let Ok(head) = BatchHead::parse(&bytes) else { continue };
-            let is_committed = epochs.epoch_at(head.base_offset) == Some(head.epoch);
+            // The epochs below the log start are unknown, and it may lie within the batch.
+            let is_committed =
+                epochs.epoch_at(Offset(head.next_offset().0 - 1)) == Some(head.epoch);
             if is_committed && head.verify_crc(&bytes).is_ok() {
                 let salvaged = Salvaged {
                     position: 0,

@@ -5,7 +5,6 @@
 //! could be read, and the repair can begin anew. The `.map` follows the segment: one that still speaks
 //! of the old file is found by the next repair.
 
-use std::cell::Cell;
 use std::io;
 use std::ops::Range;
 
@@ -35,8 +34,6 @@ pub(super) struct FoundSegment {
     pub stretches: Vec<Stretch>,
     /// The batches of `stretches` that only kept WAL files have.
     pub salvaged: Vec<Salvaged>,
-    /// Whether the file has them now.
-    pub is_restored: Cell<bool>,
     /// Bytes of the file; none if it is missing.
     pub file_bytes: Option<u64>,
     /// How many batches it had, if that is known.
@@ -86,39 +83,24 @@ impl FoundSegment {
         matches!(&self.stretches[..], [all] if all.offsets == self.offsets && all.bytes.start == 0)
     }
 
-    /// Durably copies what kept WAL files have of the segment into its file. It removes nothing.
-    pub async fn restore(
-        &self,
-        context: &LogContext,
-        identity: &PartitionIdentity,
-    ) -> io::Result<()> {
-        if self.is_restored.get() {
-            return Ok(());
-        }
-        if self.file_bytes.is_some() {
-            context.salvage_holes(identity, self.offsets.start).await?;
-        }
-        if !self.salvaged.is_empty() {
-            let dir = context.files.make_dir(identity).await?;
-            let name = file_name(self.offsets.start, FileKind::Segment);
-            let file = match self.file_bytes {
-                Some(_) => dir.open_file(&name, WRITABLE).await?,
-                None => dir.create_file(&name, WRITABLE).await?,
-            };
-            kept::restore(context, &file, &self.salvaged).await?;
-            dir.sync().await?;
-        }
-        self.is_restored.set(true);
-        Ok(())
-    }
-
     /// Writes the segment anew, or only closes it, and then its `.map`.
     pub async fn mend(&self, workshop: &Workshop<'_>) -> io::Result<()> {
         let Workshop { context, identity, aside, .. } = workshop;
         let (dir, base) = (context.files.make_dir(identity).await?, self.offsets.start);
         let kinds = [FileKind::Segment, FileKind::Map];
         let mut contents = Contents::default();
-        self.restore(context, identity).await?;
+        if self.file_bytes.is_some() {
+            context.salvage_holes(identity, base).await?;
+        }
+        if !self.salvaged.is_empty() {
+            let name = file_name(base, FileKind::Segment);
+            let file = match self.file_bytes {
+                Some(_) => dir.open_file(&name, WRITABLE).await?,
+                None => dir.create_file(&name, WRITABLE).await?,
+            };
+            kept::restore(context, (identity, base), &file, &self.salvaged).await?;
+            dir.sync().await?;
+        }
         if let Some(aside) = aside.filter(|_| !self.is_whole()) {
             existing(dir.rename_into(&holes_name(base), aside, &holes_name(base)).await)?;
             aside.sync().await?;
@@ -128,9 +110,8 @@ impl FoundSegment {
             let stretch = &self.stretches[0];
             contents.add(stretch, 0);
             let file = dir.open_file(&file_name(base, FileKind::Segment), WRITABLE).await?;
-            if self.file_bytes != Some(contents.length) {
-                file.set_len(contents.length).await?;
-            }
+            // Copying the holes may have padded the last block.
+            file.set_len(contents.length).await?;
             file.sync().await?;
         } else {
             let unfinished = format!("{}.tmp", file_name(base, FileKind::Segment));
