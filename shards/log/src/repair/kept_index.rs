@@ -52,10 +52,11 @@ impl KeptIndex {
 
     async fn add(&mut self, context: &LogContext, dir: &Dir, name: String) -> io::Result<()> {
         let kept = dir.open_file(&name, FileOptions::READ).await?;
-        if !self.headers.insert(kept.read_at(0, BLOCK_BYTES).await?.to_vec()) {
+        let reader = context.files.reader_of(kept.clone());
+        if !self.headers.insert(reader.read(0, BLOCK_BYTES).await?.to_vec()) {
             return Ok(());
         }
-        let (batches, _) = context.files.reader_of(kept.clone()).kept_batches(None, &kept).await?;
+        let (batches, _) = reader.kept_batches(None, &kept).await?;
         for batch in batches {
             let Range { start, end } = batch.offsets;
             let known = self.offsets.entry((batch.owner, self.links.len())).or_insert(start..end);

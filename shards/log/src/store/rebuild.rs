@@ -9,18 +9,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use net::batch::HEADER_BYTES;
 use rt::{File, Semaphore};
 use wal::{KeptEntries, KeptEntry, Owner, ReplicaId};
 
 use super::holes::Holes;
 use super::reader::SegmentReader;
 use super::spans::{Extent, Span};
-use crate::segment::batch::BatchHead;
 use crate::types::Offset;
 
 /// The bytes of an entry before its batch (`raft/FORMAT.md`).
 const DESCRIPTOR_BYTES: u32 = 32;
+const BATCH_HEADER_BYTES: u64 = 61;
 const READ_BYTES: u64 = 1 << 20;
 
 /// What has been rebuilt of one segment's table.
@@ -100,18 +99,18 @@ impl SegmentReader {
         let reached = holes.rebuilt.reached.get().filter(|(at, _)| *at <= position);
         let (mut at, mut offset) = reached.unwrap_or((0, holes.base));
         let mut bytes = bytes::Bytes::new();
-        while at + HEADER_BYTES as u64 <= position {
-            if bytes.len() < HEADER_BYTES {
+        while at + BATCH_HEADER_BYTES <= position {
+            if (bytes.len() as u64) < BATCH_HEADER_BYTES {
                 bytes = Box::pin(self.read(at, READ_BYTES.min(position - at) as usize)).await?;
             }
-            let head = BatchHead::parse(&bytes).ok().filter(|head| head.base_offset == offset);
-            let Some(head @ BatchHead { length, .. }) = head else { return Ok(None) };
+            let header = parse_header(&bytes).filter(|(base_offset, ..)| *base_offset == offset);
+            let Some((_, next_offset, length)) = header else { return Ok(None) };
             if at + u64::from(length) > position {
                 break;
             }
             bytes = bytes.slice(bytes.len().min(length as usize)..);
             at += u64::from(length);
-            offset = head.next_offset();
+            offset = next_offset;
         }
         holes.rebuilt.reached.set(Some((at, offset)));
         Ok(Some((at, offset)))
@@ -121,11 +120,11 @@ impl SegmentReader {
 impl KeptBatch {
     fn of(entry: &KeptEntry) -> Option<KeptBatch> {
         let header = entry.prefix.get(DESCRIPTOR_BYTES as usize..)?;
-        let head @ BatchHead { length, .. } = BatchHead::parse(header).ok()?;
+        let (base_offset, next_offset, length) = parse_header(header)?;
         let position = u32::try_from(entry.position).ok()? + DESCRIPTOR_BYTES;
         let batch = KeptBatch {
             owner: entry.owner,
-            offsets: head.base_offset..head.next_offset(),
+            offsets: base_offset..next_offset,
             extent: Extent { position, length },
             crc: entry.crc,
         };
@@ -160,6 +159,19 @@ fn chain(
         offset = batch.offsets.end;
     }
     (extents.len() == usize::from(span.extents)).then_some(extents)
+}
+
+/// The base offset, the next offset and the whole length of a batch of magic 2.
+///
+/// The store lies below the protocol's code, so it cannot use that parser.
+fn parse_header(bytes: &[u8]) -> Option<(Offset, Offset, u32)> {
+    let header = bytes.get(..BATCH_HEADER_BYTES as usize).filter(|header| header[16] == 2)?;
+    let unsigned = |at: usize| u32::try_from(i32::from_be_bytes(*header[at..].first_chunk()?)).ok();
+    let base_offset = i64::from_be_bytes(*header.first_chunk()?);
+    let next_offset = base_offset.checked_add(i64::from(unsigned(23)?) + 1)?;
+    let length =
+        Some(unsigned(8)? + 12).filter(|length| u64::from(*length) >= BATCH_HEADER_BYTES)?;
+    Some((Offset(base_offset), Offset(next_offset), length))
 }
 
 #[cfg(test)]
