@@ -234,6 +234,28 @@ fn a_light_load_is_flushed_and_not_kept() {
 }
 
 #[test]
+fn long_frames_saturate_a_disk_although_none_waits_for_another() {
+    for (bytes, pause_ms, saturates) in
+        [(256 << 10, 4, true), (256 << 10, 20, false), (BATCH_BYTES, 4, false)]
+    {
+        chronik_rt::sim::run(1, move |shard| async move {
+            let dir = shard.create_dir("/data").await.unwrap();
+            let disk = Disk::of(
+                &shard,
+                &dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap(),
+            );
+            let mut commits = Commits::new(disk.clone());
+            let took = Duration::from_millis(3);
+            for _ in 0..300 {
+                shard.sleep(took + Duration::from_millis(pause_ms)).await;
+                commits.done(shard.now(), Commit { bytes, took, has_next: false, debt: 0.0 });
+            }
+            assert_eq!(disk.is_saturated(), saturates, "{bytes} bytes, {pause_ms} ms");
+        });
+    }
+}
+
+#[test]
 fn urgent_flushes_do_not_starve_maintenance_and_a_stuck_operation_stops_nobody() {
     chronik_rt::sim::run(1, |shard| async move {
         let dir = shard.create_dir("/data").await.unwrap();

@@ -14,10 +14,15 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 const SAMPLE: Duration = Duration::from_millis(250);
 /// The disk is saturated if frames follow each other without a break for this part of the time, ...
 const BACK_TO_BACK: f64 = 0.5;
+/// ... if long frames take this part of the time, ...
+const LONG_FRAMES: f64 = 0.25;
 /// ... or if commits alone take this part of its bandwidth.
 const BANDWIDTH: f64 = 0.35;
-/// It stays saturated down to this part of either limit, because keeping files relieves it.
+/// It stays saturated down to this part of any limit, because keeping files relieves it.
 const HYSTERESIS: f64 = 0.8;
+/// A producer with many partitions queues its batches itself, and sends them in long requests. It
+/// waits for the disk although no frame does.
+const LONG_FRAME_BYTES: u64 = 128 << 10;
 
 /// A frame that has just become durable.
 pub struct Commit {
@@ -47,6 +52,7 @@ struct Sample {
     began: Instant,
     committed_bytes: u64,
     back_to_back: Duration,
+    long_frames: Duration,
     /// Whether the sample before it exceeded a limit.
     follows_load: bool,
 }
@@ -77,6 +83,9 @@ impl Commits {
         self.pause_until = now + took.mul_f64(factor).min(PAUSE_MAX);
         let followed = std::mem::replace(&mut self.followed, has_next.then_some(now));
         self.sample.back_to_back += followed.map_or(Duration::ZERO, |since| now - since);
+        if bytes >= LONG_FRAME_BYTES {
+            self.sample.long_frames += took;
+        }
         if now >= self.sample.began + SAMPLE {
             self.end_sample(now);
         }
@@ -90,17 +99,14 @@ impl Commits {
         let by_bandwidth =
             meter.bytes_per_second().map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
         let by_time = self.sample.back_to_back.as_secs_f64() / seconds / BACK_TO_BACK;
+        let by_length = self.sample.long_frames.as_secs_f64() / seconds / LONG_FRAMES;
         let limit = if meter.is_saturated(now) { HYSTERESIS } else { 1.0 };
-        let is_loaded = by_bandwidth.max(by_time) >= limit;
+        let is_loaded = by_bandwidth.max(by_time).max(by_length) >= limit;
         // One stall of the disk fills a sample too.
         if is_loaded && self.sample.follows_load {
             meter.note_saturation(now + 4 * SAMPLE);
         }
-        self.sample = Sample {
-            began: now,
-            committed_bytes,
-            back_to_back: Duration::ZERO,
-            follows_load: is_loaded,
-        };
+        self.sample =
+            Sample { began: now, committed_bytes, follows_load: is_loaded, ..Sample::default() };
     }
 }

@@ -1,7 +1,7 @@
 //! The produce p99 at 30 MB/s beside each kind of background work, and the disk's own p99.
 //!
 //! One broker with one shard has a CPU and the disk to itself. The load has another CPU. A turn
-//! fails if the background work did not run beside the load.
+//! fails if the scrub or compaction did not run beside the load.
 
 use std::thread;
 use std::time::{Duration, Instant};
