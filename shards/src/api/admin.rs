@@ -111,6 +111,12 @@ pub trait Admin {
         self.is_alive(node)
     }
 
+    /// For how long this node has not heard from a broker.
+    #[doc(hidden)]
+    fn absence(&self, _node: NodeId) -> Duration {
+        Duration::MAX
+    }
+
     /// The address of `broker` for the client of the connection `context`; `None` if the broker has
     /// none for it.
     fn host(&self, broker: &Broker, context: &ConnectionContext) -> Option<Host>;

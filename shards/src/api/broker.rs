@@ -131,6 +131,10 @@ impl Admin for Broker {
         self.is_alive(node) || self.nodes().departures().is_shown(node, self.shard().now())
     }
 
+    fn absence(&self, node: NodeId) -> Duration {
+        self.nodes().silent_for(node, self.shard().now())
+    }
+
     fn host(&self, broker: &metadata::Broker, context: &ConnectionContext) -> Option<Host> {
         if broker.id != self.node_id() {
             let endpoint =

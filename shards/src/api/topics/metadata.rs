@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::metadata_response::{
@@ -22,12 +23,15 @@ use crate::api::admin::Admin;
 use crate::api::audit;
 use crate::api::names::{broker_id, broker_ids, check_topic_name, text, topic_name, METADATA_LOG};
 use crate::config::{spare_replicas, BrokerConfig};
+use crate::shard::nodes::departures::SILENT_LISTED_FOR;
 
 /// The operations that are allowed without an authorizer, as Kafka's bit sets of ACL operations.
 pub(in crate::api) const CLUSTER_OPERATIONS: i32 = 8096;
 pub(super) const TOPIC_OPERATIONS: i32 = 3576;
 /// "Not asked for".
 pub(in crate::api) const NO_OPERATIONS: i32 = i32::MIN;
+/// librdkafka caches a coordinator for `metadata.max.age.ms`, which is 15 minutes by default.
+const LISTED_TO_LIBRDKAFKA_FOR: Duration = Duration::from_secs(16 * 60);
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -52,7 +56,7 @@ pub async fn handle<A: Admin>(
     };
     let asked_operations = request.include_cluster_authorized_operations;
     MetadataResponse::default()
-        .with_brokers(brokers(admin, &image, context, version))
+        .with_brokers(brokers(admin, &image, context, version, &request))
         .with_cluster_id((version >= 2).then(|| text(&image.cluster_id())))
         .with_controller_id(if version >= 1 { controller(admin) } else { BrokerId(-1) })
         .with_topics(topics)
@@ -144,10 +148,12 @@ fn brokers<A: Admin>(
     image: &Image,
     context: &ConnectionContext,
     version: i16,
+    request: &MetadataRequest,
 ) -> Vec<MetadataResponseBroker> {
+    let absence_max = listed_absence(context, request);
     image
         .brokers()
-        .filter(|broker| admin.is_listed(broker.id))
+        .filter(|broker| admin.is_listed(broker.id) || admin.absence(broker.id) < absence_max)
         .filter_map(|broker| {
             let host = admin.host(broker, context)?;
             let rack = broker.rack.as_deref().filter(|_| version >= 1);
@@ -159,6 +165,25 @@ fn brokers<A: Admin>(
             Some(answer)
         })
         .collect()
+}
+
+/// For how long this client needs to see a broker that is absent, beyond [`Admin::is_listed`].
+///
+/// librdkafka drops a broker that Metadata omits, but keeps it as a group's cached coordinator. A
+/// transaction that commits offsets then waits for it indefinitely (librdkafka's issue 5511).
+fn listed_absence(context: &ConnectionContext, request: &MetadataRequest) -> Duration {
+    // Its bindings send their own names, and some add the library to their version.
+    let is_librdkafka = context.software.borrow().as_ref().is_some_and(|software| {
+        software.name.starts_with("confluent-kafka")
+            || software.name.contains("rdkafka")
+            || software.version.contains("rdkafka")
+    });
+    match request.topics.as_deref() {
+        _ if !is_librdkafka => Duration::ZERO,
+        Some([_, ..]) => LISTED_TO_LIBRDKAFKA_FOR,
+        // An admin client names no topic, and its listing of groups waits for every listed broker.
+        _ => SILENT_LISTED_FOR,
+    }
 }
 
 struct Builder<'a, A> {

@@ -1,7 +1,7 @@
 //! Which nodes are gone or about to stop, and for how long Metadata still lists them. One per shard.
 //!
-//! If a coordinator leaves the list of brokers while requests to it are under way, transactions of librdkafka hang for
-//! good. Java's share consumers, however, wait for their old leader for as long as it is listed.
+//! Java's share consumers wait for their old leader for as long as it is listed, so these times are
+//! short. librdkafka needs longer ones (`api/topics/metadata.rs`).
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use replication::PeerChange;
 use rt::Instant;
 
 /// For a node that does not respond, to which requests may wait: the default of Kafka's `broker.session.timeout.ms`.
-const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
+pub(crate) const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
 /// For a node that drains or whose process has ended. Requests to it fail at once.
 pub(crate) const STOPPED_LISTED_FOR: Duration = Duration::from_secs(1);
 /// A node that drains repeats its notice, so one that expires cannot outlast a restart.
@@ -24,6 +24,8 @@ pub struct Departures {
     listed_until: RefCell<BTreeMap<NodeId, Option<Instant>>>,
     /// When each node has last said that it drains.
     draining: RefCell<BTreeMap<NodeId, Instant>>,
+    /// When each node has last come up.
+    up_since: RefCell<BTreeMap<NodeId, Instant>>,
     /// When this shard has first seen each member, with its present data folder.
     known: RefCell<BTreeMap<NodeId, Instant>>,
     /// Members that have the id of an earlier one.
@@ -36,6 +38,7 @@ impl Departures {
             PeerChange::Up => {
                 self.listed_until.borrow_mut().insert(node, None);
                 self.draining.borrow_mut().remove(&node);
+                self.up_since.borrow_mut().insert(node, now);
             }
             PeerChange::Refused => self.unlist(node, now + STOPPED_LISTED_FOR),
             PeerChange::Closed | PeerChange::Silent => self.unlist(node, now + SILENT_LISTED_FOR),
@@ -57,6 +60,10 @@ impl Departures {
 
     pub fn is_draining(&self, node: NodeId, now: Instant) -> bool {
         self.draining.borrow().get(&node).is_some_and(|at| now < *at + DRAINING_EXPIRES_AFTER)
+    }
+
+    pub(crate) fn has_returned_after(&self, node: NodeId, time: Instant) -> bool {
+        self.up_since.borrow().get(&node).is_some_and(|since| *since > time)
     }
 
     pub fn note_new(&self, member: NodeId, now: Instant) {
