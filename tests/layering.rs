@@ -343,6 +343,18 @@ fn the_store_is_the_bottom_of_the_log_and_alone_reads_segments() {
     report(problems);
 }
 
+#[test]
+fn placement_does_no_io() {
+    let mut problems = Vec::new();
+    for (name, source) in sources(|name| name.starts_with("shards/src/cluster/placement/")) {
+        for word in ["async", "&Broker", "&Shard", "membership"] {
+            let lines = mentions(&shipped(&source), word);
+            problems.extend(lines.iter().map(|line| format!("{name}:{line}: {word}")));
+        }
+    }
+    report(problems);
+}
+
 /// The timers of the storage, by file and argument. None of them paces I/O, as only `rt::disk` may.
 const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     // Further attempts after a full disk or an error.

@@ -17,7 +17,7 @@ use wal::GroupId;
 
 use crate::api::topics::create_topics::new_topic_id;
 use crate::api::topics::packing::pack;
-use crate::api::topics::replica_assignment::Placer;
+use crate::api::topics::replica_assignment::placer;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{calls, Bucket};
 use crate::cluster::membership::decides;
@@ -195,11 +195,11 @@ impl Proposer<'_> {
     /// The next command that creates partitions which are missing.
     fn next_partitions(&self, source: &Source) -> Result<Option<Command>, Setback> {
         let (broker, image) = (self.broker, self.broker.controller().image());
-        let mut placer = Placer::new(&image, broker);
+        let mut placer = placer(&image, broker);
         let mut place = |old: &Topic, count: usize| {
             let replicas = old.replication_factor().min(image.staying().count() as i16);
-            let placed = placer.place(count.min(PARTITIONS_AT_ONCE), replicas);
-            placed.map_err(|refusal| Setback::Metadata(refusal.message.unwrap_or_default()))
+            let placed = placer.place(&[], count.min(PARTITIONS_AT_ONCE), replicas);
+            placed.map_err(|error| Setback::Metadata(error.to_string()))
         };
         let wanted = source.topics().filter_map(|old| match &self.restore.topic {
             None => Some((old.id, &*old.name, old)),

@@ -2,3 +2,4 @@
 
 pub mod healing;
 pub(crate) mod membership;
+pub(crate) mod placement;

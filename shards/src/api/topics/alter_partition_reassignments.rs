@@ -19,7 +19,7 @@ use metadata::{Command, Image, NodeId, Partition, Topic};
 use net::ErrorCode;
 use wal::GroupId;
 
-use super::replica_assignment::{check_manual, Placer};
+use super::replica_assignment::{check_manual, placer};
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
@@ -80,14 +80,15 @@ pub async fn handle_alter<A: Admin>(
 /// A reassignment names the replicas that clients see, so one to two nodes keeps the partition's spare.
 fn add_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
     let view = BrokerView::new(admin.settings(), image);
-    let mut placer = Placer::new(image, admin);
+    let mut placer = placer(image, admin);
+    let named = BTreeSet::from_iter(moves.iter().flatten().flat_map(|(_, nodes)| nodes.clone()));
+    let named = Vec::from_iter(named);
     for (group, nodes) in moves.iter_mut().flatten() {
         let found = image.partition_by_group(*group);
         let Some(found) = found.filter(|it| is_marked(&it.topic.configs)) else { continue };
         let present = found.partition.wanted_nodes();
-        let spare = present.get(SHOWN_REPLICAS..).unwrap_or_default();
-        if !spare.is_empty() || is_wanted(&found.topic.configs, &view) {
-            placer.add_spare(nodes, spare);
+        if present.len() > SHOWN_REPLICAS || is_wanted(&found.topic.configs, &view) {
+            placer.add_spare(nodes, &present, &named);
         }
     }
 }

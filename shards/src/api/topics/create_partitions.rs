@@ -16,10 +16,11 @@ use metadata::{Assignment, Command, Configs, Image, MorePartitions, NodeId};
 use net::ErrorCode;
 
 use super::create_topics::{Plan, Whole};
-use super::replica_assignment::{self, Placer};
+use super::replica_assignment;
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::items;
+use crate::cluster::placement::Placer;
 use crate::config::spare_replicas::{is_marked, is_wanted};
 use crate::config::BrokerView;
 
@@ -55,7 +56,7 @@ fn plan<A: Admin>(
         timeout_ms: request.timeout_ms,
         partitions: asked_partitions(image, &request.topics),
     };
-    let mut placer = Placer::new(image, admin);
+    let mut placer = replica_assignment::placer(image, admin);
     let view = BrokerView::new(admin.settings(), image);
     let gets_spares = |configs: &Configs| is_marked(configs) && is_wanted(configs, &view);
     whole.plan(
@@ -64,7 +65,7 @@ fn plan<A: Admin>(
         |topic| {
             let mut more = check(image, &mut placer, topic)?;
             if image.topic(&topic.name).is_some_and(|it| gets_spares(&it.configs)) {
-                more.added.iter_mut().for_each(|nodes| _ = placer.add_spare(nodes, &[]));
+                more.added.iter_mut().for_each(|nodes| _ = placer.add_spare(nodes, &[], &[]));
             }
             let Some(setting) = admin.setting_that_uses(&topic.name) else { return Ok(more) };
             Err(Refusal::new(
@@ -118,7 +119,7 @@ fn check(
     let more = count as usize - now;
     let added = match &asked.assignments {
         Some(_) => manual(image, asked, more)?,
-        None => placer.place(more, topic.replication_factor())?,
+        None => placer.place(&topic.partitions, more, topic.replication_factor())?,
     };
     Ok(MorePartitions { topic: topic.id, expected: now as u32, added })
 }

@@ -16,11 +16,12 @@ use metadata::{Assignment, Command, Configs, Image, MetaError, NewTopic, NodeId,
 use net::ErrorCode;
 use uuid::Uuid;
 
-use super::replica_assignment::{self, Placer};
+use super::replica_assignment;
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{check_topic_name, text, METADATA_LOG};
+use crate::cluster::placement::Placer;
 use crate::config::spare_replicas::{self, SHOWN_REPLICAS};
 use crate::config::{topic, BrokerConfig, BrokerView, ConfigError};
 
@@ -57,7 +58,7 @@ pub(super) fn plan<A: Admin>(
     let (view, partitions) =
         (BrokerView::new(admin.settings(), image), asked_partitions(&request.topics, &config));
     let whole = Whole { timeout_ms: request.timeout_ms, partitions };
-    let (mut names, mut placer) = (BTreeMap::new(), Placer::new(image, admin));
+    let (mut names, mut placer) = (BTreeMap::new(), replica_assignment::placer(image, admin));
     whole.plan(
         &request.topics,
         |topic| &topic.name,
@@ -162,7 +163,7 @@ fn add_spares(
     // If the third member has not registered yet, the controller adds the spares when it has.
     let has_third = placer.possible(3) == 3;
     for nodes in assignments {
-        if placer.add_spare(nodes, &[]) || has_third {
+        if placer.add_spare(nodes, &[], &[]) || has_third {
             spare_replicas::mark(configs);
         }
     }
@@ -225,7 +226,7 @@ fn place(
         let message = "Number of partitions was set to an invalid non-positive value.";
         return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     }
-    placer.place(partitions as usize, replicas)
+    Ok(placer.place(&[], partitions as usize, replicas)?)
 }
 
 /// The assignment that the client chose.
@@ -343,7 +344,7 @@ pub(crate) async fn ensure<A: Admin>(
     let config = BrokerConfig::resolve(admin.settings(), &image);
     let each = usize::try_from(config.num_partitions).unwrap_or_default();
     let excessive = names.len().saturating_mul(each) > PARTITIONS_MAX;
-    let (mut plan, mut placer) = (Plan::new(), Placer::new(&image, admin));
+    let (mut plan, mut placer) = (Plan::new(), replica_assignment::placer(&image, admin));
     for name in names {
         let topic = match excessive {
             true => Err(excessive_partitions()),

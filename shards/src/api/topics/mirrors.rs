@@ -5,7 +5,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopi
 use metadata::{Command, LinkStep, MorePartitions, NewTopic, Topic, TopicId};
 
 use super::create_topics;
-use super::replica_assignment::Placer;
+use super::replica_assignment::placer;
 use crate::api::admin::SUBMIT_TIMEOUT;
 use crate::api::errors::Refusal;
 use crate::api::groups::find_coordinator::ensure_topic;
@@ -37,7 +37,9 @@ pub async fn create(
 /// Adds partitions to a mirror.
 pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), String> {
     let (image, expected) = (broker.image(), topic.partitions.len() as u32);
-    let added = Placer::new(&image, broker).place(more, topic.replication_factor());
+    let added = placer(&image, broker)
+        .place(&topic.partitions, more, topic.replication_factor())
+        .map_err(Into::into);
     let mut plan = added.map(|added| MorePartitions { topic: topic.id, expected, added });
     let command = |topics| Command::CreatePartitions { topics };
     items::submit(broker, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;

@@ -13,7 +13,7 @@ use metadata::{
 };
 use wal::shard_of;
 
-use super::replica_assignment::RECENT_PARTITIONS;
+use crate::cluster::placement::RECENT_PARTITIONS;
 
 /// Returns a command that creates the same partitions on chosen shards. Other commands stay as they are.
 pub(crate) fn pack(command: Command, image: &Image, shards: u16, pack_max: usize) -> Command {

@@ -8,12 +8,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{
-    Assignment, Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL,
-};
+use metadata::{Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL};
 use wal::{GroupId, Term};
 
-use crate::cluster::membership::{budget::Budget, draining, spread::Spread};
+use crate::cluster::membership::draining;
+use crate::cluster::placement::{Budget, Spread};
 use crate::shard::disks::room::Margin;
 use crate::shard::replicas::survey::Survey;
 pub use crate::shard::replicas::survey::{Condition, Report};
@@ -151,7 +150,8 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
         let revival = |it: &Stalled| {
             let (group, began, keep) = (it.group, it.began, it.kept().map(|report| report.replica));
             let nodes = if keep.is_none() {
-                new_place(&image, group, &able, &mut spread)
+                let found = image.partition_by_group(group);
+                found.map(|found| spread.emptied(found.partition, &able)).unwrap_or_default()
             } else {
                 Vec::new()
             };
@@ -169,22 +169,4 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
         results.into_iter().collect::<Result<(), _>>()?;
     }
     Ok(())
-}
-
-/// Where a partition begins empty: on those of its nodes that run, and on others in place of the rest.
-fn new_place(
-    image: &Image,
-    group: GroupId,
-    able: &[NodeId],
-    spread: &mut Spread<'_>,
-) -> Assignment {
-    let wanted =
-        image.partition_by_group(group).map(|it| it.partition.wanted()).unwrap_or_default();
-    let mut nodes: Assignment =
-        wanted.iter().map(|it| it.node).filter(|it| able.contains(it)).collect();
-    while nodes.len() < wanted.len() {
-        let Some(node) = spread.choose_for_empty(&nodes, able) else { break };
-        nodes.push(node);
-    }
-    nodes
 }

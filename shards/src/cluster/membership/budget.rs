@@ -1,4 +1,4 @@
-//! The disk space that a plan may use on each node, and the sizes of the partitions that it places. Any shard.
+//! Measures the [`Budget`] of a plan. Any shard.
 //!
 //! The copies that are running count with the bytes that they still lack. Replicas that leave a node free nothing,
 //! because they are deleted last. Sizes and free space keep changing, so `overflow.rs` checks the copies as they run.
@@ -9,7 +9,8 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 
 use super::draining::partitions_on;
-use crate::shard::disks::room::{self, Margin, Room};
+use crate::cluster::placement::Budget;
+use crate::shard::disks::room::{self, Room};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
@@ -17,15 +18,6 @@ use crate::shard::Broker;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) type Moves = Vec<(GroupId, Assignment)>;
-
-/// The default has no limits.
-#[derive(Debug, Default)]
-pub(crate) struct Budget {
-    /// A node that is missing has no known limit.
-    pub(super) rooms: BTreeMap<NodeId, Room>,
-    /// A partition that is missing fits only such a node.
-    pub(super) sizes: BTreeMap<GroupId, u64>,
-}
 
 /// A new replica that is still being filled.
 pub(super) struct Incoming<'a> {
@@ -35,11 +27,6 @@ pub(super) struct Incoming<'a> {
 }
 
 impl Budget {
-    /// For replicas that start empty, which fit anywhere, but should avoid these nodes.
-    pub fn avoiding(nodes: impl Iterator<Item = NodeId>) -> Budget {
-        Budget { rooms: nodes.map(|node| (node, Room::NONE)).collect(), ..Budget::default() }
-    }
-
     /// For a plan that places replicas of `groups`.
     pub async fn measure(broker: &Broker, mut groups: Vec<GroupId>) -> Budget {
         let image = broker.image();
@@ -66,24 +53,6 @@ impl Budget {
             Some((*group, survey.bytes(*group).or(is_untold.then_some(0))?))
         };
         Budget { rooms, sizes: groups.iter().filter_map(size).collect() }
-    }
-
-    pub fn fits(&self, group: GroupId, node: NodeId) -> bool {
-        let Some(room) = self.rooms.get(&node) else { return true };
-        self.sizes.get(&group).is_some_and(|&bytes| {
-            bytes == 0 || bytes < room.least_spare_bytes && room.after(bytes).keeps(Margin::Planned)
-        })
-    }
-
-    /// Whether other nodes should be preferred to this one, for a replica of a partition or for an empty one.
-    pub fn is_tight(&self, group: Option<GroupId>, node: NodeId) -> bool {
-        let bytes = group.and_then(|group| self.sizes.get(&group)).copied().unwrap_or(0);
-        self.rooms.get(&node).is_some_and(|room| !room.after(bytes).keeps(Margin::Preferred))
-    }
-
-    pub fn take(&mut self, group: GroupId, node: NodeId) {
-        let bytes = self.sizes.get(&group).copied().unwrap_or(0);
-        self.rooms.entry(node).and_modify(|room| *room = room.after(bytes));
     }
 }
 

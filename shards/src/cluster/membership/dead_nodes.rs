@@ -11,9 +11,9 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use net::text::counted;
 
-use super::budget::{self, Budget};
+use super::budget;
 use super::draining::{able, partitions_on};
-use super::spread::{Racks, Spread};
+use crate::cluster::placement::{Budget, Racks, Spread};
 use crate::config::dead_nodes::delay;
 use crate::shard::controller::submission;
 use crate::shard::health::{Kind, Problem};
@@ -176,7 +176,8 @@ impl<'a> View<'a> {
         let staying = partitions_on(self.image, node).filter(|it| it.moving.is_none());
         let (movable, needing): (Vec<_>, Vec<_>) =
             staying.partition(|it| self.needs_move(it, node));
-        let without_target = movable.iter().filter(|it| self.targets(it, node).next().is_none());
+        let without_target =
+            movable.iter().filter(|it| self.racks.substitutes(it, node, &self.able).is_empty());
         match (needing.len(), without_target.count()) {
             (0, 0) => None,
             (0, count) => Some(Obstacle::NoTarget(count)),
@@ -188,12 +189,7 @@ impl<'a> View<'a> {
     fn plan(&self, node: NodeId, budget: Budget) -> Vec<(GroupId, Assignment)> {
         let mut spread = Spread::of(self.image, budget);
         let replace = |partition: &Partition| {
-            let mut nodes = partition.wanted_nodes();
-            nodes.retain(|other| *other != node);
-            let targets: Vec<NodeId> = self.targets(partition, node).collect();
-            // It comes last, so that the partition keeps its leader.
-            nodes.push(spread.choose(partition.group, &nodes, &targets)?);
-            Some((partition.group, nodes))
+            Some((partition.group, spread.without_dead(partition, node, &self.able)?))
         };
         let partitions = partitions_on(self.image, node).filter(|it| self.needs_move(it, node));
         partitions.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
@@ -211,19 +207,6 @@ impl<'a> View<'a> {
             is_target && copies < moving.to.len()
         });
         may_change && 2 * copies > old.len() && self.image.ruler(partition.group).is_none()
-    }
-
-    /// The nodes that can replace `node` without leaving the partition in fewer racks, or giving
-    /// one rack a majority of its replicas.
-    fn targets(&self, partition: &Partition, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
-        let before = partition.wanted_nodes();
-        self.able.iter().copied().filter(move |target| {
-            let after: Assignment =
-                before.iter().map(|it| if *it == node { *target } else { *it }).collect();
-            !before.contains(target)
-                && self.racks.count(&after) >= self.racks.count(&before)
-                && (!self.racks.has_majority(&after) || self.racks.has_majority(&before))
-        })
     }
 }
 

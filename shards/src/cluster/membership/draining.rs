@@ -9,8 +9,8 @@ use std::time::Duration;
 use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition, META_GROUP};
 use raft::eraftpb::ConfState;
 
-use super::budget::{self, Budget};
-use super::spread::Spread;
+use super::budget;
+use crate::cluster::placement::{Budget, Spread};
 use crate::shard::controller::submission;
 pub use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
@@ -103,15 +103,8 @@ fn replacements(
     may_move: &dyn Fn(GroupId) -> bool,
 ) -> Vec<(GroupId, Assignment)> {
     let mut spread = Spread::of(image, budget);
-    let replace = |partition: &Partition| {
-        let nodes = partition.wanted_nodes();
-        let place = nodes.iter().position(|it| *it == node)?;
-        let staying: Assignment = nodes.iter().copied().filter(|it| *it != node).collect();
-        let new = spread.choose(partition.group, &staying, able)?;
-        let mut to = nodes;
-        to[place] = new;
-        Some((partition.group, to))
-    };
+    let replace =
+        |partition: &Partition| Some((partition.group, spread.replaced(partition, node, able)?));
     let movable = partitions_on(image, node).filter(|it| may_move(it.group));
     movable.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
 }

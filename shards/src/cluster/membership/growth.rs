@@ -10,8 +10,7 @@ use std::time::Duration;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{Assignment, GroupId, Image, NodeId, Topic};
 
-use super::budget::Budget;
-use super::spread::Spread;
+use crate::cluster::placement::{Budget, Spread};
 use crate::config::spare_replicas::{self, is_marked, marking, SHOWN_REPLICAS};
 use crate::config::BrokerView;
 use crate::shard::controller::submission;
@@ -42,8 +41,17 @@ async fn grow(broker: &Broker) {
     };
     let image = broker.image();
     let view = BrokerView::new(&broker.options().settings, &image);
+    // The mark would turn such a third replica into a spare, which `min.insync.replicas` does not count.
+    let shows_three = |topic: &Topic| {
+        !is_marked(&topic.configs)
+            && topic
+                .partitions
+                .iter()
+                .any(|partition| partition.wanted().len() == SHOWN_REPLICAS + 1)
+    };
     let lacks_spares = |topic: &Topic| {
         spare_replicas::is_wanted(&topic.configs, &view)
+            && !shows_three(topic)
             && replicas(&topic.name) <= SHOWN_REPLICAS
             && topic
                 .partitions
@@ -99,7 +107,7 @@ fn due(
     });
     let mut spread = None;
     let grown = partitions.filter_map(|((number, partition), replicas, has_spares)| {
-        let mut all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
+        let all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
         let free = able.iter().filter(|node| !all.contains(node)).count();
         let grown = replicas.min(all.len() + free);
         // With two replicas, the failure of either stops writes: one alone is better until there are three.
@@ -110,14 +118,9 @@ fn due(
             return None;
         }
         let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
-        while all.len() < grown {
-            all.push(spread.choose(partition.group, &all, able)?);
-        }
-        if !has_spares {
-            let first = nodes[number % nodes.len()];
-            all.sort_by_key(|node| (*node < first, *node));
-        }
-        Some((partition.group, all))
+        // The spare must stay last.
+        let leader = (!has_spares).then(|| nodes[number % nodes.len()]);
+        Some((partition.group, spread.grown(partition, grown, leader, able)?))
     });
     grown.take(super::MOVED_PARTITIONS_MAX).collect()
 }

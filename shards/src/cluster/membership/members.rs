@@ -19,9 +19,9 @@ use replication::{NodeUuid, Peer};
 use wal::{Index, ReplicaId};
 
 use super::draining;
-use super::spread::Racks;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
 use crate::cluster::healing::replacement::SILENCE;
+use crate::cluster::placement::Racks;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 

@@ -1,6 +1,5 @@
 //! Changes of membership: nodes join and leave `__meta`, and replicas move between nodes.
 
-pub(crate) mod balance;
 pub(crate) mod budget;
 pub(crate) mod dead_nodes;
 pub mod draining;
@@ -11,7 +10,6 @@ pub(crate) mod pace;
 pub(crate) mod racks;
 pub(crate) mod reassignments;
 pub mod removal;
-pub(crate) mod spread;
 pub(crate) mod standing_by;
 pub(crate) mod survival;
 mod voters;

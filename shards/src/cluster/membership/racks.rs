@@ -9,9 +9,8 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use rt::Instant;
 
-use super::budget::Budget;
 use super::draining::able;
-use super::spread::{Racks, Spread};
+use crate::cluster::placement::{Budget, Racks, Spread};
 use crate::shard::controller::submission;
 use crate::shard::Broker;
 

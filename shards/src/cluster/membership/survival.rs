@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{GroupId, Image, Move, NodeId, Partition};
 
-use super::spread::Racks;
+use crate::cluster::placement::Racks;
 use crate::config::{BrokerView, TopicConfig};
 use crate::shard::leaders::reach::reached_by;
 use crate::shard::Broker;

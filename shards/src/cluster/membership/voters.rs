@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use metadata::NodeId;
 use wal::{Index, ReplicaId};
 
-use super::spread::Racks;
+use crate::cluster::placement::Racks;
 
 pub(super) const VOTERS_MAX: usize = 5;
 

@@ -1,8 +1,9 @@
 //! Chooses the node for another replica of a partition. New partitions, removals of nodes, the repair of racks
 //! and topics that grow all ask here. Pure; any shard.
 //!
-//! In this order, the choice prefers: a rack with few replicas of the partition, a node that is not nearly full, a node
-//! with few replicas, a node that follows this leader in few partitions, and the next higher id. So the work of a node
+//! In this order, the choice prefers: a rack with few replicas of the partition, a node that is not nearly full, for a new
+//! partition a node with few replicas of its topic, a node with few replicas in all,
+//! a node that follows this leader in few partitions, and the next higher id. So the work of a node
 //! that fails is shared by all others. A node without a rack counts as a rack of its own. A copy must fit the budget.
 
 use std::cmp::Reverse;
@@ -45,9 +46,11 @@ impl<'a> Racks<'a> {
 /// How the replicas of a cluster are distributed, with the choices that were made since.
 #[derive(Default)]
 pub(crate) struct Spread<'a> {
-    racks: Racks<'a>,
-    pub budget: Budget,
+    pub(super) racks: Racks<'a>,
+    pub(super) budget: Budget,
     replicas: BTreeMap<NodeId, usize>,
+    /// The replicas of the topic that is getting new partitions.
+    pub(super) of_topic: Option<BTreeMap<NodeId, usize>>,
     /// In how many partitions of a leader a node has a replica.
     follows: BTreeMap<(NodeId, NodeId), usize>,
     /// In how many of them it has the second replica, which leads when the leader fails.
@@ -58,16 +61,21 @@ impl<'a> Spread<'a> {
     pub fn of(image: &'a Image, budget: Budget) -> Spread<'a> {
         let Tally { wanted, follows, inherits, .. } = image.tally();
         let (replicas, follows, inherits) = (wanted.clone(), follows.clone(), inherits.clone());
-        Spread { racks: Racks::of(image), budget, replicas, follows, inherits }
+        Spread { racks: Racks::of(image), budget, replicas, of_topic: None, follows, inherits }
     }
 
     /// One of `able` for an empty partition that is on `nodes`, its leader first. None if all of them have it.
-    pub fn choose_for_empty(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+    pub(super) fn choose_for_empty(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
         self.best(None, nodes, able)
     }
 
     /// The same for a copy of an existing partition. None also if it fits on none of them.
-    pub fn choose(&mut self, group: GroupId, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+    pub(super) fn choose(
+        &mut self,
+        group: GroupId,
+        nodes: &[NodeId],
+        able: &[NodeId],
+    ) -> Option<NodeId> {
         let fitting = able.iter().copied().filter(|node| self.budget.fits(group, *node));
         let chosen = self.best(Some(group), nodes, &fitting.collect::<Vec<_>>())?;
         self.budget.take(group, chosen);
@@ -88,6 +96,7 @@ impl<'a> Spread<'a> {
             (
                 in_rack,
                 self.budget.is_tight(group, *node),
+                self.of_topic.as_ref().and_then(|counts| counts.get(node).copied()),
                 replicas.copied().unwrap_or(0),
                 follows.copied().unwrap_or(0),
                 Some(*node) < leader,
@@ -126,15 +135,18 @@ impl<'a> Spread<'a> {
     }
 
     /// Counts a replica on `node`, after those on `before`.
-    pub fn count(&mut self, before: &[NodeId], node: NodeId) {
+    pub(super) fn count(&mut self, before: &[NodeId], node: NodeId) {
         *self.replicas.entry(node).or_default() += 1;
+        if let Some(counts) = &mut self.of_topic {
+            *counts.entry(node).or_default() += 1;
+        }
         if let Some(leader) = before.first() {
             *self.follows.entry((*leader, node)).or_default() += 1;
         }
     }
 
     /// Orders the followers of a new partition, so that they take turns at being the second replica.
-    pub fn order(&mut self, nodes: &mut [NodeId]) {
+    pub(super) fn order(&mut self, nodes: &mut [NodeId]) {
         let Some((leader, followers)) = nodes.split_first_mut() else { return };
         let inherits = |node: NodeId| self.inherits.get(&(*leader, node)).copied().unwrap_or(0);
         followers.sort_by_key(|node| (inherits(*node), *node < *leader, *node));

@@ -1,0 +1,43 @@
+//! The disk space that a plan may use on each node, and the sizes of the partitions that it places.
+//!
+//! `membership/budget.rs` measures both. Pure; any shard.
+
+use std::collections::BTreeMap;
+
+use metadata::{GroupId, NodeId};
+
+use crate::shard::disks::room::{Margin, Room};
+
+/// The default has no limits.
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    /// A node that is missing has no known limit.
+    pub rooms: BTreeMap<NodeId, Room>,
+    /// A partition that is missing fits only such a node.
+    pub sizes: BTreeMap<GroupId, u64>,
+}
+
+impl Budget {
+    /// For replicas that start empty, which fit anywhere, but should avoid these nodes.
+    pub fn avoiding(nodes: impl Iterator<Item = NodeId>) -> Budget {
+        Budget { rooms: nodes.map(|node| (node, Room::NONE)).collect(), ..Budget::default() }
+    }
+
+    pub(super) fn fits(&self, group: GroupId, node: NodeId) -> bool {
+        let Some(room) = self.rooms.get(&node) else { return true };
+        self.sizes.get(&group).is_some_and(|&bytes| {
+            bytes == 0 || bytes < room.least_spare_bytes && room.after(bytes).keeps(Margin::Planned)
+        })
+    }
+
+    /// Whether other nodes should be preferred to this one, for a replica of a partition or for an empty one.
+    pub(super) fn is_tight(&self, group: Option<GroupId>, node: NodeId) -> bool {
+        let bytes = group.and_then(|group| self.sizes.get(&group)).copied().unwrap_or(0);
+        self.rooms.get(&node).is_some_and(|room| !room.after(bytes).keeps(Margin::Preferred))
+    }
+
+    pub(super) fn take(&mut self, group: GroupId, node: NodeId) {
+        let bytes = self.sizes.get(&group).copied().unwrap_or(0);
+        self.rooms.entry(node).and_modify(|room| *room = room.after(bytes));
+    }
+}

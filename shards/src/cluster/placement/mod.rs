@@ -1,0 +1,18 @@
+//! Decides which nodes get the replicas of a partition, and which of them is the preferred leader.
+//!
+//! Callers say which nodes are able to take replicas and how much room they have. Nothing here does
+//! I/O or reads a clock, so it runs on any shard. `spread` ranks the nodes for one replica, for new
+//! partitions (`new_partitions`), existing ones (`changes`) and a whole cluster (`balance`). A spare
+//! replica counts like any other.
+
+pub(crate) mod balance;
+mod budget;
+mod changes;
+mod new_partitions;
+mod spread;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use budget::Budget;
+pub(crate) use new_partitions::{Placer, TooFewBrokers, RECENT_PARTITIONS};
+pub(crate) use spread::{Racks, Spread};
