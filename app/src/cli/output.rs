@@ -61,9 +61,10 @@ impl Table {
     }
 
     /// Appends a row, of as many cells as there are columns.
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(N, self.rows[0].len());
-        self.rows.push(cells.map(|cell| text::line(&cell).into_owned()).into());
+    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        let row = Vec::from_iter(cells.into_iter().map(|cell| text::line(&cell).into_owned()));
+        debug_assert_eq!(row.len(), self.rows[0].len());
+        self.rows.push(row);
     }
 }
 

@@ -459,7 +459,9 @@ pub fn warnings(config: &Config) -> Vec<String> {
     }
     let replicas = number(config, "default.replication.factor");
     let in_sync = number(config, "min.insync.replicas");
-    if replicas == 2 {
+    let refuses_spares =
+        config.kafka.iter().any(|(name, value)| *name == "spare.replicas" && value == "none");
+    if replicas == 2 && (nodes < 3 || refuses_spares) {
         found.push(
             "replication_factor is 2: both replicas must be up for a write, so the failure of one \
              node stops writes; 3 replicas survive it"
@@ -734,6 +736,9 @@ mod tests {
             with(&flags).unwrap().warnings
         };
         assert_eq!(warnings(THREE, &[]), [""; 0]);
+        let pair = ("replication_factor", "2");
+        assert_eq!(warnings(THREE, &[pair]), [""; 0]);
+        assert_eq!(warnings(THREE, &[pair, ("spare_replicas", "none")]).len(), 1);
         let two = warnings("1@a:9092,2@b:9092", &[]);
         assert!(two[0].contains("survives the failure of 0, as 1 nodes would"), "{two:?}");
         assert!(two[1].contains("replication_factor is 2"), "{two:?}");

@@ -12,6 +12,8 @@ pub mod metadata;
 pub mod produce;
 mod requests;
 mod session;
+#[doc(hidden)]
+pub mod spares;
 
 use std::collections::BTreeMap;
 use std::future::Future;

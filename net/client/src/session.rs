@@ -164,7 +164,25 @@ impl<E: ClusterError> Session<E> {
         create: bool,
         limit: Duration,
     ) -> Result<MetadataResponse, E> {
-        let request = metadata_request(topics, create);
+        self.send_metadata(metadata_request(topics, create), limit).await
+    }
+
+    /// Metadata in which [`crate::spares::Spare::of`] finds the spare replicas.
+    #[doc(hidden)]
+    pub async fn metadata_with_spares(
+        &self,
+        topics: Option<&[String]>,
+    ) -> Result<MetadataResponse, E> {
+        let request = metadata_request(topics, false)
+            .with_unknown_tagged_field(crate::spares::TAG, Default::default());
+        self.send_metadata(request, RESPONSE_LIMIT).await
+    }
+
+    async fn send_metadata(
+        &self,
+        request: MetadataRequest,
+        limit: Duration,
+    ) -> Result<MetadataResponse, E> {
         let response = self.send(None, &request, MetadataRequest::SENT_VERSIONS, limit).await?;
         let brokers = response.brokers.iter().filter_map(|broker| {
             Some((broker.node_id.0, (broker.host.to_string(), u16::try_from(broker.port).ok()?)))

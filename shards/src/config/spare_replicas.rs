@@ -119,3 +119,15 @@ pub(crate) fn shown(topic: &Topic, partition: &Partition, leader: Option<NodeId>
     }
     shown
 }
+
+/// Limits a number of copies to what `min.insync.replicas` can demand of a group. As in Kafka, that
+/// is the replication factor, to which a spare does not count.
+pub(crate) fn demandable(image: &Image, group: GroupId, copies: usize) -> usize {
+    let has_spare = image.partition_by_group(group).is_some_and(|found| {
+        is_marked(&found.topic.configs) && found.partition.wanted().len() == SHOWN_REPLICAS + 1
+    });
+    match has_spare {
+        true => copies.min(SHOWN_REPLICAS),
+        false => copies,
+    }
+}

@@ -7,6 +7,7 @@
 use metadata::META_GROUP;
 use wal::GroupId;
 
+use crate::config::spare_replicas::demandable;
 use crate::metrics::{Labels, Samples};
 use crate::partition::Partition;
 use crate::shard::{Broker, META_SHARD};
@@ -151,7 +152,7 @@ impl InSync {
         in_sync.retain(|node| nodes.is_alive(*node));
         let image = broker.image();
         let replicas = image.partition_by_group(group).map_or(1, |it| it.partition.replicas.len());
-        let minimum = partition.config().min_insync_replicas as usize;
+        let minimum = demandable(&image, group, partition.config().min_insync_replicas as usize);
         let placed = image.partition_by_group(group).filter(|_| image.ruler(group).is_none());
         let needed = placed.map_or(1, |it| it.partition.needed_in_sync(minimum));
         InSync { replicas: in_sync.len(), assigned: replicas, is_enough: in_sync.len() >= needed }

@@ -90,7 +90,7 @@ fn topics_take_sizes_and_times_and_answer_in_json() {
         assert_eq!(topic["configs"], json!(configs));
         assert_eq!(
             fields(&topic["partitions"][5]),
-            "error first_offset isr leader leader_epoch next_offset partition replicas"
+            "error first_offset isr leader leader_epoch next_offset partition replicas spare spare_in_sync"
         );
 
         // What has succeeded is reported beside the failure.

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use admin::configs::{self, Scope, Source};
 use admin::offsets;
 use clap::{ArgMatches, Command};
+use client::spares::Spare;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::BrokerId;
 use net::ErrorCode;
@@ -18,7 +19,8 @@ use super::{names, topics};
 use crate::cli::client::connect::{checked, in_session, Session, EARLIEST, LATEST};
 use crate::failure::Failure;
 
-const COLUMNS: [(&str, &str); 7] = [
+/// Only a topic with spare replicas has the last two.
+const COLUMNS: [(&str, &str); 9] = [
     ("PARTITION", "partition"),
     ("LEADER", "leader"),
     ("EPOCH", "leader_epoch"),
@@ -26,6 +28,8 @@ const COLUMNS: [(&str, &str); 7] = [
     ("ISR", "isr"),
     ("FIRST", "first_offset"),
     ("NEXT", "next_offset"),
+    ("SPARE", "spare"),
+    ("SPARE-IN-SYNC", "spare_in_sync"),
 ];
 
 pub fn command() -> Command {
@@ -72,7 +76,7 @@ async fn sorted(
     session: &Session,
     names: Option<&[String]>,
 ) -> Result<Vec<MetadataResponseTopic>, Failure> {
-    let mut topics = session.metadata(names, false).await?.topics;
+    let mut topics = session.metadata_with_spares(names).await?.topics;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics)
 }
@@ -111,7 +115,9 @@ async fn describe(
         }
     }
     let partitions = partitions(session, topic).await?;
-    out += &table(COLUMNS, &partitions);
+    let has_spares = topic.partitions.iter().any(|partition| Spare::of(partition).is_some());
+    let columns = if has_spares { &COLUMNS[..] } else { &COLUMNS[..COLUMNS.len() - 2] };
+    out += &table(columns, &partitions);
     for partition in &partitions {
         if let Some(error) = partition["error"].as_str() {
             let _ = writeln!(
@@ -144,6 +150,8 @@ async fn partitions(
             "leader_epoch": partition.leader_epoch,
             "replicas": nodes(&partition.replica_nodes),
             "isr": nodes(&partition.isr_nodes),
+            "spare": Spare::of(partition).map(|spare| spare.node),
+            "spare_in_sync": Spare::of(partition).map(|spare| spare.is_in_sync),
             "first_offset": first.get(&number).and_then(|offset| offset.ok()),
             "next_offset": next.get(&number).and_then(|offset| offset.ok()),
             "error": next.get(&number).and_then(|offset| offset.err()).map(error),

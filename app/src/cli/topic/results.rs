@@ -42,10 +42,11 @@ impl Results {
 }
 
 /// A table with a row for each object. A column is its heading and the field that it shows.
-pub fn table<const N: usize>(columns: [(&str, &str); N], rows: &[Value]) -> String {
-    let mut table = Table::new(&columns.map(|(heading, _)| heading));
+pub fn table<'a>(columns: impl AsRef<[(&'a str, &'a str)]>, rows: &[Value]) -> String {
+    let (headings, fields): (Vec<_>, Vec<_>) = columns.as_ref().iter().copied().unzip();
+    let mut table = Table::new(&headings);
     for row in rows {
-        table.row(columns.map(|(_, field)| cell(&row[field])));
+        table.row(fields.iter().map(|field| cell(&row[field])));
     }
     table.to_string()
 }

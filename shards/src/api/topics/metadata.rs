@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::spares::{self, Spare};
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -268,7 +269,10 @@ impl<A: Admin> Builder<'_, A> {
         number: i32,
         partition: &Partition,
     ) -> MetadataResponsePartition {
-        let mut status = PartitionStatus::of(self.admin, topic, partition);
+        let mut status = match self.request.unknown_tagged_fields.contains_key(&spares::TAG) {
+            true => PartitionStatus::with_spare(self.admin, topic, partition),
+            false => PartitionStatus::of(self.admin, topic, partition),
+        };
         let leader = self.image.broker(NodeId(status.leader.0));
         if leader.is_some_and(|leader| leader.endpoint(self.listener).is_none()) {
             status.leader = BrokerId(-1);
@@ -290,6 +294,9 @@ impl<A: Admin> Builder<'_, A> {
             answer = answer.with_leader_epoch(status.epoch);
         }
         answer
+            .unknown_tagged_fields
+            .extend(status.spare.map(|spare| (spares::TAG, spare.encode())));
+        answer
     }
 }
 
@@ -302,10 +309,24 @@ pub(super) struct PartitionStatus {
     pub replicas: Vec<NodeId>,
     pub in_sync: Vec<NodeId>,
     pub offline: Vec<NodeId>,
+    /// The replica that the lists above omit.
+    spare: Option<Spare>,
 }
 
 impl PartitionStatus {
     pub fn of<A: Admin>(admin: &A, topic: &Topic, partition: &Partition) -> PartitionStatus {
+        let mut status = PartitionStatus::with_spare(admin, topic, partition);
+        // Tools restart the next node when no partition is under-replicated. They cannot see the
+        // spare, so the follower stands for both.
+        if status.spare.take().is_some_and(|spare| !spare.is_in_sync)
+            && status.in_sync == status.replicas
+        {
+            status.in_sync.retain(|node| node.0 == status.leader.0);
+        }
+        status
+    }
+
+    fn with_spare<A: Admin>(admin: &A, topic: &Topic, partition: &Partition) -> PartitionStatus {
         let leadership = admin.leadership(partition.group);
         let leader = leadership.leader.filter(|node| admin.is_alive(*node));
         let leader = leader.or_else(|| admin.probable_leader(partition.group));
@@ -315,14 +336,20 @@ impl PartitionStatus {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,
         };
+        let is_in_sync = |node: &NodeId| leadership.in_sync.contains(node) && admin.is_alive(*node);
+        // If a reassignment moves the spare, the new one is the later.
+        let spare = partition
+            .replicas
+            .iter()
+            .map(|replica| replica.node)
+            .rfind(|node| !replicas.contains(node));
         PartitionStatus {
+            spare: spare.map(|node| Spare { node: node.0, is_in_sync: is_in_sync(&node) }),
             code,
             leader: leader.map_or(BrokerId(-1), broker_id),
             epoch: leadership.epoch,
             // In the order of the replicas, as operators compare the two lists.
-            in_sync: nodes()
-                .filter(|it| leadership.in_sync.contains(it) && admin.is_alive(*it))
-                .collect(),
+            in_sync: nodes().filter(is_in_sync).collect(),
             offline: nodes().filter(|node| !admin.is_alive(*node)).collect(),
             replicas,
         }

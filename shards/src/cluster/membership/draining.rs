@@ -2,7 +2,8 @@
 //!
 //! The leader of `__meta` gives each partition another node in place of the leaving one; the partition's leader
 //! carries that out (`reassignments.rs`). No step is remembered anywhere but in the metadata, so it does not
-//! matter which nodes fail in between, or who asked for it. On shard 0.
+//! matter which nodes fail in between, or who asked for it. The spare replicas of a node that was
+//! emptied and unregistered with Kafka's tools move in the same way. On shard 0.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use raft::eraftpb::ConfState;
 
 use super::budget;
 use crate::cluster::placement::{Budget, Spread};
+use crate::config::spare_replicas::is_spare_of;
 use crate::shard::controller::submission;
 pub use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
@@ -25,10 +27,21 @@ pub(crate) async fn follow(broker: Broker) {
         if !super::decides(&broker) {
             continue;
         }
-        for node in broker.image().leaving().collect::<Vec<_>>() {
+        let image = broker.image();
+        let retired = image.tally().wanted.keys().copied().filter(|node| is_retired(&image, *node));
+        for node in image.leaving().chain(retired) {
             drain(&broker, node).await;
         }
     }
+}
+
+/// Whether a node is unregistered and has only spares left. With other replicas, it awaits a
+/// replacement, which gets the spares too.
+fn is_retired(image: &Image, node: NodeId) -> bool {
+    let is_spare = |partition: &Partition| is_spare_of(image, partition.group, node);
+    image.member(node).is_none()
+        && image.broker(node).is_none()
+        && partitions_on(image, node).all(is_spare)
 }
 
 /// Whether a node that is leaving has no replicas any more, except of `__meta`.
@@ -57,8 +70,8 @@ async fn drain(broker: &Broker, node: NodeId) {
     } else {
         let plan = |budget| {
             let image = broker.image();
-            let may_move =
-                |group| image.is_leaving(node) && !needs_dead_node(broker, &image, group, node);
+            let is_gone = image.is_leaving(node) || is_retired(&image, node);
+            let may_move = |group| is_gone && !needs_dead_node(broker, &image, group, node);
             replacements(&image, node, &able(broker, &image), budget, &may_move)
         };
         if !budget::is_due(broker, node, plan) {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{GroupId, Image, Move, NodeId, Partition};
 
 use crate::cluster::placement::Racks;
+use crate::config::spare_replicas::demandable;
 use crate::config::{BrokerView, TopicConfig};
 use crate::shard::leaders::reach::reached_by;
 use crate::shard::Broker;
@@ -97,7 +98,7 @@ pub(crate) fn losses<'a>(
         let minimum = TopicConfig::min_insync_replicas(&topic.configs, &view);
         for partition in &topic.partitions {
             let mut able = in_sync(partition.group);
-            let needed = needed(partition, &able, minimum);
+            let needed = needed(partition, &able, demandable(image, partition.group, minimum));
             able.retain(|node| takes_records(broker, *node));
             for loss in &mut losses {
                 let left = able.iter().filter(|node| !loss.nodes.contains(node)).count();

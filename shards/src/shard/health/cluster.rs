@@ -10,7 +10,7 @@ use metadata::{GroupId, Image, NodeId, Partition, Topic};
 use net::text::counted;
 
 use super::{named, node, Kind, Problem, PARTITIONS_AT_ONCE};
-use crate::config::spare_replicas::{is_refused, SHOWN_REPLICAS};
+use crate::config::spare_replicas::{demandable, is_refused, SHOWN_REPLICAS};
 use crate::config::BrokerView;
 use crate::shard::Broker;
 
@@ -92,6 +92,14 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         let text = format!("node {own} does not reach {}: {effect}", named(down));
         problems.push(Problem::new(Kind::NoMajority, None, text));
     }
+    let is_unknown = |node| image.member(node).is_none() && image.broker(node).is_none();
+    for (node, count) in image.tally().wanted.iter().filter(|(node, _)| is_unknown(**node)) {
+        let text = format!(
+            "node {node} was unregistered, and is still assigned {}",
+            counted(*count, "replica")
+        );
+        problems.push(Problem::new(Kind::ReplicasWithoutNode, Some(*node), text));
+    }
     // Older releases report nothing else about themselves.
     let is_full = |node: &NodeId| *node != own && nodes.is_alive(*node) && nodes.is_full(*node);
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
@@ -162,7 +170,9 @@ fn obstacle(
     in_sync.retain(is_usable);
     // After an unclean election, the surviving replica is the only voter.
     let is_recovering = image.ruler(group).is_some();
-    if !is_recovering && in_sync.len() < partition.needed_in_sync(min_in_sync) {
+    if !is_recovering
+        && in_sync.len() < partition.needed_in_sync(demandable(image, group, min_in_sync))
+    {
         let missing = replicas().filter(|node| !in_sync.contains(node));
         return Some((Kind::TooFewInSync, missing.collect()));
     }

@@ -54,6 +54,9 @@ kinds! {
          {node}; only if that is permanently lost, run `chronik-server partition recover`. For other \
          partitions, add disk space or a node in its rack, or run `chronik-server cluster remove \
          {node}` to move them whatever the racks.";
+    ReplicasWithoutNode = "replicas_without_node", Warning, Cluster,
+        "Start a node {node} with an empty data directory, or reassign its partitions. If only spare \
+         replicas are left, they move by themselves when another node has room.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,

@@ -11,7 +11,7 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::progress::Progress;
 use crate::config::leader_racks::{preferred, LeaderRacks};
-use crate::config::spare_replicas::is_spare_of;
+use crate::config::spare_replicas::{demandable, is_spare_of};
 use crate::partition::PartitionRef;
 use crate::shard::{Broker, META_SHARD};
 
@@ -382,7 +382,7 @@ fn look_at(
     nodes.dedup();
     // A replica that is being added has no vote yet, and cannot be in sync.
     let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
-    partition.borrow_mut().note_in_sync(nodes.len(), voters);
+    partition.borrow_mut().note_in_sync(nodes.len(), demandable(image, group, voters));
     let sound = nodes.iter().filter(|node| broker.nodes().has_sound_disks(**node)).count();
     let can_help = |it: &Follower| {
         let node = node_of(it.replica).filter(|node| it.is_voter && !nodes.contains(node));

@@ -8,6 +8,7 @@ mod racks;
 mod text;
 
 use clap::{ArgMatches, Command};
+use client::spares::Spare;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DescribeClusterResponse, MetadataResponse};
@@ -129,7 +130,7 @@ impl Status {
         Some(self.http.partitions.rejecting_writes? > 0 || fails)
     }
 
-    /// Only the HTTP response counts spare replicas.
+    /// A node of 0.4.0 counts spare replicas only in its HTTP response.
     fn under_replicated(&self) -> usize {
         let shown = self.partitions.iter().filter(|it| it.is_under_replicated()).count();
         shown.max(self.http.partitions.under_replicated)
@@ -228,12 +229,15 @@ impl State {
 
 impl Partition {
     fn new(topic: &str, partition: &MetadataResponsePartition) -> Partition {
+        let spare = Spare::of(partition);
+        let spare_in_sync = spare.filter(|spare| spare.is_in_sync).map(|spare| spare.node);
+        let spare = spare.map(|spare| spare.node);
         Partition {
             topic: topic.to_owned(),
             number: partition.partition_index,
             leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
-            replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
-            in_sync: partition.isr_nodes.iter().map(|node| node.0).collect(),
+            replicas: partition.replica_nodes.iter().map(|node| node.0).chain(spare).collect(),
+            in_sync: partition.isr_nodes.iter().map(|node| node.0).chain(spare_in_sync).collect(),
         }
     }
 
@@ -279,7 +283,7 @@ async fn ask(
 ) -> Result<(DescribeClusterResponse, MetadataResponse), Failure> {
     let session = open(shard.clone(), place).await?;
     let cluster = admin::replicas::brokers(&session, true).await?;
-    Ok((cluster, session.metadata(None, false).await?))
+    Ok((cluster, session.metadata_with_spares(None).await?))
 }
 
 fn does_not_serve(place: &str, body: &ClusterStatus) -> Failure {

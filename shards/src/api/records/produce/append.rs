@@ -13,6 +13,7 @@ use wal::{GroupId, Index};
 use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::scatter::Ask;
 use crate::api::transactions::admission_code;
+use crate::config::spare_replicas::demandable;
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
@@ -321,6 +322,7 @@ async fn has_copies(
     until: rt::Instant,
 ) -> bool {
     let group = partition.borrow().identity().owner.group;
+    let needed = demandable(&broker.image(), group, needed);
     loop {
         let Some(membership) = broker.groups().membership(group) else { return false };
         let needed = needed.min(membership.voters.len());
