@@ -19,6 +19,8 @@ pub mod shard;
 
 pub use cluster::healing::replacement;
 pub use cluster::membership::{decides, removal};
+#[doc(hidden)]
+pub use cluster::stops;
 pub use compat::root::*;
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;

@@ -358,6 +358,7 @@ const BROKER: &[Key] = &[
          the entries after the latest snapshot.",
         |config, value| config.replication.snapshot_threshold = value.number(),
     ),
+    kafka(Section::Cluster, "address_change_leader_delay_ms"),
     key(
         Section::Cluster,
         "isr.max_lag_ms",

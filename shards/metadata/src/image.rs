@@ -21,6 +21,7 @@ use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
 use super::restore::Restore;
+use super::stops::Stops;
 use super::tally::Tally;
 
 /// The Raft group of `__meta` itself. It is in no image.
@@ -49,6 +50,7 @@ pub struct Image {
     pub(super) healing: Arc<Healing>,
     pub(super) restore: Option<Arc<Restore>>,
     pub(super) links: Arc<Links>,
+    pub(super) stops: Arc<Stops>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
@@ -185,6 +187,7 @@ impl Image {
             healing: Arc::default(),
             restore: None,
             links: Arc::default(),
+            stops: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

@@ -51,7 +51,7 @@ impl State {
         let image = self.change();
         Arc::make_mut(&mut image.brokers).retain(|id, _| *id == node);
         Arc::make_mut(&mut image.members).retain(|id, _| *id == node);
-        (image.leaving, image.healing) = Default::default();
+        (image.leaving, image.healing, image.stops) = Default::default();
         for topic in old.topics() {
             let mut kept = Topic::clone(topic);
             for partition in &mut kept.partitions {

@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 9] = [
+const ENABLED: [&str; 10] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -23,6 +23,7 @@ const ENABLED: [&str; 9] = [
     "Clients can use share groups and streams groups.",
     "Links can copy topics and committed offsets from other clusters.",
     "A node with a saturated disk can keep WAL files as data, and copy their records to segments later.",
+    "The controller lets only one node or rack stop at a time, and nodes have a maintenance mode.",
 ];
 
 /// The level from which on the cluster heals.
@@ -48,6 +49,10 @@ pub const LINKS_LEVEL: u16 = 8;
 
 /// The level from which on segments may have holes. An older node would take them for corruption.
 pub const KEPT_FILES_LEVEL: u16 = 9;
+
+/// The level from which on the metadata has [`crate::Stops`].
+#[doc(hidden)]
+pub const STOPS_LEVEL: u16 = 10;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

@@ -26,6 +26,7 @@ mod shard_choice;
 pub mod sizes;
 mod snapshot;
 mod state;
+mod stops;
 mod tally;
 
 pub use backup_mark::BackupMark;
@@ -44,7 +45,7 @@ pub use image::{
 };
 pub use level::{
     enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL, LINKS_LEVEL,
-    OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
+    OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL, STOPS_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use log_command::LogCommand;
@@ -52,6 +53,7 @@ pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use snapshot::SNAPSHOT_VERSION;
 pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};
+pub use stops::{StopGrant, StopStep, Stops};
 pub use tally::Tally;
 
 #[cfg(test)]

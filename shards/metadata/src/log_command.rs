@@ -10,7 +10,12 @@ use wal::Fields;
 use super::codec::{DecodeError, Writer};
 use super::command::{Command, Outcome, COMMAND_VERSION};
 use super::error::MetaError;
+use super::level::STOPS_LEVEL;
 use super::state::State;
+use super::stops::StopStep;
+
+/// The kind of [`LogCommand::Stop`].
+const STOP: u8 = 27;
 
 /// One change of the metadata. Its proposer has chosen every id and time in it.
 #[doc(hidden)]
@@ -19,9 +24,7 @@ use super::state::State;
 pub enum LogCommand {
     /// The commands up to format level 9, which have the kinds 1 to 26.
     Base(Command),
-    /// Shows what a new command needs.
-    #[cfg(test)]
-    SkipProducerIds { count: u32 },
+    Stop(StopStep),
 }
 
 impl LogCommand {
@@ -29,8 +32,7 @@ impl LogCommand {
     pub fn format_level(&self) -> u16 {
         match self {
             LogCommand::Base(command) => command.format_level(),
-            #[cfg(test)]
-            LogCommand::SkipProducerIds { .. } => crate::FORMAT_LEVEL + 1,
+            LogCommand::Stop(_) => STOPS_LEVEL,
         }
     }
 
@@ -38,18 +40,14 @@ impl LogCommand {
     pub fn encode(&self, now_ms: i64) -> Bytes {
         match self {
             LogCommand::Base(command) => command.encode(now_ms),
-            #[cfg(test)]
-            LogCommand::SkipProducerIds { count } => {
-                encode_entry(u8::MAX, now_ms, |body| body.u32(*count))
-            }
+            LogCommand::Stop(step) => encode_entry(STOP, now_ms, |body| step.write(body)),
         }
     }
 
     /// Decodes an entry's payload into its time and command. Trailing bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<(i64, LogCommand), DecodeError> {
         decode_entry(bytes, |kind, body| match kind {
-            #[cfg(test)]
-            u8::MAX => Ok(LogCommand::SkipProducerIds { count: body.u32()? }),
+            STOP => StopStep::read(body).map(LogCommand::Stop),
             base => Command::decode_body(base, body).map(LogCommand::Base),
         })
     }
@@ -58,11 +56,7 @@ impl LogCommand {
     pub fn apply(self, state: &mut State, now_ms: i64) -> Result<Outcome, MetaError> {
         match self {
             LogCommand::Base(command) => state.apply(command, now_ms),
-            #[cfg(test)]
-            LogCommand::SkipProducerIds { count } => {
-                state.next_producer_id += i64::from(count);
-                Ok(Outcome::Done)
-            }
+            LogCommand::Stop(step) => Ok(state.take_stop_step(step)),
         }
     }
 }
@@ -94,30 +88,4 @@ pub(super) fn decode_entry<T>(
     let command = read_body(kind, &mut entry)?;
     entry.end()?;
     Ok((now_ms, command))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::FORMAT_LEVEL;
-
-    #[test]
-    fn a_new_command_shares_the_log_with_the_released_ones() {
-        let raise = Command::SetFormatLevel { level: FORMAT_LEVEL };
-        let new = LogCommand::SkipProducerIds { count: 7 };
-        let log = [raise.encode(1), new.encode(2)];
-        assert_eq!(LogCommand::Base(raise).encode(1), log[0]);
-        assert_eq!(LogCommand::decode(&log[1]), Ok((2, new.clone())));
-
-        let mut state = State::new();
-        for entry in &log {
-            let (now_ms, command) = LogCommand::decode(entry).unwrap();
-            assert_eq!(command.apply(&mut state, now_ms), Ok(Outcome::Done));
-        }
-        assert_eq!((state.image().format_level(), state.next_producer_id), (FORMAT_LEVEL, 7));
-
-        // A program of 0.4.0 gets an error, and no cluster of today's level proposes the command.
-        assert!(matches!(Command::decode(&log[1]), Err(DecodeError::Kind { found: u8::MAX, .. })));
-        assert!(state.image().require_level(new.format_level(), "it").is_err());
-    }
 }

@@ -20,7 +20,8 @@
 //!   bytes per second of moves u64                                           from version 5 on
 //!   restore (restore.rs)                                                    in version 6
 //!   option<restore>, mark (backup_mark.rs)                                  in version 7
-//!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   in version 8
+//!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   from version 8 on
+//!   grants and maintenance (stops.rs)                                       in version 9
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -45,9 +46,10 @@ use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topi
 use super::links::Links;
 use super::restore::Restore;
 use super::state::State;
+use super::stops::Stops;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 8;
+pub const SNAPSHOT_VERSION: u32 = 9;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -63,6 +65,8 @@ const HAS_RESTORE: u32 = 6;
 const HAS_MARK: u32 = 7;
 /// It is written while there is a link, which needs format level 8.
 const HAS_LINKS: u32 = 8;
+/// It is written while a node may stop or is in maintenance, which needs format level 10.
+const HAS_STOPS: u32 = 9;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -73,6 +77,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if *self.image.stops != Stops::default() => HAS_STOPS,
             _ if !self.image.links.by_name.is_empty() => HAS_LINKS,
             _ if self.backup_mark.is_some() => HAS_MARK,
             _ if self.image.restore.is_some() => HAS_RESTORE,
@@ -100,6 +105,9 @@ impl State {
         self.backup_mark.iter().for_each(|mark| mark.write(&mut body));
         if version >= HAS_LINKS {
             self.image.links.write(&mut body);
+        }
+        if version >= HAS_STOPS {
+            self.image.stops.write(&mut body);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -252,6 +260,9 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     let backup_mark = has_mark.then(|| BackupMark::read(r).map(Arc::new)).transpose()?;
     if version >= HAS_LINKS {
         image.links = Arc::new(Links::read(r)?);
+    }
+    if version >= HAS_STOPS {
+        image.stops = Arc::new(Stops::read(r)?);
     }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })

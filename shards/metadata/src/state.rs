@@ -271,6 +271,7 @@ impl State {
         Arc::make_mut(&mut image.members).remove(&node);
         Arc::make_mut(&mut image.leaving).remove(&node);
         Arc::make_mut(&mut image.healing).standing_by.remove(&node);
+        Arc::make_mut(&mut image.stops).forget(node);
     }
 
     /// All replicas on a node give way to new ones there.

@@ -192,6 +192,12 @@ impl Network {
         up.filter_map(|node| Some((node, self.inner.round_trips.of(node)?))).collect()
     }
 
+    /// The address at which a peer has responded, unless it is down.
+    #[doc(hidden)]
+    pub fn address_of(&self, node: NodeId) -> Option<std::net::IpAddr> {
+        Some(self.inner.peer(node)?.reached_now()?.at.ip().to_canonical())
+    }
+
     /// Whether a peer is up, as far as this shard knows.
     pub fn is_up(&self, node: NodeId) -> bool {
         let change = self.inner.peer(node).and_then(|peer| peer.last_change());

@@ -3,3 +3,5 @@
 pub mod healing;
 pub(crate) mod membership;
 pub(crate) mod placement;
+#[doc(hidden)]
+pub mod stops;

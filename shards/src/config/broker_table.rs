@@ -50,6 +50,7 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 /// By name.
 #[rustfmt::skip]
 pub static BROKER_KEYS: &[BrokerKey] = &[
+    row("address.change.leader.delay.ms", Long, Some("60000"), Between(0, 600_000), ClusterWide, "For how long a node leads only if no other replica can, after its IP address has changed. Clients use its old address until their DNS caches expire. The default covers 30 seconds in CoreDNS and 30 in Java. Specific to Chronik."),
     row("advertised.listeners", List, None, Any, ReadOnly, "The listener addresses that the broker advertises to clients."),
     row("authorizer.class.name", String, Some(""), Any, ReadOnly, "The class name of the authorizer. Empty means that authorization is disabled."),
     row("auto.create.topics.enable", Boolean, Some("true"), Any, ReadOnly, "Whether to create a topic automatically when a client first requests its metadata."),

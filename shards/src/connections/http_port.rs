@@ -16,7 +16,7 @@ use rt::{Instant, Shard, Task};
 use serde_json::json;
 
 use super::refusal_log::RefusalLog;
-use crate::http::MONITORED;
+use crate::http::is_monitored;
 
 const RESERVE_CONNECTIONS: usize = 64;
 /// A client has this long to send its first or next request before its connection counts as idle.
@@ -141,7 +141,7 @@ impl Service for Watched {
     }
 
     fn site(&self, path: &str) -> Option<Site> {
-        if self.activity.is_reserve && !MONITORED.contains(&path) {
+        if self.activity.is_reserve && !is_monitored(path) {
             return Some(Box::new(|_| Box::pin(std::future::ready(busy()))));
         }
         let (site, activity) = (self.service.site(path)?, self.activity.clone());

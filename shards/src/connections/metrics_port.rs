@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 
-use crate::http::MONITORED;
+use crate::http::{is_monitored, MONITORED};
 
 /// The connections of the metrics port, without the reserve that each HTTP port has.
 pub(super) const CONNECTIONS_MAX: usize = 64;
@@ -19,7 +19,7 @@ impl Service for MetricsOnly {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        let status = match MONITORED.contains(&request.path.as_str()) {
+        let status = match is_monitored(&request.path) {
             true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
                 return self.0.http(request)
             }

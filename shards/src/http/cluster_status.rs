@@ -85,6 +85,16 @@ pub fn address(broker: &Broker, node: &metadata::Broker, reached: Option<&str>) 
     (!host.is_empty()).then(|| raft_address(&host, endpoint.port))
 }
 
+/// The nodes that are listed under `[[peers]]` and have never served.
+fn not_joined(broker: &Broker, image: &Image) -> Vec<NodeStatus> {
+    let listed = broker.nodes().membership().map(|it| it.peers.clone()).unwrap_or_default();
+    let missing = listed.iter().filter(|peer| image.broker(peer.node).is_none()).map(|peer| {
+        let (id, raft_address) = (peer.node.0, Some(peer.address.clone()));
+        NodeStatus { id, raft_address, votes: Some(false), ..NodeStatus::default() }
+    });
+    missing.collect()
+}
+
 /// The whole answer, for a caller that has reached this node by that host.
 pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
     let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
@@ -119,16 +129,12 @@ pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
             rack: node.rack.clone(),
             round_trip_ms: round_trip_ms(&measured, node.id),
             stands_by: Some(image.stands_by(node.id)),
+            maintenance: Some(image.stops().maintenance.contains(&node.id)),
+            allowed_to_stop: Some(image.stops().grants.contains_key(&node.id)),
             leaving: image.is_leaving(node.id).then(|| Leaving::of(broker, node.id).into()),
         }),
     });
-    // Nodes that are listed under [[peers]] and have never served.
-    let listed = broker.nodes().membership().map(|it| it.peers.clone()).unwrap_or_default();
-    let missing = listed.iter().filter(|peer| image.broker(peer.node).is_none()).map(|peer| {
-        let (id, raft_address) = (peer.node.0, Some(peer.address.clone()));
-        NodeStatus { id, raft_address, votes: Some(false), ..NodeStatus::default() }
-    });
-    let nodes: Vec<NodeStatus> = nodes.chain(missing).collect();
+    let nodes: Vec<NodeStatus> = nodes.chain(not_joined(broker, &image)).collect();
     let voters_up = voters.iter().filter(|node| broker.nodes().is_alive(**node)).count();
     let status = ClusterStatus {
         node_id: Some(broker.node_id().0),

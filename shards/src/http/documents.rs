@@ -69,6 +69,8 @@ documents! {
         rack: Option<String>,
         round_trip_ms: Option<f64>,
         stands_by: Option<bool>,
+        maintenance: Option<bool>,
+        allowed_to_stop: Option<bool>,
         leaving: Option<Verbatim<Leaving>>,
     }
 
@@ -138,6 +140,12 @@ documents! {
     struct Drain {
         node: i32,
         leaving: bool,
+    }
+
+    /// `POST /cluster/resume`.
+    #[doc(hidden)]
+    struct Resumed {
+        resumed: Vec<i32>,
     }
 
     /// `POST /cluster/upgrade`.

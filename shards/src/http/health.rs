@@ -4,12 +4,14 @@
 //! is not ready, so a damaged partition or a full disk does not fail it: the other partitions,
 //! consumers and deletions would go offline too. `/health` is for people and monitors: it adds the
 //! critical problems of other nodes, and fails on some of this node's own. `/health/synced` says
-//! whether the node has caught up since its start.
+//! whether the node has caught up since its start, and with `current=true` also whether it is in
+//! sync now. That is a parameter, so that a manifest also works with releases that ignore it.
 
-use net::HttpAnswer;
+use net::{HttpAnswer, HttpRequest};
 use serde_json::{json, Value};
 
 use super::documents::{ProblemDetail, Verbatim};
+use crate::cluster::stops::own;
 use crate::shard::health::{Health, Kind, Problem, Severity};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
@@ -34,19 +36,35 @@ pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
     HttpAnswer::text(code, format!("{first}\n{}", lines.collect::<String>()))
 }
 
-pub(super) fn synced(broker: &Broker) -> HttpAnswer {
+pub(super) fn synced(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     if is_stopping(broker) {
         return HttpAnswer::text(503, "the broker is stopping\n");
     }
-    if broker.nodes().has_synced() {
+    let has_synced = broker.nodes().has_synced();
+    if has_synced && !request.query.split('&').any(|parameter| parameter == "current=true") {
         return HttpAnswer::text(200, "synced\n");
     }
-    let lagging = lagging(broker);
+    // A replica that a reassignment adds is not one that this node has let fall behind.
+    let lagging = lagging(broker, !has_synced);
+    let state = match () {
+        _ if !has_synced => "has not caught up since its start",
+        _ if !broker.nodes().unreachable(&broker.image()).1 => "reaches no majority of the voters",
+        _ if !lagging.is_empty() => "has fallen behind",
+        _ => return HttpAnswer::text(200, "synced\n"),
+    };
     let line = |(topic, number): &(String, i32)| {
         format!("partition {number} of topic {topic} is not in sync\n")
     };
     let lines: String = lagging.iter().take(PARTITIONS_SHOWN_MAX).map(line).collect();
-    HttpAnswer::text(503, format!("this node has not caught up since its start\n{lines}"))
+    HttpAnswer::text(503, format!("this node {state}\n{lines}"))
+}
+
+/// Only 409 asks to wait. A node that does not serve yet responds with 503, and may stop.
+pub(super) fn stoppable(broker: &Broker) -> HttpAnswer {
+    match own::reasons_to_wait(broker).join("\n") {
+        reasons if reasons.is_empty() => HttpAnswer::text(200, "stoppable\n"),
+        reasons => HttpAnswer::text(409, reasons + "\n"),
+    }
 }
 
 pub(super) async fn health(broker: &Broker) -> HttpAnswer {

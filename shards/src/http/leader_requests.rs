@@ -91,7 +91,7 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 /// Returns every partition to its preferred replica.
 pub async fn return_leaders(broker: &Broker) -> Transfers {
     let to_first = |led: Led| {
-        let first = *led.replicas.first()?;
+        let first = *led.replicas.first().filter(|node| !broker.leads_last(**node))?;
         let choice = choose(&led, Some(first), |_| ());
         (led.group != META_GROUP && led.leader != Some(first)).then_some((led, choice))
     };
@@ -129,7 +129,11 @@ async fn carry_out(broker: &Broker, moves: Vec<(Led, Choice)>, is_kept: bool) ->
 
 /// All that has a leader, `__meta` first.
 fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
-    let is_able = |node: &NodeId| broker.nodes().is_alive(*node) && !broker.nodes().is_full(*node);
+    let is_able = |node: &NodeId| {
+        broker.nodes().is_alive(*node)
+            && !broker.nodes().is_full(*node)
+            && !broker.leads_last(*node)
+    };
     let leader = |group| broker.leadership(group).leader.filter(|it| broker.nodes().is_alive(*it));
     let members: Vec<NodeId> = image.members().map(|member| member.node).collect();
     let metadata = Led {
@@ -172,7 +176,7 @@ fn choose<R: Ord>(led: &Led, to: Option<NodeId>, rank: impl Fn(NodeId) -> R) -> 
     match led.replicas.contains(&to) {
         false => Err(format!("node {to} has no replica of it")),
         true if !led.able.contains(&to) => {
-            Err(format!("node {to} is not reachable, not in sync, or has a full disk"))
+            Err(format!("node {to} is not reachable, not in sync, or has a full disk, or it is in maintenance mode or has a new address"))
         }
         true => Ok(to),
     }

@@ -22,6 +22,7 @@ pub mod orders;
 pub mod parameters;
 mod rebalance;
 mod recovery;
+mod stops;
 mod upgrade;
 
 use std::net::IpAddr;
@@ -46,6 +47,11 @@ const TOKEN_MISSING: &str =
 /// The paths that monitors read.
 pub const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
+
+/// Whether monitors and probes read this path. The length of [`MONITORED`] is part of its type.
+pub(crate) fn is_monitored(path: &str) -> bool {
+    MONITORED.contains(&path) || path == "/health/stoppable"
+}
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let options = broker.options();
@@ -104,9 +110,13 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     GET "/health" => health::health(&broker).await;
     GET "/health/live" => HttpAnswer::text(200, "live\n");
     GET "/health/ready" => health::ready(&broker).await;
-    GET "/health/synced" => health::synced(&broker);
+    GET "/health/synced" => health::synced(&broker, &request);
+    GET "/health/stoppable" => health::stoppable(&broker);
     GET "/cluster/moves" => moves::moves(&broker, &request).await;
     GET "/cluster/status" => json(200, &cluster_status::status(&broker, request.host.as_deref()).await);
+    GET "/cluster/allow-stop" => stops::allow(&broker, &request).await;
+    POST "/cluster/allow-stop" => stops::allow(&broker, &request).await;
+    POST "/cluster/resume" => stops::resume(&broker, &request).await;
     POST "/cluster/init" => carry_out(&broker, &request).await;
     POST "/cluster/join" => carry_out(&broker, &request).await;
     POST "/cluster/remove" => member_requests::remove(&broker, &request).await;
@@ -164,7 +174,7 @@ pub(super) fn refusal(
     options: &Options,
     login_rate: impl FnOnce() -> LoginRate,
 ) -> Option<HttpAnswer> {
-    let is_checked = options.http_hosts_apply_to_all || !MONITORED.contains(&request.path.as_str());
+    let is_checked = options.http_hosts_apply_to_all || !is_monitored(&request.path);
     if let Some(text) = unknown_host(options, request.host.as_deref()).filter(|_| is_checked) {
         return Some(HttpAnswer::text(421, text));
     }

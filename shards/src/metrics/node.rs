@@ -30,6 +30,7 @@ pub struct Node {
     reachable: usize,
     /// For each node that votes on the metadata: whether it can be reached.
     voters: Vec<bool>,
+    stands_by: bool,
     topics: usize,
     moving: usize,
     in_too_few_racks: usize,
@@ -61,6 +62,7 @@ impl Node {
             allowances: allowances(broker),
             reachable,
             voters: voters.into_iter().map(|node| broker.nodes().is_alive(node)).collect(),
+            stands_by: broker.image().stands_by(broker.node_id()),
             topics: broker.image().topics().len(),
             moving: broker.image().tally().moving.len(),
             in_too_few_racks: racks::concentrated(&broker.image()).count(),
@@ -97,6 +99,8 @@ impl Node {
         let help = "Partitions in the cluster whose replicas could span more racks, or have a \
                     majority in one rack although three or more racks are available.";
         gauge("chronik_partitions_in_too_few_racks", help, self.in_too_few_racks as f64);
+        let help = "1 if this node was decommissioned and has only restarted since, so that it can be deleted; otherwise 0.";
+        gauge("chronik_node_stands_by", help, f64::from(u8::from(self.stands_by)));
         let help = "The cluster's format level, as seen by this node.";
         gauge("chronik_format_level", help, self.format_level.into());
         let help = "The highest format level that this node supports.";

@@ -24,6 +24,7 @@
 //! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
 //! call 55       the addresses of the members that the asked node reaches (`addresses.rs`)
+//! call 60       whether nodes may stop (`stops/mod.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -35,6 +36,7 @@ use bytes::Bytes;
 use metadata::META_GROUP;
 
 use crate::cluster::membership::dead_nodes;
+use crate::cluster::stops;
 use crate::shard::controller::decided::DECIDED;
 use crate::shard::controller::levels::{Release, RELEASE};
 use crate::shard::controller::submission::{encode_placed, propose_here, PROPOSE};
@@ -73,6 +75,7 @@ impl Feature for Core {
             rebuild::BARRIER, Meta => rebuild::answer(&broker, &body).await;
             health::PROBLEMS, Any => Some(health::respond(&broker).await);
             addresses::ADDRESSES, Meta => Some(addresses::respond(&broker));
+            stops::STOP, Meta => stops::respond(&broker, &body).await;
             controller::PIECE, Meta => broker.controller().snapshot_piece(&body);
             PRODUCERS, Any => producer_calls::answer(&broker, PRODUCERS, &body).await;
             BATCHES, Any => producer_calls::answer(&broker, BATCHES, &body).await;

@@ -22,6 +22,7 @@ use crate::cluster::healing::{failed_reads, refill};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
+use crate::cluster::stops;
 use crate::config::{Options, ReplicationOptions};
 use crate::node::node_requests::{tell_leaders, NodeRequests};
 use crate::queues::Queues;
@@ -32,7 +33,7 @@ use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
-use crate::shard::nodes::{addresses, distances, Membership, Nodes};
+use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
 use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
@@ -170,6 +171,8 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(dead_nodes::follow(broker.clone())).detach();
     shard.spawn(overflow::follow(broker.clone())).detach();
     shard.spawn(addresses::follow(broker.clone())).detach();
+    shard.spawn(stale_names::follow(broker.clone())).detach();
+    shard.spawn(stops::expiry::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
     shard.spawn(hearsay::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();

@@ -10,6 +10,7 @@
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
 //! notice 5  draining  the sender is about to stop; repeated until it has. Releases up to 0.3.0 ignore it
 //! notice 10 unplaced  see `room.rs`
+//! notice 11 stale     see `stale_names.rs`
 //! ```
 //! Numbers are little-endian. Older releases send fewer fields, and ignore those that they do not know.
 
@@ -27,7 +28,7 @@ use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::hearsay::{encode_leaders, read_leaders, Led};
 use crate::shard::leaders::leaderships;
 use crate::shard::leaders::pulse::HANGS;
-use crate::shard::nodes::RemoteLeader;
+use crate::shard::nodes::{stale_names, RemoteLeader};
 use crate::shard::{Broker, META_SHARD};
 
 const LEADERS: u16 = 1;
@@ -128,6 +129,7 @@ impl Handlers for NodeRequests {
                 return self.broker.nodes().departures().note_draining(node, now);
             }
             room::UNPLACED => return room::note_unplaced(&self.broker, body),
+            stale_names::STALE_NAME => return stale_names::note(&self.broker, body),
             _ => return,
         }
         match decode_leaders(body) {

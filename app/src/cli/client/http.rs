@@ -37,7 +37,9 @@ impl Answer {
 
     /// Adds a hint to the refusal if the broker's release lacks the route or a parameter.
     pub fn recent_document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        let is_old = self.status == 405 || self.body.starts_with("this request has no parameters");
+        let is_old = self.status == 405
+            || self.body.starts_with("try /metrics")
+            || self.body.starts_with("this request has no parameters");
         self.document().map_err(|failure| match is_old {
             true => failure.hint("the broker runs an older release: upgrade the cluster first"),
             false => failure,

@@ -1,6 +1,6 @@
 //! `chronik-server cluster`: the state of a running cluster (`status`), who leads its partitions (`leaders.rs`), where
 //! their replicas are (`rebalance.rs`), who belongs to it (`members.rs`, `removal.rs`),
-//! and its format level (`upgrade.rs`).
+//! who may stop (`stops.rs`), and its format level (`upgrade.rs`).
 
 mod leaders;
 mod members;
@@ -8,6 +8,7 @@ pub(super) mod progress;
 pub mod rebalance;
 mod removal;
 mod status;
+mod stops;
 mod upgrade;
 
 use clap::{ArgMatches, Command};
@@ -23,6 +24,8 @@ pub fn command() -> Command {
         .arg_required_else_help(true)
         .arg(format_flag())
         .subcommand(status::command())
+        .subcommand(stops::allow_command())
+        .subcommand(stops::resume_command())
         .subcommand(leaders::transfer_command())
         .subcommand(rebalance::command())
         .subcommand(members::init_command())
@@ -34,6 +37,8 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("status", matches)) => status::run(matches),
+        Some(("allow-stop", matches)) => stops::allow(matches),
+        Some(("resume", matches)) => stops::resume(matches),
         Some(("transfer-leader", matches)) => leaders::transfer(matches),
         Some(("rebalance", matches)) => rebalance::run(matches),
         Some(("init", matches)) => members::init(matches),

@@ -42,20 +42,32 @@ impl<'a> RackLoss<'a> {
     }
 }
 
-/// Whom each voter of the metadata reaches. It is asked only if there is a rack to lose.
+/// Whom each voter of the metadata reaches.
 pub(crate) struct Links(BTreeMap<NodeId, BTreeSet<NodeId>>);
 
 impl Links {
+    /// Asks only if there is a rack to lose.
     pub async fn ask(broker: &Broker) -> Links {
+        match broker.nodes().network().is_some() && !Racks::of(&broker.image()).is_empty() {
+            true => Links::of_voters(broker).await,
+            false => Links(BTreeMap::new()),
+        }
+    }
+
+    pub async fn of_voters(broker: &Broker) -> Links {
         let (image, nodes) = (broker.image(), broker.nodes());
-        let has_racks = nodes.network().is_some() && !Racks::of(&image).is_empty();
-        let asked = nodes.voters(&image).into_iter().filter(|it| has_racks && nodes.is_alive(*it));
+        let asked = nodes.voters(&image).into_iter().filter(|it| nodes.is_alive(*it));
         let asking = asked.map(|node| async move { Some((node, reached_by(broker, node).await?)) });
         Links(rt::join_all(asking.collect::<Vec<_>>()).await.into_iter().flatten().collect())
     }
 
+    /// The nodes that have just responded to any voter.
+    pub fn reached(&self) -> BTreeSet<NodeId> {
+        self.0.values().flatten().copied().collect()
+    }
+
     /// Whether a voter that is not lost could be elected by the others.
-    fn elect_without(&self, voters: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
+    pub fn elect_without(&self, voters: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
         let votes = |reached: &BTreeSet<NodeId>| {
             reached.difference(lost).filter(|it| voters.contains(it)).count()
         };
@@ -112,13 +124,13 @@ pub(crate) fn losses<'a>(
 }
 
 /// How many replicas a write needs. In a move, new replicas that are in sync vote beside the old ones.
-fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
+pub(crate) fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
     let voters = |moving: &Move| moving.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len();
     let majority = partition.moving.as_ref().map_or(0, |moving| voters(moving) / 2 + 1);
     partition.needed_in_sync(minimum).max(majority)
 }
 
-fn takes_records(broker: &Broker, node: NodeId) -> bool {
+pub(crate) fn takes_records(broker: &Broker, node: NodeId) -> bool {
     match node == broker.node_id() {
         true => !broker.is_disk_full(),
         false => broker.nodes().is_alive(node) && !broker.nodes().is_full(node),

@@ -125,7 +125,11 @@ async fn take_the_lead(broker: &Broker, until: Instant) -> Result<(), SubmitErro
 /// Whether the command can give somebody rights, or take them away.
 fn needs_trust(command: &LogCommand) -> bool {
     // A new command needs trust until this function says otherwise.
-    let LogCommand::Base(command) = command else { return true };
+    let command = match command {
+        LogCommand::Base(command) => command,
+        LogCommand::Stop(_) => return false,
+        _ => return true,
+    };
     let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));
     match command {
         Command::ChangeAccess { changes } => !changes.iter().all(is_harmless),

@@ -92,6 +92,11 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         let text = format!("node {own} does not reach {}: {effect}", named(down));
         problems.push(Problem::new(Kind::NoMajority, None, text));
     }
+    for node in &image.stops().maintenance {
+        let text =
+            format!("node {node} is in maintenance mode, and leads only if no other node can");
+        problems.push(Problem::new(Kind::Maintenance, Some(*node), text));
+    }
     let is_unknown = |node| image.member(node).is_none() && image.broker(node).is_none();
     for (node, count) in image.tally().wanted.iter().filter(|(node, _)| is_unknown(**node)) {
         let text = format!(
@@ -183,7 +188,11 @@ fn obstacle(
 }
 
 /// The leader to which this node sends clients, and its in-sync replicas.
-fn leader_of(broker: &Broker, image: &Image, group: GroupId) -> Option<(NodeId, Vec<NodeId>)> {
+pub(crate) fn leader_of(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+) -> Option<(NodeId, Vec<NodeId>)> {
     let nodes = broker.nodes();
     if broker.led_in(group).is_some() {
         return Some((broker.node_id(), nodes.in_sync(image, group)));

@@ -28,7 +28,7 @@ use serde_json::Value;
 
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
-pub(crate) use cluster::PartitionCounts;
+pub(crate) use cluster::{leader_of, PartitionCounts};
 pub(crate) use failures::{Failures, Operation};
 pub use identity::identity_problems;
 pub(crate) use problem::Kind;
@@ -44,7 +44,7 @@ const NODE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// seconds with 100,000 partitions. That bounds the share of CPU time, however often monitors ask.
 const REUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 /// How many partitions are visited before other tasks of the shard run.
-const PARTITIONS_AT_ONCE: usize = 512;
+pub(crate) const PARTITIONS_AT_ONCE: usize = 512;
 
 /// What is wrong, as one node sees it.
 #[derive(Debug)]
@@ -128,6 +128,6 @@ pub(crate) async fn respond(broker: &Broker) -> Bytes {
 }
 
 /// `node 1, node 2`
-fn named(nodes: impl IntoIterator<Item = NodeId>) -> String {
+pub(crate) fn named(nodes: impl IntoIterator<Item = NodeId>) -> String {
     nodes.into_iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
 }

@@ -57,6 +57,8 @@ kinds! {
     ReplicasWithoutNode = "replicas_without_node", Warning, Cluster,
         "Start a node {node} with an empty data directory, or reassign its partitions. If only spare \
          replicas are left, they move by themselves when another node has room.";
+    Maintenance = "maintenance", Warning, Cluster,
+        "When the work is done, run `chronik-server cluster resume {node}`.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,

@@ -95,7 +95,13 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
             let node = broker.nodes().node_of(&image, group, it.replica);
             is_sound(it) && node.is_some_and(|node| !is_spare_of(&image, group, node))
         };
-        let order = |it: &&Follower| (is_sound(it), Reverse(rank(it)), is_shown(it), it.matched);
+        let is_willing = |follower: &Follower| {
+            let node = broker.nodes().node_of(&image, group, follower.replica);
+            node.is_some_and(|node| !broker.leads_last(node))
+        };
+        let order = |it: &&Follower| {
+            (is_sound(it), is_willing(it), Reverse(rank(it)), is_shown(it), it.matched)
+        };
         let heir = able.max_by_key(order)?.replica;
         Some((group, heir))
     };

@@ -109,6 +109,9 @@ async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     let LeaderMove { group, to, is_kept } = wanted;
     let replica = replica_on(&broker.image(), group, to);
     let replica = replica.ok_or_else(|| format!("node {to} has no replica of it"))?;
+    if broker.leads_last(to) && group != META_GROUP {
+        return Err(format!("node {to} is in maintenance mode, or its address has just changed"));
+    }
     broker.nodes().keep(group, None);
     if is_kept {
         let network = broker.nodes().network().ok_or("this node stands alone")?;

@@ -150,7 +150,9 @@ pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), 
     let (racks, mut voters) =
         (LeaderRacks::of_topic(&image, Some(topic)), partition.first_voters.clone());
     let replica = |voter: &ReplicaId| partition.replicas.iter().find(|it| it.id == *voter);
-    voters.sort_by_key(|voter| replica(voter).map_or(0, |it| racks.rank(it.node)));
+    voters.sort_by_key(|voter| {
+        replica(voter).map(|it| (broker.leads_last(it.node), racks.rank(it.node)))
+    });
     if let Some(before) = voters.iter().position(|voter| *voter == owner.replica) {
         broker.groups().campaign_after(owner.group, campaign_ticks(before));
     }
@@ -168,7 +170,7 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
     let mut first = Vec::new();
     let mut campaign = |group: GroupId, mut nodes: Vec<NodeId>| {
         let racks = LeaderRacks::of(&image, group);
-        nodes.sort_by_key(|node| racks.rank(*node));
+        nodes.sort_by_key(|node| (broker.leads_last(*node), racks.rank(*node)));
         let before = nodes.into_iter().take_while(|node| *node != broker.node_id());
         let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
         broker.groups().campaign_after(group, campaign_ticks(before));
@@ -216,7 +218,8 @@ pub(crate) fn leave_minorities(broker: &Broker) {
 }
 
 /// The replica that is to lead a group in place of this node's: the preferred one, else one in a better rack, or any
-/// if a disk here is full, or much slower than those of the others. `in_sync` are the nodes that keep up.
+/// if a disk here is full, or much slower than those of the others, or if this node is to lead last.
+/// `in_sync` are the nodes that keep up.
 fn successor(
     broker: &Broker,
     image: &Image,
@@ -229,10 +232,14 @@ fn successor(
     let has_space =
         |it: &&Replica| it.node != own && in_sync.contains(&it.node) && !nodes.is_full(it.node);
     let is_fast = |it: &&Replica| !slow.includes(it.node);
-    let replicas = preferred(image, group);
-    let first = replicas.first()?;
+    let mut replicas = preferred(image, group);
+    let first = *replicas.first()?;
+    replicas.sort_by_key(|replica| broker.leads_last(replica.node));
+    let is_willing =
+        |replica: &&Replica| !broker.leads_last(replica.node) && !broker.is_draining(replica.node);
     let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
-    let is_better = |it: &&Replica| it.id == first.id || rank(it.node) < rank(own);
+    let is_better =
+        |it: &&Replica| is_willing(it) && (it.id == first.id || rank(it.node) < rank(own));
     let able = || replicas.iter().filter(has_space);
     let better = able().filter(|it| is_fast(it) || slow.includes(own)).filter(is_better);
     let probation = |node| match racks.is_empty() {
@@ -249,6 +256,12 @@ fn successor(
         };
         let sound = able().filter(is_fast).find(is_current);
         return sound.or_else(|| able().find(is_lesser_evil)).map(|it| it.id);
+    }
+    if broker.leads_last(own) {
+        // A node with a slow disk would return the leadership at once.
+        let mut heirs =
+            able().filter(is_willing).filter(|heir| is_fast(heir) || slow.includes(own));
+        return heirs.find(|heir| broker.groups().is_current(group, heir.id)).map(|heir| heir.id);
     }
     // Among equally busy disks, leaders return to their preferred replicas.
     let is_no_worse =
@@ -283,7 +296,8 @@ pub(crate) async fn watch_replicas(broker: Broker) {
         let alive = image.brokers().map(|it| it.id).filter(|node| broker.nodes().is_alive(*node));
         let now = (image.version(), alive.collect::<Vec<_>>());
         let is_new = std::mem::replace(&mut seen, now) != seen;
-        let is_urgent = !broker.nodes().has_sound_disks(broker.node_id());
+        let is_urgent = !broker.nodes().has_sound_disks(broker.node_id())
+            || broker.leads_last(broker.node_id());
         let groups: BTreeSet<GroupId> = match is_new || is_urgent {
             true => broker.partition_table().partitions().iter().map(group_of).collect(),
             // Nothing has changed in a group that rests.

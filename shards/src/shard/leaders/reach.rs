@@ -66,6 +66,7 @@ fn leave_slow_disk(broker: &Broker) {
 }
 
 /// Hands over to a voter in a better rack that has kept up for long enough, and reaches as many nodes as this one.
+/// If this node is to lead last, a voter in any rack takes over at once.
 async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
     let racks = LeaderRacks::of(&image, META_GROUP);
@@ -76,7 +77,10 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
         voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
     let is_able =
         |node| nodes.is_alive(node) && nodes.has_sound_disks(node) && !image.is_leaving(node);
-    let is_better = |node| racks.rank(node) < racks.rank(broker.node_id());
+    let leads_last = broker.leads_last(broker.node_id());
+    let is_better = |node| {
+        !broker.leads_last(node) && (leads_last || racks.rank(node) < racks.rank(broker.node_id()))
+    };
     let mut better: Vec<_> =
         voters.filter(|(node, _)| is_able(*node) && is_better(*node)).collect();
     better.sort_by_key(|(node, _)| racks.rank(*node));
@@ -87,10 +91,17 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
         .first()
         .copied()
         .filter(|_| !nodes.is_kept(META_GROUP, now));
-    let Some((heir, replica)) = better.into_iter().find(|it| Some(it.1) == settled) else { return };
+    let Some((heir, replica)) = better.into_iter().find(|it| leads_last || Some(it.1) == settled)
+    else {
+        return;
+    };
     let count = reached(broker).await.len();
     if reached_by(broker, heir).await.is_some_and(|theirs| theirs.len() >= count) {
-        tracing::info!("node {heir} is to lead the metadata: leader.racks prefers its rack");
+        let reason = match leads_last {
+            true => "this node is in maintenance mode, or its address has just changed",
+            false => "leader.racks prefers its rack",
+        };
+        tracing::info!("node {heir} is to lead the metadata: {reason}");
         hand_over(broker, META_GROUP, replica);
     }
 }

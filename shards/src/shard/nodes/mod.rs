@@ -12,6 +12,7 @@ mod gaps;
 mod last_leaders;
 pub mod orders;
 mod relapses;
+pub(crate) mod stale_names;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ use super::nodes::gaps::Gaps;
 use super::nodes::last_leaders::LastLeaders;
 use super::nodes::orders::Orders;
 use super::nodes::relapses::Relapses;
+use super::nodes::stale_names::StaleNames;
 
 /// What makes a node a member of a cluster of several.
 #[derive(Clone)]
@@ -134,6 +136,7 @@ struct Inner {
     clocks: Clocks,
     departures: Departures,
     relapses: Relapses,
+    stale_names: StaleNames,
     slow_disks: SlowDisks,
     rooms: Rooms,
     addresses: Addresses,
@@ -181,6 +184,7 @@ impl Nodes {
             clocks: Clocks::default(),
             departures: Departures::default(),
             relapses: Relapses::default(),
+            stale_names: StaleNames::default(),
             slow_disks: SlowDisks::default(),
             rooms: Rooms::default(),
             addresses: Addresses::default(),

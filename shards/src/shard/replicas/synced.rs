@@ -13,7 +13,8 @@ use crate::shard::Broker;
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The partitions whose leaders do not count this node's replica as in sync, by topic and number.
-pub(crate) fn lagging(broker: &Broker) -> Vec<(String, i32)> {
+/// `counts_added` includes the replicas that a reassignment is adding.
+pub(crate) fn lagging(broker: &Broker, counts_added: bool) -> Vec<(String, i32)> {
     let (image, own) = (broker.image(), broker.node_id());
     let all = image.topics().flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
@@ -23,7 +24,10 @@ pub(crate) fn lagging(broker: &Broker) -> Vec<(String, i32)> {
         })
     });
     let lags = |it: &AddressedPartition<'_>| {
-        let is_wanted = it.partition.wanted().iter().any(|replica| replica.node == own);
+        let is_wanted = it.partition.is_on(own)
+            && it.partition.moving.as_ref().is_none_or(|moving| {
+                moving.to.contains(&own) && (counts_added || moving.from.contains(&own))
+            });
         let group = it.partition.group;
         is_wanted && broker.led_in(group).is_none() && broker.nodes().lags_behind(group)
     };
@@ -37,7 +41,7 @@ pub(crate) async fn watch(broker: Broker) {
     let mut lagged_at = broker.shard().now();
     while broker.shard().now().saturating_since(lagged_at) < settled_after {
         broker.shard().sleep(INTERVAL).await;
-        if !broker.image().is_founded() || !lagging(&broker).is_empty() {
+        if !broker.image().is_founded() || !lagging(&broker, true).is_empty() {
             lagged_at = broker.shard().now();
         }
     }

@@ -48,6 +48,8 @@ fn node(node: &Node) -> Value {
         "rack": http.rack,
         "round_trip_ms": http.round_trip_ms,
         "stands_by": http.stands_by,
+        "maintenance": http.maintenance,
+        "allowed_to_stop": http.allowed_to_stop,
         "votes": node.votes,
         "leaving": http.leaving,
         "version": http.version,

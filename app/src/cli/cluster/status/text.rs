@@ -20,6 +20,9 @@ pub fn of(status: &Status) -> String {
     {
         let _ = write!(out, "\nnode {id} is leaving: {}", removal::describe(leaving));
     }
+    for node in status.members().filter(|node| node.http.allowed_to_stop == Some(true)) {
+        let _ = writeln!(out, "\nnode {} has been allowed to stop", node.id);
+    }
     out + &racks::of(&status.http)
         + &moves(status)
         + &lacking(status)

@@ -180,6 +180,7 @@ fn follower_in(rack: &str, broker: &Broker, image: &Image, group: GroupId) -> Op
         image.broker(*node).is_some_and(|it| it.rack.as_deref() == Some(rack))
             && broker.nodes().is_alive(*node)
             && !broker.is_draining(*node)
+            && !broker.leads_last(*node)
             && shown.contains(node)
     })
 }

@@ -1,0 +1,172 @@
+//! Decides whether nodes may stop. Any shard of any node asks, and the controller decides on shard 0.
+//!
+//! A stop is refused if it would take availability that waiting would preserve (`risks.rs`), or while
+//! another node has a grant. Grants are in the metadata, so they outlast the controller, which may be
+//! the node that stops. Below their format level, the controller only checks. Nothing here stops a
+//! node, or keeps it from stopping.
+//!
+//! ```text
+//! call 60  request: a StopRequest as JSON; response: a StopDecision as JSON
+//! ```
+//! Releases up to 0.4.0 reject the call, and so does a node that is not the controller.
+
+pub(crate) mod expiry;
+pub mod own;
+mod risks;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::{LogCommand, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
+use replication::{CallError, Place};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::membership::decides;
+use crate::shard::{Broker, META_SHARD};
+use risks::Risks;
+
+pub(crate) const STOP: u16 = 60;
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Between the two checks of a decision. A new leader counts all followers as in sync at first.
+const SECOND_CHECK_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StopRequest {
+    /// One node, or those of one rack.
+    pub nodes: Vec<i32>,
+    pub force: bool,
+    pub maintenance: bool,
+    pub dry_run: bool,
+    /// The node asks for itself, because it is being shut down.
+    pub is_own: bool,
+}
+
+/// The response of `/cluster/allow-stop`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StopDecision {
+    pub allowed: bool,
+    pub nodes: Vec<i32>,
+    /// Why the nodes should wait. A forced stop is allowed in spite of these.
+    pub reasons: Vec<String>,
+    /// What the stop interrupts whenever it happens.
+    pub notes: Vec<String>,
+    /// None if no grant was recorded.
+    pub expires_in_ms: Option<u64>,
+}
+
+impl StopRequest {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.iter().copied().map(NodeId).collect()
+    }
+
+    fn decision(&self, Risks { reasons, notes, .. }: Risks) -> StopDecision {
+        let allowed = self.force || reasons.is_empty();
+        StopDecision { allowed, nodes: self.nodes.clone(), reasons, notes, expires_in_ms: None }
+    }
+
+    fn refusal(&self, reason: String) -> StopDecision {
+        StopDecision { nodes: self.nodes.clone(), reasons: vec![reason], ..StopDecision::default() }
+    }
+}
+
+/// Fails only if asking again cannot help.
+pub async fn ask(broker: &Broker, request: StopRequest) -> Result<StopDecision, MetaError> {
+    let image = broker.image();
+    if let Some(unknown) = request.nodes().into_iter().find(|node| image.broker(*node).is_none()) {
+        return Err(MetaError::UnknownBroker(unknown));
+    }
+    if request.maintenance {
+        image.require_level(STOPS_LEVEL, "maintenance mode")?;
+    }
+    Ok(broker.call(META_SHARD, |broker| async move { route(&broker, &request).await }).await)
+}
+
+/// Ends the grants and the maintenance of these nodes.
+pub async fn resume(broker: &Broker, nodes: Vec<NodeId>) -> Result<(), SubmitError> {
+    if broker.image().format_level() >= STOPS_LEVEL {
+        broker.submit_any(LogCommand::Stop(StopStep::Resume { nodes })).await?;
+    }
+    Ok(())
+}
+
+async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
+    let Some(network) = broker.nodes().network() else {
+        if request.maintenance {
+            return request.refusal("maintenance mode needs another node to lead".to_owned());
+        }
+        let notes = vec!["this is the only node, so clients wait until it is back".to_owned()];
+        return request.decision(Risks { notes, ..Risks::default() });
+    };
+    if decides(broker) {
+        return decide(broker, request).await;
+    }
+    let image = broker.image();
+    let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
+    let leader = leader.and_then(|replica| broker.node_of(META_GROUP, replica));
+    let mut is_old = false;
+    if let Some(leader) = leader.filter(|leader| *leader != broker.node_id()) {
+        let body = json!(request).to_string().into();
+        let response = network.call(leader, Place::Shard(META_SHARD), STOP, body, TIMEOUT).await;
+        is_old =
+            matches!(response, Err(CallError::Refused(_))) && image.format_level() < STOPS_LEVEL;
+        if let Some(decision) = response.ok().and_then(|body| serde_json::from_slice(&body).ok()) {
+            return decision;
+        }
+    }
+    // During an election, two nodes would each find the cluster healthy, and both would stop.
+    let awaits_controller = !is_old && !request.force && broker.nodes().unreachable(&image).1;
+    match awaits_controller || request.maintenance {
+        true => request.refusal("no controller responds".to_owned()),
+        false => request.decision(Risks::without_controller(broker, &request.nodes())),
+    }
+}
+
+pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
+    let request = serde_json::from_slice(body).ok().filter(|_| decides(broker))?;
+    Some(json!(decide(broker, &request).await).to_string().into())
+}
+
+async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
+    let nodes = request.nodes();
+    let before = broker.image();
+    let is_forced = |node| before.stops().grants.get(node).is_some_and(|grant| grant.is_forced);
+    // This is how an operator's override reaches a pod that is waiting.
+    if request.is_own && (nodes.iter().all(is_forced) || own::completes_shutdown(broker, &nodes)) {
+        return request.decision(Risks::default());
+    }
+    let mut risks = Risks::of(broker, &nodes).await;
+    if risks.reasons.is_empty() && !risks.are_down {
+        broker.shard().sleep(SECOND_CHECK_AFTER).await;
+        risks = Risks::of(broker, &nodes).await;
+    }
+    let needs_grant = before.format_level() >= STOPS_LEVEL && !risks.are_down;
+    let mut decision = request.decision(risks);
+    if !decision.allowed || request.dry_run {
+        return decision;
+    }
+    let submit = |step| broker.submit_any(LogCommand::Stop(step));
+    if needs_grant {
+        if let Err(error) =
+            submit(StopStep::Grant { nodes: nodes.clone(), is_forced: request.force }).await
+        {
+            return request.refusal(error.to_string());
+        }
+        // Another request may have been granted during the checks.
+        let after = broker.image();
+        let is_granted = |node| {
+            after.stops().grants.get(node).is_some_and(|grant| grant.version > before.version())
+        };
+        if !nodes.iter().all(is_granted) {
+            return request.refusal("another node has just been allowed to stop".to_owned());
+        }
+        decision.expires_in_ms = Some(expiry::GRANTED_FOR.as_millis() as u64);
+    }
+    if request.maintenance {
+        if let Err(error) = submit(StopStep::BeginMaintenance { nodes }).await {
+            return request.refusal(error.to_string());
+        }
+    }
+    decision
+}
