@@ -28,6 +28,8 @@ compile_error!("chronik-server runs on Linux only");
 /// Runs the command that the process's arguments name. The process must have no other thread yet,
 /// and must use [`rt::Allocator`].
 pub fn main() -> ExitCode {
+    // An early SIGHUP must not end a broker. The other commands unblock the signals again.
+    rt::signals::block().expect("the set of signals is valid");
     rt::restrict_huge_pages();
     rt::keep_freed_memory();
     abort_on_panic();

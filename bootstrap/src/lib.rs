@@ -145,6 +145,25 @@ pub struct Ready {
     pub id_to_pin: Option<String>,
 }
 
+/// A value of [`Shard::common`]. It is called when a start has waited some seconds for other nodes.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct OnWaiting(pub fn());
+
+impl OnWaiting {
+    fn call(shard: &Shard) {
+        shard.common(|| OnWaiting(|| ())).0();
+    }
+
+    async fn during<T>(shard: &Shard, mut step: Pin<Box<impl Future<Output = T>>>) -> T {
+        if let Ok(outcome) = shard.timeout(REPORT_INTERVAL, &mut step).await {
+            return outcome;
+        }
+        OnWaiting::call(shard);
+        step.await
+    }
+}
+
 /// What shard 0 sends to the other shards before they open their logs.
 #[derive(Clone, Debug)]
 struct Prepared {
@@ -198,7 +217,7 @@ async fn start_in_steps(
         }
         let (mut prepared, cost) = Box::pin(prepare(shard, &data, options)).await?;
         let joining = membership::join(shard, &data, options, &mut prepared, &reason, channel);
-        joined = Box::pin(joining).await?;
+        joined = OnWaiting::during(shard, Box::pin(joining)).await?;
         reason.set("the start is under way");
         for other in 1..shard.count() {
             port.sender(ShardId(other)).send(prepared.clone()).await;
@@ -531,6 +550,9 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
         if broker.shard().now() >= report_at {
             report_at = broker.shard().now() + REPORT_INTERVAL;
             tracing::warn!("this node serves no clients yet: it waits for {text}");
+            if !down.is_empty() {
+                OnWaiting::call(broker.shard());
+            }
         }
         reason.set_with(format!("it waits for {text}"), findings::of_member(broker));
         broker.shard().sleep(LOOK_INTERVAL).await;
@@ -553,6 +575,7 @@ async fn wait_after(broker: &Broker, error: SubmitError) -> Result<(), StartErro
         return Err(error.into());
     }
     tracing::warn!("the start waits for the other nodes: {error}");
+    OnWaiting::call(broker.shard());
     broker.shard().sleep(RETRY_PAUSE).await;
     Ok(())
 }

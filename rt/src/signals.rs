@@ -34,6 +34,13 @@ pub fn block() -> io::Result<()> {
     Ok(())
 }
 
+/// Undoes [`block`] in this thread. A signal that has arrived meanwhile has its usual effect now.
+#[doc(hidden)]
+pub fn unblock() {
+    // SAFETY: the set is initialised; a null old set is allowed. Only invalid arguments fail.
+    unsafe { libc::pthread_sigmask(libc::SIG_UNBLOCK, &set(), std::ptr::null_mut()) };
+}
+
 /// Calls back on a thread of its own for every handled signal, for the life of the process.
 pub fn deliver(callback: impl Fn(Signal) + Send + 'static) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("signals".to_owned());

@@ -67,6 +67,14 @@ inside() {
     run chronik-server consume orders --from-beginning --until-end
     prints '^a record$'
 
+    check "a restart fails with an invalid configuration, and otherwise ends when the broker serves"
+    echo 'kafka_port = "x"' >>/etc/chronik/chronik.toml
+    fails systemctl restart chronik
+    sed -i '$d' /etc/chronik/chronik.toml
+    run systemctl restart chronik
+    run systemctl reload chronik
+    run curl -fsS localhost:9092/health/ready
+
     check "data_dir in the file: the node stays with its records until they are moved, and so do the commands"
     local file=/etc/chronik/chronik.toml
     run chronik-server config check --config $file
@@ -93,7 +101,7 @@ inside() {
     run mv /nvme /disk
     run install -d -o chronik /nvme
     echo '/disk /nvme none bind,nofail' >>/etc/fstab
-    run systemctl start chronik
+    run systemctl start --no-block chronik
     sleep 3
     run mount /nvme
     serves
@@ -104,7 +112,7 @@ inside() {
     run systemctl stop chronik
     run mv /nvme/chronik /home/records
     sed -i 's|/nvme/chronik|/home/records|' $file
-    run systemctl start chronik
+    fails systemctl start chronik
     run sh -c 'until systemctl is-failed chronik; do sleep 0.1; done; journalctl --sync; journalctl -u chronik'
     mkdir /etc/systemd/system/chronik.service.d
     { echo '[Service]'; grep -Eo '(ProtectHome|ReadWritePaths)=[^`]*' "$out"; } >/etc/systemd/system/chronik.service.d/home.conf

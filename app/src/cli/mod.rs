@@ -81,7 +81,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
     let mut program = command();
     let arguments = order::command_first(&program, arguments.into_iter().collect())?;
     let names: Vec<String> = program.get_subcommands().map(|it| it.get_name().into()).collect();
-    let matches = match program.try_get_matches_from_mut(arguments) {
+    let parsed = program.try_get_matches_from_mut(arguments);
+    if !parsed.as_ref().is_ok_and(|matches| matches.subcommand_name() == Some("standalone")) {
+        rt::signals::unblock();
+    }
+    let matches = match parsed {
         Ok(matches) => matches,
         Err(error) => return usage(error),
     };

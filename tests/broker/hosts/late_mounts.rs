@@ -2,7 +2,6 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
 use super::{assert_records, write_records};
@@ -40,11 +39,7 @@ fn a_service_waits_for_its_data_directory_and_can_be_stopped_meanwhile() {
     let mut broker = service(&[]);
     let data = broker.data_dir();
     begin_without(&mut broker, &data, 0o555);
-    assert_eq!(
-        broker.terminate().signal(),
-        Some(libc::SIGTERM),
-        "systemd takes that for a success"
-    );
+    assert!(broker.terminate().success());
     // A directory of an earlier release lacks this file, and only a new node writes it.
     let mark = data.with_extension("disk").join("all-kafka-settings");
     let _ = fs::remove_file(&mark);

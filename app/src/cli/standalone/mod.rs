@@ -5,6 +5,8 @@ mod force;
 mod port;
 mod run;
 mod screen;
+mod signals;
+mod systemd;
 
 use clap::{ArgMatches, Command};
 
@@ -21,7 +23,8 @@ pub fn command() -> Command {
              health checks, administration and the web console) on the same port. SIGTERM or \
              SIGINT starts a graceful shutdown. A second signal, at least a second later, \
              terminates the process immediately; no fsynced record is lost. SIGHUP reloads the \
-             log filter and TLS certificates.\n\nSettings come from flags, environment variables \
+             log filter and TLS certificates. SIGUSR1 asks the controller whether this node may \
+             stop.\n\nSettings come from flags, environment variables \
              and the configuration file, in that order of precedence. Passwords and the gossip \
              key have no flags.",
         )
@@ -30,6 +33,7 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let signals = signals::Signals::start()?;
     let sources = options::sources(matches);
     let mut resolved = options::resolve(&sources)?;
     if crate::late_mounts::wait(&resolved.config)? {
@@ -41,5 +45,5 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
     // Not through the log, whose filter may be the ambiguous value.
     resolved.doubts.iter().for_each(|doubt| note(&format!("warning: {doubt}")));
-    run::run(resolved, sources)
+    run::run(resolved, sources, signals)
 }

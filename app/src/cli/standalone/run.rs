@@ -1,8 +1,7 @@
 //! `standalone`: runs a broker with a checked configuration until it is stopped.
 //!
 //! Prepares the process (signals, open files, data folder, port), starts the shards, and
-//! waits. The first signal stops every shard in order. A later signal ends the process at once,
-//! like a crash: nothing durable is lost. `shards` and `bootstrap` contain the broker itself.
+//! waits. `shards` and `bootstrap` contain the broker itself.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::ops::RangeInclusive;
@@ -12,8 +11,7 @@ use std::time::{Duration, Instant};
 
 use bootstrap::{FormationError, Ready, StartError};
 use rt::preflight::Severity;
-use rt::signals::Signal;
-use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
+use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
 use shards::config::{
     Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
@@ -28,9 +26,11 @@ use super::attempt::{Attempt, Setback};
 use super::force;
 use super::port::{dual_stack, PortClaim, Use};
 use super::screen::Screen;
+use super::signals::{self, Signals, StopSwitch};
+use super::systemd;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
-use crate::config::{self, Config, Resolved, Sources};
+use crate::config::{Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::backend::{self, Backend};
@@ -40,10 +40,6 @@ use crate::{offline_dirs, secrets};
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
-
-/// A second signal within this time counts as the first one: timeout(1), shells and init programs
-/// send a signal both to the process and to its process group.
-const ECHO: Duration = Duration::from_secs(1);
 
 /// The assumed limit of open files if the system does not provide it.
 const OPEN_FILES_USUAL: u64 = 1024;
@@ -60,10 +56,10 @@ const FILES_PER_SHARD: u64 = 128;
 const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 16..=8192;
 
 /// Runs a broker until it is told to stop.
-pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
+pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Result<(), Failure> {
     let Resolved { mut config, file, warnings, sizing, applies_all_of_kafka, .. } = resolved;
     offline_dirs::check_restart(&config)?;
-    rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
+    signals.defer();
     let logging = Logging::start(&config.log_filter)?;
     if let Some(file) = &file {
         tracing::info!("configuration read from {}", file.display());
@@ -105,7 +101,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
     let stop = StopSwitch::default();
-    deliver_signals(stop.clone(), logging, sources, reloader)?;
+    signals.handle(signals::handler(stop.clone(), logging, sources, reloader)?);
     let switch = stop.clone();
     offline_dirs::prepare_restart(&config, move || switch.is_thrown())
         .map_err(|error| machine("the thread for restarts cannot be started", &error))?;
@@ -305,7 +301,9 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let on_ready = move |ready: Ready| {
         ports.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clear();
         screen.show(&ready);
+        systemd::serving();
     };
+    shard.common(|| bootstrap::OnWaiting(systemd::waiting));
     let started = bootstrap::start(&shard, &options, on_ready);
     let broker = match rt::either(started, stop.recv()).await {
         rt::Either::Left(broker) => {
@@ -313,6 +311,8 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
         }
         rt::Either::Right(_) => return Ok(()),
     };
+    let asking = (shard.id() == META_SHARD)
+        .then(|| shard.spawn(ask_to_stop(broker.clone(), all.requests())));
     let ended = async {
         match shard.id() {
             META_SHARD => broker.controller().ended().await,
@@ -323,6 +323,7 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
         rt::Either::Left(_) => None,
         rt::Either::Right(reason) => Some(reason),
     };
+    drop(asking);
     if reason.is_some() {
         all.throw(Instant::now());
     }
@@ -339,99 +340,11 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     reason.map_or(Ok(()), |reason| Err(Setback::Final(failure(reason))))
 }
 
-/// Tells every shard when to stop.
-#[derive(Clone, Default)]
-struct StopSwitch(Arc<Mutex<Waiting>>);
-
-#[derive(Default)]
-struct Waiting {
-    thrown: Option<Instant>,
-    shards: Vec<ThreadSender<()>>,
-}
-
-impl StopSwitch {
-    /// The receiver gets one value when the switch is thrown, or at once if that has already
-    /// happened.
-    fn subscribe(&self) -> ThreadReceiver<()> {
-        let (sender, receiver) = channel();
-        let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        if waiting.thrown.is_some() {
-            let _ = sender.send(());
-        }
-        waiting.shards.push(sender);
-        receiver
-    }
-
-    fn is_thrown(&self) -> bool {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).thrown.is_some()
-    }
-
-    /// Tells every shard to stop, if this is the first call.
-    fn throw(&self, now: Instant) -> Thrown {
-        let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-        if let Some(first) = waiting.thrown {
-            let echoes = now.saturating_duration_since(first) < ECHO;
-            return if echoes { Thrown::Echo } else { Thrown::Again };
-        }
-        waiting.thrown = Some(now);
-        for shard in &waiting.shards {
-            let _ = shard.send(());
-        }
-        Thrown::First
-    }
-}
-
-/// The meaning of a signal to stop.
-#[derive(Debug, PartialEq, Eq)]
-enum Thrown {
-    First,
-    Echo,
-    Again,
-}
-
-fn deliver_signals(
-    stop: StopSwitch,
-    logging: Logging,
-    sources: Sources,
-    reloader: secrets::Reloader,
-) -> Result<(), Failure> {
-    let reload = reloader
-        .start()
-        .map_err(|error| machine("the thread for reloading cannot be started", &error))?;
-    let deliver = move |signal| match signal {
-        Signal::Interrupt | Signal::Terminate => match stop.throw(Instant::now()) {
-            Thrown::First => tracing::info!("stopping; a second signal stops at once"),
-            Thrown::Echo => {}
-            Thrown::Again => {
-                tracing::warn!("stopped at once; the next start replays the log");
-                std::process::exit(Exit::Failed as i32);
-            }
-        },
-        Signal::Hangup => {
-            // Without certificates nobody receives this.
-            let _ = reload.send(());
-            reload_filter(&logging, &sources);
-        }
-        Signal::User1 => {}
-    };
-    rt::signals::deliver(deliver)
-        .map_err(|error| machine("the thread for signals cannot be started", &error))
-}
-
-/// Reads the log filter again from the flags, the environment and the file.
-fn reload_filter(logging: &Logging, sources: &Sources) {
-    let reloaded = match config::resolve(sources) {
-        Ok(resolved) => {
-            let filter = resolved.config.log_filter;
-            logging.reload(&filter).map(|()| filter).map_err(|failure| failure.message)
-        }
-        Err(mistakes) => {
-            Err(mistakes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-        }
-    };
-    match reloaded {
-        Ok(filter) => tracing::info!("the log filter is now {filter}"),
-        Err(reason) => tracing::warn!("the log filter is unchanged: {reason}"),
+async fn ask_to_stop(broker: shards::Broker, requests: ThreadReceiver<()>) {
+    while requests.recv().await.is_some() {
+        shards::stops::own::ask(&broker).await;
+        // That decision also answers the signals that came meanwhile.
+        while requests.try_recv().is_some() {}
     }
 }
 
@@ -681,22 +594,13 @@ fn refused(options: &Options, error: &StartError) -> Failure {
     }
 }
 
-fn machine(what: &str, error: &std::io::Error) -> Failure {
+pub(super) fn machine(what: &str, error: &std::io::Error) -> Failure {
     Failure::new(Exit::Machine, format!("{what}: {error}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_signal_right_after_the_first_one_is_ignored() {
-        let (stop, start) = (StopSwitch::default(), Instant::now());
-        assert_eq!(stop.throw(start), Thrown::First);
-        assert_eq!(stop.throw(start), Thrown::Echo);
-        assert_eq!(stop.throw(start + ECHO / 2), Thrown::Echo);
-        assert_eq!(stop.throw(start + ECHO), Thrown::Again);
-    }
 
     #[test]
     fn connections_get_the_remaining_descriptors_and_at_least_half() {
