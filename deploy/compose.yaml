@@ -25,6 +25,8 @@ x-listeners: &listeners
   CHRONIK_LISTENERS: CONTAINERS://:9094,HOST://:9092
   CHRONIK_LISTENER_SECURITY_PROTOCOL_MAP: CONTAINERS:PLAINTEXT,HOST:PLAINTEXT
   CHRONIK_METRICS_PORT: "9404"
+  # For the commands that `docker compose exec` runs.
+  CHRONIK_BOOTSTRAP_SERVER: localhost:9094
 
 x-member: &member
   <<: *listeners

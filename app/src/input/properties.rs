@@ -48,15 +48,17 @@ pub fn parse(bytes: &[u8]) -> Vec<Property> {
 
 /// The value of an option in a JAAS line, such as `Module required username="a" password=b;`.
 pub fn jaas_option(line: &str, wanted: &str) -> Option<String> {
-    let mut rest = line;
-    loop {
+    jaas_options(line).find(|(name, _)| *name == wanted).map(|(_, value)| value)
+}
+
+/// The names and values of all options of a JAAS line.
+pub fn jaas_options(mut rest: &str) -> impl Iterator<Item = (&str, String)> {
+    std::iter::from_fn(move || {
         let (before, after) = rest.split_once('=')?;
         let (value, next) = jaas_value(after.trim_start())?;
-        if before.split_whitespace().next_back() == Some(wanted) {
-            return Some(value);
-        }
         rest = next;
-    }
+        Some((before.split_whitespace().next_back().unwrap_or_default(), value))
+    })
 }
 
 /// The value at the start, and what follows it. None if its quote is not closed.

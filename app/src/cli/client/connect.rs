@@ -115,7 +115,10 @@ impl From<Error> for Failure {
                 "the broker may still wait for its cluster, or for a restore: see `cluster status` and its log. This \
                  command needs Kafka 2.8 or newer, and --command-config for TLS or SASL"
             }
-            Error::Connection { .. } => "check that this is the Kafka port of a broker",
+            Error::Connection { address, error: ClientError::BadLength(length) } => {
+                return other_protocol(address, *length).unwrap_or_else(|| failure.hint(NOT_KAFKA));
+            }
+            Error::Connection { .. } => NOT_KAFKA,
             Error::Timeout { .. } => "the request may or may not have taken effect; check the broker's log",
             Error::Unsupported { .. } => "this command needs a newer broker",
         };
@@ -126,6 +129,21 @@ impl From<Error> for Failure {
         });
         reasons.fold(failure.hint(hint), Failure::detail)
     }
+}
+
+const NOT_KAFKA: &str = "check that this is the Kafka port of a broker";
+
+/// Names the protocol whose first four bytes were read as the length of a response.
+fn other_protocol(address: &str, length: i32) -> Option<Failure> {
+    let protocol = match &length.to_be_bytes() {
+        b"HTTP" => "serves only HTTP, and this command also needs a Kafka listener",
+        // A TLS alert.
+        [21, 3, ..] => "requires TLS",
+        _ => return None,
+    };
+    Some(Failure::new(Exit::Failed, format!("{address} {protocol}")).hint(
+        "pass the TLS and SASL settings with --command-config, and name both ports: -b HOST:KAFKA_PORT,HOST:ADMIN_PORT",
+    ))
 }
 
 /// Fails if the broker's answer contains an error.
@@ -232,6 +250,14 @@ pub fn broken(address: &str, error: ClientError) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_with_another_protocol_is_named() {
+        for (start, named) in [(*b"HTTP", "serves only HTTP"), ([21, 3, 3, 0], "requires TLS")] {
+            let failure = broken("a:1", ClientError::BadLength(i32::from_be_bytes(start)));
+            assert!(failure.message.contains(named), "{failure}");
+        }
+    }
 
     #[test]
     fn an_error_contains_code_reason_and_hint() {

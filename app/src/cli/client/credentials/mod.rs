@@ -149,12 +149,15 @@ impl Properties {
     /// Names the TLS and SASL settings that have no effect.
     pub fn warnings(&self) -> Vec<String> {
         let known = [tls::KEYS, sasl::KEYS].concat().concat();
-        let mut own =
-            self.all.iter().filter(|it| has_prefix(it, &["ssl.", "sasl.", "enable.ssl."]));
+        let mut own = self
+            .all
+            .iter()
+            .filter(|it| has_prefix(it, &["ssl.", "sasl.", "enable.ssl.", "https.", "oauth."]));
         let unused =
             own.clone().filter(|it| !known.contains(&&*key(it)) && !sasl::selects_oauth(it));
+        let unused = unused.map(key).chain(self.unused_jaas_options().map(str::to_owned));
         let mut all = Vec::from_iter(
-            unused.map(|it| format!("{}, which is not supported and has no effect", key(it))),
+            unused.map(|name| format!("{name}, which is not supported and has no effect")),
         );
         if self.word(&["security.protocol"]) == Ok(None) && own.next().is_some() {
             all.push("no security.protocol, so its TLS and SASL settings have no effect".into());

@@ -25,9 +25,30 @@ const CLIENT_ID: &[&str] =
 const CLIENT_SECRET: &[&str] =
     &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
 const SCOPE: &[&str] = &["sasl.oauthbearer.scope"];
+const ISSUER_CA: &[&str] = &["https.ca.location", "https.ca.pem"];
 
 pub(super) const KEYS: &[&[&str]] =
-    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE];
+    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, ISSUER_CA];
+
+/// The options of a JAAS line that have an effect, each with Strimzi's name for it.
+const JAAS_OPTIONS: &[&[&str]] = &[
+    &["username"],
+    &["password"],
+    &["tokenauth"],
+    &["clientId", "oauth.client.id"],
+    &["clientSecret", "oauth.client.secret"],
+    &["scope", "oauth.scope"],
+    &["oauth.audience"],
+    &["oauth.token.endpoint.uri"],
+    &["oauth.access.token"],
+];
+/// Strimzi's other grants. Without them the client would be somebody else.
+const OTHER_GRANTS: [&str; 4] = [
+    "oauth.refresh.token",
+    "oauth.password.grant",
+    "oauth.client.assertion",
+    "oauth.sasl.extension",
+];
 
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,6 +75,14 @@ impl Properties {
             if self.value(JAAS)?.is_some_and(|it| it.contains(" extension_")) {
                 return Err(self.at(JAAS, "the options extension_* are not supported"));
             }
+            let is_other_grant =
+                |name: &&str| OTHER_GRANTS.iter().any(|start| name.starts_with(start));
+            if let Some(name) = self.unused_jaas_options().find(is_other_grant) {
+                return Err(self.at(
+                    JAAS,
+                    &format!("the option {name} is not supported; use a client id and secret"),
+                ));
+            }
             return Ok((mechanism, String::new(), Secret::new(self.token()?)));
         }
         let user = self.required(USER, "username")?;
@@ -62,6 +91,9 @@ impl Properties {
 
     /// From a file, or with the client credentials grant (RFC 6749, 4.4).
     fn token(&self) -> Result<String, String> {
+        if let Some(token) = self.option(&[], "oauth.access.token")? {
+            return Ok(token);
+        }
         let url = self.required(ENDPOINT, "oauth.token.endpoint.uri")?;
         let failed = |why: String| self.at(ENDPOINT, &format!("cannot get an OAuth token: {why}"));
         if let Some(path) = url.strip_prefix("file:") {
@@ -71,28 +103,74 @@ impl Properties {
         let id = self.required(CLIENT_ID, "clientId")?;
         let login = format!("{id}:{}", self.required(CLIENT_SECRET, "clientSecret")?);
         let mut form = "grant_type=client_credentials".to_owned();
-        if let Some(scope) = self.option(SCOPE, "scope")? {
-            form += &format!("&scope={}", utf8_percent_encode(&scope, NON_ALPHANUMERIC));
+        for (field, names, in_jaas) in
+            [("scope", SCOPE, "scope"), ("audience", &[], "oauth.audience")]
+        {
+            if let Some(value) = self.option(names, in_jaas)? {
+                form += &format!("&{field}={}", utf8_percent_encode(&value, NON_ALPHANUMERIC));
+            }
         }
+        let trust = self.issuer_trust()?;
         let request = hyper::Request::post(url)
             .header("authorization", format!("Basic {}", BASE64.encode(login.as_bytes())))
             .header("content-type", "application/x-www-form-urlencoded")
             .body(form.into())
             .map_err(|error| failed(error.to_string()))?;
         let response = on_shard(async move |shard| {
-            let trust = Trust::of_machine(&shard).await.ok();
+            let trust = match trust {
+                Some(trust) => Some(trust),
+                None => Trust::of_machine(&shard).await.ok(),
+            };
             Ok(net::http_client::send(&shard, request, trust.as_ref(), TOKEN_TIMEOUT).await)
         });
         let body = response.map_err(|it| it.message)?.and_then(|it| it.success());
-        let body = body.map_err(|error| failed(explain(&error)))?;
+        // The brokers' truststore does not apply to the issuer.
+        let store = "the file of https.ca.location or SSL_CERT_FILE";
+        let body =
+            body.map_err(|error| failed(explain(&error).replace("the truststore", store)))?;
         let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
         let token = document["access_token"].as_str().map(str::to_owned);
         token.ok_or_else(|| failed("the response has no access_token".to_owned()))
     }
 
+    /// From librdkafka's `https.ca.*`, or the JAAS options `ssl.*` and `oauth.ssl.*`, if there are any.
+    fn issuer_trust(&self) -> Result<Option<Trust>, String> {
+        let mut own = self.clone();
+        own.all.retain(|property| ISSUER_CA.contains(&&*super::key(property)));
+        own.all
+            .iter_mut()
+            .for_each(|property| property.name = super::key(property).replace("https", "ssl"));
+        let line = self.find(JAAS).map_or(0, |property| property.line);
+        own.all.extend(self.jaas_options().filter_map(|(name, value)| {
+            Some(properties::Property {
+                name: tls_key(name)?.to_owned(),
+                value: Some(value),
+                literal: None,
+                line,
+            })
+        }));
+        (!own.all.is_empty()).then(|| own.tls()).transpose()
+    }
+
+    fn jaas_options(&self) -> impl Iterator<Item = (&str, String)> {
+        properties::jaas_options(self.value(JAAS).ok().flatten().unwrap_or_default())
+    }
+
+    /// The options of the JAAS line that have no effect.
+    pub(super) fn unused_jaas_options(&self) -> impl Iterator<Item = &str> {
+        // After a misplaced quote, a name could be a part of a password.
+        let is_name = |name: &&str| {
+            ["oauth.", "ssl.", "unsecured"].iter().any(|start| name.starts_with(start))
+        };
+        let names = self.jaas_options().map(|(name, _)| name).filter(is_name);
+        names.filter(|name| !JAAS_OPTIONS.concat().contains(name) && tls_key(name).is_none())
+    }
+
     /// One of these properties, or else an option of the JAAS line.
     fn option(&self, names: &[&str], in_jaas: &str) -> Result<Option<String>, String> {
-        let option = self.value(JAAS)?.and_then(|line| properties::jaas_option(line, in_jaas));
+        let synonyms = JAAS_OPTIONS.iter().find(|names| names[0] == in_jaas).expect("it is listed");
+        let line = self.value(JAAS)?.unwrap_or_default();
+        let option = synonyms.iter().find_map(|name| properties::jaas_option(line, name));
         Ok(self.value(names)?.map(str::to_owned).or(option))
     }
 
@@ -100,4 +178,9 @@ impl Properties {
         let advice = format!("set {}, or {in_jaas}=\"...\" in sasl.jaas.config", names[0]);
         self.option(names, in_jaas)?.ok_or_else(|| self.at(JAAS, &advice))
     }
+}
+
+/// The client property that a JAAS option sets for the connection to the issuer.
+fn tls_key(option: &str) -> Option<&str> {
+    Some(option.trim_start_matches("oauth.")).filter(|key| super::tls::KEYS.concat().contains(key))
 }

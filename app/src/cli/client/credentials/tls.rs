@@ -1,9 +1,12 @@
 //! The `ssl.*` client properties of Java and of librdkafka, with files or with inline PEM.
 
+use std::path::Path;
+
 use security::tls::{Authorities, Keystore, Trust};
 use security::Secret;
 
 use super::Properties;
+use crate::input::text;
 use crate::secrets::{open_keystore, parsed, with_advice};
 
 const PASSWORDS: &[&str] =
@@ -49,12 +52,15 @@ impl Properties {
             Vec::from_iter(written.flat_map(|it| [&it.value, &it.literal]).flatten());
         passwords.dedup();
         let passwords = Vec::from_iter(passwords.into_iter().map(Secret::new));
+        let of_machine = || Authorities::of_machine().map_err(|error| error.to_string());
         let trusted = match (self.path(TRUSTED_FILE)?, self.pem(TRUSTED_PEM)?) {
+            _ if self.word(TRUSTED_FILE)? == Some("probe") => of_machine()?,
+            (Some(path), _) if path.is_dir() => authorities_in(&path)?,
             (Some(path), _) => parsed(&path, |file| Authorities::open(file, &passwords))?,
             (_, Some(pem)) => {
                 Authorities::parse(&pem).map_err(|it| self.at(TRUSTED_PEM, &it.to_string()))?
             }
-            _ => Authorities::of_machine().map_err(|error| error.to_string())?,
+            _ => of_machine()?,
         };
         trust(&trusted, self.keystore(&passwords)?.as_ref()).map_err(|error| error.to_string())
     }
@@ -83,4 +89,16 @@ impl Properties {
         let value = self.value(names)?.filter(|it| !it.is_empty());
         Ok(value.map(|it| String::from_iter(it.split("-----").map(line)).into()))
     }
+}
+
+/// The PEM certificates among the files of a directory, such as `/etc/ssl/certs`.
+fn authorities_in(directory: &Path) -> Result<Authorities, String> {
+    let failed = |error: std::io::Error| format!("{}: {error}", directory.display());
+    let mut all = Vec::new();
+    for entry in directory.read_dir().map_err(failed)? {
+        let path = Some(entry.map_err(failed)?.path()).filter(|path| path.is_file());
+        let pem = path.and_then(|path| text::read(&path).ok());
+        all.extend(pem.filter(|pem| Authorities::parse(pem.as_bytes()).is_ok()));
+    }
+    Authorities::parse(all.join("\n").as_bytes()).map_err(failed)
 }
