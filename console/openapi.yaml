@@ -64,6 +64,34 @@ paths:
           description: The answer.
           content: {application/json: {schema: {$ref: '#/components/schemas/Traffic'}}}
         default: {$ref: '#/components/responses/Error'}
+  /nodes/{name}/stop:
+    get:
+      operationId: checkStop
+      summary: Asks the controller whether the node with this id may stop now. Needs Describe on the cluster.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      responses:
+        '200':
+          description: The decision.
+          content: {application/json: {schema: {$ref: '#/components/schemas/StopDecision'}}}
+        default: {$ref: '#/components/responses/Error'}
+  /nodes/{name}/maintenance:
+    put:
+      operationId: beginMaintenance
+      summary: Allows the node to stop and keeps leaderships off it, unless it should wait. Needs Alter on the cluster.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      responses:
+        '204': {description: It is done.}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: endMaintenance
+      summary: Ends the maintenance of the node, and its permission to stop. Needs Alter on the cluster.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      responses:
+        '204': {description: It is done.}
+        default: {$ref: '#/components/responses/Error'}
   /topics:
     get:
       operationId: topics
@@ -532,13 +560,14 @@ components:
     Node:
       type: object
       description: What only the node itself knows is null or empty if it does not answer.
-      required: [id, address, rack, state, version, leaders, replicas, replicas_behind, records_behind, disk_size_bytes, disk_available_bytes, stored_bytes,
+      required: [id, address, rack, state, maintenance, version, leaders, replicas, replicas_behind, records_behind, disk_size_bytes, disk_available_bytes, stored_bytes,
         shard_loads, bytes_in_per_second, bytes_out_per_second, produce_p99_ms]
       properties:
         id: {type: integer}
         address: {type: [string, 'null']}
         rack: {type: [string, 'null']}
         state: {type: string, enum: [up, lagging, down, leaving, standby]}
+        maintenance: {type: boolean}
         version: {type: [string, 'null']}
         leaders: {type: integer}
         replicas: {type: integer}
@@ -551,6 +580,15 @@ components:
         bytes_in_per_second: {type: [number, 'null']}
         bytes_out_per_second: {type: [number, 'null']}
         produce_p99_ms: {type: [number, 'null']}
+    StopDecision:
+      type: object
+      required: [allowed, nodes, reasons, notes, expires_in_ms]
+      properties:
+        allowed: {type: boolean}
+        nodes: {type: array, items: {type: integer}}
+        reasons: {type: array, items: {type: string}, description: Why the node should wait.}
+        notes: {type: array, items: {type: string}, description: What the stop interrupts whenever it happens.}
+        expires_in_ms: {type: [integer, 'null']}
     Moves:
       type: object
       required: [partitions, bytes_left, bytes, items]

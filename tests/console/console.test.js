@@ -5,7 +5,7 @@ import { describe, it } from "node:test";
 import { unansweredOperations } from "./harness/contract.js";
 import { stage } from "./harness/stage.js";
 import { access, restrictedUser } from "./suites/access.js";
-import { firstPage, lostNode, startingCluster } from "./suites/cluster.js";
+import { firstPage, lostNode, maintenance, startingCluster } from "./suites/cluster.js";
 import { groups, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
 import { behindNginx } from "./suites/proxy.js";
@@ -28,6 +28,7 @@ describe("an open cluster", () => {
   rareStates(open);
   schemas(open);
   adminToken(open);
+  maintenance(open);
   lostNode(open);
 });
 

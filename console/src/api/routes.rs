@@ -66,6 +66,9 @@ routes! {
     }
     GET "/cluster" "" cluster::describe;
     GET "/cluster/traffic" "" cluster::traffic;
+    GET "/nodes/{name}/stop" "" cluster::stops::check;
+    PUT "/nodes/{name}/maintenance" "" cluster::stops::begin_maintenance;
+    DELETE "/nodes/{name}/maintenance" "" cluster::stops::end_maintenance;
     GET "/topics" "page per_page filter sort internal" topics::list;
     POST "/topics" "" topic_changes::create;
     GET "/topics/{name}" "" topics::describe;

@@ -56,7 +56,11 @@ impl Api {
             if operations["get"].is_null() || path == "/waiting" {
                 continue;
             }
-            let name = if path.starts_with("/groups") { "consumer" } else { "orders" };
+            let name = match path.split('/').nth(1) {
+                Some("groups") => "consumer",
+                Some("nodes") => "1",
+                _ => "orders",
+            };
             let query = if path.ends_with("/records") { "?limit=3&max_field_bytes=8" } else { "" };
             let path = format!("/api/v1{}{query}", path.replace("{name}", name));
             let schema = self.schema_of(&operations["get"]["responses"]["200"]);

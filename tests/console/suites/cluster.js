@@ -49,6 +49,23 @@ export function firstPage({ tab, test }) {
   });
 }
 
+export function maintenance({ tab, test }) {
+  test("one node at a time begins its maintenance, and is resumed", async () => {
+    await tab.open("/");
+    await tab.begin("Maintain", tab.rows("Node 2"));
+    await tab.sees("The node may stop now");
+    await tab.submit("Begin maintenance");
+    await tab.sees("In maintenance");
+    await tab.begin("Maintain", tab.rows("Node 3"));
+    await tab.sees("node 2 has been allowed to stop");
+    await tab.inspect("maintenance-refused");
+    await tab.submit("Cancel");
+    await tab.begin("Resume");
+    await tab.submit("Resume");
+    await tab.counts(tab.rows("In maintenance"), 0);
+  });
+}
+
 export function lostNode({ cluster, tab, test }) {
   test("a killed node is shown with a remedy, and the other pages go on", async () => {
     await tab.open("/");

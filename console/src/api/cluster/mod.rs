@@ -4,6 +4,7 @@
 
 mod problems;
 mod progress;
+pub mod stops;
 
 use std::time::Duration;
 
@@ -90,6 +91,7 @@ fn node(broker: &Broker, survey: &Survey, node: &metadata::Broker, host: Option<
         "address": shards::http::address(broker, node, host),
         "rack": node.rack,
         "state": state,
+        "maintenance": survey.image.stops().maintenance.contains(&node.id),
         "version": report.map(|it| &it.version),
         "leaders": row.leaders,
         "replicas": row.replicas,

@@ -5,6 +5,7 @@ import { Card } from "../../ui/layout";
 import { Badge, Meter, type Tone } from "../../ui/marks";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
+import { Maintenance } from "./Maintenance";
 
 const STATES: Record<Node["state"], { label: string; tone: Tone; rank: number }> = {
   down: { label: "Down", tone: "critical", rank: 0 },
@@ -31,6 +32,7 @@ export function Nodes({ cluster }: { cluster: Cluster }) {
     { title: "Out", kind: "number", cell: (node) => byteRate(node.bytes_out_per_second) },
     { title: "Produce p99", kind: "number", cell: (node) => duration(node.produce_p99_ms) },
   ];
+  if (nodes.length > 1) columns.push({ title: "Actions", kind: "actions", cell: Maintenance });
   return (
     <Card title="Nodes">
       <Table label="nodes" columns={columns} rows={nodes} rowKey={(node) => node.id} />
@@ -54,6 +56,7 @@ function state(node: Node) {
   return (
     <>
       <Badge tone={tone}>{label}</Badge>
+      {node.maintenance && <small>In maintenance</small>}
       {node.replicas_behind > 0 && <small>{plural(node.replicas_behind, "replica")} behind</small>}
       {node.records_behind ? <small>by {plural(node.records_behind, "record")}</small> : null}
     </>
