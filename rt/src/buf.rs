@@ -122,6 +122,20 @@ impl Buf {
         Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
     }
 
+    /// Appends the buffer that was split off directly after this one, without a copy.
+    ///
+    /// # Panics
+    /// If this buffer is not full, or `next` does not follow it in the same allocation.
+    #[doc(hidden)]
+    pub fn unsplit(&mut self, next: Buf) {
+        let follows =
+            Arc::ptr_eq(&self.memory, &next.memory) && self.start + self.capacity == next.start;
+        assert!(follows && self.len == self.capacity, "only contiguous bytes are joined");
+        self.capacity += next.capacity;
+        self.initialised += next.initialised;
+        self.len += next.len;
+    }
+
     /// Whether the whole allocation may be overwritten: no other buffer or `Bytes` shares it, and no
     /// socket has ever got a reference to its pages.
     #[doc(hidden)]
@@ -282,6 +296,19 @@ mod tests {
         buf.set_len(1);
         buf.resize_zeroed(4);
         assert_eq!(&buf[..], b"a\0\0\0");
+    }
+
+    #[test]
+    fn parts_are_joined_in_place() {
+        let mut rest = Buf::allocate(3 * BLOCK_BYTES);
+        let mut joined = rest.split_to(0);
+        for content in [&[1; BLOCK_BYTES][..], &[2, 3]] {
+            let mut part = rest.split_to(content.len());
+            part.extend_from_slice(content);
+            joined.unsplit(part);
+        }
+        joined.set_len(BLOCK_BYTES + 3);
+        assert_eq!(joined[BLOCK_BYTES - 1..], [1, 2, 3, 0]);
     }
 
     #[test]

@@ -228,35 +228,46 @@ async fn write_run(
             Target::Disk(_) => context.writes(&partition.identity).acquire(1).await,
             Target::Cache(_) => context.caching.acquire(1).await,
         };
-        let most = disk.step_bytes(context.round_work()).min(context.options.write_bytes) as u64;
-        let most = most.next_multiple_of(BLOCK).max(BLOCK);
-        let length = (end - position).min(most) as usize;
-        let mut buf = context.files.cache.buffer(length);
-        while buf.len() < length {
-            if current.is_empty() {
-                if loaded.is_empty() {
-                    load(partition, segment, &mut pieces, &mut loaded).await?;
+        // The writes may be short, but the cache's chunks must be long: a batch that crosses into
+        // the next chunk is copied for each reader, and interrupts a zero-copy send.
+        let most = (context.options.write_bytes as u64).next_multiple_of(BLOCK).max(BLOCK);
+        let mut unwritten = context.files.cache.buffer((end - position).min(most) as usize);
+        let mut chunk = unwritten.split_to(0);
+        let chunk_position = position;
+        let mut unpadded = 0;
+        while unwritten.capacity() > 0 {
+            let mut buf =
+                unwritten.split_to(disk.step_bytes(context.round_work()).min(unwritten.capacity()));
+            let length = buf.capacity();
+            while buf.len() < length {
+                if current.is_empty() {
+                    if loaded.is_empty() {
+                        load(partition, segment, &mut pieces, &mut loaded).await?;
+                    }
+                    let Some(next) = loaded.pop_front() else { break };
+                    current = next;
                 }
-                let Some(next) = loaded.pop_front() else { break };
-                current = next;
+                let part = current.split_to(current.len().min(length - buf.len()));
+                buf.extend_from_slice(&part);
             }
-            let part = current.split_to(current.len().min(length - buf.len()));
-            buf.extend_from_slice(&part);
+            // Only the last block of a segment that is being closed is not full.
+            assert!(buf.len() == length || segment.closed, "a whole block of batches");
+            unpadded += buf.len();
+            buf.resize_zeroed(length);
+            match target {
+                Target::Disk(_) => {
+                    buf = disk.write(context.round_work(), file, buf, position).await?
+                }
+                Target::Cache(_) => give_way(&context.shard).await,
+            }
+            context.round_debt.written(length as u64);
+            context.note_progress(&partition.identity);
+            chunk.unsplit(buf);
+            position += length as u64;
         }
-        // Only the last block of a segment that is being closed is not full.
-        assert!(buf.len() == length || segment.closed, "a whole block of batches");
-        let unpadded = buf.len();
-        buf.resize_zeroed(length);
-        match target {
-            Target::Disk(_) => buf = disk.write(context.round_work(), file, buf, position).await?,
-            Target::Cache(_) => give_way(&context.shard).await,
-        }
-        context.round_debt.written(length as u64);
-        context.note_progress(&partition.identity);
         // These batches are committed, so a repeated round writes the same bytes.
-        let bytes = buf.freeze().slice(..unpadded);
-        context.files.keep_written(&partition.identity, segment.base_offset, position, bytes);
-        position += length as u64;
+        let bytes = chunk.freeze().slice(..unpadded);
+        context.files.keep_written(&partition.identity, segment.base_offset, chunk_position, bytes);
     }
     Ok(())
 }
