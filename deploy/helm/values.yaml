@@ -9,6 +9,11 @@ image: chronik-server:0.5.0
 replicas: 3
 # The number of pods that bootstrap the cluster. Leave it unchanged when you scale.
 bootstrapExpect: 3
+# For how long a deleted pod waits until the controller allows it to stop (docs/stopping.md).
+stopWaitSeconds: 600
+# Skips the checks that refuse an upgrade while a pod is not ready, or if it would delete a member.
+# `--reuse-values` keeps this value, so set it to false again afterwards.
+forceUpgrade: false
 # Each broker runs one shard per requested CPU.
 resources:
   requests: {cpu: "2", memory: 4Gi}

@@ -52,8 +52,8 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A broker that is told to end hands its partitions over, and ends within 10 seconds.
-      terminationGracePeriodSeconds: 30
+      # The time of the preStop hook, and 30 seconds more. After SIGTERM, a broker ends within 10 seconds.
+      terminationGracePeriodSeconds: 630
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -111,10 +111,24 @@ spec:
             # Two minutes: a restart does not make a slow disk faster.
             failureThreshold: 12
           readinessProbe:
-            # Fails until the replicas of a restarted broker have caught up, so the next one stays up.
-            httpGet: {path: /health/synced, port: metrics}
+            # Fails while the broker is cut off or its replicas are out of sync, so no other one is evicted.
+            httpGet: {path: "/health/synced?current=true", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+          # A deleted pod keeps serving until the controller allows it to stop, for up to 600 seconds. The signal makes the
+          # broker ask. Its log says why it waits, and `kubectl delete pod --now` ends the wait.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    while [ $SECONDS -lt "$0" ] && kill -USR1 1 && sleep 1 && exec 3<>/dev/tcp/127.0.0.1/9404; do
+                      printf 'GET /health/stoppable HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n' >&3
+                      read -rt 20 _ status _ <&3 && [ "$status" = 409 ] || break
+                    done
+                  - "600"
           resources:
             requests: {cpu: "2", memory: 4Gi}
             limits: {memory: 4Gi}

@@ -18,6 +18,7 @@
 {{- $annotations := deepCopy (default dict .Values.podAnnotations) }}
 {{- $envFrom := default list .Values.extraEnvFrom }}
 {{- with .Values.bucket.credentialsSecret }}{{ $envFrom = prepend $envFrom (dict "secretRef" (dict "name" .)) }}{{ end }}
+{{- $wait := kindIs "invalid" .Values.stopWaitSeconds | ternary 600 .Values.stopWaitSeconds | int }}
 {{- $volumes := list }}
 {{- if $config }}
   {{- /* A change of the settings causes a rolling restart. */}}
@@ -65,7 +66,7 @@ spec:
     metadata: {{- include "chronik.metadata" (list $ (dict "isPod" true "labels" .Values.podLabels "annotations" $annotations)) | trim | nindent 6 }}
     spec:
       {{- include "chronik.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: {{ add $wait 30 }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}
@@ -138,9 +139,21 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 12
           readinessProbe:
-            httpGet: {path: /health/synced, port: metrics}
+            httpGet: {path: "/health/synced?current=true", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    while [ $SECONDS -lt "$0" ] && kill -USR1 1 && sleep 1 && exec 3<>/dev/tcp/127.0.0.1/9404; do
+                      printf 'GET /health/stoppable HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n' >&3
+                      read -rt 20 _ status _ <&3 && [ "$status" = 409 ] || break
+                    done
+                  - {{ quote $wait }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
