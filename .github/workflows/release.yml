@@ -18,7 +18,6 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
     container:
-      # The binary needs the C library that it is built with, and the image is based on bookworm.
       image: rust:1.95-bookworm
       # Docker's defaults forbid io_uring, which the training must use, and the mounts of buildah.
       options: --privileged --init --ulimit memlock=-1:-1
@@ -36,14 +35,19 @@ jobs:
       - name: Install the packaging tools
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends binutils buildah ca-certificates dpkg-dev
+          apt-get install -y --no-install-recommends binutils buildah ca-certificates dpkg-dev rpm
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - name: Build and pack
         run: |
-          binary=$(deploy/build-release)
+          binary=$(deploy/old-glibc run deploy/build-release)
+          deploy/old-glibc check "$binary"
           deploy/release pack "$binary" target/dist
       - name: Smoke test
         run: deploy/release smoke target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: release-${{ matrix.runner }}
           path: target/dist
@@ -62,7 +66,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: release-*
           merge-multiple: true

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Debian package: made from a binary, installed, configured, started by a real systemd, upgraded and removed.
+# The Debian and RPM packages: made from a binary, installed, configured, started by a real systemd, upgraded and removed.
 #
 #   tests/deploy/package.sh BINARY
 #
@@ -131,6 +131,21 @@ inside() {
     run dpkg -P chronik
     [ ! -e /etc/chronik ] || wrong "/etc/chronik is still there"
     [ -d /home/records/wal ] && [ -d /var/lib/chronik ] || wrong "the records are gone"
+
+    # This machine's RPM database is empty, so the dependencies are only listed.
+    check "the RPM package installs a service, lets it run during an upgrade, and keeps its records"
+    run userdel chronik
+    run rpm --query --requires --package /root/new.rpm
+    prints '^libc\.so\.6\(GLIBC_'
+    run rpm --install --nodeps /root/new.rpm
+    echo 'wal_budget_bytes = 67108864' >>$file
+    run systemctl enable --now chronik
+    run chronik-server topic create orders
+    before=$(pid)
+    run rpm --upgrade --nodeps --force /root/new.rpm
+    [ "$(pid)" = "$before" ] && grep -q '^wal_budget' $file || wrong "it was restarted, or lost its configuration"
+    run rpm --erase chronik
+    [ ! -e "/proc/$before" ] && [ -d /var/lib/chronik/wal ] || wrong "the broker runs on, or the records are gone"
     summary "Debian package"
 }
 
@@ -147,6 +162,7 @@ if [ "$(id -u)" != 0 ] || ! command -v dpkg >/dev/null; then
 fi
 need systemd-nspawn systemd-container
 need dpkg-shlibdeps dpkg-dev
+need rpmbuild rpm
 need strip binutils
 
 work=$(mktemp -d)
@@ -162,6 +178,7 @@ if ! mount -t overlay overlay -o "lowerdir=/,upperdir=$work/upper,workdir=$work/
 fi
 package=$("$here/../../deploy/debian/build" "$binary" "$work") || exit 1
 cp "$package" "$work/root/root/new.deb"
+cp "$("$here/../../deploy/rpm/build" "$package" "$work")" "$work/root/root/new.rpm" || exit 1
 cp "$here/../clients/lib.sh" "$here/../clients/install.sh" "$here/package.sh" "$work/root/root/"
 # The container boots nothing else than this script.
 cat >"$work/root/etc/systemd/system/checks.service" <<'END'

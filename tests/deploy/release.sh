@@ -20,6 +20,7 @@ need buildah buildah
 need curl curl
 need dpkg-shlibdeps dpkg-dev
 need openssl openssl
+need rpmbuild rpm
 need strip binutils
 need update-ca-certificates ca-certificates
 
@@ -62,6 +63,10 @@ install /dev/stdin "$work/old" <<<$'#!/bin/sh\necho chronik-server 0.0.0'
 fails "$release" pack "$work/old" "$dist"
 prints 'has the version 0.0.0'
 
+check "a program that was linked with this machine's glibc is not taken for a portable one"
+fails "$here/../../deploy/old-glibc" check /bin/bash
+prints 'needs glibc 2'
+
 check "one binary becomes an archive, a package and an image"
 make_base_image "$binary" buildah
 [ "$current_ok" = 1 ] || exit 1
@@ -103,6 +108,9 @@ prints '"repositories":\[\]'
 check "the image has both architectures and its health check, under a name in lower case"
 cp "$dist/chronik-$version-linux-"{"$own","$other"}.tar.gz
 cp "$dist/chronik_${version}_"{"$own","$other"}.deb
+for machine in x86_64 aarch64; do
+    [ $machine = "$(uname -m)" ] || cp "$dist/chronik-$version."{"$(uname -m)",$machine}.rpm
+done
 run buildah from --format docker --name other "docker-archive:$dist/image-$version-$own.tar"
 run buildah config --arch "$other" other
 run buildah commit -q --format docker other "docker-archive:$dist/image-$version-$other.tar"
@@ -121,10 +129,10 @@ check "the release has the archives, the packages and their checksums"
 run cat "$work/gh-arguments"
 prints "^v$version$"
 prints "\`$image\`"
-prints_count 5 "^$dist/"
-prints_count 5 "^$dist/(chronik.*\.(tar\.gz|deb)|SHA256SUMS)$"
+prints_count 7 "^$dist/"
+prints_count 7 "^$dist/(chronik.*\.(tar\.gz|deb|rpm)|SHA256SUMS)$"
 run env -C "$dist" sha256sum --check SHA256SUMS
-prints_count 4 ': OK$'
+prints_count 6 ': OK$'
 
 check "a release is published only once"
 fails "$release" publish "v$version" "$dist" "$registry/Owner/Chronik"
