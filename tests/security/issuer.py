@@ -158,6 +158,26 @@ class Issuer(unittest.TestCase):
             self.assertLess(time.monotonic(), deadline)
             time.sleep(0.2)
 
+    def test_a_client_file_names_the_issuers_authority_in_any_dialect(self):
+        self.start(more="--super-users User:alice")
+        self.issuer.token = lambda: self.token("first")
+        for options, line, status, said in [
+            ('ssl.truststore.type="PEM" ssl.truststore.location="ca.crt"', "", 0, "^$"),
+            ('oauth.ssl.truststore.location="ca.crt" oauth.http.retries="1"', "", 0, "oauth.http.retries, which is not"),
+            ("", "https.ca.location=.", 0, "^$"),
+            ("", "https.ca.location=probe", 2, "unknown authority.*https.ca.location"),
+            ('oauth.refresh.token="r"', "https.ca.location=ca.crt", 2, "oauth.refresh.token is not supported"),
+        ]:
+            pathlib.Path("client").write_text(f"""bootstrap.servers=127.0.0.1:{self.port}
+                security.protocol=SASL_PLAINTEXT
+                sasl.mechanism=OAUTHBEARER
+                sasl.oauthbearer.token.endpoint.url=https://127.0.0.1:{self.issuer.server_port}/token
+                sasl.jaas.config=Module required oauth.client.id="al" oauth.client.secret="s" {options};
+                {line}""")
+            done = subprocess.run([BINARY, "topic", "list", "--command-config=client"], capture_output=True, text=True, env={}, timeout=60, check=False)
+            self.assertEqual(done.returncode, status, done.stderr)
+            self.assertRegex(done.stderr, said)
+
     def test_a_new_key_is_fetched_at_once_and_within_a_rate(self):
         self.start()
         self.issuer.keys.append(new_key("second"))

@@ -14,6 +14,7 @@ mod nodes;
 mod operator;
 mod pinned;
 mod replicas;
+mod stops;
 mod verifiable;
 mod write_caching;
 

@@ -178,7 +178,7 @@ fn users_have_their_acls_and_quotas_on_every_node() {
 
 /// A stranger gets 401 for all that `alice` is denied.
 fn assert_denied(alice: &Api, offsets: Value) {
-    let paths = "/cluster /cluster/traffic /topics/secret /topics/missing /topics/secret/partitions \
+    let paths = "/cluster /cluster/traffic /nodes/1/stop /topics/secret /topics/missing /topics/secret/partitions \
                  /topics/secret/records /topics/mine/records?from=group&group=theirs /groups/theirs \
                  /groups/theirs/members /groups/theirs/offsets /users /acls /quotas";
     let reads = paths.split(' ').map(|path| format!("GET {path}"));

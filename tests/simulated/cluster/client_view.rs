@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, OffsetForLeaderEpochRequest};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, MetadataRequest, MetadataResponse, OffsetForLeaderEpochRequest,
+};
 use rt::sim::CrashKind;
 use rt::Instant;
 
 use crate::cluster::client::{fetch_request, name, ClusterClient};
-use crate::cluster::ground::Cluster;
+use crate::cluster::ground::{Cluster, PORT};
 use crate::cluster::write;
 use crate::seeds::for_seeds;
 
@@ -113,6 +116,44 @@ fn a_killed_node_is_listed_for_a_second() {
     for is_listed in [true, false] {
         cluster.world.run_for(SECOND * 3 / 4);
         assert_eq!(lists(&cluster.ask(async |client| client.metadata(1).await), 3), is_listed);
+    }
+}
+
+#[test]
+fn librdkafkas_producers_see_a_stopped_node_for_longer_than_they_cache_a_coordinator() {
+    let cluster = with_topic(1, 3, 3);
+    let is_listed = |software: &'static str, topic: Option<&'static str>| {
+        cluster.ask(async move |client| {
+            let mut connection = net::client::Client::connect(
+                &client.shard,
+                (client.addresses[0], PORT).into(),
+                "test",
+            )
+            .await
+            .unwrap();
+            let hello = ApiVersionsRequest::default()
+                .with_client_software_name(software.into())
+                .with_client_software_version("2.16.1".into());
+            connection.call(&hello, 3).await.unwrap();
+            let topic =
+                topic.map(|topic| MetadataRequestTopic::default().with_name(Some(name(topic))));
+            let request = MetadataRequest::default().with_topics(Some(Vec::from_iter(topic)));
+            let response = connection.call(&request, 12).await.unwrap();
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            assert!(
+                response.controller_id != 3 && partitions.all(|partition| partition.leader_id != 3)
+            );
+            lists(&response, 3)
+        })
+    };
+    cluster.stop(3);
+    for (seconds, to_producer, to_admin) in
+        [(3, true, true), (900, true, false), (70, false, false)]
+    {
+        cluster.world.run_for(seconds * SECOND);
+        assert_eq!(is_listed("librdkafka", Some("spread")), to_producer);
+        assert_eq!(is_listed("confluent-kafka-go", None), to_admin);
+        assert!(!is_listed("apache-kafka-java", Some("spread")));
     }
 }
 

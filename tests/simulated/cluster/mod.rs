@@ -54,6 +54,7 @@ mod secured;
 mod shared_faults;
 mod sites;
 mod spares;
+mod stops;
 mod streams;
 mod successions;
 mod transactional;

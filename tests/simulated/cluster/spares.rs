@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::spares::Spare;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{
@@ -127,6 +128,16 @@ fn tools_see_what_they_have_asked_for() {
 }
 
 #[test]
+fn a_third_replica_does_not_become_a_spare_by_itself() {
+    cluster(1, 3).client(|client| async move {
+        assert_eq!(client.alter(1, ALL_BROKERS, "spare.replicas", "all").await, 0);
+        assert_eq!(client.create(1, "spread", 2, 3).await, 0);
+        client.assign(1, "spread", 1, &[1, 2]).await;
+        assert_eq!(Vec::from_iter(assignments(&client).await.iter().map(Vec::len)), [3, 2]);
+    });
+}
+
+#[test]
 fn an_operator_refuses_spares_and_adds_them_later() {
     let cluster = cluster(1, 3);
     cluster.client(|client| async move {
@@ -230,4 +241,31 @@ fn offsets_with_one_replica_are_reported() {
         client.in_sync(1, "__consumer_offsets", &[1, 2, 3]).await;
         assert!(!client.request(1, "GET", "/health").await.contains("internal_topic"));
     });
+}
+
+#[test]
+fn a_missing_spare_is_shown_stops_no_write_and_is_replaced_when_its_node_is_unregistered() {
+    let cluster = cluster(1, 4);
+    cluster.client(|client| async move {
+        let request =
+            requests::create_topics([requests::placed_topic("spread", 1, &[1, 2])], 30_000);
+        assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
+        client.set(1, "spread", "min.insync.replicas", "3").await;
+        assert_eq!(spare(&client).await, Some(Spare { node: 3, is_in_sync: true }));
+    });
+    cluster.stop(3);
+    cluster.client(|client| async move {
+        client.in_sync(1, "spread", &[1]).await;
+        client.shard.sleep(Duration::from_secs(2)).await;
+        write(&client, 1, 0..1).await;
+        assert!(!client.request(1, "GET", "/health").await.contains("too_few_in_sync"));
+        client.unregister(1, 3).await;
+        client.in_sync(1, "spread", &[1, 2]).await;
+        assert_eq!(spare(&client).await, Some(Spare { node: 4, is_in_sync: true }));
+    });
+}
+
+async fn spare(client: &ClusterClient) -> Option<Spare> {
+    let response = client.session().await.metadata_with_spares(None).await.unwrap();
+    Spare::of(&response.topics[0].partitions[0])
 }

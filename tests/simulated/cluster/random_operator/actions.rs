@@ -61,6 +61,12 @@ impl Operator {
             Kind::DuplicateId => self.duplicate_id(node)?,
             Kind::SecondCluster => self.second_cluster(node)?,
             Kind::DeadNode => self.lose_node(node),
+            Kind::Maintenance => {
+                let force = self.stage.below(0, 1) == 0;
+                self.post(format!(
+                    "/cluster/allow-stop?node={node}&maintenance=true&force={force}"
+                ));
+            }
             _ => unreachable!("{kind:?} is no action"),
         }
         Ok(())

@@ -91,6 +91,13 @@ impl Operator {
             } else if status.contains("has no other node to go to") {
                 self.nodes().into_iter().for_each(|node| drop(self.remove(node, "cancel")));
             }
+            if status.contains(r#""maintenance":true"#)
+                || status.contains(r#""allowed_to_stop":true"#)
+            {
+                (1..=self.stage.nodes)
+                    .for_each(|node| drop(self.post(format!("/cluster/resume?node={node}"))));
+                calm_looks = 0;
+            }
             if look % 10 == 9 {
                 self.recover();
             }

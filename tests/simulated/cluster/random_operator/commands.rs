@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use client::spares::{self, Spare};
 use kafka_protocol::messages::{
     describe_quorum_request, BrokerId, DescribeQuorumRequest, MetadataRequest,
 };
@@ -34,7 +35,9 @@ pub(super) struct Placed {
     /// Below a data directory.
     pub directory: PathBuf,
     pub leader: usize,
+    /// With the spare, which is the last.
     pub replicas: Vec<usize>,
+    pub has_spare: bool,
     pub in_sync: Vec<usize>,
     /// The nodes that it is to be on, while it is reassigned or re-replicated.
     pub target: Option<Vec<usize>>,
@@ -119,13 +122,22 @@ impl Operator {
             let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
             let quorum =
                 client.ask(node, &request, 2).await.ok()?.topics.pop()?.partitions.pop()?;
-            let all = MetadataRequest::default().with_topics(None);
+            let all = MetadataRequest::default()
+                .with_topics(None)
+                .with_unknown_tagged_field(spares::TAG, Bytes::new());
             Some((quorum, client.ask(node, &all, 12).await.ok()?.topics))
         })?;
         let moves = self.http_at(node, "GET", "/cluster/moves".to_owned());
         let moves: Value = serde_json::from_str(moves.split_once("\r\n\r\n")?.1).ok()?;
         let moves = moves["moves"].as_array().filter(|_| quorum.error_code == 0)?;
-        let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0 as usize).collect();
+        let ids = |nodes: &[BrokerId], spare: Option<Spare>| {
+            nodes
+                .iter()
+                .map(|node| node.0)
+                .chain(spare.map(|spare| spare.node))
+                .map(|node| node as usize)
+                .collect()
+        };
         let mut partitions = Vec::new();
         for topic in topics {
             let name = topic.name.unwrap_or_default().to_string();
@@ -138,8 +150,9 @@ impl Operator {
                     number,
                     directory: format!("topics/{}/{number}", topic.topic_id).into(),
                     leader: it.leader_id.0 as usize,
-                    replicas: ids(&it.replica_nodes),
-                    in_sync: ids(&it.isr_nodes),
+                    replicas: ids(&it.replica_nodes, Spare::of(&it)),
+                    has_spare: Spare::of(&it).is_some(),
+                    in_sync: ids(&it.isr_nodes, Spare::of(&it).filter(|spare| spare.is_in_sync)),
                     target: moving.and_then(|it| serde_json::from_value(it["to"].clone()).ok()),
                 });
             }

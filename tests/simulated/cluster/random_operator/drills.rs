@@ -31,6 +31,8 @@ impl Operator {
             Kind::PauseAll => self.with_reassignment(Operator::pause_all)?,
             Kind::BusyDisks => self.busy_disks()?,
             Kind::ChangeAllAddresses => self.change_all_addresses()?,
+            Kind::AllowedStops => self.allowed_stops()?,
+            Kind::Unregister => self.unregister()?,
             _ => unreachable!("{kind:?} is no drill"),
         }
         self.calm().map(|_| 1)
@@ -41,7 +43,7 @@ impl Operator {
         &mut self,
         drill: fn(&mut Operator, View) -> Result<(), String>,
     ) -> Result<(), String> {
-        self.settings.borrow_mut().has_one_rack = true;
+        self.settings.borrow_mut().racks = Some(1);
         self.nodes().into_iter().for_each(|node| self.stage.cluster.crash(node, CrashKind::Kill));
         let view = self.calm()?;
         self.set_dead_node_delay(DEAD_NODE_DELAY_MS);
@@ -130,8 +132,7 @@ impl Operator {
             let same = after.partitions.iter().find(|it| it.directory == old.directory);
             old.replicas.contains(&late) && same.is_some_and(|it| !it.replicas.contains(&late))
         };
-        // Which two of its three replicas a partition with a spare shows depends on its leader.
-        match before.partitions.iter().filter(|it| it.replicas.len() != 2).find(is_evicted) {
+        match before.partitions.iter().find(is_evicted) {
             Some(it) => Err(format!("EVICTED: node {late} resumed late, and has lost {it:?}")),
             None => Ok(()),
         }

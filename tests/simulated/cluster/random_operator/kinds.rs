@@ -58,12 +58,20 @@ pub(super) enum Kind {
     BusyDisks,
     PauseAll,
     ChangeAllAddresses,
+    /// The topic of the probes has two replicas and a spare.
+    Spares,
+    /// The nodes share three racks.
+    Racks,
+    Maintenance,
+    AllowedStops,
+    /// A node is emptied and unregistered with Kafka's APIs.
+    Unregister,
 }
 
 use Kind::*;
 
 /// What the operator does, and what changes disks for good.
-pub(super) const ACTIONS: [Kind; 17] = [
+pub(super) const ACTIONS: [Kind; 18] = [
     Reassign,
     Decommission,
     Rebalance,
@@ -81,6 +89,7 @@ pub(super) const ACTIONS: [Kind; 17] = [
     DuplicateId,
     SecondCluster,
     FailedDisk,
+    Maintenance,
 ];
 
 /// The faults that end.
@@ -103,7 +112,8 @@ pub(super) const BUCKET_EVENTS: [Kind; 6] =
     [StoreTrouble, LostObject, CopiedCluster, Takeover, MovedPrefix, UnmountedBucket];
 
 /// One of them may follow the other events (`drills.rs`).
-pub(super) const DRILLS: [Kind; 4] = [TightDisks, BusyDisks, PauseAll, ChangeAllAddresses];
+pub(super) const DRILLS: [Kind; 6] =
+    [TightDisks, BusyDisks, PauseAll, ChangeAllAddresses, AllowedStops, Unregister];
 
 /// About half of all kinds.
 pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
@@ -114,6 +124,8 @@ pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
         Bucket,
         Link,
         Schemas,
+        Spares,
+        Racks,
     ]);
     let drawn = all.clone().filter(|kind| draw(seed, 100 + *kind as u64, 2) == 0);
     let Ok(names) = std::env::var("CHRONIK_KINDS") else { return drawn.collect() };

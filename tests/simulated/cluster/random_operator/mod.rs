@@ -24,6 +24,7 @@ mod kinds;
 mod migration;
 mod mutations;
 mod service;
+mod stops;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,8 +79,8 @@ struct Settings {
     /// A node that was removed is started again with its data folder.
     are_pods: bool,
     has_second_disk: bool,
-    /// Otherwise each node has a rack of its own.
-    has_one_rack: bool,
+    /// The number of racks. With none, each node has a rack of its own.
+    racks: Option<usize>,
     /// The nodes that start without their second disk, and those whose directory is at the root of a new one.
     offline: BTreeSet<usize>,
     replaced: BTreeSet<usize>,
@@ -102,7 +103,7 @@ impl Settings {
             hosts: BTreeMap::new(),
             are_pods: draw(seed, 2, 2) == 1,
             has_second_disk: kinds.contains(&Kind::SecondDisk),
-            has_one_rack: false,
+            racks: kinds.contains(&Kind::Racks).then_some(3),
             offline: BTreeSet::new(),
             replaced: BTreeSet::new(),
             alone: None,
@@ -149,9 +150,11 @@ impl Settings {
             options.settings =
                 options.settings.with("wal.keep.files", "always").expect("a known setting");
         }
-        if self.has_one_rack {
-            options.settings =
-                options.settings.with("broker.rack", "all").expect("a known setting");
+        if let Some(racks) = self.racks {
+            options.settings = options
+                .settings
+                .with("broker.rack", &format!("rack{}", node % racks))
+                .expect("a known setting");
         }
         let below = if self.replaced.contains(&node) { "" } else { "data" };
         let second = self.has_second_disk.then(|| [SECOND_DISK, below].iter().collect());
@@ -215,9 +218,10 @@ impl Operator {
         cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&services));
         let stage = Stage::on(cluster, nodes, nodes.min(3));
         stage.history.borrow_mut().is_light = !is_heavy;
+        let replicas = nodes.min(if kinds.contains(&Kind::Spares) { 2 } else { 3 });
         stage.cluster.client(move |client| async move {
             client.set(1, TOPIC, "segment.ms", "1500").await;
-            assert_eq!(client.create(1, PROBE, 2, nodes.min(3) as i16).await, 0);
+            assert_eq!(client.create(1, PROBE, 2, replicas as i16).await, 0);
         });
         stage.add_client(actions::churn);
         // The manual says so for a node that was started with `bootstrap`.
@@ -388,5 +392,8 @@ fn a_cluster_survives_its_operator() {
 #[test]
 fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
     let seed = 3_184_551_216;
-    run(seed, 1, kinds::of_seed(seed), None).unwrap_or_else(|what| panic!("{what}"));
+    let mut kinds = kinds::of_seed(seed);
+    // These would change its course.
+    kinds.retain(|kind| ![Kind::Racks, Kind::Maintenance].contains(kind));
+    run(seed, 1, kinds, None).unwrap_or_else(|what| panic!("{what}"));
 }
