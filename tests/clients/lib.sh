@@ -187,6 +187,21 @@ in_namespaces() {
     "${spaces[@]}" "$@"
 }
 
+# build_relays DIRECTORY: builds the applications of restarts.py, and exports the variables that they need.
+build_relays() {
+    need javac default-jdk-headless
+    fetch_kafka
+    need_go
+    need_node_modules
+    need_python_clients
+    javac -proc:none -cp "$kafka_lib/*" -d "$1" "$here/java/Relay.java"
+    tries go -C "$here/go" mod download
+    tries go -C "$here/go/sarama" mod download
+    go -C "$here/go" build -o "$1/franz-go" ./relay
+    go -C "$here/go/sarama" build -o "$1/sarama" ./relay
+    export PYTHONPATH=$here/..:$here CLASSPATH="$1:$kafka_lib/*" NODE_PATH=$modules/node_modules KAFKAJS_NO_PARTITIONER_WARNING=1
+}
+
 # compacted_topic NAME: in a topic of `broker`, offset 0 is kept, offset 1 is removed, and offset 2 is longer than the 1 MiB that
 # clients fetch. Needs a short log.cleaner.backoff.ms.
 compacted_topic() {

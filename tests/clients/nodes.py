@@ -88,7 +88,7 @@ class Nodes:
         host, port = self.advertised(node)
         peers = ",".join(f"{peer}@{address(peer)}:{PORT}" for peer in IDS)
         flags = f"""--node-id {node} --peers {peers} --advertised-addr {host} --advertised-port {port}
-            --shards 1 --wal-budget-bytes 64MiB --disk-reserve-bytes 0 --offsets-topic-num-partitions 6"""
+            --shards 1 --wal-budget-bytes 64MiB --disk-reserve-bytes 0 --offsets-topic-num-partitions 6 --transaction-state-log-num-partitions 6"""
         return broker(self.program, "--data-dir", data, *flags.split(), prefix=prefix, log=log)
 
     def start_kafka(self, node, prefix, data, log):

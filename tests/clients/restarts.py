@@ -5,7 +5,8 @@
 An application sends a record for each line `TOPIC VALUE` of its input, and prints `sent VALUE` or `failed VALUE REASON`. KafkaJS prints
 `dropped VALUE` for a send that it has silently skipped, which only a crash may cause. An application also has
 two members of a group, which print `received VALUE`. Failed sends and duplicates are counted, but allowed. After each restart, every
-application must deliver new records. The clients reach the nodes through a proxy that delays the responses.
+application must deliver new records. Each of its transactional producers, which commit offsets too, must print `committed NUMBER`
+again. The clients reach the nodes through a proxy that delays the responses.
 """
 
 import asyncio
@@ -21,7 +22,8 @@ import threading
 import time
 from pathlib import Path
 
-from kafka.protocol.admin import CreateTopicsRequest
+from confluent_kafka import KafkaError
+from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.protocol.metadata import MetadataRequest
 from launcher import Process, show_logs, wait_until
 from nodes import CLIENT, IDS, JAVA, PORT, Nodes, address, ask, create_network
@@ -36,7 +38,9 @@ PARTITIONS = 3
 RUN = 100
 # Each connection has one of these delays, so that a response of one node can overtake an earlier one of another.
 DELAYS_SECONDS = (0, 0.01, 0.05, 0.2)
-DOWN_SECONDS = (0, 0, 1, 3, 12)
+DOWN_SECONDS = (0, 0, 1, 3, 12, 25)
+# The last of at least ten restarts takes this long.
+LONG_DOWN_SECONDS = 300
 
 
 def commands(directory):
@@ -98,26 +102,40 @@ def in_background(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
+def create_topics(admin, topics):
+    def exist():
+        errors = [future.exception() for future in admin.create_topics(topics).values()]
+        return all(not error or error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS for error in errors)
+
+    wait_until("the topics are created", exist)
+
+
+def check_admin(admin):
+    """A long-lived admin client of librdkafka must work while a node is down."""
+    wait_until("the admin client sees two nodes", lambda: len(admin.describe_cluster().result().nodes) == len(IDS) - 1)
+    groups = admin.list_consumer_groups().result()
+    assert groups.valid and not groups.errors, groups.errors
+    for future in admin.describe_consumer_groups([group.group_id for group in groups.valid]).values():
+        future.result()
+    create_topics(admin, [NewTopic("by-admin", 1, 1)])
+    admin.delete_topics(["by-admin"])["by-admin"].result()
+
+
 class Application:
-    def __init__(self, name, command, directory):
+    def __init__(self, name, command, directory, brokers):
         self.name, self.topics = name, [f"{name}-{factor}" for factor in REPLICATION_FACTORS]
-        wait_until(f"the topics of {name} are created", self.create_topics, OSError)
-        brokers = ",".join("{}:{}".format(*proxy_of(node)) for node in IDS)
+        topics = zip([*self.topics, f"{name}-transactions"], [*REPLICATION_FACTORS, 3])
+        create_topics(AdminClient({"bootstrap.servers": brokers}), [NewTopic(topic, PARTITIONS, factor) for topic, factor in topics])
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": -1}
         self.process = Process([*command, brokers, name, *self.topics], directory / f"{name}.log", **pipes)
         # The time at which each value was given to the application, and the range of the values that count.
         self.times, self.first, self.end = [], 0, 0
         self.sent, self.failed, self.received, self.slowest = set(), set(), collections.Counter(), 0
         self.dropped = 0
+        # When each transactional producer has last committed, and the longest wait for an acknowledgement.
+        self.committed, self.slowest_send = {}, 0
         in_background(self.feed)
         in_background(self.listen)
-
-    def create_topics(self):
-        topics = [
-            {"name": topic, "num_partitions": PARTITIONS, "replication_factor": factor}
-            for topic, factor in zip(self.topics, REPLICATION_FACTORS)
-        ]
-        return all(topic.error_code in (0, 36) for topic in ask(1, CreateTopicsRequest, 4, topics=topics, timeout_ms=4000).topics)
 
     def feed(self):
         with contextlib.suppress(BrokenPipeError):
@@ -133,7 +151,11 @@ class Application:
             for line in self.process.stdout:
                 match line.split():
                     case [b"sent", value]:
-                        self.sent.add(int(value))
+                        self.sent.add(value := int(value))
+                        if 0 < self.first <= value:
+                            self.slowest_send = max(self.slowest_send, time.monotonic() - self.times[value])
+                    case [b"committed", producer]:
+                        self.committed[producer] = time.monotonic()
                     case [b"received", value]:
                         self.received[value := int(value)] += 1
                         if self.received[value] == 1 and 0 < self.first <= value:
@@ -152,6 +174,7 @@ class Application:
             return bytes(value in self.sent and value in self.received for value in range(start, len(self.times)))
 
         wait_until(f"{self.name} delivers new records", lambda: b"\1" * RUN in delivered())
+        wait_until(f"{self.name} commits transactions", lambda: min(self.committed.values(), default=0) > self.times[start])
 
     def missing(self, end):
         return [value for value in range(self.first, end) if value in self.sent and value not in self.received]
@@ -170,6 +193,7 @@ class Application:
         return (
             f"{self.name}: {len(self.sent.intersection(values))} sent, {len(self.failed.intersection(values))} failed, "
             f"{sum(self.received[value] > 1 for value in values)} received again, slowest {self.slowest:.1f} s, "
+            f"slowest send {self.slowest_send:.1f} s, "
             f"{len(missing)} missing {missing[:20] or ''}"
         )
 
@@ -188,18 +212,28 @@ def await_delivery(applications):
         application.await_delivery(start)
 
 
-def restart(nodes, applications, count):
-    await_delivery(applications)
+def begin_counting(applications):
+    for application in applications:
+        application.await_delivery(len(application.times))
     # Most clients start at the end of a partition until their group has committed an offset, which they do every five seconds.
     time.sleep(12)
     for application in applications:
         application.first = len(application.times)
+
+
+def restart(nodes, applications, count, admin):
+    begin_counting(applications)
     for number in range(count):
         began, node, down = time.monotonic(), random.choice(IDS), random.choice(DOWN_SECONDS)
+        down = LONG_DOWN_SECONDS if number + 1 == count >= 10 else down
         how = signal.SIGKILL if number % 2 else signal.SIGTERM
         dropped = sum(application.dropped for application in applications)
         nodes.stop(node, how)
         time.sleep(down)
+        if down >= max(DOWN_SECONDS):
+            check_admin(admin)
+            for application in applications:
+                application.await_delivery(len(application.times))
         nodes.start(node)
         await_delivery(applications)
         dropped = sum(application.dropped for application in applications) - dropped
@@ -215,11 +249,12 @@ def main(directory, program, count, *names):
     for node in IDS:
         in_background(asyncio.run, proxy(node))
     applications = []
+    brokers = ",".join("{}:{}".format(*proxy_of(node)) for node in IDS)
     with Nodes(program, directory / "nodes", proxy_of) as nodes:
         try:
             wait_until("the cluster is formed", lambda: all(map(is_in_sync, IDS)), OSError)
-            applications = [Application(name, commands(directory)[name], directory) for name in names or commands(directory)]
-            restart(nodes, applications, int(count))
+            applications = [Application(name, commands(directory)[name], directory, brokers) for name in names or commands(directory)]
+            restart(nodes, applications, int(count), AdminClient({"bootstrap.servers": brokers, "log_level": 0}))
             for application in applications:
                 application.finish()
         except BaseException:

@@ -9,20 +9,9 @@ set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 program=${1:?usage: restarts.sh BINARY [RESTARTS [CLIENT…]]}
-need javac default-jdk-headless
-fetch_kafka
-need_go
-need_node_modules
-need_python_clients
 [ "$program" != kafka ] || program=$kafka_lib
 
 folder=$(mktemp -d)
 trap 'rm -rf "$folder" "$out"' EXIT
-javac -proc:none -cp "$kafka_lib/*" -d "$folder" "$here/java/Relay.java"
-tries go -C "$here/go" mod download
-tries go -C "$here/go/sarama" mod download
-go -C "$here/go" build -o "$folder/franz-go" ./relay
-go -C "$here/go/sarama" build -o "$folder/sarama" ./relay
-
-export PYTHONPATH=$here/.. CLASSPATH="$folder:$kafka_lib/*" NODE_PATH=$modules/node_modules KAFKAJS_NO_PARTITIONER_WARNING=1
+build_relays "$folder"
 in_namespaces "$venv/bin/python" "$here/restarts.py" "$folder" "$program" "${2:-100}" "${@:3}"

@@ -7,9 +7,14 @@ import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.locks.LockSupport;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -22,6 +27,7 @@ public class Relay {
         for (int member = 0; member < 2; member++) {
             new Thread(() -> consume(arguments)).start();
         }
+        new Thread(() -> transact(arguments)).start();
         Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0]);
         var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
         new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> {
@@ -30,6 +36,27 @@ public class Relay {
             producer.send(new ProducerRecord<>(words[0], value, value),
                 (metadata, error) -> System.out.println(error == null ? "sent " + value : "failed " + value + " " + error));
         });
+    }
+
+    static void transact(String[] arguments) {
+        String name = arguments[1] + "-transactions";
+        Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0], "transactional.id", name);
+        var offsets = Map.of(new TopicPartition(arguments[2], 0), new OffsetAndMetadata(1));
+        while (true) {
+            try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+                producer.initTransactions();
+                while (true) {
+                    producer.beginTransaction();
+                    producer.send(new ProducerRecord<>(name, "result"));
+                    producer.sendOffsetsToTransaction(offsets, new ConsumerGroupMetadata(name));
+                    producer.commitTransaction();
+                    System.out.println("committed 0");
+                    LockSupport.parkNanos(Duration.ofSeconds(1).toNanos());
+                }
+            } catch (KafkaException error) {
+                error.printStackTrace();
+            }
+        }
     }
 
     static void consume(String[] arguments) {

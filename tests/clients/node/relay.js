@@ -44,6 +44,27 @@ async function produce() {
   }
 }
 
+async function transact() {
+  const name = `${groupId}-transactions`
+  const producer = new Kafka({ brokers }).producer({ transactionalId: name, idempotent: true })
+  try {
+    await producer.connect()
+    for (;;) {
+      const transaction = await producer.transaction()
+      await transaction.send({ topic: name, messages: [{ value: 'result' }] })
+      await transaction.sendOffsets({ consumerGroupId: name, topics: [{ topic: topics[0], partitions: [{ partition: 0, offset: '1' }] }] })
+      await transaction.commit()
+      console.log('committed 0')
+      await new Promise((resolve) => setTimeout(resolve, 1000))
+    }
+  } catch (error) {
+    console.error(`a new producer replaces one that has failed: ${error}`)
+    producer.disconnect().catch(console.error)
+    setTimeout(transact, 1000)
+  }
+}
+
+transact()
 consume()
 consume()
 produce()

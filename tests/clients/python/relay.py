@@ -8,11 +8,13 @@ import sys
 import threading
 import time
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
 import kafka
 
 library, brokers, group, *topics = sys.argv[1:]
+transactions = f"{group}-transactions"
 
 
 def say(line):
@@ -52,15 +54,63 @@ def produce_with_kafka_python():
         future.add_callback(lambda _, value=value: report(value, None)).add_errback(report, value)
 
 
+def transact_with_librdkafka(number):
+    """The producers differ in their pauses, because a cached coordinator can be lost while one is idle."""
+    metadata = confluent_kafka.Consumer({"group.id": transactions, "log_level": 0}).consumer_group_metadata()
+    producer = confluent_kafka.Producer({"bootstrap.servers": brokers, "transactional.id": f"{group}-{number}"})
+    producer.init_transactions()
+    while True:
+        producer.begin_transaction()
+        producer.produce(transactions, b"result")
+        producer.send_offsets_to_transaction([confluent_kafka.TopicPartition(topics[0], 0, 1)], metadata)
+        producer.commit_transaction()
+        say(f"committed {number}")
+        time.sleep((1, 4, 11)[number])
+
+
+def transact_with_kafka_python(number):
+    """Version 3.0 drops a request if its coordinator refuses the connection, and then waits for the response indefinitely."""
+    producer = kafka.KafkaProducer(bootstrap_servers=brokers.split(","), transactional_id=f"{group}-{number}")
+    worker = ThreadPoolExecutor(1)
+
+    def commit():
+        producer.begin_transaction()
+        producer.send(transactions, b"result")
+        producer.send_offsets_to_transaction({kafka.TopicPartition(topics[0], 0): kafka.OffsetAndMetadata(1, "", -1)}, transactions)
+        producer.commit_transaction()
+
+    try:
+        worker.submit(producer.init_transactions).result(timeout=20)
+        while True:
+            worker.submit(commit).result(timeout=20)
+            say(f"committed {number}")
+            time.sleep(1)
+    finally:
+        producer.close(timeout=0)
+
+
+def keep_transacting(number):
+    while True:
+        try:
+            transact(number)
+        except (confluent_kafka.KafkaException, kafka.errors.KafkaError, TimeoutError) as error:
+            say(f"a new producer replaces one that has failed: {error!r}")
+            time.sleep(1)
+
+
 def crash(failure):
     traceback.print_exception(failure.exc_value)
     os._exit(1)
 
 
 threading.excepthook = crash
-consume, produce = {
-    "librdkafka": (consume_with_librdkafka, produce_with_librdkafka),
-    "kafka-python": (consume_with_kafka_python, produce_with_kafka_python),
+consume, produce, transact, transactors = {
+    "librdkafka": (consume_with_librdkafka, produce_with_librdkafka, transact_with_librdkafka, 3),
+    "kafka-python": (consume_with_kafka_python, produce_with_kafka_python, transact_with_kafka_python, 1),
 }[library]
 for target in consume, consume, produce:
     threading.Thread(target=target).start()
+for transactor in range(transactors):
+    threading.Thread(target=keep_transacting, args=[transactor]).start()
+# An executor accepts no work after the main thread has ended.
+threading.Event().wait()

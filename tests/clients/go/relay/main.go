@@ -10,6 +10,7 @@ import (
 	"log"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -18,6 +19,12 @@ func main() {
 	for range 2 {
 		go consume(connect(kgo.ConsumerGroup(os.Args[2]), kgo.ConsumeTopics(os.Args[3:]...)))
 	}
+	go func() {
+		for {
+			log.Println(transact(os.Args[2] + "-transactions"))
+			time.Sleep(time.Second)
+		}
+	}()
 	producer := connect()
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		topic, value, _ := strings.Cut(lines.Text(), " ")
@@ -29,6 +36,28 @@ func main() {
 				fmt.Println("sent", value)
 			}
 		})
+	}
+}
+
+// transact commits the offsets of what it has consumed, until its session fails.
+func transact(name string) error {
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
+		kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics(os.Args[3]))
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	for ctx := context.Background(); ; time.Sleep(time.Second) {
+		session.PollFetches(ctx)
+		if err := session.Begin(); err != nil {
+			return err
+		}
+		err := session.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte("result")}).FirstErr()
+		if committed, err := session.End(ctx, err == nil); err != nil {
+			return err
+		} else if committed {
+			fmt.Println("committed 0")
+		}
 	}
 }
 

@@ -23,11 +23,47 @@ func main() {
 	for range 2 {
 		go consume(must(sarama.NewConsumerGroup(brokers, os.Args[2], config)))
 	}
+	go func() {
+		for {
+			log.Println(transact(brokers, os.Args[2]+"-transactions"))
+			time.Sleep(time.Second)
+		}
+	}()
 	producer := must(sarama.NewAsyncProducer(brokers, config))
 	go report(producer)
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		topic, value, _ := strings.Cut(lines.Text(), " ")
 		producer.Input() <- &sarama.ProducerMessage{Topic: topic, Key: sarama.StringEncoder(value), Value: sarama.StringEncoder(value)}
+	}
+}
+
+// transact commits records together with offsets, until its producer fails.
+func transact(brokers []string, name string) error {
+	config := sarama.NewConfig()
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Producer.Return.Successes = true
+	config.Producer.Idempotent = true
+	config.Producer.Transaction.ID = name
+	config.Net.MaxOpenRequests = 1
+	producer, err := sarama.NewSyncProducer(brokers, config)
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	for ; ; time.Sleep(time.Second) {
+		if err := producer.BeginTxn(); err != nil {
+			return err
+		}
+		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: name, Value: sarama.StringEncoder("result")}); err != nil {
+			return err
+		}
+		if err := producer.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{os.Args[3]: {{Offset: 1}}}, name); err != nil {
+			return err
+		}
+		if err := producer.CommitTxn(); err != nil {
+			return err
+		}
+		fmt.Println("committed 0")
 	}
 }
 
