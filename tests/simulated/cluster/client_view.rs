@@ -158,6 +158,32 @@ fn librdkafkas_producers_see_a_stopped_node_for_longer_than_they_cache_a_coordin
 }
 
 #[test]
+fn the_first_rejection_during_a_transfer_names_the_next_leader() {
+    for_seeds(4, |seed| {
+        with_topic(seed, 1, 3).client(|client| async move {
+            client.in_sync(1, "spread", &[1, 2, 3]).await;
+            let old = client.leaders(1, "spread").await[0];
+            let rejection = async {
+                loop {
+                    let mut response = client.write(old, "spread", 0, "next").await;
+                    let partition = response.responses.remove(0).partition_responses.remove(0);
+                    if partition.error_code != 0 {
+                        return partition.current_leader.leader_id.0;
+                    }
+                }
+            };
+            let other = client.clone();
+            let transfer = async move {
+                other.post(old, "/admin/transfer-leader?topic=spread&partition=0").await
+            };
+            client.shard.spawn(transfer).detach();
+            let next = rejection.await;
+            assert!(next > 0 && next as usize != old, "node {old} has named {next}");
+        });
+    });
+}
+
+#[test]
 fn a_fetch_with_an_old_epoch_is_told_the_leader() {
     let cluster = with_topic(1, 1, 3);
     cluster.client(|client| async move {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 use metadata::NodeId;
@@ -12,6 +13,18 @@ use wal::GroupId;
 
 use crate::api::Admin;
 use crate::shard::Broker;
+
+/// The longest delay of a response during a leadership transfer, which takes a few round trips.
+pub(super) const SUCCESSOR_WAIT_MAX: Duration = Duration::from_millis(500);
+pub(super) const SUCCESSOR_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Whether this node has rejected a request, but still is the last leader that it knows. The response
+/// should wait until it can name the next one: Metadata would repeat this node, and franz-go then
+/// waits five seconds before it asks again.
+pub(super) fn awaits_successor(broker: &Broker, error: ErrorCode, group: Option<GroupId>) -> bool {
+    error == ErrorCode::NotLeaderOrFollower
+        && group.is_some_and(|group| broker.leadership(group).leader == Some(broker.node_id()))
+}
 
 /// The leaders that one answer names, with their addresses.
 pub struct CurrentLeaders<'a> {

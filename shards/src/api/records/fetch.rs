@@ -24,7 +24,9 @@ use uuid::Uuid;
 
 use crate::api::authorization::Caller;
 use crate::api::quotas;
-use crate::api::records::current_leaders::CurrentLeaders;
+use crate::api::records::current_leaders::{
+    awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
+};
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::FetchedPartition;
 use crate::shard::health::{Failures, Operation};
@@ -92,7 +94,15 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
         return Answer::Close { reason: "the session has expired while a Fetch waited for memory" };
     }
-    answer(&broker, &request, &plan, slots.finish(), read_committed)
+    let slots = slots.finish();
+    let until = broker.shard().now() + SUCCESSOR_WAIT_MAX;
+    while !stranger
+        && slots.iter().any(|slot| awaits_successor(&broker, slot.found.error, slot.group))
+        && broker.shard().now() < until
+    {
+        broker.shard().sleep(SUCCESSOR_INTERVAL).await;
+    }
+    answer(&broker, &request, &plan, slots, read_committed)
 }
 
 /// An answer with a top-level error and without topics.

@@ -24,7 +24,9 @@ use super::append::{append_all, conclude, start, Started};
 use super::check::{batches, track_failures, Checked, Checks};
 use super::{PartitionAnswer, PartitionRequest};
 use crate::api::quotas;
-use crate::api::records::current_leaders::CurrentLeaders;
+use crate::api::records::current_leaders::{
+    awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
+};
 use crate::api::scatter::Scatter;
 use crate::shard::Broker;
 
@@ -214,6 +216,19 @@ impl InFlight {
                 .into_iter()
                 .zip(waiting)
                 .for_each(|(answer, it)| *it = Progress::Answered(answer));
+            request.elsewhere = None;
+        }
+        let lacks_leader = |batch: &PendingBatch| match &batch.progress {
+            Progress::Answered(answer) => awaits_successor(&self.broker, answer.error, batch.group),
+            _ => false,
+        };
+        while self.batches.range(..request.batches).any(lacks_leader) {
+            let next = self.broker.shard().now() + SUCCESSOR_INTERVAL;
+            if next > request.until.min(request.at + SUCCESSOR_WAIT_MAX) {
+                break;
+            }
+            self.timer.reset(next);
+            ready!(Pin::new(&mut self.timer).poll(context));
         }
         self.settled = 0;
         Poll::Ready(())
