@@ -37,7 +37,7 @@ fn expect(cluster: &Cluster, asked: usize, query: &str, status: u16, text: &str)
     );
 }
 
-/// How many partitions and how much of the metadata a node leads after so many seconds.
+/// Waits for `seconds`, and counts the Raft groups of `spread` and `__meta` that the node leads.
 fn led_by(cluster: &Cluster, node: usize, seconds: u32) -> usize {
     cluster.world.run_for(seconds * SECOND);
     cluster.ask(async move |client| {

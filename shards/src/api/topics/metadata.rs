@@ -171,7 +171,7 @@ fn brokers<A: Admin>(
 /// For how long this client needs to see a broker that is absent, beyond [`Admin::is_listed`].
 ///
 /// librdkafka drops a broker that Metadata omits, but keeps it as a group's cached coordinator. A
-/// transaction that commits offsets then waits for it indefinitely (librdkafka's issue 5511).
+/// transaction that commits offsets then waits for it indefinitely.
 fn listed_absence(context: &ConnectionContext, request: &MetadataRequest) -> Duration {
     // Its bindings send their own names, and some add the library to their version.
     let is_librdkafka = context.software.borrow().as_ref().is_some_and(|software| {
@@ -182,7 +182,7 @@ fn listed_absence(context: &ConnectionContext, request: &MetadataRequest) -> Dur
     match request.topics.as_deref() {
         _ if !is_librdkafka => Duration::ZERO,
         Some([_, ..]) => LISTED_TO_LIBRDKAFKA_FOR,
-        // An admin client names no topic, and its listing of groups waits for every listed broker.
+        // Admin clients request no topics. They send ListGroups to every listed broker, and wait for all.
         _ => SILENT_LISTED_FOR,
     }
 }

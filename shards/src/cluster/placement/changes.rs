@@ -37,7 +37,7 @@ impl Spread<'_> {
         Some(nodes)
     }
 
-    /// The partition gets so many replicas. With a `leader`, they are ordered by id from that one on.
+    /// Gives the partition this number of replicas. A `leader` comes first, and the others follow by id.
     pub fn grown(
         &mut self,
         partition: &Partition,

@@ -1,7 +1,7 @@
 //! A node asks whether it may stop itself, as the `preStop` hook of its pod has it do.
 //!
 //! A signal starts the request, and a health route reports the decision. So the hook needs no admin
-//! token: whoever may signal the process may also end it. Any shard.
+//! token: a user who can signal the process can already kill it. Any shard.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -2,7 +2,7 @@
 //!
 //! The metadata quorum and each partition need a number of replicas. A stop must wait if they have
 //! that number now, would lack it afterwards, and can tolerate the stop of a node when all is well.
-//! Whether nodes run is checked anew each time; their leaders report which replicas are in sync.
+//! Each check contacts the nodes again, and uses the ISR that each partition's leader has reported.
 //! On shard 0.
 
 use std::collections::BTreeSet;
