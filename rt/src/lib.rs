@@ -12,6 +12,7 @@
 
 mod access;
 mod allocator;
+mod atomics;
 mod buf;
 mod checksum;
 mod compat;
@@ -24,6 +25,7 @@ mod fs;
 mod huge_pages;
 mod linux;
 pub mod local;
+mod mail;
 mod mesh;
 mod mutation;
 mod net;

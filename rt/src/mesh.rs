@@ -423,7 +423,7 @@ mod tests {
             assert!(queue.remote().prepare_sleep());
             let _ = sender.try_send_waking_if(0, Some(&AtomicBool::new(is_awaited)));
             assert!(queue.remote().has_mail());
-            !queue.remote().sleeping.load(Ordering::Relaxed)
+            !queue.remote().mail.sleeping.load(Ordering::Relaxed)
         };
         assert!(wakes(true));
         to.pop().expect("a message");

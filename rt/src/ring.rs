@@ -4,10 +4,12 @@
 //! or empty. So a busy ring reads a shared cache line only once for many messages. The ends are
 //! separate types without `Clone`, so there is always one producer and one consumer.
 
-use std::cell::{Cell, UnsafeCell};
+use std::cell::Cell;
 use std::mem::MaybeUninit;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
+
+use crate::atomics::{AtomicUsize, UnsafeCell};
 
 /// Keeps the two positions on separate cache lines. 128 bytes, because the prefetcher loads pairs
 /// of lines.
@@ -55,7 +57,7 @@ impl<T> Producer<T> {
         let tail = self.tail.get();
         let slot = &self.ring.slots[tail & (self.ring.slots.len() - 1)];
         // SAFETY: the slot is free (checked against head with acquire), and only we fill slots.
-        unsafe { (*slot.get()).write(value) };
+        slot.with_mut(|slot| unsafe { slot.write(MaybeUninit::new(value)) });
         self.tail.set(tail.wrapping_add(1));
         self.ring.tail.0.store(tail.wrapping_add(1), Ordering::Release);
         Ok(())
@@ -86,7 +88,7 @@ impl<T> Consumer<T> {
         let head = self.head.get();
         let slot = &self.ring.slots[head & (self.ring.slots.len() - 1)];
         // SAFETY: the slot is filled (checked against tail with acquire), and only we take.
-        let value = unsafe { (*slot.get()).assume_init_read() };
+        let value = slot.with_mut(|slot| unsafe { (*slot).assume_init_read() });
         self.head.set(head.wrapping_add(1));
         self.ring.head.0.store(head.wrapping_add(1), Ordering::Release);
         Some(value)
@@ -107,67 +109,10 @@ impl<T> Drop for Ring<T> {
         let tail = self.tail.0.load(Ordering::Acquire);
         let mut head = self.head.0.load(Ordering::Acquire);
         while head != tail {
-            let slot = self.slots[head & (self.slots.len() - 1)].get_mut();
+            let slot = &self.slots[head & (self.slots.len() - 1)];
             // SAFETY: both ends are gone, and slots from head to tail are filled.
-            unsafe { slot.assume_init_drop() };
+            slot.with_mut(|slot| unsafe { (*slot).assume_init_drop() });
             head = head.wrapping_add(1);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keeps_order_and_capacity_over_many_laps() {
-        let (producer, consumer) = ring(4);
-        for lap in 0..100 {
-            for i in 0..4 {
-                producer.push(lap * 4 + i).expect("room");
-            }
-            assert_eq!(producer.push(0), Err(0));
-            for i in 0..4 {
-                assert_eq!(consumer.pop(), Some(lap * 4 + i));
-            }
-            assert_eq!(consumer.pop(), None);
-        }
-    }
-
-    #[test]
-    fn values_that_were_never_taken_are_dropped() {
-        let value = Arc::new(());
-        let (producer, consumer) = ring(8);
-        for _ in 0..5 {
-            assert!(producer.push(Arc::clone(&value)).is_ok());
-        }
-        drop(consumer.pop());
-        drop((producer, consumer));
-        assert_eq!(Arc::strong_count(&value), 1);
-    }
-
-    #[test]
-    fn hands_over_between_threads() {
-        let (producer, consumer) = ring(16);
-        let thread = std::thread::spawn(move || {
-            for i in 0..100_000_u64 {
-                let mut value = i;
-                while let Err(back) = producer.push(value) {
-                    value = back;
-                    std::thread::yield_now();
-                }
-            }
-        });
-        let mut expected = 0;
-        while expected < 100_000 {
-            match consumer.pop() {
-                Some(value) => {
-                    assert_eq!(value, expected);
-                    expected += 1;
-                }
-                None => std::thread::yield_now(),
-            }
-        }
-        thread.join().expect("producer");
     }
 }

@@ -11,11 +11,13 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{fence, AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use async_task::{FallibleTask, Runnable};
+
+use crate::mail::Mail;
 
 thread_local! {
     /// The queue of the shard that is running on this thread, or null.
@@ -80,27 +82,21 @@ impl<T> Drop for Task<T> {
 /// The part of a shard that other threads may touch.
 pub(crate) struct Remote {
     inbox: Mutex<Vec<Runnable>>,
-    /// Set if the inbox or a ring to this shard may contain something. It is set after a push and
-    /// cleared before a check, so no push is overlooked.
-    mail: AtomicBool,
-    /// Set if the shard's thread sleeps or is about to sleep. A thread that clears it must wake
-    /// the shard at once.
-    pub(crate) sleeping: AtomicBool,
+    pub(crate) mail: Mail,
     /// Set when the shard has ended. Tasks that arrive later are leaked, because they may only be
     /// dropped on the shard's thread.
     closed: AtomicBool,
     wake: Wake,
 }
 
-/// Wakes a shard's thread. It may clear [`Remote::sleeping`] only if it wakes the thread at once.
+/// Wakes a shard's thread. It may clear [`Mail::sleeping`] only if it wakes the thread at once.
 pub(crate) type Wake = Box<dyn Fn(&Arc<Remote>) + Send + Sync>;
 
 impl Remote {
     pub(crate) fn new(wake: Wake) -> Arc<Remote> {
         Arc::new(Remote {
             inbox: Mutex::new(Vec::new()),
-            mail: AtomicBool::new(false),
-            sleeping: AtomicBool::new(false),
+            mail: Mail::default(),
             closed: AtomicBool::new(false),
             wake,
         })
@@ -129,12 +125,7 @@ impl Remote {
     /// The same, but the thread sleeps on if `is_awaited` is false. Only the shard sets that, and it
     /// checks its mail afterwards.
     pub(crate) fn signal_if(self: &Arc<Remote>, is_awaited: Option<&AtomicBool>) {
-        self.mail.store(true, Ordering::Release);
-        // Pairs with the fence in `prepare_sleep`: either this thread sees `sleeping` and
-        // `is_awaited`, or the shard sees `mail`.
-        fence(Ordering::SeqCst);
-        let is_awaited = is_awaited.is_none_or(|it| it.load(Ordering::Relaxed));
-        if is_awaited && self.sleeping.load(Ordering::Relaxed) {
+        if self.mail.post() && is_awaited.is_none_or(|it| it.load(Ordering::Relaxed)) {
             (self.wake)(self);
         }
     }
@@ -142,27 +133,21 @@ impl Remote {
     /// Whether the shard sleeps although it has mail. Otherwise it needs no wake-up for an earlier
     /// [`Remote::signal`] of this thread, because it checks its mail before it sleeps.
     pub(crate) fn sleeps_on_mail(&self) -> bool {
-        self.sleeping.load(Ordering::Relaxed) && self.has_mail()
+        self.mail.sleeping.load(Ordering::Relaxed) && self.has_mail()
     }
 
     pub(crate) fn has_mail(&self) -> bool {
-        self.mail.load(Ordering::Relaxed)
+        self.mail.arrived.load(Ordering::Relaxed)
     }
 
     /// Announces that the shard is about to sleep. Returns false if mail has arrived: then it must
     /// not sleep.
     pub(crate) fn prepare_sleep(&self) -> bool {
-        self.sleeping.store(true, Ordering::Relaxed);
-        fence(Ordering::SeqCst);
-        if self.mail.load(Ordering::Relaxed) {
-            self.sleeping.store(false, Ordering::Relaxed);
-            return false;
-        }
-        true
+        self.mail.prepare_sleep()
     }
 
     pub(crate) fn awake(&self) {
-        self.sleeping.store(false, Ordering::Relaxed);
+        self.mail.sleeping.store(false, Ordering::Relaxed);
     }
 }
 
@@ -245,10 +230,9 @@ impl Queue {
     /// If mail has arrived, moves the inbox to the queue and calls the hooks, which check the
     /// rings.
     pub(crate) fn take_mail(&self) {
-        if !self.remote.has_mail() {
+        if !self.remote.mail.take() {
             return;
         }
-        self.remote.mail.swap(false, Ordering::AcqRel);
         let arrived = std::mem::take(&mut *self.remote.inbox());
         self.runnable.borrow_mut().extend(arrived);
         let count = self.hooks.borrow().len();

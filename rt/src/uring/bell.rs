@@ -46,12 +46,12 @@ impl Bell {
         Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
     }
 
-    /// Clears `remote.sleeping` only if it writes to the eventfd. A message may be submitted late, so other
+    /// Clears `remote.mail.sleeping` only if it writes to the eventfd. A message may be submitted late, so other
     /// threads must still send their own wake-up.
     pub(super) fn wake(self: &Arc<Bell>, remote: &Arc<Remote>) {
         let send = |ring: &Rc<Ring>| ring.send_wake(self, remote);
         let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
-        if !is_sent && remote.sleeping.swap(false, Ordering::AcqRel) {
+        if !is_sent && remote.mail.sleeping.swap(false, Ordering::AcqRel) {
             self.write_event();
         }
     }
