@@ -619,6 +619,7 @@ impl Group {
         }
         if let Some(number) = reported {
             self.raw.on_persist_ready(number);
+            self.correct_persisted();
         }
         for waiting in [&mut self.vote_record, &mut self.truncation] {
             *waiting = waiting.filter(|waiting| *waiting > durable);

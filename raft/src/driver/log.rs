@@ -188,6 +188,11 @@ impl GroupLog {
         Index(self.checkpoint.0 + self.slots.len() as u64)
     }
 
+    /// The last entry whose latest record is durable.
+    pub fn last_durable(&self) -> Index {
+        Index(self.checkpoint.0 + self.durable_slots as u64)
+    }
+
     pub fn slot(&self, index: Index) -> Option<&Slot> {
         let at = index.0.checked_sub(self.checkpoint.0 + 1)?;
         self.slots.get(usize::try_from(at).ok()?)

@@ -221,27 +221,74 @@ impl chronik_raft::Staging for NoRoom {
     }
 }
 
-/// Nothing is staged before a truncation is durable, so the truncation must not wait for the entry.
-#[test]
-fn an_entry_in_the_place_of_an_oversized_one_is_truncated_first() {
+/// The records of node 2 hold payloads of four bytes.
+fn with_short_records() -> Net {
     let mut net = three_voters();
     let options = DriverOptions { entry_max_bytes: 4, ..DriverOptions::default() };
     net.node(2).driver = Driver::new(options, Box::new(|| 7));
     let replica = net.node(2).journal.recovered(owner(2));
     net.node(2).driver.open(owner(2), &replica, machine()).expect("it is undamaged");
     net.node(2).driver.set_staging(GROUP, std::rc::Rc::new(NoRoom));
+    net
+}
+
+/// Sends node 2 an entry that follows one of term 6.
+fn append(
+    net: &mut Net,
+    (leader, term): (u64, u64),
+    (index, entry_term): (u64, u64),
+    payload: &'static [u8],
+) {
+    let descriptor = Descriptor { length: payload.len() as u32, ..Descriptor::default() };
+    let body = chronik_raft::body_of(EntryKind::Data, &descriptor, payload);
+    let data = body.slice(..chronik_raft::DESCRIPTOR_BYTES);
+    let entry =
+        chronik_raft::eraftpb::Entry { index, term: entry_term, data, ..Default::default() };
+    let sent = message(MessageType::MsgAppend, leader, 2);
+    let message = Message { term, index: index - 1, log_term: 6, entries: vec![entry], ..sent };
+    let payloads = vec![Bytes::from_static(payload)];
+    net.node(2).driver.receive(Incoming { group: GROUP, message, payloads });
+    net.turn(2);
+}
+
+/// raft-rs learns only of the last entry of a write, which is gone here.
+#[test]
+fn a_follower_can_lead_after_a_truncation_within_an_unfinished_write() {
+    let mut net = with_short_records();
+    append(&mut net, (1, 6), (7, 6), b"a");
+    append(&mut net, (1, 6), (8, 6), b"b");
+    append(&mut net, (3, 7), (8, 7), b"longer than four");
+    while net.sync(2) {}
+    net.links.clear();
+    receive(&mut net, Message { term: 7, ..message(MessageType::MsgTimeoutNow, 3, 2) });
+    net.settle();
+    assert_eq!(net.leader(), Some(2));
+}
+
+/// After a crash between the second and the third write, the log would have the other entry.
+#[test]
+fn an_entry_that_was_replaced_and_restored_is_durable_only_with_its_last_write() {
+    let mut net = three_voters();
+    for (leader, entry_term) in [((1, 6), 6), ((3, 7), 7), ((1, 8), 6)] {
+        append(&mut net, leader, (7, entry_term), b"a");
+        assert!(net.node(2).journal.seal());
+    }
+    receive(&mut net, Message { term: 8, commit: 7, ..message(MessageType::MsgHeartbeat, 1, 2) });
+    let applied = [(); 3].map(|()| {
+        assert!(net.sync(2));
+        net.turn(2);
+        net.node(2).driver.status(GROUP).expect("the group").applied.0
+    });
+    assert_eq!(applied, [6, 6, 7]);
+}
+
+/// Nothing is staged before a truncation is durable, so the truncation must not wait for the entry.
+#[test]
+fn an_entry_in_the_place_of_an_oversized_one_is_truncated_first() {
+    let mut net = with_short_records();
     // Gives the last index in memory, and the terms of the entries after index 6 on disk.
     let mut append = |leader: u64, term: u64, entry_term: u64, payload: &'static [u8]| {
-        let descriptor = Descriptor { length: payload.len() as u32, ..Descriptor::default() };
-        let body = chronik_raft::body_of(EntryKind::Data, &descriptor, payload);
-        let data = body.slice(..chronik_raft::DESCRIPTOR_BYTES);
-        let entry =
-            chronik_raft::eraftpb::Entry { index: 7, term: entry_term, data, ..Default::default() };
-        let sent = message(MessageType::MsgAppend, leader, 2);
-        let message = Message { term, index: 6, log_term: 6, entries: vec![entry], ..sent };
-        let payloads = vec![Bytes::from_static(payload)];
-        net.node(2).driver.receive(Incoming { group: GROUP, message, payloads });
-        net.turn(2);
+        append(&mut net, (leader, term), (7, entry_term), payload);
         while net.sync(2) {}
         let stored = net.node(2).journal.recovered(owner(2)).entries;
         let terms = stored.iter().filter(|it| it.index > Index(6)).map(|it| it.term.0);

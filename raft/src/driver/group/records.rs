@@ -252,6 +252,23 @@ impl Group {
         }
     }
 
+    /// raft-rs identifies a write by the index and term of its last entry. After a truncation,
+    /// which only a follower makes, that can mislead it in both directions.
+    pub(super) fn correct_persisted(&mut self) {
+        if self.is_leader() {
+            return;
+        }
+        let durable = self.log().last_durable();
+        let term = self.term_of(durable);
+        let log = &mut self.raw.raft.raft_log;
+        // The entry may have been replaced, and then restored by a write that is not durable yet.
+        log.persisted = log.persisted.min(durable.0);
+        // It may be gone, while earlier entries of its write remain.
+        if let Some(term) = term.filter(|_| self.in_flight.is_empty()) {
+            log.maybe_persist(durable.0, term.0);
+        }
+    }
+
     /// The last entry that was passed to the log.
     pub(super) fn last_placed(&self) -> Index {
         let entries = self.records.queued.iter().filter_map(|queued| match queued.what {
