@@ -22,11 +22,12 @@ use crate::buf::Buf;
 use crate::datagrams::DatagramSocket;
 use crate::error::{BlockingError, Elapsed};
 use crate::fs::Dir;
+use crate::linux::long_polls::LongPolls;
 use crate::net::{AcceptedStream, ListenOptions, Listener, Stream};
 use crate::pending_io::PendingIo;
 use crate::process::ProcessUsage;
 use crate::services::Services;
-use crate::task::{Queue, Task};
+use crate::task::{Duty, Queue, Task};
 use crate::time::{Instant, Sleep, Timers};
 use crate::{sim, uring, AnyMutation, Mutation};
 
@@ -64,6 +65,7 @@ pub(crate) struct Core {
     pub(crate) common: Common,
     pub(crate) backend: Backend,
     pub(crate) pending_io: PendingIo,
+    pub(crate) long_polls: LongPolls,
     /// The disks that this shard has used, so that it finds them without a lock.
     pub(crate) devices: RefCell<crate::disk::Devices>,
     /// The shard's main future has returned or its node has crashed.
@@ -134,6 +136,19 @@ impl Shard {
         F::Output: 'static,
     {
         self.0.queue.spawn(future)
+    }
+
+    /// As [`Self::spawn`], for a client's connection. However many of these are ready, they delay
+    /// the other tasks by a few milliseconds and one poll at most.
+    #[doc(hidden)]
+    pub fn spawn_for_client<F: Future + 'static>(&self, future: F) -> Task<F::Output> {
+        self.0.queue.spawn_for(Duty::Client, future)
+    }
+
+    /// The longest poll of a task in the last one to two minutes. It is zero below 0.3 ms, and in the simulator.
+    #[doc(hidden)]
+    pub fn longest_poll(&self) -> Duration {
+        self.0.long_polls.longest(self.now())
     }
 
     pub fn sleep(&self, duration: Duration) -> Sleep {

@@ -15,9 +15,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
-use async_task::{FallibleTask, Runnable};
+use async_task::FallibleTask;
 
 use crate::mail::Mail;
+
+/// For whom a task works.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Duty {
+    Node,
+    Client,
+}
+
+type Runnable = async_task::Runnable<Duty>;
 
 thread_local! {
     /// The queue of the shard that is running on this thread, or null.
@@ -29,7 +38,7 @@ thread_local! {
 /// A task cancelled by the end of its shard never becomes ready.
 #[must_use = "dropping a task cancels it; call detach() to let it run on"]
 pub struct Task<T> {
-    inner: Option<FallibleTask<T>>,
+    inner: Option<FallibleTask<T, Duty>>,
     /// The output may be !Send, so the handle stays on its shard.
     local: PhantomData<Rc<()>>,
 }
@@ -180,7 +189,11 @@ impl Queue {
         &self.remote
     }
 
-    pub(crate) fn spawn<F>(&self, future: F) -> Task<F::Output>
+    pub(crate) fn spawn<F: Future + 'static>(&self, future: F) -> Task<F::Output> {
+        self.spawn_for(Duty::Node, future)
+    }
+
+    pub(crate) fn spawn_for<F>(&self, duty: Duty, future: F) -> Task<F::Output>
     where
         F: Future + 'static,
         F::Output: 'static,
@@ -199,24 +212,26 @@ impl Queue {
         // Send, Sync and 'static. The handle `Task` is !Send, so the output stays here as well.
         let (runnable, task) = unsafe {
             async_task::Builder::new()
+                .metadata(duty)
                 .propagate_panic(false)
-                .spawn_unchecked(|()| tracked, schedule)
+                .spawn_unchecked(|_| tracked, schedule)
         };
         self.live.borrow_mut().fill(key, runnable.waker());
         runnable.schedule();
         Task { inner: Some(task.fallible()), local: PhantomData }
     }
 
-    /// Runs one task. False if there is none.
-    pub(crate) fn run_one(&self) -> bool {
-        let next = self.runnable.borrow_mut().pop_front();
-        match next {
-            Some(runnable) => {
-                runnable.run();
-                true
-            }
-            None => false,
-        }
+    /// Runs one task, if there is one.
+    pub(crate) fn run_one(&self) -> Option<Duty> {
+        let runnable = self.runnable.borrow_mut().pop_front()?;
+        let duty = *runnable.metadata();
+        runnable.run();
+        Some(duty)
+    }
+
+    /// Moves the node's own tasks to the front of the queue.
+    pub(crate) fn overtake_clients(&self) {
+        self.runnable.borrow_mut().make_contiguous().sort_by_key(|task| *task.metadata());
     }
 
     pub(crate) fn runnable_tasks(&self) -> usize {
@@ -383,7 +398,7 @@ mod tests {
         let _entered = queue.enter();
         loop {
             queue.take_mail();
-            if !queue.run_one() {
+            if queue.run_one().is_none() {
                 break;
             }
         }
@@ -398,6 +413,20 @@ mod tests {
         queue.spawn(async move { copy.set(inner.await + 1) }).detach();
         run(&queue);
         assert_eq!(seen.get(), 42);
+    }
+
+    #[test]
+    fn tasks_of_the_node_overtake_those_of_clients_and_both_keep_their_order() {
+        let queue = queue();
+        let order = Rc::new(RefCell::new(Vec::new()));
+        for (number, duty) in [Duty::Client, Duty::Node].repeat(2).into_iter().enumerate() {
+            let order = order.clone();
+            queue.spawn_for(duty, async move { order.borrow_mut().push(number) }).detach();
+        }
+        queue.take_mail();
+        queue.overtake_clients();
+        run(&queue);
+        assert_eq!(order.take(), [1, 3, 0, 2]);
     }
 
     #[test]

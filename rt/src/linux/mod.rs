@@ -7,6 +7,7 @@ pub(crate) mod cpus;
 pub(crate) mod file_call;
 pub(crate) mod last_writes;
 pub(crate) mod limits;
+pub(crate) mod long_polls;
 
 /// The number of an operation, its result or negative error code, and whether more completions of
 /// the same operation follow.

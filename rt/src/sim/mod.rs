@@ -288,6 +288,12 @@ impl World {
         self.inner.state.borrow_mut().nodes[node.index()].paused = true;
     }
 
+    /// Makes the CPU slow that all nodes share: each byte that a task reads from a socket takes this time.
+    #[doc(hidden)]
+    pub fn set_cpu_cost(&self, per_byte: Duration) {
+        self.inner.cpu_ns_per_byte.set(per_byte.as_nanos() as u64);
+    }
+
     /// Continues a paused node.
     pub fn resume(&self, node: NodeId) {
         self.inner.state.borrow_mut().nodes[node.index()].paused = false;

@@ -175,6 +175,8 @@ impl Stream {
             match state.net.read(self.conn, self.side, room) {
                 Read::Bytes(bytes) => {
                     buffer.extend_from_slice(&bytes);
+                    let world = self.host.world();
+                    world.now.update(|now| now + world.cpu_ns_per_byte.get() * bytes.len() as u64);
                     Poll::Ready(Ok(bytes.len()))
                 }
                 Read::End => Poll::Ready(Ok(0)),

@@ -37,6 +37,8 @@ pub(crate) struct Inner {
     /// Connections whose `AcceptedStream` was dropped before a shard adopted it.
     pub(super) orphans: Arc<Mutex<Vec<(u64, usize)>>>,
     tasks_per_turn_max: u8,
+    /// See [`super::World::set_cpu_cost`].
+    pub(super) cpu_ns_per_byte: Cell<u64>,
 }
 
 pub(super) struct State {
@@ -193,6 +195,7 @@ impl Inner {
             shards: RefCell::default(),
             mains: RefCell::default(),
             orphans: Arc::default(),
+            cpu_ns_per_byte: Cell::new(0),
             tasks_per_turn_max: options.tasks_per_turn_max.max(1),
         })
     }
@@ -268,6 +271,7 @@ impl Inner {
                 common: Arc::clone(&common),
                 backend: Backend::Sim(Host::new(Rc::clone(self), number, life)),
                 pending_io: crate::PendingIo::default(),
+                long_polls: Default::default(),
                 devices: Default::default(),
                 ended: Cell::new(false),
             });
@@ -424,7 +428,7 @@ impl Inner {
                     break;
                 }
             }
-            if !core.queue.run_one() || core.ended.get() {
+            if core.queue.run_one().is_none() || core.ended.get() {
                 break;
             }
         }

@@ -25,7 +25,7 @@ use crate::linux::background::Background;
 use crate::linux::{clock, cpus};
 use crate::pool::panic_text;
 use crate::shard::{Backend, Common, Core};
-use crate::task::{Queue, Remote};
+use crate::task::{Duty, Queue, Remote};
 use crate::time::Timers;
 use crate::{Instant, Shard, ShardId};
 
@@ -34,6 +34,9 @@ const SLICE: Duration = Duration::from_micros(300);
 /// How long they run after one of them has woken another shard or deferred a write to a socket.
 /// With 100 us, the same load takes 14% more processor time.
 const URGENT_DELAY: Duration = Duration::from_micros(50);
+/// After clients' tasks have run for this long, the node's own go first: heartbeats, Raft and the
+/// WAL. If those always did, each request would get a write of its own.
+const CLIENTS_TURN: Duration = Duration::from_millis(5);
 /// Longer than any process runs, and far from overflow.
 const FAR: Duration = Duration::from_secs(3600 * 24 * 365);
 /// How often a shard that ends checks whether its last operations are complete.
@@ -142,6 +145,7 @@ fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
         common: Arc::clone(&spec.common),
         backend: Backend::Uring(host),
         pending_io: crate::PendingIo::default(),
+        long_polls: Default::default(),
         devices: Default::default(),
         ended: Cell::new(false),
     })
@@ -168,33 +172,54 @@ impl Loop {
         self.ring.turn();
         self.fire_timers();
         let (mut start, mut polls) = (clock::ticks(), 0_u32);
+        let mut polled_at = start;
+        let mut clients_ticks = 0;
         loop {
             queue.take_mail();
             if self.is_over() {
                 return;
             }
-            if queue.run_one() {
+            if let Some(duty) = queue.run_one() {
+                let before = std::mem::replace(&mut polled_at, clock::ticks());
+                let took = polled_at.saturating_sub(before);
+                clients_ticks += if duty == Duty::Client { took } else { 0 };
                 self.background.polled(clock::now);
                 polls = polls.wrapping_add(1);
                 if polls.is_multiple_of(POLLS_PER_TIMER_CHECK) {
                     self.fire_timers();
                 }
-                if !self.is_slice_over(start) {
+                if !self.is_slice_over(start, polled_at) {
                     continue;
                 }
                 self.ring.turn();
                 self.fire_timers();
                 self.background.while_busy(queue, clock::now);
-            } else if !self.rest() {
-                continue;
+                self.note_poll(took);
+                if clients_ticks > clock::ticks_in(CLIENTS_TURN) {
+                    clients_ticks = 0;
+                    queue.overtake_clients();
+                }
+            } else {
+                clients_ticks = 0;
+                if !self.rest() {
+                    continue;
+                }
             }
             self.count_turn();
             start = clock::ticks();
+            polled_at = start;
         }
     }
 
-    fn is_slice_over(&self, start: u64) -> bool {
-        let now = clock::ticks();
+    /// A poll that is longer than a slice also ends one, so none of those is missed.
+    fn note_poll(&self, ticks: u64) {
+        if ticks > self.slice_ticks {
+            let took = SLICE.mul_f64(ticks as f64 / self.slice_ticks as f64);
+            self.core.long_polls.note(clock::now(), took);
+        }
+    }
+
+    fn is_slice_over(&self, start: u64, now: u64) -> bool {
         now.wrapping_sub(start) > self.slice_ticks
             || self.ring.urgent_since().is_some_and(|at| now.wrapping_sub(at) > self.urgent_ticks)
     }
