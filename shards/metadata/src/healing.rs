@@ -112,7 +112,7 @@ impl State {
     ) -> Result<Outcome, MetaError> {
         let (topic, number, mut partition) = self.unchanged(group, began, Some(replica))?;
         self.renew(&mut partition, |it| it.id == replica);
-        self.put_partition(&topic, number, partition);
+        self.put_partition(topic, number, partition);
         Ok(Outcome::Done)
     }
 
@@ -121,7 +121,7 @@ impl State {
         let (topic, number, mut partition) = self.unchanged(group, began, keep)?;
         if let Some(replica) = keep {
             self.renew(&mut partition, |it: &Replica| it.id != replica);
-            self.put_partition(&topic, number, partition);
+            self.put_partition(topic, number, partition);
             self.healing().rulers.insert(group, Ruler { replica, term });
             return Ok(());
         }
@@ -131,7 +131,9 @@ impl State {
         let empty = self.place(&[nodes], Chosen::default()).remove(0);
         self.reserve_epochs(self.first_term.next());
         Arc::make_mut(&mut self.change().topics).remove(&topic);
-        self.put_partition(&topic, number, empty);
+        let mut topic = Topic::clone(&topic);
+        topic.partitions[number as usize] = empty;
+        Arc::make_mut(&mut self.change().topics).insert(Arc::new(topic));
         self.forget_ruler(group);
         Ok(())
     }

@@ -2,16 +2,15 @@
 //!
 //! An [`Image`] is made on shard 0 after each change and shared as `Arc<Image>` with all shards; it
 //! never changes afterwards, so a request that uses one image sees one consistent state.
-//! Publication is copy on write: each group of maps is an `Arc`, cloned only when that group
-//! changes while an older image is still held, and the values in the maps are `Arc`s themselves. So
-//! a change copies pointers (one map of topics), never a topic; a topic's partitions lie in its own
-//! value, and groups are found through ranges, so the copy is linear in topics and in the partitions with
-//! chosen shards. Maps are ordered: lists and encodings are the same on every node.
+//! Versions share their structure. The large maps are persistent trees, of which a change copies one
+//! path, and each small one is an `Arc` that is cloned when it changes. Maps are ordered: lists and
+//! encodings are the same on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use uuid::Uuid;
 use wal::Owner;
 
@@ -21,8 +20,10 @@ use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
 use super::restore::Restore;
+use super::sizes;
 use super::stops::Stops;
 use super::tally::Tally;
+use super::topics::{metric_name, Topics};
 
 /// The Raft group of `__meta` itself. It is in no image.
 pub const META_GROUP: GroupId = GroupId(0);
@@ -54,7 +55,9 @@ pub struct Image {
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
-    pub(super) configs: Arc<BTreeMap<ConfigResource, Arc<Configs>>>,
+    pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
+    /// Their memory, as [`crate::sizes`] estimates it.
+    pub(super) configs_bytes: usize,
     /// Version of the image that last changed a broker's or all brokers' configuration, or the restore.
     pub(super) broker_configs_version: u64,
     /// The group that the next new partition gets.
@@ -145,27 +148,6 @@ pub struct Replica {
     pub node: NodeId,
 }
 
-/// The topics under their three keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Topics {
-    pub by_name: BTreeMap<Arc<str>, Arc<Topic>>,
-    pub by_id: BTreeMap<TopicId, Arc<Topic>>,
-    /// One range for each run of partitions with consecutive groups, by its first.
-    pub groups: BTreeMap<GroupId, GroupRange>,
-    /// Names that contain `.` or `_`, with every `.` replaced by `_`. Metrics use these names, so
-    /// no two topics may have the same one.
-    pub metric_names: BTreeMap<Arc<str>, TopicId>,
-    pub tally: Tally,
-}
-
-/// Groups `first .. first + count` are partitions `first_partition ..` of `topic`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GroupRange {
-    pub topic: TopicId,
-    pub first_partition: u32,
-    pub count: u32,
-}
-
 /// A partition found by its group.
 #[derive(Clone, Copy, Debug)]
 pub struct AddressedPartition<'a> {
@@ -191,7 +173,8 @@ impl Image {
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),
-            configs: Arc::default(),
+            configs: OrdMap::new(),
+            configs_bytes: 0,
             broker_configs_version: 0,
             next_group: META_GROUP.next(),
             next_replica: ReplicaId(0),
@@ -279,7 +262,7 @@ impl Image {
         first: &str,
     ) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
         let bounds = (Bound::Included(first), Bound::Unbounded);
-        self.topics.by_name.range::<str, _>(bounds).map(|(_, topic)| topic)
+        self.topics.by_name.range::<_, str>(bounds).map(|(_, topic)| topic)
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
@@ -309,9 +292,9 @@ impl Image {
 
     /// The partition of a group; none once its topic is deleted.
     pub fn partition_by_group(&self, group: GroupId) -> Option<AddressedPartition<'_>> {
-        let (first, range) = self.topics.groups.range(..=group).next_back()?;
+        let (first, range) = self.topics.groups.get_prev(&group)?;
         let within = u32::try_from(group.0 - first.0).ok().filter(|n| *n < range.count)?;
-        let topic = self.topics.by_id.get(&range.topic)?;
+        let topic = &range.topic;
         let number = range.first_partition + within;
         let partition = topic.partitions.get(number as usize)?;
         Some(AddressedPartition { topic, number: i32::try_from(number).ok()?, partition })
@@ -320,7 +303,7 @@ impl Image {
     /// The partitions of clients' topics, the newest first.
     pub fn newest_partitions(&self) -> impl Iterator<Item = &Partition> {
         let ranges = self.topics.groups.values().rev();
-        let ranges = ranges.map(|range| (&self.topics.by_id[&range.topic], range));
+        let ranges = ranges.map(|range| (&range.topic, range));
         ranges.filter(|(topic, _)| !topic.is_internal()).flat_map(|(topic, range)| {
             topic.partitions[range.first_partition as usize..][..range.count as usize].iter().rev()
         })
@@ -351,60 +334,17 @@ impl Image {
     pub fn epochs_max(&self) -> Term {
         self.epochs_max
     }
-}
 
-impl Topics {
-    /// Inserts a topic, or replaces the old version of it.
-    pub fn insert(&mut self, topic: Arc<Topic>) {
-        self.tally.replace(self.by_id.get(&topic.id).map(|old| &**old), Some(&topic));
-        self.forget_groups(&topic);
-        self.add_groups(&topic);
-        if let Some(name) = metric_name(&topic.name) {
-            self.metric_names.insert(name, topic.id);
+    /// Replaces the configurations of a resource that is no topic.
+    pub(super) fn set_configs(&mut self, resource: ConfigResource, new: Configs) {
+        if let Some(old) = self.configs.remove(&resource) {
+            self.configs_bytes -= sizes::of_configured(&resource, &old);
         }
-        self.by_name.insert(Arc::clone(&topic.name), Arc::clone(&topic));
-        self.by_id.insert(topic.id, topic);
-    }
-
-    pub fn remove(&mut self, topic: &Topic) {
-        self.tally.replace(Some(topic), None);
-        self.forget_groups(topic);
-        if let Some(name) = metric_name(&topic.name) {
-            self.metric_names.remove(&name);
-        }
-        self.by_name.remove(&topic.name);
-        self.by_id.remove(&topic.id);
-    }
-
-    /// A new range starts wherever a group does not follow the one before, so equal topics give
-    /// equal ranges whatever their history.
-    fn add_groups(&mut self, topic: &Topic) {
-        let mut open: Option<(GroupId, GroupRange)> = None;
-        for (number, partition) in (0..).zip(&topic.partitions) {
-            match &mut open {
-                Some((first, range)) if first.0 + u64::from(range.count) == partition.group.0 => {
-                    range.count += 1;
-                }
-                _ => {
-                    let range = GroupRange { topic: topic.id, first_partition: number, count: 1 };
-                    self.groups.extend(open.replace((partition.group, range)));
-                }
-            }
-        }
-        self.groups.extend(open);
-    }
-
-    /// Groups are never shared, so a range that starts at one of this topic's is its own.
-    fn forget_groups(&mut self, topic: &Topic) {
-        for partition in &topic.partitions {
-            self.groups.remove(&partition.group);
+        if !new.is_empty() {
+            self.configs_bytes += sizes::of_configured(&resource, &new);
+            self.configs.insert(resource, Arc::new(new));
         }
     }
-}
-
-/// The name that metrics show, if another topic name could result in the same one.
-fn metric_name(name: &str) -> Option<Arc<str>> {
-    name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }
 
 impl Topic {

@@ -28,6 +28,7 @@ mod snapshot;
 mod state;
 mod stops;
 mod tally;
+mod topics;
 
 pub use backup_mark::BackupMark;
 pub use changes::TopicChange;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::access::{Access, Acl, Change, QuotaEntity, QuotaName, Token};
 use crate::{
-    is_internal, Assignment, Command, ConfigResource, Image, Link, LinkStep, NodeId, Topic,
+    is_internal, Assignment, Command, ConfigResource, Configs, Image, Link, LinkStep, NodeId, Topic,
 };
 
 const TOPIC_BYTES: usize = 1024;
@@ -30,12 +30,9 @@ impl Sizes {
     pub fn of(image: &Image) -> Sizes {
         let mut sizes = Sizes {
             version: image.version(),
-            bytes: image.tally().bytes + of_access(image.access()),
+            bytes: image.tally().bytes + image.configs_bytes + of_access(image.access()),
             replicas: image.tally().replicas.clone(),
         };
-        for (resource, configs) in image.configured() {
-            sizes.bytes += of_resource(resource) + configs.iter().map(of_config).sum::<usize>();
-        }
         sizes.bytes += image.links().by_name.values().map(|link| of_link(link)).sum::<usize>();
         sizes.bytes += image.links().mirrors.len() * MIRROR_BYTES;
         sizes
@@ -121,8 +118,12 @@ fn of_resource(resource: &ConfigResource) -> usize {
     }
 }
 
-fn of_acl(acl: &Acl) -> usize {
-    // A change copies all of them.
+pub(crate) fn of_configured(resource: &ConfigResource, configs: &Configs) -> usize {
+    of_resource(resource) + configs.iter().map(of_config).sum::<usize>()
+}
+
+pub(crate) fn of_acl(acl: &Acl) -> usize {
+    // Its name has a set of its own.
     2 * THING_BYTES + acl.name.len() + acl.grant.principal.len()
 }
 
@@ -139,7 +140,7 @@ fn of_access(access: &Access) -> usize {
     let users = access.users.keys().map(|user| THING_BYTES + user.len());
     let quotas = access.quotas.keys().map(|(entity, _)| of_quota(entity));
     let tokens = access.tokens.values().map(|token| of_token(token));
-    users.chain(quotas).chain(tokens).chain(access.acls.iter().map(|acl| of_acl(&acl))).sum()
+    users.chain(quotas).chain(tokens).sum::<usize>() + access.acls.bytes
 }
 
 fn of_change(change: &Change, access: &Access) -> usize {

@@ -42,11 +42,12 @@ use super::command::{
 };
 use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
-use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topics};
+use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
 use super::restore::Restore;
 use super::state::State;
 use super::stops::Stops;
+use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
 pub const SNAPSHOT_VERSION: u32 = 9;
@@ -240,9 +241,8 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     }
     image.topics = Arc::new(topics);
 
-    let configs =
-        r.list(|r| Ok::<_, DecodeError>((read_resource(r)?, Arc::new(read_configs(r)?))))?;
-    image.configs = Arc::new(configs.into_iter().collect());
+    let configs = r.list(|r| Ok::<_, DecodeError>((read_resource(r)?, read_configs(r)?)))?;
+    configs.into_iter().for_each(|(resource, configs)| image.set_configs(resource, configs));
     if version >= HAS_ACCESS {
         let access = Arc::make_mut(&mut image.access);
         r.list(read_change)?.into_iter().for_each(|change| access.apply(change));

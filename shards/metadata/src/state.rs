@@ -483,7 +483,7 @@ impl State {
             }
         }
         partition.moving = Some(Move { began: self.image.version + 1, from, to });
-        self.put_partition(&topic, number, partition);
+        self.put_partition(topic, number, partition);
         Ok(())
     }
 
@@ -495,16 +495,17 @@ impl State {
         if partition.moving.as_ref().is_some_and(|moving| moving.began == began) {
             partition.replicas = partition.wanted();
             partition.moving = None;
-            self.put_partition(&topic, number, partition);
+            self.put_partition(topic, number, partition);
             self.forget_ruler(group);
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn put_partition(&mut self, topic: &Topic, number: i32, partition: Partition) {
-        let mut topic = Topic::clone(topic);
-        topic.partitions[number as usize] = partition;
-        Arc::make_mut(&mut self.change().topics).insert(Arc::new(topic));
+    pub(super) fn put_partition(&mut self, topic: Arc<Topic>, number: i32, partition: Partition) {
+        let id = topic.id;
+        // Otherwise each partition of a command would copy the whole topic.
+        drop(topic);
+        Arc::make_mut(&mut self.change().topics).put_partition(id, number as usize, partition);
     }
 
     fn alter_configs(&mut self, altered: AlteredResource) -> Result<(), MetaError> {
@@ -540,12 +541,7 @@ impl State {
         if matches!(resource, ConfigResource::Broker(_) | ConfigResource::AllBrokers) {
             image.broker_configs_version = version;
         }
-        let configs = Arc::make_mut(&mut image.configs);
-        if new.is_empty() {
-            configs.remove(&resource);
-        } else {
-            configs.insert(resource, Arc::new(new));
-        }
+        image.set_configs(resource, new);
     }
 
     fn allocate_producer_ids(&mut self, node: NodeId) -> Result<Outcome, MetaError> {

@@ -41,7 +41,7 @@ impl Tally {
         }
     }
 
-    fn count(&mut self, partition: &Partition, is_internal: bool, step: isize) {
+    pub(crate) fn count(&mut self, partition: &Partition, is_internal: bool, step: isize) {
         partition.replicas.iter().for_each(|replica| add(&mut self.replicas, replica.node, step));
         if let Some(preferred) = partition.replicas.first().filter(|_| !is_internal) {
             add(&mut self.leads, preferred.node, step);

@@ -1,14 +1,17 @@
 //! Access control lists with Kafka's semantics (KIP-11, KIP-290): a matching DENY denies, otherwise a
 //! matching ALLOW allows.
 //!
-//! Departure: hosts are compared as addresses, and may be CIDR blocks. A decision allocates nothing,
-//! and looks only at the ACLs of its resource. The numbers of the enums are those of Kafka's protocol.
+//! Departure: hosts are compared as addresses, and may be CIDR blocks. A decision
+//! looks only at the ACLs of its resource. The numbers of the enums are those of Kafka's protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::ops::Bound;
+use std::sync::Arc;
 
+use imbl::OrdMap;
 use ipnet::IpNet;
+
+use crate::sizes;
 
 /// The name of the only resource of the type [`Resource::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -159,11 +162,15 @@ pub struct Client<'a> {
     pub address: IpAddr,
 }
 
-type ByName = BTreeMap<String, BTreeSet<Grant>>;
+type ByName = OrdMap<Arc<str>, Arc<BTreeSet<Grant>>>;
 
-/// By type of resource, and by whether the names are prefixes. No map or set in it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Acls(BTreeMap<(Resource, bool), ByName>);
+pub struct Acls {
+    /// Their memory, as [`sizes`] estimates it. It comes first, so that most comparisons end here.
+    pub(crate) bytes: usize,
+    /// By type of resource, and by whether the names are prefixes. No map or set in it is empty.
+    by_kind: BTreeMap<(Resource, bool), ByName>,
+}
 
 impl Acls {
     /// Whether the operation is allowed. None if the resource has no ACL for anybody.
@@ -208,7 +215,7 @@ impl Acls {
         let allows = |grant: &Grant| grant.allows && grant.covers(client, operation);
         let denies = |grant: &Grant| !grant.allows && grant.covers(client, operation);
         let mut all =
-            [false, true].into_iter().filter_map(|it| self.0.get(&(resource, it))).flatten();
+            [false, true].into_iter().filter_map(|it| self.by_kind.get(&(resource, it))).flatten();
         all.any(|(name, grants)| {
             grants.iter().any(allows)
                 && !grants.iter().chain(self.patterns(resource, name)).any(denies)
@@ -217,33 +224,47 @@ impl Acls {
 
     /// In sorted order.
     pub fn iter(&self) -> impl Iterator<Item = Acl> + '_ {
-        self.0.iter().flat_map(|(&(resource, is_prefix), names)| {
-            names.iter().flat_map(move |(name, grants)| {
-                grants.iter().cloned().map(move |grant| Acl {
-                    resource,
-                    is_prefix,
-                    name: name.clone(),
-                    grant,
-                })
-            })
+        let of_kinds = self.by_kind.iter();
+        of_kinds.flat_map(|(kind, all)| all.iter().flat_map(|named| acls_of(*kind, named)))
+    }
+
+    /// Those of them that have one of these names or prefixes.
+    #[doc(hidden)]
+    pub fn named<'a>(&'a self, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = Acl> + 'a {
+        self.by_kind.iter().flat_map(|(kind, all)| {
+            names
+                .iter()
+                .filter_map(|name| all.get_key_value(*name))
+                .flat_map(|named| acls_of(*kind, named))
         })
     }
 
     pub(super) fn insert(&mut self, acl: Acl) {
-        let names = self.0.entry((acl.resource, acl.is_prefix)).or_default();
-        names.entry(acl.name).or_default().insert(acl.grant);
+        let names = self.by_kind.entry((acl.resource, acl.is_prefix)).or_default();
+        let bytes = sizes::of_acl(&acl);
+        if Arc::make_mut(names.entry(acl.name.into()).or_default()).insert(acl.grant) {
+            self.bytes += bytes;
+        }
     }
 
     pub(super) fn remove(&mut self, acl: &Acl) {
-        let Some(names) = self.0.get_mut(&(acl.resource, acl.is_prefix)) else { return };
-        if names.get_mut(&acl.name).is_some_and(|it| it.remove(&acl.grant) && it.is_empty()) {
-            names.remove(&acl.name);
+        let Some(names) = self.by_kind.get_mut(&(acl.resource, acl.is_prefix)) else { return };
+        let Some(grants) = names.get_mut(&*acl.name).map(Arc::make_mut) else { return };
+        if grants.remove(&acl.grant) {
+            self.bytes -= sizes::of_acl(acl);
         }
-        self.0.retain(|_, names| !names.is_empty());
+        if grants.is_empty() {
+            names.remove(&*acl.name);
+        }
+        self.by_kind.retain(|_, names| !names.is_empty());
     }
 
     fn literal(&self, resource: Resource, name: &str) -> impl Iterator<Item = &Grant> {
-        self.0.get(&(resource, false)).and_then(|names| names.get(name)).into_iter().flatten()
+        self.by_kind
+            .get(&(resource, false))
+            .and_then(|names| names.get(name))
+            .into_iter()
+            .flat_map(|grants| grants.iter())
     }
 
     /// The grants of `*` and of all prefixes of a name.
@@ -262,16 +283,28 @@ impl Acls {
         resource: Resource,
         name: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a BTreeSet<Grant>)> {
-        let (names, mut end) = (self.0.get(&(resource, true)), Bound::Included(name));
+        let (names, mut end) = (self.by_kind.get(&(resource, true)), Some(name));
         std::iter::from_fn(move || loop {
-            let (found, grants) = names?.range::<str, _>((Bound::Unbounded, end)).next_back()?;
-            if name.starts_with(found) {
-                end = Bound::Excluded(found);
-                return Some((found.as_str(), grants));
+            let (found, grants) = names?.get_prev(end?)?;
+            if name.starts_with(&**found) {
+                end = found.char_indices().next_back().map(|(last, _)| &name[..last]);
+                return Some((&**found, &**grants));
             }
             // A prefix of the name that sorts before `found` is a prefix of both.
             let common = name.chars().zip(found.chars()).take_while(|(left, right)| left == right);
-            end = Bound::Included(&name[..common.map(|(it, _)| it.len_utf8()).sum()]);
+            end = Some(&name[..common.map(|(it, _)| it.len_utf8()).sum()]);
         })
     }
+}
+
+fn acls_of<'a>(
+    (resource, is_prefix): (Resource, bool),
+    (name, grants): (&'a Arc<str>, &'a Arc<BTreeSet<Grant>>),
+) -> impl Iterator<Item = Acl> + 'a {
+    grants.iter().cloned().map(move |grant| Acl {
+        resource,
+        is_prefix,
+        name: name.to_string(),
+        grant,
+    })
 }
