@@ -32,6 +32,7 @@ use super::alarms::{AlarmKey, Alarms};
 use super::consumer_protocol::{Catalog, ConsumerConfig};
 use super::group::Group;
 use super::history::{History, Why};
+use super::readers::Readers;
 use super::records::{GroupValue, OffsetKey, Record, RecordError};
 use super::share_protocol::records::ShareRecord;
 use super::streams_protocol::records::StreamsRecord;
@@ -111,6 +112,7 @@ pub struct Coordinator {
     pub(super) allowance: Allowance,
     /// The groups whose memory must be counted again, and whether their members may have changed.
     pub(super) touched: BTreeMap<Rc<str>, bool>,
+    pub(super) readers: Readers,
     pub(super) history: History,
     pub(super) new_uuid: UuidSource,
     pub(super) batch_max_bytes: usize,
@@ -149,6 +151,7 @@ impl Coordinator {
             batch_max_bytes: usize::MAX,
             allowance: Allowance::default(),
             touched: BTreeMap::new(),
+            readers: Readers::default(),
             history: History::default(),
         }
     }
@@ -438,7 +441,7 @@ impl Coordinator {
 
     pub(super) fn group_or_new(&mut self, group: &str) -> &mut Group {
         let id: Rc<str> = group.into();
-        self.groups.entry(id.clone()).or_insert_with(|| Group::new(id))
+        self.groups.entry(id.clone()).or_insert_with(|| Group::new(id, self.readers.clone()))
     }
 
     /// Removes a group that has no members and was never written to the log.

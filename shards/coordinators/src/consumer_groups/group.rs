@@ -16,6 +16,7 @@ use super::consumer_protocol::ConsumerGroup;
 use super::expiry::EmptyTime;
 use super::history::Trace;
 use super::memory::Sizes;
+use super::readers::Readers;
 use super::records::{GroupValue, MemberValue, OffsetValue};
 use super::share_protocol::{ShareGroup, SHARE};
 use super::streams_protocol::{StreamsGroup, STREAMS};
@@ -124,14 +125,16 @@ pub(super) struct Group {
     pub(super) empty_time: EmptyTime,
     pub(super) trace: Trace,
     pub(super) sizes: Sizes,
+    pub(super) readers: Readers,
     /// None until it is counted.
     pub(super) share: Option<Share>,
 }
 
 impl Group {
-    pub(super) fn new(id: Rc<str>) -> Group {
+    pub(super) fn new(id: Rc<str>, readers: Readers) -> Group {
         Group {
             id,
+            readers,
             state: State::Empty,
             state_since_ms: -1,
             protocol_type: None,
@@ -162,7 +165,7 @@ impl Group {
 
     /// Forgets the state of the classic protocol. The caller must have cancelled its alarms.
     pub(super) fn clear_classic(&mut self) {
-        let old = std::mem::replace(self, Group::new(self.id.clone()));
+        let old = std::mem::replace(self, Group::new(self.id.clone(), self.readers.clone()));
         (self.offsets, self.pending_offsets, self.consumers) =
             (old.offsets, old.pending_offsets, old.consumers);
         (self.share_group, self.streams) = (old.share_group, old.streams);

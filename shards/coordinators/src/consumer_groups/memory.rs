@@ -6,6 +6,7 @@ use net::allowances::{Allowance, Claimant};
 
 use super::coordinator::Coordinator;
 use super::group::{Group, Member};
+use super::readers::ANY_TOPIC;
 use super::records::OffsetValue;
 use super::types::{Commit, GroupError, Join, Sync};
 
@@ -87,7 +88,13 @@ impl Coordinator {
     /// Brings the shares of the groups up to date that events have touched.
     pub(super) fn count(&mut self) {
         while let Some((id, have_members_changed)) = self.touched.pop_first() {
-            let Some(group) = self.groups.get_mut(&id) else { continue };
+            let Some(group) = self.groups.get_mut(&id) else {
+                self.readers.set(ANY_TOPIC, &id, false);
+                continue;
+            };
+            if group.share_group.is_some() {
+                self.readers.set(ANY_TOPIC, &id, true);
+            }
             if have_members_changed {
                 group.sizes.members = group.members_bytes();
             }

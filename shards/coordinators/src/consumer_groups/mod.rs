@@ -18,6 +18,7 @@ mod memory;
 mod offsets;
 pub mod overview;
 mod pending_offsets;
+mod readers;
 mod rebalance;
 pub mod records;
 pub mod runtime;

@@ -147,8 +147,14 @@ impl Coordinator {
         let after = group.map_or(Bound::Unbounded, Bound::Excluded);
         let groups = self.groups.range::<str, _>((after, Bound::Unbounded));
         let ids: Vec<Rc<str>> = groups.take(at_most).map(|(id, _)| id.clone()).collect();
-        for id in &ids {
-            let mut turn = self.turn(id, now).expect("listed");
+        self.forget_deleted_in(now, topics, &ids);
+        ids.last().filter(|_| ids.len() == at_most).cloned()
+    }
+
+    /// The same in these groups, as far as they still exist.
+    pub(super) fn forget_deleted_in(&mut self, now: Now, topics: &TopicIds, ids: &[Rc<str>]) {
+        for id in ids {
+            let Some(mut turn) = self.turn(id, now) else { continue };
             for (topic, partition) in turn.group.offsets_of_deleted(topics) {
                 turn.forget_offset(&topic, partition);
             }
@@ -156,7 +162,6 @@ impl Coordinator {
             turn.forget_windows_where(|topic| catalog.name(topic).is_none());
             self.drop_if_vacant(id);
         }
-        ids.last().filter(|_| ids.len() == at_most).cloned()
     }
 }
 
@@ -288,8 +293,11 @@ impl Group {
     pub(super) fn set_offset(&mut self, topic: String, partition: i32, value: OffsetValue) {
         let key = (topic, partition);
         self.pending_offsets.remove(&key);
-        let of_topic = if self.offsets.contains_key(&key.0) { 0 } else { topic_bytes(&key.0) };
-        self.sizes.offsets += of_topic + offset_bytes(&self.id, &value);
+        if !self.offsets.contains_key(&key.0) {
+            self.sizes.offsets += topic_bytes(&key.0);
+            self.readers.set(&key.0, &self.id, true);
+        }
+        self.sizes.offsets += offset_bytes(&self.id, &value);
         let before = self.offsets.entry(key.0).or_default().insert(partition, value);
         self.sizes.offsets -= before.map_or(0, |before| offset_bytes(&self.id, &before));
     }
@@ -320,6 +328,7 @@ impl Group {
         self.sizes.offsets -= before.as_ref().map_or(0, |before| offset_bytes(&self.id, before));
         if known.is_empty() {
             self.offsets.remove(topic);
+            self.readers.set(topic, &self.id, false);
             self.sizes.offsets -= topic_bytes(topic);
         }
         before.is_some() || was_pending

@@ -349,6 +349,12 @@ impl Coordinators {
         self.ready().iter().for_each(|groups| groups.topics_deleted());
     }
 
+    /// The same if these topics were deleted. Only the groups that have their offsets are searched.
+    #[doc(hidden)]
+    pub fn named_topics_deleted(&self, names: &[&str]) {
+        self.ready().iter().for_each(|groups| groups.named_topics_deleted(names));
+    }
+
     fn groups_of(&self, partition: i32) -> Result<Rc<PartitionGroups>, GroupError> {
         Ok(self.inner.led.find(partition)?)
     }

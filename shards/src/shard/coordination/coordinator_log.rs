@@ -217,6 +217,12 @@ impl Catalog for ImageCatalog {
         self.0().topics().map(|topic| topic.name.to_string()).collect()
     }
 
+    fn names_since(&self, mark: u64) -> (Vec<String>, u64) {
+        let image = self.0();
+        let new = image.topics_since(metadata::GroupId(mark));
+        (new.map(|topic| topic.name.to_string()).collect(), image.next_group().0)
+    }
+
     fn version(&self) -> u64 {
         self.0().version()
     }

@@ -1,11 +1,10 @@
 //! The topics that the regular expressions of a group match, and those of them that ACLs hide from each
-//! member. An expression is compiled and matched once per version of the catalog. Only the matches are
+//! member. An expression is matched against each topic once. Only the matches are
 //! kept: 16 characters can compile to hundreds of kilobytes, and a shard needs one expression at a time.
 //!
 //! None of this is stored. A new coordinator learns with a member's first heartbeat what the member may
 //! see, and keeps the targets unless they contradict that. Part of the coordinator; pure.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -14,8 +13,8 @@ use super::{Catalog, TopicFilter};
 use crate::consumer_groups::memory;
 use crate::pattern::Pattern;
 
-/// The number of different expressions in a group. Each is matched against all topics whenever the
-/// metadata change, and the shard does nothing else meanwhile.
+/// The number of different expressions in a group. Each is matched against all topics when a
+/// coordinator first sees it, and the shard does nothing else meanwhile.
 pub(super) const EXPRESSIONS_MAX: usize = 32;
 pub(super) const TOO_MANY_EXPRESSIONS: &str =
     "The members of a group can't use more than 32 different regular expressions.";
@@ -25,7 +24,24 @@ pub(super) const TOO_MANY_EXPRESSIONS: &str =
 pub(super) struct Matches {
     /// The version of the catalog from which `names` come.
     version: u64,
+    /// See [`Catalog::names_since`].
+    mark: u64,
     pub names: BTreeSet<String>,
+}
+
+impl Matches {
+    /// Returns whether the names have changed.
+    fn update(&mut self, expression: &str, catalog: &dyn Catalog) -> bool {
+        let before = self.names.len();
+        self.names.retain(|name| catalog.topic(name).is_some());
+        let kept = self.names.len();
+        let (new, mark) = catalog.names_since(self.mark);
+        self.mark = mark;
+        if let Some(pattern) = new.first().and_then(|_| Pattern::of_topics(expression)) {
+            self.names.extend(new.into_iter().filter(|name| pattern.matches(name)));
+        }
+        kept < before || kept < self.names.len()
+    }
 }
 
 /// An estimate of the memory of these names in a set.
@@ -48,15 +64,13 @@ impl ConsumerGroup {
         let used = self.members.values().map(|it| &it.subscriber.regex);
         let used: BTreeSet<&String> = used.filter(|it| !it.is_empty()).collect();
         self.matches.retain(|expression, _| used.contains(expression));
-        let (all, version) = (LazyCell::new(|| catalog.names()), catalog.version());
+        let version = catalog.version();
         let is_outdated =
             |it: &&String| self.matches.get(*it).is_none_or(|it| it.version != version);
         for expression in Vec::from_iter(used.into_iter().filter(is_outdated).cloned()) {
-            let Some(pattern) = Pattern::of_topics(&expression) else { continue };
-            let names = all.iter().filter(|name| pattern.matches(name)).cloned().collect();
             let matches = self.matches.entry(expression.clone()).or_default();
             matches.version = version;
-            if std::mem::replace(&mut matches.names, names) == matches.names {
+            if !matches.update(&expression, catalog) {
                 continue;
             }
             // Each member's ACLs apply to the new matches now. Otherwise it could be assigned a hidden

@@ -52,6 +52,13 @@ pub trait Catalog {
     /// The names of all topics.
     fn names(&self) -> Vec<String>;
 
+    /// The names of at least those topics that were created since `mark`, and the mark of the
+    /// present. The first mark is 0.
+    #[doc(hidden)]
+    fn names_since(&self, _mark: u64) -> (Vec<String>, u64) {
+        (self.names(), 0)
+    }
+
     /// Changes whenever a topic does.
     fn version(&self) -> u64;
 

@@ -4,7 +4,7 @@
 //! Two tasks run until it ends: one for the timers, one that removes the offsets of deleted topics.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use rt::local::{oneshot, Notify};
 use rt::{Instant, Shard};
 
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
+use crate::consumer_groups::readers::ANY_TOPIC;
 use crate::consumer_groups::records::Record;
 use crate::consumer_groups::types::*;
 use crate::consumer_groups::OFFSETS_TOPIC;
@@ -37,6 +38,8 @@ pub(super) struct PartitionGroups {
 
     alarm_moved: Notify,
     topics_deleted: Notify,
+    /// The groups that may have offsets of deleted topics.
+    unsearched: RefCell<BTreeSet<Rc<str>>>,
     /// When the timer task wakes up.
     armed: Cell<Instant>,
     retention_due: Cell<Instant>,
@@ -78,6 +81,7 @@ impl PartitionGroups {
 
             alarm_moved: Notify::new(),
             topics_deleted: Notify::new(),
+            unsearched: RefCell::default(),
             armed: Cell::new(Instant::FAR),
             retention_due: Cell::new(Instant::FAR),
             retention_interval: Cell::new(Duration::MAX),
@@ -153,6 +157,14 @@ impl PartitionGroups {
     }
 
     pub(super) fn topics_deleted(&self) {
+        self.unsearched.borrow_mut().extend(self.coordinator.borrow().groups.keys().cloned());
+        self.topics_deleted.notify_one();
+    }
+
+    pub(super) fn named_topics_deleted(&self, names: &[&str]) {
+        let readers = &self.coordinator.borrow().readers;
+        let groups = names.iter().chain([&ANY_TOPIC]).flat_map(|name| readers.of(name));
+        self.unsearched.borrow_mut().extend(groups);
         self.topics_deleted.notify_one();
     }
 
@@ -268,9 +280,10 @@ impl PartitionGroups {
     /// Removes the offsets of deleted topics, beginning with topics that were deleted before this
     /// coordinator was loaded. Nothing waits for this task.
     async fn forget_deleted_topics(&self) {
+        self.topics_deleted();
         while !self.journal.has_ended() {
-            let mut after: Option<Rc<str>> = None;
-            loop {
+            let unsearched = Vec::from_iter(self.unsearched.take());
+            for some in unsearched.chunks(SEARCH_STEP_GROUPS) {
                 while self.journal.is_behind() || !self.journal.log().has_room() {
                     self.shard.sleep(BUSY_RETRY).await;
                     if self.journal.has_ended() {
@@ -278,16 +291,8 @@ impl PartitionGroups {
                     }
                 }
                 let (now, topics) = (Now::on(&self.shard), &*self.topics);
-                after = self.coordinator.borrow_mut().forget_deleted_topics(
-                    now,
-                    topics,
-                    after.as_deref(),
-                    SEARCH_STEP_GROUPS,
-                );
+                self.coordinator.borrow_mut().forget_deleted_in(now, topics, some);
                 self.settle();
-                if after.is_none() {
-                    break;
-                }
                 self.shard.yield_now().await;
             }
             self.topics_deleted.notified().await;

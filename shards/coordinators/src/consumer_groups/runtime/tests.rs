@@ -433,7 +433,7 @@ fn a_topic_is_deleted_while_the_log_is_full_and_cleaned_up_later() {
         coordinators.commit(P, commit("g", 1)).await.unwrap();
         log.busy.set(true);
         topics.delete("t");
-        coordinators.topics_deleted();
+        coordinators.named_topics_deleted(&["t"]);
         shard.sleep(Duration::from_secs(3)).await;
         let asked = shard.timeout(Duration::from_secs(1), fetched(&coordinators, "g")).await;
         assert_eq!(asked.expect("nobody waits for the log"), None);

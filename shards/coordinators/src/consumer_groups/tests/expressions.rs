@@ -66,7 +66,7 @@ fn expressions_are_matched_once_for_each_version_of_the_metadata() {
     assert_eq!(world.topics.1.take(), 2);
     world.topics.create("u");
     world.send(matching("1", JOIN, "u.*")).unwrap();
-    assert_eq!(world.topics.1.take(), 1);
+    assert_eq!(world.topics.1.take(), 2, "once for each expression");
     let members = world.coordinator.describe_consumers("g").unwrap().members;
     assert_eq!(members.iter().map(|it| it.target.len()).sum::<usize>(), 14);
 }
