@@ -12,6 +12,7 @@
 mod healing;
 mod overtaken;
 mod room;
+mod ticks;
 mod transfer;
 
 use std::cell::{Cell, RefCell};
@@ -29,7 +30,7 @@ use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
     Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
     MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
-    ReadError, Status, TakeOver, TermsFetch, WalJournal, TICK_SLOTS,
+    ReadError, Status, TakeOver, TermsFetch, WalJournal,
 };
 use crate::{
     payload_of, ArchiveRef, Descriptor, EntryKind, PayloadError, Proposal, StagingRef, Wanted,
@@ -80,6 +81,7 @@ struct Inner {
     /// When the pace of catching up is reconsidered.
     catch_up_at: Cell<Instant>,
     watches_overtaken: Cell<bool>,
+    overload: ticks::Overload,
     outbound: RefCell<Option<Rc<dyn Outbound>>>,
     /// See [`Groups::restrict_records`].
     accepts_records: RefCell<Option<AcceptsRecords>>,
@@ -129,6 +131,7 @@ impl Groups {
             catch_up: RefCell::new(CatchUp::new(shard, &options.driver)),
             catch_up_at: Cell::new(Instant::FAR),
             watches_overtaken: Cell::new(false),
+            overload: ticks::Overload::default(),
             outbound: RefCell::default(),
             accepts_records: RefCell::default(),
             work: Notify::new(),
@@ -152,7 +155,7 @@ impl Groups {
         let tasks = vec![
             shard.spawn(watch_log(self.inner.clone())),
             shard.spawn(take_turns(LetGo(self.inner.clone()))),
-            shard.spawn(tick(self.inner.clone())),
+            shard.spawn(ticks::follow(self.inner.clone())),
         ];
         *self.inner.tasks.borrow_mut() = tasks;
     }
@@ -561,26 +564,6 @@ async fn take_turns(groups: LetGo) {
         // Other runnable tasks may add to the same turn, and so to the same frame.
         inner.shard.yield_now().await;
         run(inner);
-    }
-}
-
-/// Ticks the driver while any group needs ticks.
-async fn tick(inner: Rc<Inner>) {
-    loop {
-        let bell = inner.clock.notified();
-        if inner.driver.borrow().is_ticking() {
-            let slots = inner.driver.borrow().slots_to_tick();
-            inner.shard.sleep(inner.tick / TICK_SLOTS as u32 * slots as u32).await;
-            let is_stalled = inner.wal.stalled().is_some();
-            {
-                let mut driver = inner.driver.borrow_mut();
-                driver.set_stalled(is_stalled);
-                (0..slots).for_each(|_| driver.tick());
-            }
-            run(&inner);
-        } else {
-            bell.await;
-        }
     }
 }
 

@@ -161,6 +161,12 @@ pub(crate) struct Group {
     /// Why the latest entries from a leader were refused.
     refusal: Option<&'static str>,
     pub queued: bool,
+    /// The wheel in which it is (`ticks.rs`).
+    pub lane: Option<u8>,
+    /// It has had entries since its last rest, or was told to campaign.
+    pub is_active: bool,
+    /// Counts the calls of [`Group::be_patient`].
+    patient_ticks: u8,
     /// It exchanges no heartbeats and needs no ticks.
     rests: bool,
     rest: Rest,
@@ -228,6 +234,9 @@ impl Group {
             conflict: None,
             refusal: None,
             queued: false,
+            lane: None,
+            is_active: false,
+            patient_ticks: 0,
             rests: false,
             rest: Rest::new(absences),
             rest_ticks: options.rest_ticks,
@@ -544,6 +553,7 @@ impl Group {
         if kind == EntryKind::Membership {
             self.write_commit(index.previous(), turn)?;
         }
+        self.is_active |= kind != EntryKind::Empty;
         let staged = self.stage(index, kind, descriptor, &slices);
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {

@@ -22,6 +22,7 @@ mod receipts;
 mod recover;
 mod rest;
 mod status;
+mod ticks;
 mod types;
 mod wheel;
 
@@ -45,11 +46,11 @@ pub use journal::{Journal, JournalError, Placed};
 pub(crate) use recover::known_membership;
 pub use recover::{is_voter, Fence};
 use rest::Absences;
+use ticks::Ticks;
 pub use types::{
     Broken, DriverOptions, Follower, MembershipError, MembershipStep, OpenError, Opened,
     ProposeError, ReadError, Status, TransferError,
 };
-use wheel::Wheel;
 pub use wheel::SLOTS as TICK_SLOTS;
 
 use crate::catch_up::Ration;
@@ -76,7 +77,7 @@ pub struct Driver {
     keys: BTreeMap<GroupId, usize>,
     ready: Vec<usize>,
     touched: VecDeque<(FrameNumber, Vec<usize>)>,
-    wheel: Wheel,
+    ticks: Ticks,
     effects: Effects,
     receipts: Vec<MachineRef>,
     /// The commit indexes that followers have lately reached before this leader's disk.
@@ -122,7 +123,7 @@ impl Driver {
             keys: BTreeMap::new(),
             ready: Vec::new(),
             touched: VecDeque::new(),
-            wheel: Wheel::default(),
+            ticks: Ticks::default(),
             effects: Effects::default(),
             receipts: Vec::new(),
             overtaken: BTreeMap::new(),
@@ -247,7 +248,7 @@ impl Driver {
             self.effects.messages.extend(group.farewell());
         }
         self.members[key] = successor;
-        self.wheel.remove(key);
+        self.ticks.remove(key);
         self.ready.retain(|ready| *ready != key);
     }
 
@@ -360,19 +361,6 @@ impl Driver {
         }
         self.note_if_overtaken(key);
         None
-    }
-
-    /// Advances the wheel by one slot. Call it [`TICK_SLOTS`] times per tick interval while
-    /// [`Driver::is_ticking`].
-    pub fn tick(&mut self) {
-        for key in self.wheel.turn() {
-            let Some(Some(Member::Running(group))) = self.members.get_mut(key) else { continue };
-            // A replica whose disk does not answer must not campaign: it could not lead.
-            let may_tick = !self.is_stalled || group.is_leader();
-            if may_tick && group.tick(&mut self.random) {
-                self.queue(key);
-            }
-        }
     }
 
     /// Sets the longest payload that is proposed, which every other replica must be able to store. At first it
@@ -678,16 +666,6 @@ impl Driver {
         let Some(Some(Member::Running(group))) = self.members.get_mut(key) else { return };
         if !std::mem::replace(&mut group.queued, true) {
             self.ready.push(key);
-        }
-    }
-
-    fn place_in_wheel(&mut self, key: usize) {
-        if let Some(group) = group_at(&mut self.members, key).filter(|group| group.rests()) {
-            group.release_memory();
-        }
-        match self.member(key) {
-            Some(Member::Running(group)) if group.needs_ticks() => self.wheel.insert(key),
-            _ => self.wheel.remove(key),
         }
     }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use wal::{GroupId, ReplicaId};
 
 use super::group::Group;
-use super::{group_at, Driver};
+use super::Driver;
 
 /// Says whether another replica is unavailable: its node is down, or its disk is full. Nobody has to wait for
 /// a node that is down: when it is back, [`Driver::wake_all`] wakes all groups.
@@ -42,13 +42,21 @@ impl Driver {
     /// The same for a caller that knows which groups may have a replica on that node.
     pub fn wake_where(&mut self, is_affected: impl Fn(GroupId) -> bool) {
         for key in 0..self.members.len() {
-            let group = group_at(&mut self.members, key);
-            let Some(group) = group.filter(|it| is_affected(it.owner().group)) else { continue };
-            let (rested, greeting) = (group.rests(), group.look_around());
-            self.effects.messages.extend(greeting);
-            if rested {
-                self.queue(key);
-            }
+            let group = self.member(key).map(|member| member.owner().group);
+            group
+                .filter(|group| is_affected(*group))
+                .into_iter()
+                .for_each(|group| self.wake_group(group));
+        }
+    }
+
+    /// The same for one group.
+    pub(crate) fn wake_group(&mut self, group: GroupId) {
+        let Ok((key, group)) = self.running(group) else { return };
+        let (rested, greeting) = (group.rests(), group.look_around());
+        self.effects.messages.extend(greeting);
+        if rested {
+            self.queue(key);
         }
     }
 
@@ -62,12 +70,5 @@ impl Driver {
     /// Whether a group rests.
     pub fn rests(&self, group: GroupId) -> bool {
         self.group(group).is_some_and(Group::rests)
-    }
-
-    /// The groups that need ticks. In all others that have several replicas, nothing has happened for a
-    /// while.
-    pub fn awake(&self) -> Vec<GroupId> {
-        let members = self.wheel.members().filter_map(|key| self.member(key));
-        members.map(|member| member.owner().group).collect()
     }
 }

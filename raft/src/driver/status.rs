@@ -12,16 +12,6 @@ impl Driver {
         !self.ready.is_empty()
     }
 
-    /// How many slots of the wheel are to be turned together, since all but the last are empty.
-    pub fn slots_to_tick(&self) -> usize {
-        self.wheel.slots_to_next()
-    }
-
-    /// Whether any group needs ticks, or the caller must watch for the end of a stall.
-    pub fn is_ticking(&self) -> bool {
-        !self.wheel.is_empty() || self.is_stalled
-    }
-
     pub fn status(&self, group: GroupId) -> Option<Status> {
         match self.member(*self.keys.get(&group)?)? {
             Member::Running(group) => Some(group.status()),

@@ -35,6 +35,10 @@ impl Wheel {
         self.slots.iter().flatten().copied()
     }
 
+    pub fn len(&self) -> usize {
+        self.members
+    }
+
     pub fn is_empty(&self) -> bool {
         self.members == 0
     }

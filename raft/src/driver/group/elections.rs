@@ -6,8 +6,34 @@ use super::Group;
 
 /// How many more times a replica campaigns, one tick after the other, if it was told that there is no leader.
 const ATTEMPTS: u8 = 5;
+/// The factors by which election timeouts grow while nodes are overloaded.
+const ACTIVE_PATIENCE: u8 = 4;
+const IDLE_PATIENCE: u8 = 16;
 
 impl Group {
+    /// Called before a tick while messages may be late. Most such ticks do not count towards a
+    /// timeout that would depose a leader whose node is up, or abandon an election that is under way.
+    pub fn be_patient(&mut self) {
+        self.rest_soon();
+        let raft = &self.raw.raft;
+        let waits = match raft.state {
+            // A transfer stops appends, so it must end in time.
+            StateRole::Leader => raft.lead_transferee.is_none(),
+            StateRole::PreCandidate => false,
+            // Clients wait for an active group, whose votes may have been split.
+            _ if raft.leader_id == INVALID_ID => {
+                !self.is_active && raft.term > raft.raft_log.last_term()
+            }
+            _ => !self.is_absent(raft.leader_id),
+        };
+        let factor = if self.is_active { ACTIVE_PATIENCE } else { IDLE_PATIENCE };
+        self.patient_ticks = (self.patient_ticks + 1) % factor;
+        if waits && self.patient_ticks != 0 {
+            let elapsed = &mut self.raw.raft.election_elapsed;
+            *elapsed = elapsed.saturating_sub(1);
+        }
+    }
+
     pub fn tick(&mut self, random: &mut dyn FnMut() -> u64) -> bool {
         if !self.may_campaign() {
             return false;
@@ -56,6 +82,7 @@ impl Group {
     /// Campaigns in the next turn, without waiting for an election timeout.
     pub fn campaign(&mut self) {
         self.campaign = true;
+        self.is_active = true;
     }
 
     /// Treats the election timeout as expired: this replica gives its vote to others at once, and

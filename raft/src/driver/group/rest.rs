@@ -77,7 +77,7 @@ impl Group {
             })
     }
 
-    fn is_absent(&self, replica: u64) -> bool {
+    pub(super) fn is_absent(&self, replica: u64) -> bool {
         let Owner { group, replica: own } = self.owner;
         replica != own.0 && self.rest.absences.include(group, ReplicaId(replica))
     }
@@ -154,6 +154,13 @@ impl Group {
         if self.is_leader() {
             self.rest.offer += 1;
             self.rest.accepted = Vec::new();
+        }
+    }
+
+    /// An idle leader makes its offer with the next heartbeat, if the group is settled by then.
+    pub(super) fn rest_soon(&mut self) {
+        if !self.is_active {
+            self.rest.quiet_ticks = self.rest_ticks;
         }
     }
 
@@ -236,15 +243,17 @@ impl Group {
     }
 
     /// A replica that asks for votes does not lead. So the one that this replica believes to lead has
-    /// restarted or given up, and its followers need not wait for an election timeout.
+    /// restarted or given up, and its followers need not wait for an election timeout. Neither
+    /// need those that still rest although their leader's node is down.
     pub(super) fn notice_candidate(&mut self, message: &Message) {
+        let is_orphan = self.rests && self.is_absent(self.raw.raft.leader_id);
         let raft = &mut self.raw.raft;
         let asks = matches!(
             message.msg_type(),
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote
         );
-        let leads = message.from == raft.leader_id && raft.state == StateRole::Follower;
-        if asks && leads && message.term > raft.term {
+        let is_gone = message.from == raft.leader_id || is_orphan;
+        if asks && is_gone && raft.state == StateRole::Follower && message.term > raft.term {
             raft.election_elapsed = raft.election_elapsed.max(raft.election_timeout());
         }
     }
