@@ -154,6 +154,23 @@ impl Network {
         body: Bytes,
         patience: Duration,
     ) -> Result<Bytes, CallError> {
+        let call = async move |network: Network| {
+            network.call_here(node, place, kind, body, patience).await
+        };
+        match self.inner.relay_of_call(node, place) {
+            Some(relay) => Box::pin(self.inner.call_on(relay, (node, patience), call)).await,
+            None => call(self.clone()).await,
+        }
+    }
+
+    async fn call_here(
+        &self,
+        node: NodeId,
+        place: Place,
+        kind: u16,
+        body: Bytes,
+        patience: Duration,
+    ) -> Result<Bytes, CallError> {
         let (purpose, max_bytes) = match kind {
             BULK_KINDS.. => (Purpose::Bulk, BULK_MAX_BYTES),
             _ => (Purpose::Call, CALL_MAX_BYTES),

@@ -21,6 +21,10 @@ use crate::wire::{Ended, Reader, Wire};
 
 /// The bytes that are read before other tasks of the shard run.
 const TURN_MAX_BYTES: usize = 512 << 10;
+/// A short frame counts as this many bytes, and a byte of heartbeats as several: their cost is
+/// that of their messages.
+const FRAME_MIN_BYTES: usize = 1024;
+const BEATS_WEIGHT: usize = 8;
 /// The longest frame with Raft messages on a heartbeat connection.
 pub(crate) const BEATS_MAX_BYTES: usize = 8 << 20;
 
@@ -74,7 +78,8 @@ impl Connection<'_> {
                 Err(ended) => return ended,
             };
             self.stats.received(self.purpose, HEADER_BYTES + body.len());
-            turn_bytes += HEADER_BYTES + body.len();
+            let weight = if self.purpose == Purpose::Heartbeat { BEATS_WEIGHT } else { 1 };
+            turn_bytes += FRAME_MIN_BYTES.max(weight * body.len());
             sink.heard();
             let taken = match (kind, <[u8; 8]>::try_from(&body[..])) {
                 (Kind::Ping, Ok(ping)) => {

@@ -11,8 +11,8 @@ use wal::NodeId;
 use crate::ids::{ClusterId, Identity, NodeUuid};
 use crate::refusal::{Refusal, Stranger};
 
-/// The protocol versions that this build supports. Version n is that of format level n - 1. They do not
-/// differ but for that: a node demands the version of its cluster's level.
+/// The protocol versions that this build supports. Version n is that of format level n - 1. A node
+/// demands the version of its cluster's level. Only `relays.rs` depends on it otherwise.
 pub const VERSION_MIN: u16 = 1;
 pub const VERSION_MAX: u16 = 11;
 

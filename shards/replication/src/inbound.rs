@@ -234,7 +234,12 @@ impl Inner {
     /// Sends the answer to an append on the connection that brought the append.
     pub(crate) fn send_answer(&self, node: NodeId, group: GroupId, message: Vec<Bytes>) {
         let Some(outbox) = self.inbound.of_group(node, group) else {
-            return self.stats.dropped(Loss::Disconnected);
+            let answer = ShardMessage::Answer { node, group, message };
+            let relay = self.relay_of_appends(node, group);
+            if !relay.is_some_and(|relay| self.shard_queues.send(relay, answer)) {
+                self.stats.dropped(Loss::Disconnected);
+            }
+            return;
         };
         if outbox.push(QueuedFrame::new(Kind::Raft, message, Sender::Nobody)).is_err() {
             self.stats.dropped(Loss::QueueFull);
@@ -259,17 +264,16 @@ struct InboundSink<'a> {
 impl Sink for InboundSink<'_> {
     fn take(&self, kind: Kind, body: Bytes) -> Result<(), FrameError> {
         let from = self.from.node;
-        match (kind, self.purpose) {
-            (Kind::Raft, Purpose::Raft) => self.net.receive_raft(from, body),
-            (Kind::Raft, _) => self.distribute(body),
-            (Kind::Notice, _) => {
+        match kind {
+            Kind::Raft => self.distribute(body),
+            Kind::Notice => {
                 let notice = Notice::decode(body)?;
                 self.net
                     .shard_queues
                     .to_all(|| ShardMessage::Notified { from, notice: notice.clone() });
                 Ok(())
             }
-            (Kind::Request, _) => self.request(Request::decode(body)?),
+            Kind::Request => self.request(Request::decode(body)?),
             _ => Err(FrameError::Misplaced(kind)),
         }
     }
@@ -288,7 +292,7 @@ impl Drop for InboundSink<'_> {
 }
 
 impl InboundSink<'_> {
-    /// Passes heartbeats and votes to the shards that have their groups.
+    /// Passes Raft messages to the shards that have their groups.
     fn distribute(&self, body: Bytes) -> Result<(), FrameError> {
         let (here, shards) = (self.net.shard.id(), self.net.shard.count());
         let from = self.from.node;

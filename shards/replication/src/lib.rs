@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | founding  | one per request | before the cluster exists |
 //! | heartbeat | one, always | heartbeats, votes, notices; shows whether the peer is up |
-//! | raft      | one per pair of shards with common groups | appends, and their answers in the other direction |
+//! | raft      | one per pair of shards with common groups, but see `relays.rs` | appends, and their answers in the other direction |
 //! | call, bulk | the same | requests; those that transfer much data have a separate connection |
 //!
 //! Every queue has a limit, and a connection that is too slow loses messages: Raft sends them
@@ -49,6 +49,7 @@ mod outbound;
 mod outbox;
 mod peers;
 mod refusal;
+mod relays;
 mod round_trips;
 mod shard_messages;
 mod stats;

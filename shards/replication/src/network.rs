@@ -29,8 +29,8 @@ use crate::shard_messages::{ShardMessage, ShardQueues};
 use crate::stats::{Snapshot, Stats};
 use crate::wire::Wire;
 
-/// Messages from other shards that are processed before other tasks run.
-const SHARD_MESSAGES_PER_TURN: u64 = 64;
+/// The [cost](ShardMessage::cost) of the messages from other shards after which other tasks run.
+const COST_PER_TURN: usize = 1024;
 
 /// The connections between this node and others, as one shard has them. Cheap to clone.
 #[derive(Clone)]
@@ -266,6 +266,8 @@ impl Inner {
     /// A message from another shard of this node, or from this one.
     fn take_shard_message(self: &Rc<Inner>, message: ShardMessage) {
         match message {
+            ShardMessage::Call(start) => start(self),
+            ShardMessage::Answer { node, group, message } => self.send_answer(node, group, message),
             ShardMessage::Connection(connection) => {
                 let (parked, hello) = *connection;
                 self.receive_connection(Wire::unpark(&self.shard, parked), hello);
@@ -306,10 +308,13 @@ impl Inner {
 
 async fn receive(ending: Ending, port: Port<ShardMessage>) {
     let Ending(inner) = &ending;
-    for turn in 1.. {
+    let mut cost = 0;
+    loop {
         let (_, message) = port.recv().await;
+        cost += message.cost();
         inner.take_shard_message(message);
-        if turn % SHARD_MESSAGES_PER_TURN == 0 {
+        if cost >= COST_PER_TURN {
+            cost = 0;
             inner.shard.yield_now().await;
         }
     }

@@ -1,6 +1,7 @@
 //! Sends the Raft messages of this shard's groups to the other nodes.
 //!
-//! Appends go directly to the shard of the peer that has the group. Their answers return on the
+//! Appends go to the shard of the peer that has the group, or to a relay (`relays.rs`).
+//! Their answers return on the
 //! connection that brought the appends. Heartbeats, votes and their answers are collected, so that
 //! all groups of a turn share one frame per peer. On each of these routes the messages of a group
 //! stay in order.
@@ -11,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use raft::driver::Outgoing;
 use raft::eraftpb::{Message, MessageType};
 use raft::{transport, Outbound};
-use wal::{shard_of, NodeId, ReplicaId};
+use wal::{NodeId, ReplicaId};
 
 use crate::hello::Purpose;
 use crate::network::Network;
@@ -52,7 +53,7 @@ impl Outbound for Network {
             match Route::of(&outgoing.message) {
                 Route::Append => match peer.reached_now() {
                     Some(reached) => {
-                        let shard = shard_of(group, reached.shards);
+                        let shard = net.target_of_appends(group, reached.shards);
                         peer.link(net, Purpose::Raft, shard).append(net, outgoing);
                     }
                     None => net.lost_append(&outgoing, Loss::Disconnected),
@@ -60,7 +61,9 @@ impl Outbound for Network {
                 Route::Answer => net.send_answer(peer.node(), group, whole(&outgoing.message)),
                 Route::Heartbeat => {
                     let collected = beats.entry(peer.node()).or_default();
-                    whole(&outgoing.message).iter().for_each(|part: &Bytes| collected.extend(part));
+                    whole(&outgoing.message)
+                        .iter()
+                        .for_each(|part: &Bytes| collected.extend_from_slice(part));
                     if collected.len() >= BEATS_TOGETHER_BYTES {
                         net.send_beats(peer.node(), collected.split().freeze());
                     }

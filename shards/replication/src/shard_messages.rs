@@ -14,20 +14,31 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rt::{Mesh, Notify, Port, Shard, ShardId};
-use wal::NodeId;
+use wal::{GroupId, NodeId};
 
 use crate::frame::Notice;
 use crate::handlers::PeerEvent;
 use crate::hello::Hello;
+use crate::network::Inner;
 use crate::peers::Peer;
 use crate::wire::Parked;
 
-/// The capacity of one ring.
-const RING_MESSAGES: usize = 128;
+/// The capacity of all rings from one shard together.
+const RINGS_MESSAGES: usize = 512;
 /// If this many messages wait for a ring, further ones that may be lost are dropped.
 const WAITING_MAX: usize = 4096;
 
+type StartCall = Box<dyn FnOnce(&Rc<Inner>) + Send>;
+
 pub(crate) enum ShardMessage {
+    /// A call, for the shard that makes it.
+    Call(StartCall),
+    /// The response to an append, for the shard that has relayed the append.
+    Answer {
+        node: NodeId,
+        group: GroupId,
+        message: Vec<Bytes>,
+    },
     /// A connection whose hello has been read, for the shard that will serve it.
     Connection(Box<(Parked, Hello)>),
     /// Heartbeats and votes, for the shard that has the heartbeat connection to the node.
@@ -62,11 +73,21 @@ pub(crate) enum ShardMessage {
 }
 
 impl ShardMessage {
+    /// About the number of groups that it concerns.
+    pub(crate) fn cost(&self) -> usize {
+        match self {
+            ShardMessage::Raft { messages, .. } => messages.len(),
+            ShardMessage::Notified { notice, .. } => 1 + notice.body.len() / 32,
+            _ => 1,
+        }
+    }
+
     /// Whether it may be dropped: the network between nodes might lose it too.
     const fn is_lossy(&self) -> bool {
         matches!(
             self,
             ShardMessage::Beats { .. }
+                | ShardMessage::Answer { .. }
                 | ShardMessage::Notify { .. }
                 | ShardMessage::Raft { .. }
                 | ShardMessage::Notified { .. }
@@ -90,7 +111,8 @@ struct ShardQueue {
 impl ShardQueues {
     /// Joins the rings between the shards. [`ShardQueues::pump`] must run for each shard.
     pub(crate) fn join(shard: &Shard) -> (ShardQueues, Port<ShardMessage>) {
-        let mesh = shard.common(|| Mesh::<ShardMessage>::new(shard.count(), RING_MESSAGES));
+        let capacity = RINGS_MESSAGES / usize::from(shard.count());
+        let mesh = shard.common(|| Mesh::<ShardMessage>::new(shard.count(), capacity));
         let port = mesh.join(shard);
         let queue = |id| ShardQueue {
             sender: port.sender(ShardId(id)),

@@ -61,6 +61,28 @@ fn requests_reach_the_shard_that_is_meant() {
 }
 
 #[test]
+fn all_shards_together_open_one_connection_for_calls_to_each_shard_of_a_peer() {
+    let counts = Rc::new(Cell::new((0, 0)));
+    let seen = counts.clone();
+    let (world, _) = cluster(1, WorldOptions::default(), &[12, 11], move |node, shard, net| {
+        let counts = counts.clone();
+        async move {
+            if node == 1 {
+                shard.sleep(3 * SECOND).await;
+                for group in 0..11 {
+                    let response =
+                        net.call(TWO, Place::Group(GroupId(group)), 1, "a".into(), SECOND);
+                    assert_eq!(response.await.unwrap(), format!("2/{group} to 1: a"));
+                }
+                counts.update(|(shards, made)| (shards + 1, made + net.stats().connections_made));
+            }
+        }
+    });
+    world.run_for(10 * SECOND);
+    assert_eq!(seen.get(), (12, 11 + 1), "with the heartbeat connection");
+}
+
+#[test]
 fn every_failure_says_whether_the_request_was_executed() {
     end(begin(2, |shard, net| async move {
         let to = Place::Shard(ShardId(0));
