@@ -546,6 +546,8 @@ impl Connection {
             match pipeline.stopped {
                 Some(reason) => Some(Err(Ended::Stopped(reason))),
                 None if pipeline.commit_bytes() > 0 && self.has_many_commits() => None,
+                // Small frames are read in any case, so this is what slows their producers down.
+                None if !pipeline.is_empty() && self.network.memory.is_short() => None,
                 None => pipeline.admits(api, size_bytes, &self.network.limits).then_some(Ok(())),
             }
         };

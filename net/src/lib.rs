@@ -21,6 +21,8 @@ pub mod listener;
 mod login;
 mod moving;
 mod pipeline;
+#[doc(hidden)]
+pub mod pool;
 pub mod produce;
 mod put;
 pub mod reader;

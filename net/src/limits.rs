@@ -6,10 +6,11 @@
 //! no longer read, so TCP slows the clients down. Small frames are always read, because heartbeats
 //! must not be delayed.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::pool::Pool;
 use crate::registry::FRAME_MAX_BYTES;
 use crate::stats::Stats;
 
@@ -204,14 +205,46 @@ pub struct MemoryBudget {
 struct Shared {
     max_bytes: usize,
     used: Cell<usize>,
+    /// Counts what is used beyond `max_bytes`.
+    pool: OnceCell<Pool>,
     overdrawn: Cell<bool>,
     freed: rt::Notify,
 }
 
+impl Shared {
+    fn set_used(&self, bytes: usize) {
+        let before = self.used.replace(bytes);
+        if let Some(pool) = self.pool.get().filter(|_| before.max(bytes) > self.max_bytes) {
+            pool.replace(
+                before.saturating_sub(self.max_bytes),
+                bytes.saturating_sub(self.max_bytes),
+            );
+        }
+    }
+
+    /// Only then can a task wait. The next charge that shrinks here wakes it.
+    fn has_used_its_own(&self) -> bool {
+        self.used.get() >= self.max_bytes
+    }
+
+    fn free_bytes(&self) -> usize {
+        self.max_bytes.saturating_sub(self.used.get()) + self.pool.get().map_or(0, Pool::free)
+    }
+}
+
 impl MemoryBudget {
+    /// Lets this shard exceed its own bytes while the node's pool has room. Call it before the first charge.
+    #[doc(hidden)]
+    pub fn borrow_from(&self, pool: Pool) {
+        assert_eq!(self.used_bytes(), 0);
+        self.shared.pool.get_or_init(|| pool);
+    }
+
     pub fn new(max_bytes: usize) -> MemoryBudget {
         let (used, overdrawn, freed) = (Cell::new(0), Cell::new(false), rt::Notify::new());
-        MemoryBudget { shared: Rc::new(Shared { max_bytes, used, overdrawn, freed }) }
+        MemoryBudget {
+            shared: Rc::new(Shared { max_bytes, used, pool: OnceCell::new(), overdrawn, freed }),
+        }
     }
 
     pub fn used_bytes(&self) -> usize {
@@ -225,7 +258,7 @@ impl MemoryBudget {
     /// Whether the budget is used up. Requests that use memory without making progress are then
     /// closed.
     pub fn is_short(&self) -> bool {
-        self.used_bytes() >= self.shared.max_bytes
+        self.shared.has_used_its_own() && self.shared.free_bytes() == 0
     }
 
     /// Whether a quarter of the budget is used. Fetches then keep no records that they cannot send.
@@ -241,7 +274,7 @@ impl MemoryBudget {
 
     /// Counts bytes that are already in memory, even if the budget is used up.
     pub fn charge(&self, bytes: usize) -> Charge {
-        self.shared.used.set(self.shared.used.get() + bytes);
+        self.shared.set_used(self.shared.used.get() + bytes);
         Charge { budget: self.clone(), bytes, overdraft: false }
     }
 
@@ -251,7 +284,7 @@ impl MemoryBudget {
     pub async fn grant(&self, wanted: usize) -> Charge {
         loop {
             let notified = self.shared.freed.notified();
-            let free = self.shared.max_bytes.saturating_sub(self.used_bytes());
+            let free = self.shared.free_bytes();
             if free > 0 {
                 return self.charge(wanted.min((free / GRANT_SHARE).max(GRANT_MIN_BYTES)));
             }
@@ -307,8 +340,8 @@ impl Charge {
     /// Changes the number of bytes.
     pub fn set(&mut self, bytes: usize) {
         let shared = &self.budget.shared;
-        let was_short = self.budget.is_short();
-        shared.used.set(shared.used.get() - self.bytes + bytes);
+        let was_short = self.budget.shared.has_used_its_own();
+        shared.set_used(shared.used.get() - self.bytes + bytes);
         let less = bytes < self.bytes;
         self.bytes = bytes;
         if was_short && less {
@@ -330,9 +363,9 @@ impl Drop for Charge {
         if self.overdraft {
             self.budget.shared.overdrawn.set(false);
         }
-        let was_short = self.budget.is_short();
+        let was_short = self.budget.shared.has_used_its_own();
         let shared = &self.budget.shared;
-        shared.used.set(shared.used.get() - self.bytes);
+        shared.set_used(shared.used.get() - self.bytes);
         // Notified even if the budget is still used up, because the overdraft may be free now.
         if was_short {
             shared.freed.notify_all();
@@ -356,6 +389,22 @@ mod tests {
         assert_eq!(budget.used_bytes(), 8);
         drop(second);
         assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[test]
+    fn a_busy_shard_borrows_and_the_others_keep_their_own_bytes() {
+        let pool = Pool::new(100);
+        let [busy, other] = [(); 2].map(|()| MemoryBudget::new(10));
+        busy.borrow_from(pool.clone());
+        other.borrow_from(pool.clone());
+        let mut large = busy.charge(109);
+        assert!(!busy.is_short());
+        large.set(110);
+        assert!(busy.is_short() && !other.is_short());
+        let _own = other.charge(10);
+        assert!(other.is_short());
+        drop(large);
+        assert_eq!((other.is_short(), pool.free()), (false, 100));
     }
 
     #[test]

@@ -1,0 +1,52 @@
+//! The part of a node's budget from which its busy shards borrow.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::Arc;
+
+/// Any shard may hold a clone.
+#[derive(Clone, Default)]
+pub struct Pool {
+    size: usize,
+    lent: Arc<AtomicUsize>,
+}
+
+impl Pool {
+    pub fn new(size: usize) -> Pool {
+        Pool { size, lent: Arc::default() }
+    }
+
+    pub fn free(&self) -> usize {
+        self.size.saturating_sub(self.lent.load(Relaxed))
+    }
+
+    /// Lends as much as is free, up to `wanted`.
+    pub fn lend(&self, wanted: usize) -> Loan {
+        let part = |lent| wanted.min(self.size.saturating_sub(lent));
+        let (Ok(lent) | Err(lent)) =
+            self.lent.fetch_update(Relaxed, Relaxed, |lent| Some(lent + part(lent)));
+        Loan { pool: self.clone(), amount: part(lent) }
+    }
+
+    /// Changes what one borrower has, even beyond the size.
+    pub(crate) fn replace(&self, old: usize, new: usize) {
+        self.lent.fetch_add(new.wrapping_sub(old), Relaxed);
+    }
+}
+
+/// Returns to its pool when it is dropped.
+pub struct Loan {
+    pool: Pool,
+    amount: usize,
+}
+
+impl Loan {
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.pool.replace(self.amount, 0);
+    }
+}
