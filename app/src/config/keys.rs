@@ -243,7 +243,7 @@ const BROKER: &[Key] = &[
         Section::Node,
         "shards",
         Kind::Integer { min: 1, max: 1_024 },
-        Default::Unset("one per available CPU, capped at the CPU quota rounded up"),
+        Default::Unset("one per available CPU, capped by the CPU quota, the memory and the disk"),
         "The number of shards. Each shard is a thread with its own write-ahead log and listening \
          socket. The number can change across restarts.",
         |config, value| config.shards = Some(value.number()),
@@ -628,7 +628,8 @@ const BROKER: &[Key] = &[
         Default::Is("1073741824"),
         "The total disk space for the write-ahead logs (WAL) of all shards. It is preallocated, \
          so WAL writes do not depend on free disk space. With more than two shards, the default \
-         is 512 MiB per shard, capped at 5% of the disk and 25% of its free space.",
+         is 512 MiB per shard, capped at 5% of the disk and 25% of its free space. Each shard takes \
+         at least 16 MiB.",
         |config, value| config.wal_budget_bytes = value.number(),
     ),
     kafka(Section::Durability, "wal_keep_files"),
@@ -726,8 +727,8 @@ const BROKER: &[Key] = &[
         Default::Is("536870912"),
         "The total memory, across all shards, for in-flight requests and responses. When it is \
          exhausted, the broker applies backpressure: it stops reading from clients until memory \
-         is released. Under a cgroup memory limit, the default is capped at a quarter of the \
-         limit.",
+         is released. The default is capped at a quarter of the memory. With more than eight \
+         shards, it grows to 64 MiB per shard, up to an eighth of the memory.",
         |config, value| config.request_memory_bytes = value.number(),
     ),
     kafka(Section::Limits, "max_connections"),

@@ -29,9 +29,16 @@ const KEPT: [(&str, u64); 6] = [
 /// The lowest value that the options of requests and of the cache accept.
 const BUDGET_MIN_MIB: u64 = 16;
 
-/// What the defaults of the cache and of the write-ahead log give to each shard, if the machine can afford it.
+/// What the defaults of requests, the cache and the write-ahead log give to each shard, if the machine can afford it.
+const REQUESTS_PER_SHARD_MIB: u64 = 64;
 const CACHE_PER_SHARD_MIB: u64 = 64;
 const LOG_PER_SHARD_MIB: u64 = 512;
+
+/// The memory of a busy shard outside all budgets: write buffers, queues, and what its allocator keeps.
+const SHARD_MIB: u64 = 16;
+/// By default, that takes at most this part of the memory, and the write-ahead logs this part of the disk.
+const SHARDS_DIVISOR: u64 = 4;
+const LOG_DIVISOR: u64 = 20;
 
 /// The default of `partitions_per_shard` is at most this number divided by the number of shards.
 const PARTITIONS_FOR_ALL_SHARDS: u64 = 16;
@@ -43,7 +50,7 @@ pub struct Sizing {
     pub shards: Fit,
     /// The budgets, and where they come from.
     pub memory: Fit,
-    /// The CPU quota has lowered the number of shards.
+    /// The CPU quota, the memory or the disk has lowered the number of shards.
     pub follows_quota: bool,
     /// Set unless the operator has sized the cache: its part for the newest batches. The rest of
     /// `cache_memory_bytes` is used only while memory is free.
@@ -65,17 +72,16 @@ impl Sizing {
 
 /// `cpus` is the number of CPUs in the affinity mask, and `disk` the least space of all data folders.
 pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Space>) {
-    let shards = shards(resolved, limits.cpu, cpus);
-    let count = resolved.config.shards.unwrap_or(cpus).into();
     let memory_bytes = limits.memory_bytes.into_iter().chain(limits.host_memory_bytes).min();
+    let shards = shards(resolved, (limits.cpu, memory_bytes, disk), cpus);
+    let count = resolved.config.shards.unwrap_or(cpus).into();
     let cache_max_mib = memory_bytes.map_or(0, |bytes| (bytes / 8) >> 20);
     grow(resolved, "cache_memory_bytes", (CACHE_PER_SHARD_MIB, count), cache_max_mib);
-    // In whole GiB, so that the budget seldom changes with the free space.
-    let log_max_gib = disk.map_or(0, |it| (it.total_bytes / 20).min(it.available_bytes / 4) >> 30);
-    grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, count), log_max_gib << 10);
+    grow(resolved, "request_memory_bytes", (REQUESTS_PER_SHARD_MIB, count), cache_max_mib);
+    log(resolved, count, disk);
     spread(resolved, count);
     let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
-    let mut memory = memory(resolved, limits.memory_bytes);
+    let mut memory = memory(resolved, limits, count);
     let cache_tail_bytes = memory_bytes.and_then(|bytes| use_free(resolved, bytes));
     if cache_tail_bytes.is_some() {
         let mib = resolved.config.cache_memory_bytes >> 20;
@@ -99,7 +105,11 @@ fn use_free(resolved: &mut Resolved, memory_bytes: u64) -> Option<u64> {
     })
 }
 
-fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
+fn shards(
+    resolved: &mut Resolved,
+    (quota, memory_bytes, disk): (Option<Quota>, Option<u64>, Option<Space>),
+    cpus: u16,
+) -> Fit {
     let below = |count: u16| quota.filter(|quota| quota.threads() < u64::from(count));
     if let Some(count) = resolved.config.shards {
         let warning = below(count).map(|quota| {
@@ -110,12 +120,45 @@ fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
         });
         return Fit { text: format!("set by {}", resolved.origin("shards")), warning };
     }
-    let Some(quota) = below(cpus) else {
+    // The free space must not count: the number would change, and the logs move, as the disk fills.
+    let log_bytes = disk.map(|disk| {
+        (disk.total_bytes / LOG_DIVISOR).max(resolved.config.wal_budget_bytes).max(1 << 30)
+    });
+    let limits = [
+        quota.map(|quota| (quota.threads(), format!("from the CPU quota of {quota}"))),
+        memory_bytes
+            .map(|bytes| bytes >> 20)
+            .map(|mib| (mib / SHARDS_DIVISOR / SHARD_MIB, format!("for {mib} MiB of memory"))),
+        log_bytes.map(|bytes| (bytes / log_min_bytes(), "for the size of the disk".to_owned())),
+    ];
+    let lowest = limits.into_iter().flatten().min_by_key(|(count, _)| *count);
+    let Some((count, text)) = lowest.filter(|(count, _)| *count < cpus.into()) else {
         return Fit { text: "one per CPU".to_owned(), warning: None };
     };
-    let text = format!("from the CPU quota of {quota}");
-    resolved.derive("shards", Value::Integer(quota.threads() as i64), &text);
+    resolved.derive("shards", Value::Integer(count.max(1) as i64), &text);
     Fit { text, warning: None }
+}
+
+/// The smallest write-ahead log of a shard.
+fn log_min_bytes() -> u64 {
+    wal::WalOptions::for_shards(0, 1).budget_bytes
+}
+
+fn log(resolved: &mut Resolved, shards: u64, disk: Option<Space>) {
+    let least_mib = (shards * log_min_bytes()) >> 20;
+    // In whole GiB, so that the budget seldom changes with the free space.
+    let max_gib =
+        disk.map_or(0, |disk| (disk.total_bytes / LOG_DIVISOR).min(disk.available_bytes / 4) >> 30);
+    grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, shards), least_mib.max(max_gib << 10));
+    let budget = resolved.config.wal_budget_bytes;
+    if budget >> 20 < least_mib {
+        resolved.warnings.push(format!(
+            "wal_budget_bytes is {} MiB, but the write-ahead logs of {shards} shards take {least_mib} MiB: \
+             raise it, or set shards to at most {}",
+            budget >> 20,
+            budget / log_min_bytes()
+        ));
+    }
 }
 
 /// Raises a default to `each_mib` for each shard, but not above `max_mib`.
@@ -151,9 +194,11 @@ fn kept(resolved: &mut Resolved, limit_bytes: u64) {
     }
 }
 
-fn memory(resolved: &mut Resolved, limit_bytes: Option<u64>) -> Fit {
-    let limit =
-        limit_bytes.map(|bytes| (bytes >> 20, format!("memory limit of {} MiB", bytes >> 20)));
+fn memory(resolved: &mut Resolved, limits: Limits, shards: u64) -> Fit {
+    let limit_bytes = limits.memory_bytes.into_iter().chain(limits.host_memory_bytes).min();
+    let is_host = limit_bytes != limits.memory_bytes;
+    let kind = if is_host { "host's memory" } else { "memory limit" };
+    let limit = limit_bytes.map(|bytes| (bytes >> 20, format!("{kind} of {} MiB", bytes >> 20)));
     let (mut parts, mut total_mib) = (Vec::new(), 0);
     for (name, purpose, divisor) in BUDGETS {
         let mut mib = resolved.value(name).map_or(0, Value::number::<i64>).max(0) as u64 >> 20;
@@ -176,13 +221,18 @@ fn memory(resolved: &mut Resolved, limit_bytes: Option<u64>) -> Fit {
     }
     let text = parts.join(", ");
     let Some((limit_mib, limit)) = limit else { return Fit { text, warning: None } };
-    let warning = (4 * total_mib > 3 * limit_mib).then(|| {
+    let shards_mib = shards * SHARD_MIB;
+    let warning = (4 * (total_mib + shards_mib) > 3 * limit_mib).then(|| {
         format!(
-            "the memory budgets add up to {total_mib} MiB, more than three quarters of the {limit}: \
-             under load the kernel may kill the broker; raise the limit, or lower {}",
+            "the memory budgets add up to {total_mib} MiB, and the shards need {shards_mib} MiB. That is \
+             more than three quarters of the {limit}: \
+             under load the kernel may kill the broker; raise the limit, or lower shards, {}",
             BUDGETS.map(|(name, ..)| name).join(", ")
         )
     });
+    if is_host {
+        return Fit { text, warning };
+    }
     let is_derived =
         BUDGETS.iter().any(|(name, ..)| matches!(resolved.origin(name), Origin::Host(_)));
     Fit {
@@ -227,6 +277,55 @@ mod tests {
         assert_eq!(grown(32, 128, (2000, 2000)), (2048, 16 << 10));
         assert_eq!(grown(32, 4, (100, 100)), (512, 5 << 10));
         assert_eq!(grown(32, 1, (2000, 7)), (128, 1024));
+    }
+
+    #[test]
+    fn on_any_machine_the_parts_fit_and_explicit_shards_fit_or_cause_a_warning() {
+        let memories = (7..=20).flat_map(|power| [1_u64 << power, (3 << power) / 2 - 1]);
+        let defaults = resolve(&Sources::default()).unwrap();
+        for (cpus, mib) in
+            (1..=256_u16).flat_map(|cpus| memories.clone().map(move |mib| (cpus, mib)))
+        {
+            let limits = match cpus % 2 {
+                0 => Limits { memory_bytes: Some(mib << 20), ..Limits::default() },
+                _ => Limits { host_memory_bytes: Some(mib << 20), ..Limits::default() },
+            };
+            let total_bytes = [20 << 30, 50 << 30, 4 << 40][usize::from(cpus % 3)];
+            for set in [None, Some(cpus)] {
+                let mut resolved = defaults.clone();
+                resolved.config.shards = set;
+                fit(
+                    &mut resolved,
+                    limits,
+                    cpus,
+                    Some(Space { total_bytes, available_bytes: total_bytes / 9 }),
+                );
+                let shards = resolved.config.shards.unwrap_or(cpus);
+                let (requests, cache, cleaner) = budgets_mib(&resolved);
+                let all = requests + cache + cleaner.unwrap_or(128) + SHARD_MIB * u64::from(shards);
+                let fits = 4 * all <= 3 * mib;
+                assert_eq!(fits, resolved.sizing.warnings().count() == 0, "{cpus} CPUs, {mib} MiB");
+                let budget = resolved.config.wal_budget_bytes;
+                assert!(
+                    wal::WalOptions::for_shards(budget, shards).budget_bytes * u64::from(shards)
+                        <= budget
+                );
+                assert!(
+                    set.is_some() || fits && budget <= total_bytes / 20,
+                    "{cpus} CPUs, {mib} MiB"
+                );
+                assert!(shards == cpus || mib < 16 << 10 || total_bytes < 1 << 40);
+            }
+        }
+    }
+
+    #[test]
+    fn a_log_budget_that_the_shards_exceed_causes_a_warning() {
+        let warnings = |budget| fitted(&[("wal_budget_bytes", budget)], None, None).warnings;
+        assert!(
+            warnings("64MiB")[0].ends_with("take 256 MiB: raise it, or set shards to at most 4")
+        );
+        assert!(warnings("256MiB").is_empty());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 use super::mounts::Mounts;
+use super::numa::HostMemory;
 
 /// Names the folder in which `proc` and `sys` are looked for, in place of `/`.
 pub const ROOT_VARIABLE: &str = "CHRONIK_CGROUP_ROOT";
@@ -22,7 +23,7 @@ const UNLIMITED_BYTES: u64 = 1 << 62;
 pub struct Limits {
     pub cpu: Option<Quota>,
     pub memory_bytes: Option<u64>,
-    /// All memory of the machine, if it is known.
+    /// The memory of the machine's NUMA nodes that this process may use, if it is known.
     pub host_memory_bytes: Option<u64>,
 }
 
@@ -42,7 +43,7 @@ impl Limits {
         Limits {
             cpu: folders("cpu").filter_map(|folder| quota(&folder)).min(),
             memory_bytes: folders("memory").filter_map(|folder| memory_bytes(&folder)).min(),
-            host_memory_bytes: meminfo_bytes(&text(&root.join("proc/meminfo")), "MemTotal:"),
+            host_memory_bytes: HostMemory::find(root).total_bytes(),
         }
     }
 }

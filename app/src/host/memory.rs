@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use shards::log::CacheBudget;
 
-use super::cgroup::{field, meminfo_bytes, memory_groups, positive, text};
+use super::cgroup::{field, memory_groups, positive, text};
+use super::numa::HostMemory;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 /// This part of each limit stays free, for what is allocated before the cache has shrunk.
@@ -21,7 +22,7 @@ const RESERVE_DIVISOR: u64 = 5;
 /// Sockets can keep evicted pages of the cache allocated. So zero-copy sends are allowed only while
 /// there is room for the smallest cache in addition to the present one.
 pub fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<CacheBudget> {
-    let meminfo = root.join("proc/meminfo");
+    let meminfo = HostMemory::find(root);
     let groups = memory_groups(root);
     let is_fixed = bounds.start() == bounds.end();
     let budget = CacheBudget::new(limit_bytes(0, spare_bytes(&meminfo, &groups), &bounds));
@@ -46,9 +47,8 @@ fn limit_bytes(used_bytes: u64, spare_bytes: Option<i64>, bounds: &RangeInclusiv
 }
 
 /// The least free memory beyond a reserve. It is negative if a reserve is being used.
-fn spare_bytes(meminfo: &Path, groups: &[(PathBuf, u64)]) -> Option<i64> {
-    let meminfo = text(meminfo);
-    let host = meminfo_bytes(&meminfo, "MemAvailable:").zip(meminfo_bytes(&meminfo, "MemTotal:"));
+fn spare_bytes(meminfo: &HostMemory, groups: &[(PathBuf, u64)]) -> Option<i64> {
+    let host = meminfo.available_bytes().zip(meminfo.total_bytes());
     let groups = groups.iter().filter_map(|(group, limit)| {
         Some((limit.saturating_sub(unreclaimable_bytes(group)?), *limit))
     });
@@ -74,7 +74,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(root.path().join(name), text).unwrap();
         let groups = [(root.path().to_owned(), 1000)];
-        let spare = || spare_bytes(&root.path().join("meminfo"), &groups);
+        let spare = || spare_bytes(&HostMemory::All(root.path().join("meminfo")), &groups);
         assert_eq!(spare(), None);
         write("meminfo", "MemTotal:  10 kB\nMemFree:  0 kB\nMemAvailable:  3 kB\n");
         assert_eq!(spare(), Some(1024));

@@ -5,9 +5,11 @@
 //! much of /proc and /sys.
 
 pub mod backend;
+pub(crate) mod causes;
 pub mod cgroup;
 pub mod memory;
 pub mod mounts;
+mod numa;
 
 /// Whether systemd has started this process, or one of its ancestors, for a unit.
 pub fn is_systemd_service() -> bool {

@@ -93,7 +93,7 @@ impl Attempt {
         let wanted = std::mem::replace(&mut self.config.shards, stored);
         let Some(shards) = stored.filter(|_| stored != wanted) else { return Err(failure) };
         tracing::warn!(
-            "the node keeps its {shards} shards, and tries to follow the CPU quota again at its next \
+            "the node keeps its {shards} shards, and tries to follow the host's limits again at its next \
              start; with another number {}",
             failure.message
         );

@@ -34,7 +34,7 @@ use crate::config::{Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::backend::{self, Backend};
-use crate::host::{cgroup, memory};
+use crate::host::{causes, cgroup, memory};
 use crate::logging::Logging;
 use crate::{offline_dirs, secrets};
 
@@ -119,7 +119,9 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         let start = Start { options, stop: stop.clone(), screen, ports: ports.clone(), cache };
         match serve(attempt.backend.kind(), launch, start) {
             Ok(()) => return Ok(()),
-            Err(setback) => attempt.retreat(setback)?,
+            Err(setback) => attempt
+                .retreat(setback)
+                .map_err(|failure| causes::explain(failure, attempt.config.data_dirs()))?,
         }
     }
 }
