@@ -2,8 +2,8 @@
 //! counting allocator.
 //!
 //! The figures of a request do not depend on how many records its batch holds, and the payload gets
-//! memory twice: in the socket's buffer and in the log's. A test binary of its own with one test,
-//! so that nothing else runs on the shard that is counted. `--nocapture` prints the figures.
+//! memory twice: in the socket's buffer and in the log's. A test binary of its own,
+//! because it replaces the allocator. `--nocapture` prints the figures.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -22,6 +22,8 @@ use rt::{uring, Shard};
 use shards::config::Options;
 use shards::metadata::NodeId;
 
+#[path = "allocation/large.rs"]
+mod large;
 #[path = "../broker/support/ports.rs"]
 mod ports;
 
@@ -33,9 +35,12 @@ static BYTES: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     static IS_COUNTED: Cell<bool> = const { Cell::new(false) };
+    /// The allocations of this thread, and their bytes.
+    static OWN: Cell<[usize; 2]> = const { Cell::new([0; 2]) };
 }
 
 fn count(bytes: usize) {
+    OWN.with(|own| own.update(|[count, all]| [count + 1, all + bytes]));
     // A thread that ends allocates when its variables are gone.
     if IS_COUNTED.try_with(Cell::get).unwrap_or(false) {
         ALLOCATIONS.fetch_add(1, Ordering::Relaxed);

@@ -19,6 +19,12 @@ pub use metadata::SubmitError;
 
 /// The broker, as these handlers use it.
 pub trait Admin {
+    /// Lets the other tasks of the shard run.
+    #[doc(hidden)]
+    fn yield_now(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
     /// The operator's settings of this node.
     fn settings(&self) -> &Settings;
 

@@ -51,9 +51,9 @@ pub(crate) async fn answer_of_administration<A: Admin>(
         Q::IncrementalAlterConfigs(q) => {
             R::IncrementalAlterConfigs(configs::incremental_alter_configs::handle(admin, q).await)
         }
-        Q::ListConfigResources(q) => {
-            R::ListConfigResources(configs::list_config_resources::handle(admin, version, &q))
-        }
+        Q::ListConfigResources(q) => R::ListConfigResources(
+            configs::list_config_resources::in_steps(admin, version, &q).await,
+        ),
         Q::DescribeQuorum(q) => {
             R::DescribeQuorum(cluster::describe_quorum::handle(admin, context, version, q).await)
         }

@@ -33,6 +33,10 @@ const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
 const ELECTION_CHECK: Duration = Duration::from_millis(2);
 
 impl Admin for Broker {
+    fn yield_now(&self) -> impl Future<Output = ()> {
+        self.shard().yield_now()
+    }
+
     fn setting_that_uses(&self, topic: &str) -> Option<&'static str> {
         self.state_topics().into_iter().find(|it| it.name == topic)?.setting
     }

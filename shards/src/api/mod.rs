@@ -24,6 +24,7 @@ pub mod records;
 pub mod scatter;
 pub mod security;
 pub(crate) mod share;
+mod steps;
 pub(crate) mod streams;
 pub(crate) mod table;
 pub mod topics;

@@ -193,6 +193,7 @@ pub(super) fn charge_time(
         return handle(broker, request);
     };
     let (shard, context) = (broker.shard().clone(), request.context.clone());
+    let begins_with_throttle = request.api_key == ApiKey::Metadata && request.version >= 3;
     let begin = shard.now();
     let mut answering = handle(broker, request);
     let mut used = REQUEST_OVERHEAD + shard.now().saturating_since(begin);
@@ -202,7 +203,13 @@ pub(super) fn charge_time(
         used += shard.now().saturating_since(begin);
         polled.map(|mut answer| {
             quota.add(used.as_secs_f64() * 100.0);
-            raise_throttle_time(&mut answer, quota.charge(&context, 0));
+            let ms = quota.charge(&context, 0);
+            match &mut answer {
+                Answer::Encoded(parts) if begins_with_throttle => {
+                    parts[0] = [&ms.to_be_bytes(), &parts[0][4..]].concat().into();
+                }
+                answer => raise_throttle_time(answer, ms),
+            }
             answer
         })
     }))

@@ -190,7 +190,7 @@ pub async fn answer_of_metadata<A: Admin>(
         Q::ApiVersions(q) => R::ApiVersions(cluster::api_versions::handle(admin, version, &q)),
         Q::Metadata(q) => R::Metadata(topics::metadata::handle(admin, context, version, q).await),
         Q::DescribeConfigs(q) => {
-            R::DescribeConfigs(configs::describe_configs::handle(admin, version, &q))
+            R::DescribeConfigs(configs::describe_configs::in_steps(admin, version, &q).await)
         }
         Q::DescribeCluster(q) => {
             R::DescribeCluster(cluster::describe_cluster::handle(admin, context, version, &q))

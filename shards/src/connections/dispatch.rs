@@ -16,6 +16,7 @@ use net::{streams, Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFutu
 use crate::api;
 use crate::api::quotas::Quota;
 use crate::api::records::produce::Queue;
+use crate::api::topics::listings;
 use crate::connections::limits::ConnectionCounts;
 use crate::shard::Broker;
 
@@ -35,7 +36,10 @@ impl Service {
 
 impl net::Service for Service {
     fn call(&self, request: Request) -> LocalFuture<Answer> {
-        answer(&self.broker, request)
+        match listings::serves(&self.broker, &request) && !self.broker.keeps_clients_out() {
+            true => listings::answer(self.broker.clone(), request),
+            false => answer(&self.broker, request),
+        }
     }
 
     fn call_streams(&self, request: Request, body: streams::Body) -> LocalFuture<Answer> {

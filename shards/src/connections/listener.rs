@@ -219,5 +219,5 @@ fn serve(
             serve_on_its_shard(&here, listener, Arrival::Moved(moving), admitted);
         }
     };
-    broker.shard().spawn(served).detach();
+    broker.shard().spawn_for_client(served).detach();
 }

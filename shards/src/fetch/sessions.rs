@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::{IndexMap, IndexSet};
+use net::pool::{Loan, Pool};
 use net::ErrorCode;
 use rt::Instant;
 use uuid::Uuid;
@@ -95,6 +96,8 @@ pub struct SessionRequest {
 }
 
 struct Session {
+    /// Its slot, if the shard's own were taken.
+    loan: Loan,
     epoch: i32,
     by_id: bool,
     last_used: Instant,
@@ -146,15 +149,20 @@ impl Session {
     }
 }
 
-/// All sessions of one shard, `slots_max` at most.
+/// All sessions of one shard, `slots_max` at most, and those in borrowed slots.
 pub struct Sessions {
     slots_max: usize,
+    pool: Pool,
     sessions: BTreeMap<i32, Session>,
 }
 
 impl Sessions {
     pub fn new(slots_max: usize) -> Sessions {
-        Sessions { slots_max, sessions: BTreeMap::new() }
+        Sessions::with_pool(slots_max, Pool::default())
+    }
+
+    pub(crate) fn with_pool(slots_max: usize, pool: Pool) -> Sessions {
+        Sessions { slots_max, pool, sessions: BTreeMap::new() }
     }
 
     pub fn len(&self) -> usize {
@@ -259,18 +267,16 @@ impl Sessions {
         random: u64,
     ) -> Plan {
         let bytes = asks.iter().map(|(topic, ..)| bytes_of(topic)).sum();
-        if asks.is_empty()
-            || asks.len() > PARTITIONS_MAX
-            || !self.has_memory(bytes, now)
-            || !self.make_room(now)
-        {
+        if asks.is_empty() || asks.len() > PARTITIONS_MAX || !self.has_memory(bytes, now) {
             return full(0, asks);
         }
+        let Some(loan) = self.make_room(now) else { return full(0, asks) };
         let mut id = (random as i32) & i32::MAX;
         while id == 0 || self.sessions.contains_key(&id) {
             id = id.wrapping_add(1) & i32::MAX;
         }
         let mut session = Session {
+            loan,
             epoch: FIRST_INCREMENTAL_EPOCH,
             by_id,
             last_used: now,
@@ -334,18 +340,20 @@ impl Sessions {
         fits(self)
     }
 
-    /// Evicts the session that was unused for longest, if one is old enough to go.
-    fn make_room(&mut self, now: Instant) -> bool {
-        if self.sessions.len() < self.slots_max {
-            return true;
+    /// Finds a slot: one of the shard's own, that of the session that was unused for longest if it
+    /// is old enough to go, or a borrowed one.
+    fn make_room(&mut self, now: Instant) -> Option<Loan> {
+        if self.sessions.values().filter(|session| session.loan.amount() == 0).count()
+            < self.slots_max
+        {
+            return Some(self.pool.lend(0));
         }
         let oldest = self.sessions.iter().min_by_key(|(_, session)| session.last_used);
         match oldest.map(|(id, session)| (*id, session.last_used)) {
             Some((id, used)) if now.saturating_since(used) >= EVICTION_AGE => {
-                self.sessions.remove(&id);
-                true
+                self.sessions.remove(&id).map(|session| session.loan)
             }
-            _ => false,
+            _ => Some(self.pool.lend(1)).filter(|loan| loan.amount() > 0),
         }
     }
 }

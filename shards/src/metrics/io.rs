@@ -223,6 +223,14 @@ fn executor(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     counter("chronik_shard_turns_total", "Time slices run by the shard's executor.", stats.turns);
     let help = "Live tasks on the shard's executor.";
     samples.gauge("chronik_shard_tasks", help, labels, stats.live_tasks as f64);
+    let help =
+        "Longest time for which one task has blocked the shard in the last one to two minutes.";
+    samples.gauge(
+        "chronik_shard_longest_poll_seconds",
+        help,
+        labels,
+        broker.shard().longest_poll().as_secs_f64(),
+    );
 }
 
 /// The label of metrics that are counted per shard.

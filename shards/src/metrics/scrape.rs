@@ -72,7 +72,10 @@ async fn one_shard(broker: &Broker) -> Gathered {
     let help = "Age of the oldest open transaction in the shard's partitions; 0 if there is none.";
     let age = oldest.unwrap_or_default().as_secs_f64();
     samples.gauge("chronik_oldest_transaction_age_seconds", help, &shard_labels(broker), age);
-    topics.iter().for_each(|(topic, traffic)| one_topic(&mut samples, topic, traffic));
+    for some in Vec::from_iter(topics).chunks(PARTITIONS_AT_ONCE) {
+        some.iter().for_each(|(topic, traffic)| one_topic(&mut samples, topic, traffic));
+        broker.shard().yield_now().await;
+    }
     let (committed, committed_in_all) =
         broker.coordinators().committed(broker.options().consumer_lag_series_max);
     Gathered { samples, committed, committed_in_all, ends }
@@ -95,7 +98,7 @@ fn shard(broker: &Broker, samples: &mut Samples) {
     let placement = broker.partition_table();
     let mut gauge = |name, help, value: usize| samples.gauge(name, help, labels, value as f64);
     let help = "Partition replicas hosted on the shard.";
-    gauge("chronik_shard_partitions", help, placement.partitions().len());
+    gauge("chronik_shard_partitions", help, placement.count());
     let help = "Partition replicas on the shard that are offline.";
     gauge("chronik_offline_partitions", help, placement.offline().len());
     let open = broker.transactions().list(|_, it| (!it.partitions.is_empty()).then_some(()));
@@ -143,6 +146,13 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     }
     let help = "Failed connection attempts to other nodes.";
     add("chronik_raft_connections_failed_total", help, None, stats.connections_failed);
+    let help = "Open connections to and from other nodes.";
+    samples.gauge(
+        "chronik_raft_connections",
+        help,
+        &shard_labels(broker),
+        stats.connections_open as f64,
+    );
 }
 
 /// The counters of a topic's partitions.

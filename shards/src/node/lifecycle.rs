@@ -18,6 +18,7 @@ use rt::{Dir, Mesh, Shard};
 use wal::{Damage, Owner, RecoveredReplica, Wal};
 
 use crate::api::share::create_dead_letter_topic;
+use crate::api::topics::listings::Listings;
 use crate::cluster::healing::{failed_reads, refill};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
@@ -32,7 +33,7 @@ use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
-use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
+use crate::shard::leaders::{announcements, failover, hearsay, in_sync, leaderships, pulse, reach};
 use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
 use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
@@ -43,8 +44,8 @@ use crate::shard::{disk_failure, Broker, META_SHARD};
 
 pub use crate::shard::start_error::StartError;
 
-/// The capacity of a ring between two shards, in messages.
-const RING_MESSAGES: usize = 4096;
+/// The capacity of all rings from one shard together. Calls that wait for a ring travel as one message.
+const RINGS_MESSAGES: usize = 4096;
 /// A group in which nothing happens for so many ticks exchanges no heartbeats until something does.
 const REST_TICKS: usize = 10;
 
@@ -84,7 +85,8 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication));
-    let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), RING_MESSAGES));
+    let capacity = RINGS_MESSAGES / usize::from(shard.count());
+    let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), capacity));
     let (router, port) = Router::join(&shard, &mesh);
     let (controller, corruption) = match shard.id() {
         META_SHARD => {
@@ -114,6 +116,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let broker = Broker::new(parts);
     broker.plug_in(Rc::new(super::calls::Core));
     broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
+    broker.plug_in(Rc::new(Listings::new()));
     features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
     groups.start();
@@ -150,7 +153,8 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
 fn start_shard_tasks(broker: &Broker) {
     let shard = broker.shard();
     shard.spawn(leaderships::follow(broker.clone())).detach();
-    shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
+    shard.spawn(failover::sweep(broker.clone())).detach();
+    shard.spawn(in_sync::follow(broker.clone())).detach();
     shard.spawn(reassignments::follow(broker.clone())).detach();
     shard.spawn(pulse::watch(broker.clone())).detach();
     shard.spawn(follower_reads::run(broker.clone())).detach();
@@ -165,6 +169,7 @@ fn start_node_tasks(broker: &Broker) {
     let shard = broker.shard();
     shard.spawn(catch_up(broker.clone())).detach();
     shard.spawn(tell_leaders(broker.clone())).detach();
+    shard.spawn(announcements::follow(broker.clone())).detach();
     shard.spawn(members::follow(broker.clone())).detach();
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();

@@ -11,6 +11,7 @@
 //! notice 5  draining  the sender is about to stop; repeated until it has. Releases up to 0.3.0 ignore it
 //! notice 10 unplaced  see `room.rs`
 //! notice 11 stale     see `stale_names.rs`
+//! notice 12 overload  a shard of the sender may send its heartbeats late, so election timeouts are to be longer
 //! ```
 //! Numbers are little-endian. Older releases send fewer fields, and ignore those that they do not know.
 
@@ -20,30 +21,29 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
-use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
+use wal::{FieldError, Fields, GroupId, ReplicaId};
 
 use crate::shard::disks::room::{self, Room};
 use crate::shard::feature::Responder;
+use crate::shard::leaders::announcements::LEADERS;
 use crate::shard::leaders::drain::DRAINING;
-use crate::shard::leaders::hearsay::{encode_leaders, read_leaders, Led};
-use crate::shard::leaders::leaderships;
-use crate::shard::leaders::pulse::HANGS;
+use crate::shard::leaders::failover;
+use crate::shard::leaders::hearsay::{read_leaders, Led};
+use crate::shard::leaders::pulse::{HANGS, OVERLOADED};
 use crate::shard::nodes::{stale_names, RemoteLeader};
 use crate::shard::{Broker, META_SHARD};
 
-const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;
 const OFFLINE: u16 = 4;
 
-/// How often a node looks whether it leads anything else than it has told.
+/// How often a node looks whether its disks or the leader of `__meta` have changed.
 const TELL_INTERVAL: Duration = Duration::from_millis(100);
 /// Notices can be lost, so all of it is told anew: first after this time, and more and more rarely while
 /// nothing changes.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(5);
 const DIGEST_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Groups in one notice: with all the replicas that there can be, it is not too long.
-const LEADERS_MAX: usize = 900;
-const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication::NOTICE_MAX_BYTES);
+/// The more groups a node leads, the fewer digests repeat them.
+const REPEAT_PAUSE_PER_GROUP: Duration = Duration::from_millis(2);
 /// Offline replicas in a notice. A node with more of them has to be replaced anyway.
 const OFFLINE_MAX: usize = 8_000;
 const _: () = assert!(8 * OFFLINE_MAX + 4 < replication::NOTICE_MAX_BYTES);
@@ -75,23 +75,13 @@ impl NodeRequests {
         }
     }
 
-    /// Wakes the groups that have a replica on a node, or may have one. Raft messages go only to the replicas
-    /// in the image, so no group rests on any other.
-    fn wake_groups_with(&self, node: NodeId) {
-        let image = self.broker.image();
-        self.broker.groups().wake_where(|group| {
-            let found = image.partition_by_group(group);
-            found.is_none_or(|it| it.partition.is_on(node) || it.partition.moving.is_some())
-        });
-    }
-
     /// Another node cannot use these replicas. Their leaders, which may rest, are to know it.
     fn note_offline(&self, node: NodeId, body: &[u8]) {
         let groups = Fields::new(body).list(|fields| fields.u64().map(GroupId));
         match groups {
             Ok(groups) => {
                 if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
-                    self.wake_groups_with(node);
+                    failover::node_changed(&self.broker, node, false);
                 }
             }
             Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
@@ -122,7 +112,8 @@ impl Handlers for NodeRequests {
         match kind {
             LEADERS => {}
             HEALTH => return self.note_health(node, body),
-            HANGS => return self.wake_groups_with(node),
+            HANGS => return failover::node_changed(&self.broker, node, false),
+            OVERLOADED => return self.broker.groups().note_overload(),
             OFFLINE => return self.note_offline(node, body),
             DRAINING => {
                 let now = self.broker.shard().now();
@@ -141,8 +132,6 @@ impl Handlers for NodeRequests {
     }
 
     fn peer_changed(&self, event: PeerEvent) {
-        // Groups rest only as long as the connections between their nodes last.
-        self.wake_groups_with(event.node);
         let (nodes, now) = (self.broker.nodes(), self.broker.shard().now());
         nodes.departures().note(event.node, event.change, now);
         match event.change {
@@ -156,18 +145,12 @@ impl Handlers for NodeRequests {
                 self.broker.nodes().note_offline(event.node, BTreeSet::new());
                 self.broker.nodes().tell_again();
             }
-            PeerChange::Refused => {
-                self.broker.nodes().forget_leaders_on(event.node);
-                leaderships::replace_leader(&self.broker, event.node);
-                leaderships::leave_minorities(&self.broker);
-            }
-            // It may lead still, as others see it: they do not vote for another one then.
-            PeerChange::Silent => {
-                leaderships::replace_leader(&self.broker, event.node);
-                leaderships::leave_minorities(&self.broker);
-            }
-            PeerChange::Closed => {}
+            PeerChange::Refused => self.broker.nodes().forget_leaders_on(event.node),
+            PeerChange::Silent | PeerChange::Closed => {}
         }
+        // Groups rest only as long as the connections between their nodes last. A silent node may
+        // still lead, as others see it: they do not vote for another one then.
+        failover::node_changed(&self.broker, event.node, event.change.is_dead());
     }
 }
 
@@ -175,11 +158,12 @@ fn decode_leaders(bytes: &[u8]) -> Result<Vec<Led>, FieldError> {
     read_leaders(&mut Fields::new(bytes))
 }
 
-/// Tells all other nodes what this one leads, for as long as the shard lives. On shard 0 only.
+/// Sends this node's state to all others, for as long as the shard lives. On shard 0 only.
 pub(super) async fn tell_leaders(broker: Broker) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
     let others = || membership.network.peers().into_iter();
-    let (mut told, mut told_disks, mut told_offline) = (BTreeMap::new(), [false; 2], false);
+    let (mut told_disks, mut told_offline) = ([false; 2], false);
+    let mut repeat_at = broker.shard().now();
     let mut told_measures = (0, None);
     let (mut digest_at, mut digest_after) = (broker.shard().now(), DIGEST_INTERVAL);
     loop {
@@ -212,21 +196,12 @@ pub(super) async fn tell_leaders(broker: Broker) {
             let body = encode_offline(&offline);
             others().for_each(|node| membership.network.notify(node, OFFLINE, body.clone()));
         }
-        if !has_news && !due {
-            continue;
+        if is_asked || due && now >= repeat_at {
+            let led = broker.led();
+            // A node that has just come may have missed this, so the next digest repeats it.
+            repeat_at = now + REPEAT_PAUSE_PER_GROUP * if is_asked { 0 } else { led.len() as u32 };
+            nodes.announcements().add(led.into_keys());
         }
-        let image = broker.image();
-        let with_replicas = |(group, term)| (group, (term, nodes.in_sync(&image, group)));
-        let led: BTreeMap<GroupId, (Term, Vec<NodeId>)> =
-            broker.led().into_iter().map(with_replicas).collect();
-        let news = led.iter().filter(|(group, state)| due || told.get(*group) != Some(*state));
-        let news: Vec<Led> =
-            news.map(|(group, (term, in_sync))| (*group, *term, in_sync.clone())).collect();
-        for some in news.chunks(LEADERS_MAX) {
-            let body = encode_leaders(some);
-            others().for_each(|node| membership.network.notify(node, LEADERS, body.clone()));
-        }
-        told = led;
     }
 }
 
@@ -280,7 +255,10 @@ async fn note_metadata_leader(broker: &Broker) {
 
 #[cfg(test)]
 mod tests {
+    use wal::Term;
+
     use super::*;
+    use crate::shard::leaders::hearsay::encode_leaders;
 
     #[test]
     fn leaders_are_read_back() {

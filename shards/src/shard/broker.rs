@@ -32,6 +32,7 @@ use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::validation::Workers;
 use crate::partition::PartitionRef;
+use crate::shard::budgets::Budgets;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
@@ -74,6 +75,7 @@ pub(super) struct Inner {
     pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
     /// The broker's configuration according to that image.
     pub(super) config: Rc<RefCell<Rc<BrokerConfig>>>,
+    pub(super) budgets: Budgets,
     sessions: RefCell<Sessions>,
     producer_ids: RefCell<ProducerIdBlock>,
     stats: Stats,
@@ -103,11 +105,11 @@ impl Broker {
     pub fn new(parts: Parts) -> Broker {
         let image = Arc::new(Image::empty());
         let config = BrokerConfig::resolve(&parts.options.settings, &image);
-        let slots = config.fetch_sessions_max as usize / usize::from(parts.shard.count());
-        let shares = u64::from(parts.shard.count());
-        let request_memory_bytes = parts.options.request_memory_bytes / shares;
-        let network =
-            net::Network::new(limits(&config, &parts.options), request_memory_bytes as usize);
+        let request_bytes = parts.options.request_memory_bytes as usize;
+        let budgets = Budgets::of(&parts.shard, request_bytes, config.fetch_sessions_max as usize);
+        let Budgets { requests, fetch_sessions, .. } = budgets.clone();
+        let network = net::Network::new(limits(&config, &parts.options), requests.own);
+        network.memory.borrow_from(requests.pool);
         let image = Rc::new(RefCell::new(image));
         let served = image.clone();
         let topics = ImageCatalog(Box::new(move || served.borrow().clone()));
@@ -119,7 +121,8 @@ impl Broker {
             image,
             led: RefCell::new(BTreeMap::new()),
             topic_configs: RefCell::new(BTreeMap::new()),
-            sessions: RefCell::new(Sessions::new(slots.max(1))),
+            sessions: RefCell::new(Sessions::with_pool(fetch_sessions.own, fetch_sessions.pool)),
+            budgets,
             producer_ids: RefCell::new(0..0),
             stats: Stats::default(),
             network,
@@ -127,8 +130,9 @@ impl Broker {
             transactions: Transactions::new(&parts.shard, config.transactions)
                 .with_markers_wait(parts.options.replication.timings.markers_wait),
             admissions: Queues::default(),
-            // The rest of the memory is for requests that do not wait for the log.
-            backlog: Backlog::new(request_memory_bytes / 4),
+            // A waiting batch counts in the memory of its connection's shard, which stops reading when
+            // that is used up. A limit here would fail the producers instead of slowing them down.
+            backlog: Backlog::new(u64::MAX),
             features: Features::default(),
             follower_reads: FollowerReads::default(),
             early_failures: RefCell::default(),

@@ -5,6 +5,7 @@
 //! shard 0, and `placement` opens and closes partitions accordingly.
 
 pub mod broker;
+mod budgets;
 pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;

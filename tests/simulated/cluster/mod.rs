@@ -38,6 +38,7 @@ mod moves;
 mod operators;
 mod orders;
 mod outdated;
+mod overload;
 mod placement;
 mod queues;
 mod random_operator;

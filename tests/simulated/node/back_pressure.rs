@@ -96,6 +96,29 @@ fn what_comes_too_fast_waits_for_its_turn() {
     }
 }
 
+/// The producers have far more in flight than the shard of their partition has memory.
+#[test]
+fn producers_of_a_hot_partition_wait_on_a_node_with_many_shards() {
+    let machine = WorldOptions { net_fragment: false, ..WorldOptions::default() };
+    let world = World::new(1, machine);
+    let many =
+        || Options { wal_budget_bytes: 8 << 20, request_memory_bytes: 2 << 20, ..options("1") };
+    let (_, address) = add_broker(&world, 16, many, async |_| {});
+    talk::run_client(&world, address, async |_, client| create(client).await);
+    let producers = (0..16).map(|producer| {
+        begin_client(&world, address, async move |_, client| {
+            for sequence in 0..20 {
+                let records = batch(producer, sequence, [8_000, 30_000][producer as usize % 2]);
+                client.send(&produce_request(0, 60_000, records), PRODUCE_VERSION).await.unwrap();
+            }
+            for _ in 0..20 {
+                assert_eq!(answer(client).await.0, 0);
+            }
+        })
+    });
+    Vec::from_iter(producers).into_iter().for_each(|producer| producer.finish(&world, LIMIT));
+}
+
 /// With a full disk nothing leaves the log. A produce then ends in its time with an error that
 /// says that nothing was appended, and the same sequences are taken when there is space again.
 #[test]

@@ -7,6 +7,7 @@ mod deleted_topics;
 mod devices;
 mod fetch;
 mod idempotence;
+mod listings;
 mod one_node;
 mod pipelining;
 mod produce;

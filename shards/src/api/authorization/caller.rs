@@ -27,7 +27,7 @@ pub struct Caller {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     context: Rc<ConnectionContext>,
-    is_super_user: bool,
+    pub(in crate::api) is_super_user: bool,
 }
 
 impl Caller {
@@ -74,7 +74,7 @@ impl Caller {
     }
 
     /// As [`Caller::may`], without a log line: for what the caller has not named.
-    pub(super) fn sees(&self, resource: Resource, name: &str) -> bool {
+    pub(in crate::api) fn sees(&self, resource: Resource, name: &str) -> bool {
         self.needs(resource).any(|operation| self.has(operation, resource, name))
     }
 
@@ -106,7 +106,7 @@ impl Caller {
         }
     }
 
-    pub(super) fn mask_cluster(&self, operations: &mut i32) {
+    pub(in crate::api) fn mask_cluster(&self, operations: &mut i32) {
         match self.has(Operation::Describe, Resource::Cluster, CLUSTER_NAME) {
             false if *operations != NO_OPERATIONS => *operations = 0,
             _ => self.mask(operations, Resource::Cluster, CLUSTER_NAME),

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::caller::TOPIC_DENIED;
 use super::{take_denied, Caller, Verdict};
 use crate::api::names::topic_name;
+use crate::api::topics::describe_topic_partitions::PAGE_TOPICS_MAX;
 
 const MESSAGE: Option<net::StrBytes> =
     Some(net::StrBytes::from_static_str("Authorization failed."));
@@ -59,8 +60,10 @@ pub(super) fn describe_partitions(
     if wants_all {
         // Filtering the answer would not do: its cursor names the next topic.
         let seen = caller.image.topics_from(&from).filter(|it| caller.sees(Topic, &it.name));
-        request.topics =
-            seen.map(|it| TopicRequest::default().with_name(topic_name(&it.name))).collect();
+        request.topics = seen
+            .take(PAGE_TOPICS_MAX)
+            .map(|it| TopicRequest::default().with_name(topic_name(&it.name)))
+            .collect();
     }
     let denied = take_denied(&mut request.topics, |topic| caller.may(Topic, &topic.name));
     let denied =

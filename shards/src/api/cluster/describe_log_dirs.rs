@@ -15,6 +15,7 @@ use log::DirectoryMove;
 use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
+use crate::api::steps::Steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
@@ -33,12 +34,14 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
         names.push((name, number));
         scatter.ask(&broker, located.group, ());
     };
+    let mut steps = Steps::default();
     match &body.topics {
         None => {
             for topic in image.topics() {
                 let name = StrBytes::from_string(topic.name.to_string());
                 for number in 0..topic.partitions.len() {
                     ask(name.clone(), number as i32);
+                    steps.take(&broker, 1).await;
                 }
             }
         }
@@ -46,6 +49,7 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
             for topic in topics {
                 for number in &topic.partitions {
                     ask(topic.topic.0.clone(), *number);
+                    steps.take(&broker, 1).await;
                 }
             }
         }
@@ -61,6 +65,7 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
             folders[moving.disk].entry(name.clone()).or_default().push(future);
         }
         folders[found.folder].entry(name).or_default().push(partition);
+        steps.take(&broker, 1).await;
     }
     let mut results = Vec::new();
     for (data, topics) in broker.data_folders().zip(folders) {
@@ -109,7 +114,9 @@ struct Found {
 
 async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
     let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
+    let mut steps = Steps::default();
     for ask in asks {
+        steps.take(&broker, 1).await;
         let mut found = Found::default();
         if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);

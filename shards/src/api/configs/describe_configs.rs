@@ -19,6 +19,7 @@ use net::ErrorCode;
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::names::{check_topic_name, text};
+use crate::api::steps;
 use crate::config::topic::{self, Described};
 use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
@@ -39,6 +40,14 @@ pub(in crate::api) mod resource_type {
 }
 
 pub fn handle<A: Admin>(
+    admin: &A,
+    version: i16,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    steps::at_once(in_steps(admin, version, request))
+}
+
+pub(in crate::api) async fn in_steps<A: Admin>(
     admin: &A,
     version: i16,
     request: &DescribeConfigsRequest,
@@ -72,7 +81,8 @@ pub fn handle<A: Admin>(
                 .with_error_message(Some(refusal.text().unwrap_or_default())),
         }
     });
-    DescribeConfigsResponse::default().with_results(results.collect())
+    DescribeConfigsResponse::default()
+        .with_results(steps::collect(admin, results, |_| steps::CONFIGS).await)
 }
 
 /// A long default of the brokers is repeated for each topic.

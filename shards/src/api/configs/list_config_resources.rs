@@ -1,5 +1,7 @@
 //! ListConfigResources (key 74), versions 0 and 1. KIP-714 (as ListClientMetricsResources), KIP-1142.
 
+use std::borrow::Cow;
+
 use kafka_protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
 use kafka_protocol::messages::list_config_resources_response::{
     ConfigResource as Listed, ListConfigResourcesResponse,
@@ -10,6 +12,7 @@ use net::ErrorCode;
 use super::describe_configs::resource_type;
 use crate::api::admin::Admin;
 use crate::api::names::text;
+use crate::api::steps;
 
 /// What an empty list of version 1 means.
 const ALL: [i8; 5] = [
@@ -21,6 +24,14 @@ const ALL: [i8; 5] = [
 ];
 
 pub fn handle<A: Admin>(
+    admin: &A,
+    version: i16,
+    request: &ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    steps::at_once(in_steps(admin, version, request))
+}
+
+pub(in crate::api) async fn in_steps<A: Admin>(
     admin: &A,
     version: i16,
     request: &ListConfigResourcesRequest,
@@ -48,14 +59,14 @@ pub fn handle<A: Admin>(
             }
         })
     });
-    response.with_config_resources(listed.collect())
+    response.with_config_resources(steps::collect(admin, listed, |_| 1).await)
 }
 
-fn names(image: &Image, kind: i8) -> Vec<String> {
+fn names(image: &Image, kind: i8) -> Vec<Cow<'_, str>> {
     match kind {
-        resource_type::TOPIC => image.topics().map(|topic| topic.name.to_string()).collect(),
+        resource_type::TOPIC => image.topics().map(|topic| Cow::from(&*topic.name)).collect(),
         resource_type::BROKER | resource_type::BROKER_LOGGER => {
-            image.brokers().map(|broker| broker.id.to_string()).collect()
+            image.brokers().map(|broker| broker.id.to_string().into()).collect()
         }
         _ => image
             .configured()
@@ -63,7 +74,7 @@ fn names(image: &Image, kind: i8) -> Vec<String> {
                 (resource_type::GROUP, ConfigResource::Group(name))
                 | (resource_type::CLIENT_METRICS, ConfigResource::ClientMetrics(name)) => {
                     // The group without a name has the notes of links.
-                    (!name.is_empty()).then(|| name.clone())
+                    (!name.is_empty()).then(|| name.into())
                 }
                 _ => None,
             })

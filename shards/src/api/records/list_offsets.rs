@@ -17,6 +17,7 @@ use net::{Answer, ErrorCode, Request};
 use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
+use crate::api::steps::Steps;
 use crate::fetch::epoch_error;
 use crate::partition::confirm_leader;
 use crate::partition::write_caching::commit_cached_writes;
@@ -75,7 +76,9 @@ pub async fn handle(broker: Broker, request: Request, body: ListOffsetsRequest) 
     let image = broker.image();
     let duplicates = duplicates(&body);
     let mut scatter = Scatter::default();
+    let mut steps = Steps::default();
     for topic in &body.topics {
+        steps.take(&broker, topic.partitions.len()).await;
         let known = image.topic(&topic.name.0);
         for partition in &topic.partitions {
             let key = (topic.name.0.as_str(), partition.partition_index);
@@ -148,7 +151,9 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
 /// Runs on the shard that owns the partitions.
 async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
+    let mut steps = Steps::default();
     for some in asks.chunks(broker.timings().confirmed_at_once) {
+        steps.take(&broker, some.len()).await;
         let confirmed = rt::join_all(some.iter().map(|ask| may_answer(&broker, ask))).await;
         for (ask, is_confirmed) in some.iter().zip(confirmed) {
             let found = match is_confirmed {

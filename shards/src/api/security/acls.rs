@@ -20,6 +20,7 @@ use net::{ConnectionContext, ErrorCode, StrBytes};
 use super::{carry_out, code_and_message, invalid, newest_image, Planned};
 use crate::api::errors::Refusal;
 use crate::api::names::text;
+use crate::api::steps;
 use crate::api::Admin;
 
 /// In each field of a filter.
@@ -35,6 +36,13 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 pub fn describe<A: Admin>(admin: &A, request: &DescribeAclsRequest) -> DescribeAclsResponse {
+    steps::at_once(describe_in_steps(admin, request))
+}
+
+pub(in crate::api) async fn describe_in_steps<A: Admin>(
+    admin: &A,
+    request: &DescribeAclsRequest,
+) -> DescribeAclsResponse {
     let filter = Filter::default()
         .with_resource_type_filter(request.resource_type_filter)
         .with_resource_name_filter(request.resource_name_filter.clone())
@@ -49,8 +57,8 @@ pub fn describe<A: Admin>(admin: &A, request: &DescribeAclsRequest) -> DescribeA
     if code != 0 {
         return response;
     }
-    let found: Vec<_> =
-        admin.image().access().acls.iter().filter(|acl| matches(&filter, acl)).collect();
+    let mut found = candidates(admin, &admin.image(), std::slice::from_ref(&filter)).await;
+    found.retain(|acl| matches(&filter, acl));
     let is_same =
         |a: &Acl, b: &Acl| (a.resource, a.is_prefix, &a.name) == (b.resource, b.is_prefix, &b.name);
     let resources = found.chunk_by(is_same).map(|acls| {
@@ -67,7 +75,7 @@ pub fn describe<A: Admin>(admin: &A, request: &DescribeAclsRequest) -> DescribeA
             .with_pattern_type(pattern(&acls[0]))
             .with_acls(grants.collect())
     });
-    response.with_resources(resources.collect())
+    response.with_resources(steps::collect(admin, resources, |resource| resource.acls.len()).await)
 }
 
 pub async fn create<A: Admin>(
@@ -90,9 +98,13 @@ pub async fn delete<A: Admin>(
     request: &DeleteAclsRequest,
 ) -> DeleteAclsResponse {
     let mut left: Result<Vec<Acl>, Refusal> = match enabled(admin) {
-        Ok(()) => newest_image(admin).await.map(|image| image.access().acls.iter().collect()),
+        Ok(()) => match newest_image(admin).await {
+            Ok(image) => Ok(candidates(admin, &image, &request.filters).await),
+            Err(refusal) => Err(refusal),
+        },
         Err(refusal) => Err(refusal),
     };
+    let steps_each = 1 + left.as_ref().map_or(0, Vec::len) / 64;
     let mut comparisons = 0;
     let plan = |filter| {
         let left = left.as_mut().map_err(|refusal| refusal.clone())?;
@@ -105,7 +117,8 @@ pub async fn delete<A: Admin>(
         }
         Ok(left.extract_if(.., |acl| matches(filter, acl)).map(Change::RemoveAcl).collect())
     };
-    let mut items: Vec<Planned> = request.filters.iter().map(plan).collect();
+    let mut items: Vec<Planned> =
+        steps::collect(admin, request.filters.iter().map(plan), |_| steps_each).await;
     carry_out(admin, context, &mut items).await;
     let results = items.iter().map(|item| {
         let (code, message) = code_and_message(item);
@@ -170,6 +183,18 @@ fn check(filter: &Filter) -> Result<(), Refusal> {
         && (ANY..=PREFIXED).contains(&filter.pattern_type_filter)
         && (ANY..=ALLOW).contains(&filter.permission_type);
     is_known.then_some(()).ok_or_else(|| invalid("The filter contains an unknown element."))
+}
+
+/// The ACLs that these filters may match, in sorted order. Tools that manage single ACLs name their resources.
+async fn candidates<A: Admin>(admin: &A, image: &metadata::Image, filters: &[Filter]) -> Vec<Acl> {
+    let acls = &image.access().acls;
+    let names = filters.iter().map(|filter| {
+        filter.resource_name_filter.as_deref().filter(|_| filter.pattern_type_filter != MATCH)
+    });
+    match names.collect() {
+        Some(names) => steps::collect(admin, acls.named(&names), |_| 1).await,
+        None => steps::collect(admin, acls.iter(), |_| 1).await,
+    }
 }
 
 fn matches(filter: &Filter, acl: &Acl) -> bool {

@@ -27,7 +27,7 @@ pub async fn answer<A: Admin>(
     Some(match body {
         Q::SaslHandshake(_) => sasl::handshake().into(),
         Q::SaslAuthenticate(_) => sasl::authenticate().into(),
-        Q::DescribeAcls(q) => acls::describe(admin, q).into(),
+        Q::DescribeAcls(q) => acls::describe_in_steps(admin, q).await.into(),
         Q::CreateAcls(q) => acls::create(admin, context, q).await.into(),
         Q::DeleteAcls(q) => acls::delete(admin, context, q).await.into(),
         Q::DescribeClientQuotas(q) => quotas::describe(&admin.image(), q).into(),

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46),
 //! version 0. KIP-455. The leaders of the partitions carry the moves out (`cluster/membership/reassignments.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
@@ -140,7 +140,9 @@ pub fn handle_list<A: Admin>(
     let is_asked = |topic: &Topic, number: i32| {
         asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, number)))
     };
-    let topics = image.topics().filter_map(|topic| {
+    let moving = image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
+    let topics = BTreeMap::from_iter(moving.map(|found| (&found.topic.name, found.topic)));
+    let topics = topics.into_values().filter_map(|topic| {
         let numbered = (0..).zip(&topic.partitions);
         let moving = numbered.filter(|(number, _)| is_asked(topic, *number));
         let moving: Vec<_> =

@@ -21,6 +21,7 @@ use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{check_topic_name, text, METADATA_LOG};
+use crate::api::steps;
 use crate::cluster::placement::Placer;
 use crate::config::spare_replicas::{self, SHOWN_REPLICAS};
 use crate::config::{topic, BrokerConfig, BrokerView, ConfigError};
@@ -43,7 +44,8 @@ pub async fn handle<A: Admin>(
         Ok(topic) => created(admin, version, topic),
         Err(refusal) => refused(name, &refusal),
     });
-    CreateTopicsResponse::default().with_topics(topics.collect())
+    CreateTopicsResponse::default()
+        .with_topics(steps::collect(admin, topics, |_| steps::CONFIGS).await)
 }
 
 /// The topics of a request, in order and without duplicates: what to do, or why it is refused.

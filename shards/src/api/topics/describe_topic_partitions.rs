@@ -23,6 +23,9 @@ use crate::api::names::{broker_ids, check_topic_name, topic_name};
 /// Most partitions in one answer.
 const PAGE_PARTITIONS_MAX: i32 = 2000;
 
+/// With the topic that the cursor leaves, and the one that the next cursor names.
+pub(in crate::api) const PAGE_TOPICS_MAX: usize = PAGE_PARTITIONS_MAX as usize + 2;
+
 pub fn handle<A: Admin>(
     admin: &A,
     request: DescribeTopicPartitionsRequest,
@@ -76,7 +79,11 @@ fn is_legal(
 fn asked_names(image: &Image, request: &DescribeTopicPartitionsRequest) -> BTreeSet<String> {
     let from = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
     if request.topics.is_empty() {
-        return image.topics_from(from).map(|topic| topic.name.to_string()).collect();
+        return image
+            .topics_from(from)
+            .take(PAGE_TOPICS_MAX)
+            .map(|topic| topic.name.to_string())
+            .collect();
     }
     let asked = request.topics.iter().map(|topic| topic.name.to_string());
     asked.filter(|name| name.as_str() >= from).collect()

@@ -19,6 +19,7 @@ use net::ErrorCode;
 
 use crate::api::admin::{Admin, Leadership};
 use crate::api::names::{text, topic_name};
+use crate::api::steps;
 use crate::config::leader_racks::preferred;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
@@ -46,7 +47,7 @@ pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectL
     let all = request.topic_partitions.is_none();
     let asked: Vec<(TopicName, Vec<i32>)> = match request.topic_partitions {
         Some(asked) => asked.into_iter().map(|asked| (asked.topic, asked.partitions)).collect(),
-        None if is_known => every_partition(&image),
+        None if is_known => steps::collect(admin, every_partition(&image), |_| 1).await,
         None => Vec::new(),
     };
     let elect = |(topic, numbers): &(TopicName, Vec<i32>)| {
@@ -59,7 +60,8 @@ pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectL
         });
         elections.collect::<Vec<_>>()
     };
-    let mut elections: Vec<Vec<Election>> = asked.iter().map(elect).collect();
+    let mut elections: Vec<Vec<Election>> =
+        steps::collect(admin, asked.iter().map(elect), Vec::len).await;
     elect_unclean(admin, &mut elections).await;
     let moves = elections.iter().flatten().filter_map(|election| match election {
         Election::Move(wanted) => Some(*wanted),
@@ -128,10 +130,10 @@ fn not_needed() -> Election {
     Election::Answer(ErrorCode::ElectionNotNeeded, message.to_owned())
 }
 
-fn every_partition(image: &Image) -> Vec<(TopicName, Vec<i32>)> {
+fn every_partition(image: &Image) -> impl Iterator<Item = (TopicName, Vec<i32>)> + '_ {
     let numbers = |count: usize| (0..count as i32).collect();
     let topics = image.topics();
-    topics.map(|topic| (topic_name(&topic.name), numbers(topic.partitions.len()))).collect()
+    topics.map(move |topic| (topic_name(&topic.name), numbers(topic.partitions.len())))
 }
 
 fn outcome(moved: Result<(), MoveError>) -> (ErrorCode, Option<String>) {

@@ -23,6 +23,7 @@ use super::create_topics;
 use crate::api::admin::Admin;
 use crate::api::audit;
 use crate::api::names::{broker_id, broker_ids, check_topic_name, text, topic_name, METADATA_LOG};
+use crate::api::steps;
 use crate::config::{spare_replicas, BrokerConfig};
 use crate::shard::nodes::departures::SILENT_LISTED_FOR;
 
@@ -47,20 +48,32 @@ pub async fn handle<A: Admin>(
     let image = admin.image();
     let builder =
         Builder { admin, image: &image, version, request: &request, listener: &context.listener };
-    let topics = match &request.topics {
-        Some(asked) if !(version == 0 && asked.is_empty()) => {
-            let mut seen = BTreeSet::new();
-            let first = asked.iter().filter(|topic| seen.insert(builder.key(topic)));
-            first.map(|topic| builder.asked(topic, &refused)).collect()
-        }
-        _ => image.topics().map(|topic| builder.topic(topic)).collect(),
-    };
+    let mut seen = BTreeSet::new();
+    let named = request.topics.iter().flatten().filter(|topic| seen.insert(builder.key(topic)));
+    let all = wants_all(version, &request).then(|| image.topics()).into_iter().flatten();
+    let topics = named
+        .map(|topic| builder.asked(topic, &refused))
+        .chain(all.map(|topic| builder.topic(topic)));
+    let topics = steps::collect(admin, topics, |topic| 1 + topic.partitions.len()).await;
+    without_topics(admin, context, version, &request).with_topics(topics)
+}
+
+pub(super) fn wants_all(version: i16, request: &MetadataRequest) -> bool {
+    request.topics.as_ref().is_none_or(|topics| version == 0 && topics.is_empty())
+}
+
+pub(super) fn without_topics<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    version: i16,
+    request: &MetadataRequest,
+) -> MetadataResponse {
+    let image = admin.image();
     let asked_operations = request.include_cluster_authorized_operations;
     MetadataResponse::default()
-        .with_brokers(brokers(admin, &image, context, version, &request))
+        .with_brokers(brokers(admin, &image, context, version, request))
         .with_cluster_id((version >= 2).then(|| text(&image.cluster_id())))
         .with_controller_id(if version >= 1 { controller(admin) } else { BrokerId(-1) })
-        .with_topics(topics)
         .with_cluster_authorized_operations(match version {
             8..=10 if asked_operations => CLUSTER_OPERATIONS,
             _ => NO_OPERATIONS,
@@ -108,7 +121,7 @@ async fn create_missing<A: Admin>(
 ) -> Refused {
     let image = admin.image();
     let allowed = version < 4 || request.allow_auto_topic_creation;
-    if !allowed || !BrokerConfig::resolve(admin.settings(), &image).auto_create_topics {
+    if !allowed {
         return Refused::new();
     }
     let mut missing: Vec<&str> = request
@@ -122,7 +135,7 @@ async fn create_missing<A: Admin>(
         .collect();
     missing.sort_unstable();
     missing.dedup();
-    if missing.is_empty() {
+    if missing.is_empty() || !BrokerConfig::resolve(admin.settings(), &image).auto_create_topics {
         return Refused::new();
     }
     let entry = |name| audit::Entry::of(context, format!("Metadata creates {name:?}"));
@@ -187,12 +200,12 @@ fn listed_absence(context: &ConnectionContext, request: &MetadataRequest) -> Dur
     }
 }
 
-struct Builder<'a, A> {
-    admin: &'a A,
-    image: &'a Image,
-    version: i16,
-    request: &'a MetadataRequest,
-    listener: &'a str,
+pub(super) struct Builder<'a, A> {
+    pub admin: &'a A,
+    pub image: &'a Image,
+    pub version: i16,
+    pub request: &'a MetadataRequest,
+    pub listener: &'a str,
 }
 
 impl<A: Admin> Builder<'_, A> {
@@ -251,7 +264,7 @@ impl<A: Admin> Builder<'_, A> {
         }
     }
 
-    fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
+    pub fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions);
         MetadataResponseTopic::default()
             .with_name(Some(topic_name(&topic.name)))

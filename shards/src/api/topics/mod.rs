@@ -6,6 +6,7 @@ pub mod create_topics;
 pub mod delete_topics;
 pub mod describe_topic_partitions;
 pub mod elect_leaders;
+pub(crate) mod listings;
 pub mod metadata;
 pub mod mirrors;
 pub(crate) mod packing;

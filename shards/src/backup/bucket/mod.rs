@@ -13,6 +13,7 @@ pub(crate) mod scrub;
 pub(crate) mod sealing;
 pub(crate) mod tiering;
 pub(crate) mod upload;
+mod upload_rate;
 pub(crate) mod view;
 
 use std::any::Any;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::{Catalog, Reader, Store};
-use rt::{Instant, Semaphore, Shard};
+use rt::{Semaphore, Shard};
 use wal::GroupId;
 
 use crate::config::BucketOptions;
@@ -53,8 +54,7 @@ pub(crate) struct Bucket {
     swept: RefCell<BTreeMap<GroupId, u64>>,
     /// The partition on which a pass of compaction runs.
     compacting: Cell<Option<GroupId>>,
-    /// When the limit of the rate allows the next remote segment.
-    upload_at: Cell<Instant>,
+    upload_at: upload_rate::UploadAt,
     /// The size at which an object is closed. It follows the speed of the link.
     object_bytes: Cell<u64>,
     /// The remote segments and manifests that are missing or corrupt, of the partitions that this shard leads.
@@ -86,7 +86,7 @@ impl Bucket {
             sweeps: RefCell::default(),
             swept: RefCell::default(),
             compacting: Cell::new(None),
-            upload_at: Cell::new(shard.now()),
+            upload_at: upload_rate::UploadAt::of(shard),
             progress: RefCell::default(),
             setback: RefCell::default(),
         }

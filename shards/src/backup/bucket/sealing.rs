@@ -286,12 +286,8 @@ impl Upload<'_> {
     fn pay(&self, bytes: u64) {
         let (shard, options) = (self.broker.shard(), &self.bucket.options);
         let Some(rate) = options.upload_bytes_per_s else { return };
-        let cost = Duration::from_secs_f64(bytes as f64 * f64::from(shard.count()) / rate as f64);
-        let unused = shard
-            .now()
-            .saturating_since(self.bucket.upload_at.get())
-            .saturating_sub(options.interval);
-        self.bucket.upload_at.set(self.bucket.upload_at.get() + unused + cost);
+        let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
+        self.bucket.upload_at.pay(shard.now(), cost, options.interval);
     }
 
     /// About the time since a point.

@@ -10,6 +10,7 @@ use log::ReadError;
 use crate::shard::Broker;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const GROUPS_AT_ONCE: usize = 1024;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -27,8 +28,12 @@ pub(crate) async fn follow(broker: Broker) {
                 (partition.log().log_end(), format!("entry {} is corrupt", index.0));
             partition.note_unreadable(&ReadError::Wal { offset, what });
         }
-        for partition in broker.partition_table().partitions() {
-            partition.borrow_mut().note_failed_copy();
+        // A group does not rest while a follower lacks entries.
+        let awake = broker.groups().awake();
+        for some in awake.chunks(GROUPS_AT_ONCE) {
+            let partitions = some.iter().filter_map(|group| broker.partition(*group));
+            partitions.for_each(|partition| partition.borrow_mut().note_failed_copy());
+            broker.shard().yield_now().await;
         }
     }
 }

@@ -30,9 +30,9 @@ pub(crate) async fn follow(broker: Broker) {
     let mut refilled = BTreeMap::<GroupId, Instant>::new();
     loop {
         broker.shard().sleep(INTERVAL).await;
+        let mut damaged = broker.partition_table().refillable().await;
         let now = broker.shard().now();
         refilled.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
-        let mut damaged = broker.partition_table().refillable();
         let may_replace = |group| {
             broker.refills()
                 && !refilled.contains_key(&group)

@@ -52,6 +52,7 @@ struct View<'a> {
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let (mut cut_off_at, mut outage_at) = (broker.shard().now(), None);
+    let mut immovable = None;
     loop {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
@@ -62,7 +63,12 @@ pub(crate) async fn follow(broker: Broker) {
         }
         let Some(delay) = delay(&broker.options().settings, &image) else { continue };
         let Some(view) = View::of(&broker, &image, down) else { continue };
-        let Some(node) = view.missed().next() else { continue };
+        // Finding that nothing can move takes a look at all partitions.
+        let state = Some((image.version(), view.down.clone(), view.able.clone()));
+        let Some(node) = (state != immovable).then(|| view.missed().next()).flatten() else {
+            immovable = state;
+            continue;
+        };
         if view.outage(node).is_some() {
             outage_at = Some(now);
             continue;

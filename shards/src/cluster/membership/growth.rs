@@ -5,6 +5,8 @@
 //! replicas on nodes that have joined since, as `kafka-reassign-partitions` would. The state topics of features
 //! grow likewise, and topics with two replicas get the spare replicas that the operator has asked for. On shard 0.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -18,17 +20,51 @@ use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_secs(1);
+const TOPICS_AT_ONCE: usize = 1024;
+
+/// The topics of an image that are internal or may lack spares, so that the others cost nothing.
+struct Candidates {
+    image: Arc<Image>,
+    names: BTreeSet<Arc<str>>,
+}
+
+impl Candidates {
+    async fn update(&mut self, broker: &Broker) {
+        let mut old = std::mem::replace(&mut self.image, broker.image());
+        if !self.image.has_same_nodes(&old) {
+            // The defaults may be other ones.
+            old = Arc::new(Image::empty());
+            self.names.clear();
+        }
+        let view = BrokerView::new(&broker.options().settings, &self.image);
+        let may_grow = |topic: &&Arc<Topic>| {
+            let has_pair =
+                topic.partitions.iter().any(|partition| partition.replicas.len() == SHOWN_REPLICAS);
+            topic.is_internal() || has_pair && spare_replicas::is_wanted(&topic.configs, &view)
+        };
+        for some in self.image.topics_changed_since(&old).chunks(TOPICS_AT_ONCE) {
+            for change in some {
+                change.old.iter().for_each(|topic| _ = self.names.remove(&topic.name));
+                self.names
+                    .extend(change.new.iter().filter(may_grow).map(|topic| topic.name.clone()));
+            }
+            broker.shard().yield_now().await;
+        }
+    }
+}
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
+    let mut candidates = Candidates { image: Arc::new(Image::empty()), names: BTreeSet::new() };
     loop {
         broker.shard().sleep(INTERVAL).await;
-        grow(&broker).await;
+        candidates.update(&broker).await;
+        grow(&broker, &candidates).await;
     }
 }
 
 /// Begins the moves that are due, if this node leads `__meta`; the partitions' leaders carry them out.
-async fn grow(broker: &Broker) {
+async fn grow(broker: &Broker, candidates: &Candidates) {
     if !super::decides(broker) {
         return;
     }
@@ -58,8 +94,13 @@ async fn grow(broker: &Broker) {
                 .iter()
                 .any(|it| it.moving.is_none() && it.replicas.len() == SHOWN_REPLICAS)
     };
+    let names =
+        BTreeSet::from_iter(candidates.names.iter().map(|name| &**name).chain(used.clone()));
     // The mark comes first, so that clients never see three replicas.
-    let unmarked = image.topics().filter(|it| !is_marked(&it.configs) && lacks_spares(it));
+    let unmarked = names
+        .iter()
+        .filter_map(|name| image.topic(name))
+        .filter(|it| !is_marked(&it.configs) && lacks_spares(it));
     if let Some(command) = marking(unmarked.map(|topic| &**topic)) {
         let _ = broker.submit(command).await;
         return;
@@ -70,7 +111,7 @@ async fn grow(broker: &Broker) {
     };
     let plan = |budget| {
         let image = broker.image();
-        due(&image, &wanted, &super::draining::able(broker, &image), budget)
+        due(&image, &names, &wanted, &super::draining::able(broker, &image), budget)
     };
     let groups: Vec<GroupId> = plan(Budget::default()).into_iter().map(|it| it.0).collect();
     if groups.is_empty() {
@@ -91,6 +132,7 @@ async fn grow(broker: &Broker) {
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
+    names: &BTreeSet<&str>,
     replicas: &dyn Fn(&Topic) -> usize,
     able: &[NodeId],
     mut budget: Budget,
@@ -100,7 +142,8 @@ fn due(
         return Vec::new();
     }
     let nodes: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
-    let topics = image.topics().map(|topic| (topic, replicas(topic)));
+    let topics =
+        names.iter().filter_map(|name| image.topic(name)).map(|topic| (topic, replicas(topic)));
     let topics = topics.filter(|(topic, replicas)| *replicas > 0 && !image.is_restoring(topic));
     let partitions = topics.flat_map(|(topic, replicas)| {
         topic.partitions.iter().enumerate().map(move |it| (it, replicas, is_marked(&topic.configs)))

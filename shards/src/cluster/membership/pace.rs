@@ -23,8 +23,9 @@ pub(crate) fn changes_nodes(partition: &Partition) -> bool {
 
 /// Whether a limit is set that applies to no reassignment.
 pub(crate) fn is_unused(image: &Image) -> bool {
-    image.move_bytes_per_second().is_some()
-        && !image.topics().flat_map(|topic| &topic.partitions).any(changes_nodes)
+    let mut moving =
+        image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
+    image.move_bytes_per_second().is_some() && !moving.any(|found| changes_nodes(found.partition))
 }
 
 /// Lets those of the `moving` groups that this shard leads copy what they may in `time`.

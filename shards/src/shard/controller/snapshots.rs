@@ -172,15 +172,17 @@ impl Controller {
         data: &Dir,
         checkpointed: &impl AsyncFn(u64),
     ) -> Result<(), ControllerError> {
-        let (index, term, bytes, version) = {
+        let (index, term, state, version) = {
             let inner = self.inner.borrow();
             if inner.published != inner.applied {
                 // The snapshot is written later, when every shard has confirmed the state.
                 return Ok(());
             }
             let version = inner.state.image().version();
-            (inner.applied.0, inner.applied.1, inner.state.snapshot(), version)
+            (inner.applied.0, inner.applied.1, inner.state.clone(), version)
         };
+        let encoding = self.groups.shard().blocking(move || state.snapshot());
+        let bytes = encoding.await.map_err(std::io::Error::other)?;
         let folder = data.make_subdir(FOLDER).await?;
         let own = file_name(index);
         folder.replace(&own, &bytes).await?;

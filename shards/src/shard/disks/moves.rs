@@ -9,6 +9,7 @@ use std::time::Duration;
 use log::CopyLimits;
 
 use crate::config::broker::directory_move_bytes_per_s;
+use crate::shard::partition_table::SLOW_WALK;
 use crate::shard::Broker;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +27,8 @@ pub(crate) async fn follow(broker: Broker) {
     };
     while !broker.is_stopping() {
         broker.shard().sleep(INTERVAL).await;
-        for partition in broker.partition_table().partitions() {
+        for partition in broker.partition_table().walk(SLOW_WALK, Some).await {
+            broker.shard().yield_now().await;
             let log = partition.borrow().log().clone();
             let moved = log.run_move(&limits).await;
             let partition = partition.borrow();

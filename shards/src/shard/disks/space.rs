@@ -105,9 +105,11 @@ async fn note_room(
         return;
     }
     *sum_at = now + SUM_INTERVAL;
-    let held = |broker: Broker| {
-        let partitions = broker.partition_table().partitions();
-        std::future::ready(partitions.iter().map(|it| it.borrow().log().size_bytes()).sum::<u64>())
+    let held = async |broker: Broker| {
+        let sizes = broker
+            .partition_table()
+            .walk(Duration::ZERO, |partition| Some(partition.borrow().log().size_bytes()));
+        sizes.await.into_iter().sum::<u64>()
     };
     let held_bytes = broker.call_all(held).await.into_iter().sum();
     if told.is_some_and(|told| is_near(told.held_bytes, held_bytes)) {

@@ -20,6 +20,8 @@ use crate::shard::{Broker, META_SHARD};
 const LIMIT: Duration = Duration::from_millis(1500);
 /// Between two attempts for the groups that this shard still leads, and two looks at the other shards.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The groups that are transferred at the same time, if this node leads them.
+const GROUPS_AT_ONCE: usize = 1024;
 
 /// Shards of this node that have given away what they can.
 #[derive(Clone, Default)]
@@ -32,7 +34,7 @@ pub(super) async fn hand_over(broker: &Broker) {
     let finished = shard.common(Finished::default);
     let started = shard.now();
     let _ = shard.timeout(LIMIT, transfer_all(broker)).await;
-    let left = heirs(broker).len();
+    let left = heirs(broker, &candidates(broker)).len();
     if left > 0 {
         tracing::warn!("{left} partition(s) found no other leader in time; they elect one now");
     }
@@ -49,26 +51,35 @@ pub(super) async fn hand_over(broker: &Broker) {
 /// Returns when this shard leads no group that another node could lead.
 pub(super) async fn transfer_all(broker: &Broker) {
     loop {
-        let heirs = heirs(broker);
-        if heirs.is_empty() {
+        let mut is_done = true;
+        for some in candidates(broker).chunks(GROUPS_AT_ONCE) {
+            let transfers = heirs(broker, some).into_iter().map(|(group, heir)| {
+                let groups = broker.groups().clone();
+                async move { groups.transfer_leader(group, heir).await }
+            });
+            // A transfer that failed is tried again, perhaps with another heir.
+            is_done &= rt::join_all(transfers.collect::<Vec<_>>()).await.is_empty();
+            broker.shard().yield_now().await;
+        }
+        if is_done {
             return;
         }
-        let transfers = heirs.into_iter().map(|(group, heir)| {
-            let groups = broker.groups().clone();
-            async move { groups.transfer_leader(group, heir).await }
-        });
-        // A transfer that failed is tried again, perhaps with another heir.
-        let _ = rt::join_all(transfers.collect::<Vec<_>>()).await;
         broker.shard().sleep(PAUSE).await;
     }
 }
 
-/// The groups of this shard that this node leads, with the replica that should lead them next.
-fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
-    let (groups, image) = (broker.groups(), broker.image());
-    let partitions = broker.partition_table().partitions();
-    let partitions = partitions.iter().map(|partition| partition.borrow().identity().owner.group);
+/// All groups of this shard. Those for which clients may wait come first.
+fn candidates(broker: &Broker) -> Vec<GroupId> {
+    let active = std::collections::BTreeSet::from_iter(broker.groups().active());
+    let mut partitions = broker.partition_table().groups();
+    partitions.sort_by_cached_key(|group| !active.contains(group));
     let metadata = (broker.shard().id() == META_SHARD).then_some(META_GROUP);
+    metadata.into_iter().chain(partitions).collect()
+}
+
+/// Those of the groups that this node leads, with the replica that should lead them next.
+fn heirs(broker: &Broker, candidates: &[GroupId]) -> Vec<(GroupId, ReplicaId)> {
+    let (groups, image) = (broker.groups(), broker.image());
     let heir = |group: GroupId| {
         let leads = groups.status(group).is_some_and(|status| status.is_leader);
         let followers = if leads { groups.followers(group) } else { Vec::new() };
@@ -105,5 +116,5 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
         let heir = able.max_by_key(order)?.replica;
         Some((group, heir))
     };
-    metadata.into_iter().chain(partitions).filter_map(heir).collect()
+    candidates.iter().copied().filter_map(heir).collect()
 }

@@ -1,7 +1,7 @@
 //! Moves leaderships because somebody asks for it; any node can be asked.
 //!
 //! The node that was asked tells the leader, which hands over. A partition returns to its preferred replica by
-//! itself after a while (`leaderships.rs`): a node that is to keep it is told so before it leads.
+//! itself after a while (`in_sync.rs`): a node that is to keep it is told so before it leads.
 //!
 //! ```text
 //! call 3  hand over: group u64, node that is to lead i32, whether it keeps the group u8

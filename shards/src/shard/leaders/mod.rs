@@ -1,8 +1,11 @@
 //! Who leads a partition or `__meta`, and how leaderships move between nodes.
 
+pub(crate) mod announcements;
 pub(crate) mod drain;
+pub(crate) mod failover;
 pub(crate) mod hand_over;
 pub(crate) mod hearsay;
+pub(crate) mod in_sync;
 pub mod leader_moves;
 pub(crate) mod leaderships;
 mod progress;

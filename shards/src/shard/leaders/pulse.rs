@@ -1,4 +1,4 @@
-//! Notices when another shard of this node hangs, and tells the other nodes.
+//! Notices when another shard of this node hangs or this one is overloaded, and tells the other nodes.
 //!
 //! Groups that rest rely on the connections between the nodes, and each of those belongs to one shard. If
 //! another shard hangs, for example because memory cannot be read back from a disk, that shard leads nothing
@@ -13,12 +13,15 @@ use rt::{Instant, ShardId};
 
 use crate::shard::Broker;
 
-/// The kind of the notice. `node_requests.rs` lists all of them.
+/// The kinds of the notices. `node_requests.rs` lists all of them.
 pub(crate) const HANGS: u16 = 3;
+pub(crate) const OVERLOADED: u16 = 12;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A shard hangs if it has not run for this time.
 const LIMIT: Duration = Duration::from_secs(1);
+/// An overload is announced again after this many intervals.
+const OVERLOAD_ROUNDS: u64 = 4;
 
 /// When each shard of the node has last run, in nanoseconds; 0 for one that has not started.
 struct Pulses(Vec<AtomicU64>);
@@ -42,10 +45,17 @@ pub(crate) async fn watch(broker: Broker) {
     let shard = broker.shard();
     let pulses =
         shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
-    loop {
+    let mut next_overload_round = 0;
+    for round in 0_u64.. {
         pulses.beat(shard.id(), shard.now());
         broker.nodes().note_running(&broker.image(), shard.now());
         shard.sleep(INTERVAL).await;
+        if round >= next_overload_round && broker.groups().take_overload() {
+            next_overload_round = round + OVERLOAD_ROUNDS;
+            for node in membership.network.peers() {
+                membership.network.notify(node, OVERLOADED, Bytes::new());
+            }
+        }
         if pulses.does_any_hang(shard.now()) {
             // The others wake the groups that this node leads, and elect new leaders if nobody answers.
             for node in membership.network.peers() {

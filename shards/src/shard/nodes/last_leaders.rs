@@ -36,6 +36,10 @@ impl LastLeaders {
         }
     }
 
+    pub fn count(&self) -> usize {
+        self.terms.borrow().len()
+    }
+
     pub fn term(&self, group: GroupId) -> Option<Term> {
         self.terms.borrow().get(&group).copied()
     }

@@ -27,6 +27,8 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::disks::room::{Margin, Room, Rooms};
 use super::disks::slow::SlowDisks;
+use super::leaders::announcements::Announcements;
+use super::leaders::failover::Sweep;
 use super::nodes::addresses::Addresses;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
@@ -127,6 +129,12 @@ struct Inner {
     /// Of groups that another node leads.
     leaders: RefCell<BTreeMap<GroupId, RemoteLeader>>,
     last_leaders: LastLeaders,
+    /// See [`Nodes::leader_changes`].
+    leader_changes: Cell<u64>,
+    /// The deleted groups that may still be in the maps here.
+    deleted: Cell<usize>,
+    announcements: Announcements,
+    sweep: Sweep,
     /// Nodes that this one does not hear, but the leader of `__meta` does.
     heard_of: RefCell<BTreeSet<NodeId>>,
     /// Nodes whose disk is full.
@@ -178,6 +186,10 @@ impl Nodes {
             membership,
             leaders: RefCell::default(),
             last_leaders: LastLeaders::default(),
+            leader_changes: Cell::new(0),
+            deleted: Cell::new(0),
+            announcements: Announcements::default(),
+            sweep: Sweep::default(),
             heard_of: RefCell::default(),
             full: RefCell::default(),
             offline: RefCell::default(),
@@ -403,7 +415,8 @@ impl Nodes {
     pub fn note_leader(&self, group: GroupId, leader: RemoteLeader) {
         self.inner.last_leaders.note(group, leader.term);
         let mut leaders = self.inner.leaders.borrow_mut();
-        if leaders.get(&group).is_none_or(|known| known.term <= leader.term) {
+        if leaders.get(&group).is_none_or(|known| known.term <= leader.term && *known != leader) {
+            self.count_leader_change();
             leaders.insert(group, leader);
         }
     }
@@ -418,12 +431,30 @@ impl Nodes {
         }
     }
 
+    /// Rises whenever this shard learns of another leader, or of other in-sync replicas.
+    pub(crate) fn leader_changes(&self) -> u64 {
+        self.inner.leader_changes.get()
+    }
+
+    pub(crate) fn count_leader_change(&self) {
+        self.inner.leader_changes.update(|count| count + 1);
+    }
+
+    pub(crate) fn announcements(&self) -> &Announcements {
+        &self.inner.announcements
+    }
+
+    pub(crate) fn sweep(&self) -> &Sweep {
+        &self.inner.sweep
+    }
+
     pub(crate) fn last_leaders(&self) -> &LastLeaders {
         &self.inner.last_leaders
     }
 
     /// The process of a node has ended, so it leads nothing until it says so again.
     pub fn forget_leaders_on(&self, node: NodeId) {
+        self.count_leader_change();
         self.inner.leaders.borrow_mut().retain(|_, leader| leader.node != node);
     }
 
@@ -560,6 +591,7 @@ impl Nodes {
     }
 
     pub fn note_in_sync(&self, group: GroupId, nodes: Vec<NodeId>) {
+        self.count_leader_change();
         self.inner.in_sync.borrow_mut().insert(group, nodes);
     }
 
@@ -574,6 +606,15 @@ impl Nodes {
 
     pub fn is_kept(&self, group: GroupId, now: Instant) -> bool {
         self.inner.kept.borrow().get(&group).is_some_and(|until| *until > now)
+    }
+
+    /// So many partitions were deleted. They are forgotten when that is worth a look at all groups.
+    pub(crate) fn note_deleted(&self, image: &Image, partitions: usize) {
+        self.inner.deleted.update(|count| count + partitions);
+        if self.inner.deleted.get() > self.inner.last_leaders.count() / 8 {
+            self.inner.deleted.set(0);
+            self.forget_deleted(image);
+        }
     }
 
     /// Forgets the leaders of groups that `image` has no more.
@@ -593,7 +634,7 @@ impl Nodes {
         self.inner.unaware.notify_one();
     }
 
-    /// Has the others told at once what this node leads since it told them last.
+    /// This node's leaderships have changed, so they are to be repeated to the others soon.
     pub fn tell_news(&self) {
         self.inner.has_news.set(true);
         self.inner.news.notify_one();

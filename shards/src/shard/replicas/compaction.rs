@@ -105,7 +105,8 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         return Ok(Outcome::default());
     }
     let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
-    let shards = u64::from(broker.shard().count());
+    let of_node = [broker.config().cleaner_key_map_bytes, broker.config().cleaner_bytes_per_s];
+    let ([key_map_bytes, bytes_per_s], _loan) = broker.inner.budgets.of_compaction(of_node);
     let Some(pass) = Pass::begin(broker, &partition.borrow()) else {
         return Ok(Outcome::default());
     };
@@ -114,8 +115,8 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         replicated: others.replicated,
         clean_elsewhere: others.clean.min(pass.bounds.sealed),
         elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
-        key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
-        bytes_per_s: broker.config().cleaner_bytes_per_s / shards,
+        key_map_bytes,
+        bytes_per_s,
         // Half of the reserve, since compaction is what frees a disk that is full of compacted topics.
         free_bytes_min: broker.options().disk_reserve_bytes / 2,
     };

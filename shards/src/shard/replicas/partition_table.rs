@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use metadata::Image;
 use net::ErrorCode;
@@ -16,6 +17,11 @@ use wal::{Damage, GroupId, Owner, RecoveredReplica};
 use super::storage::Storage;
 use crate::partition::elections::Elections;
 use crate::partition::PartitionRef;
+
+/// A walk lets other tasks run after this many partitions.
+const WALK_STEP: usize = 512;
+/// With this pause, a periodic walk takes the same small share of a core on a shard of any size.
+pub(crate) const SLOW_WALK: Duration = Duration::from_millis(100);
 
 /// A partition of which some records cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +96,43 @@ impl PartitionTable {
         self.inner.storage.partitions().borrow().values().cloned().collect()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.inner.storage.partitions().borrow().len()
+    }
+
+    /// The groups of [`Self::partitions`].
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        self.inner.storage.partitions().borrow().keys().copied().collect()
+    }
+
+    /// The next `count` partitions after a group.
+    pub(crate) fn after(&self, group: GroupId, count: usize) -> Vec<(GroupId, PartitionRef)> {
+        let all = self.inner.storage.partitions().borrow();
+        all.range(group.next()..)
+            .take(count)
+            .map(|(group, found)| (*group, found.clone()))
+            .collect()
+    }
+
+    /// Visits all partitions in steps, with this pause between two steps. Returns what it has found.
+    pub(crate) async fn walk<T>(
+        &self,
+        pause: Duration,
+        mut visit: impl FnMut(PartitionRef) -> Option<T>,
+    ) -> Vec<T> {
+        let mut found = Vec::new();
+        let mut after = metadata::META_GROUP;
+        loop {
+            let some = self.after(after, WALK_STEP);
+            let last = some.get(WALK_STEP - 1).map(|(group, _)| *group);
+            found.extend(some.into_iter().filter_map(|(_, partition)| visit(partition)));
+            let Some(last) = last else { return found };
+            after = last;
+            self.inner.shard.yield_now().await;
+            self.inner.shard.sleep(pause).await;
+        }
+    }
+
     /// Changes of leaders among the partitions with several replicas.
     pub fn elections(&self) -> &Elections {
         &self.inner.elections
@@ -113,11 +156,17 @@ impl PartitionTable {
     }
 
     /// The groups whose replicas here are damaged, and have nothing that the others could not give back.
-    pub(crate) fn refillable(&self) -> Vec<GroupId> {
+    pub(crate) async fn refillable(&self) -> Vec<GroupId> {
+        let corrupt = |partition: PartitionRef| {
+            let mut partition = partition.borrow_mut();
+            partition.note_failed_copy();
+            partition.unreadable().map(|_| partition.identity().owner.group)
+        };
+        let mut unreadable = self.walk(SLOW_WALK, corrupt).await;
+        // A replica may have been replaced during the walk.
+        unreadable.retain(|group| self.partition(*group).and_then(corrupt).is_some());
         let (offline, diverged) = (self.inner.offline.borrow(), self.inner.diverged.borrow());
-        let partitions = self.inner.storage.partitions().borrow();
-        let unreadable = partitions.iter().filter(|(_, it)| it.borrow().unreadable().is_some());
-        let damaged = offline.keys().chain(unreadable.map(|(group, _)| group));
+        let damaged = offline.keys().chain(&unreadable);
         damaged.filter(|group| !diverged.contains(group)).copied().collect()
     }
 

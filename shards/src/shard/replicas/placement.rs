@@ -12,6 +12,7 @@
 //! deletion of the topic changes them.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -37,6 +38,10 @@ use crate::shard::{nodes, Broker, META_SHARD};
 pub use crate::shard::replicas::storage::FIRST_INDEX;
 
 const MISSING: &str = "its replica is missing from the write-ahead log";
+/// Other tasks run after this many topics or partitions of a large change.
+const AT_ONCE: usize = 32;
+/// The partitions that wait for the disk at the same time while they are opened.
+const OPENING_MAX: usize = 2048;
 
 /// The work that remains once the new image is in use.
 pub struct Change {
@@ -96,7 +101,8 @@ impl Broker {
                 broker.nodes().forget_leader(*group, *term);
                 broker.nodes().forget_in_sync(*group);
             });
-            broker.nodes().tell_news();
+            broker.nodes().count_leader_change();
+            broker.announce(led.iter().map(|(group, _)| *group));
             std::future::ready(())
         };
         self.call_all(note).await;
@@ -105,6 +111,7 @@ impl Broker {
     /// Has every shard know that this node does not lead these groups any more.
     pub(crate) async fn note_lost(&self, lost: Vec<GroupId>) {
         let note = move |broker: Broker| {
+            broker.nodes().count_leader_change();
             let mut led = broker.inner.led.borrow_mut();
             for (group, term) in lost.iter().filter_map(|group| led.remove_entry(group)) {
                 broker.nodes().last_leaders().note_resigned(group, term, broker.shard().now());
@@ -157,8 +164,8 @@ impl Broker {
         known: &Image,
     ) -> Vec<(GroupId, Term)> {
         let old = self.image();
-        self.resolve_topics(&old, &image, changes);
-        let change = self.partition_table().follow(self, changes, &image, known).await;
+        self.resolve_topics(&old, &image, changes).await;
+        let mut change = self.partition_table().follow(self, changes, &image, known).await;
         if old.broker_configs_version() != image.broker_configs_version() {
             let config = BrokerConfig::resolve(&self.options().settings, &image);
             self.coordinators().set_config(groups_config(&config));
@@ -174,40 +181,61 @@ impl Broker {
             self.nodes().departures().note_new(new.node, self.shard().now());
         }
         // Another shard may lead new partitions already, and this one had no image with their replicas.
-        self.nodes().tell_news();
+        let moved = changes.iter().filter_map(|TopicChange { old, new }| {
+            new.as_ref().filter(|new| old.as_ref().is_none_or(|old| !Arc::ptr_eq(old, new)))
+        });
+        let groups = moved.flat_map(|topic| &topic.partitions).map(|partition| partition.group);
+        self.announce(groups.filter(|group| self.led_in(*group).is_some()));
         self.limit_batches();
         let deleted = || changes.iter().filter_map(TopicChange::deleted);
         for partition in deleted().flat_map(|topic| &topic.partitions) {
             self.inner.led.borrow_mut().remove(&partition.group);
         }
         if deleted().next().is_some() {
-            self.coordinators().topics_deleted();
-            self.nodes().forget_deleted(&image);
+            self.coordinators()
+                .named_topics_deleted(&Vec::from_iter(deleted().map(|topic| &*topic.name)));
+            self.nodes().note_deleted(&image, deleted().map(|topic| topic.partitions.len()).sum());
+        }
+        while change.removed.len() > AT_ONCE {
+            let removed = change.removed.split_off(change.removed.len() - AT_ONCE);
+            self.partition_table().finish(self, Change { led: Vec::new(), removed });
+            self.shard().yield_now().await;
         }
         self.partition_table().finish(self, change)
     }
 
     /// Resolves the configurations that `new` has changed since `old`, of all topics: each shard
     /// checks the batches that its own connections receive.
-    fn resolve_topics(&self, old: &Image, new: &Image, changes: &[TopicChange]) {
+    async fn resolve_topics(&self, old: &Image, new: &Image, changes: &[TopicChange]) {
         let view = BrokerView::new(&self.options().settings, new);
         let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
-        let mut configs = self.inner.topic_configs.borrow_mut();
-        for topic in changes.iter().filter_map(TopicChange::deleted) {
-            configs.remove(&topic.id);
-        }
-        for TopicChange { old: before, new: topic } in changes {
+        let configs = &self.inner.topic_configs;
+        // Most topics have the same configurations, and share the result.
+        let mut resolved = BTreeMap::new();
+        for (count, TopicChange { old: before, new: topic }) in (1..).zip(changes) {
+            if count % AT_ONCE == 0 {
+                self.shard().yield_now().await;
+            }
             let Some(topic) = topic else { continue };
             let same =
                 before.as_ref().is_some_and(|it| it.configs_version == topic.configs_version);
             if !same || defaults_changed {
-                let config = TopicConfig {
-                    is_restoring: new.is_restoring(topic),
-                    link: new.mirror(topic.id).map(|mirror| mirror.link.clone()),
-                    ..TopicConfig::resolve(&topic.configs, &view)
-                };
-                configs.insert(topic.id, Arc::new(config));
+                let is_restoring = new.is_restoring(topic);
+                let link = new.mirror(topic.id).map(|mirror| mirror.link.clone());
+                let config = resolved
+                    .entry((&topic.configs, is_restoring, link.clone()))
+                    .or_insert_with(|| {
+                        Arc::new(TopicConfig {
+                            is_restoring,
+                            link,
+                            ..TopicConfig::resolve(&topic.configs, &view)
+                        })
+                    });
+                configs.borrow_mut().insert(topic.id, config.clone());
             }
+        }
+        for topic in changes.iter().filter_map(TopicChange::deleted) {
+            configs.borrow_mut().remove(&topic.id);
         }
     }
 }
@@ -239,7 +267,10 @@ impl PartitionTable {
         let node = broker.node_id();
         let removed = self.take_removed(broker, changes, new);
         let mut added = Vec::new();
-        for topic in changes.iter().filter_map(|change| change.new.as_ref()) {
+        for (count, topic) in (1..).zip(changes.iter().filter_map(|change| change.new.as_ref())) {
+            if count % AT_ONCE == 0 {
+                broker.shard().yield_now().await;
+            }
             let Some(config) = broker.topic_config(topic.id) else { continue };
             for placed in self.placed_here(topic, node) {
                 let group = placed.owner.group;
@@ -380,7 +411,16 @@ impl PartitionTable {
             let open = async move { this.open(&broker, placed, config, known).await };
             self.inner.shard.spawn(open)
         };
-        let opening: Vec<_> = added.into_iter().map(open).collect();
+        let mut opening = VecDeque::new();
+        for (count, one) in (1..).zip(added) {
+            opening.push_back(open(one));
+            if count % AT_ONCE == 0 {
+                broker.shard().yield_now().await;
+            }
+            if opening.len() > OPENING_MAX {
+                opening.pop_front().expect("it is not empty").await;
+            }
+        }
         for one in opening {
             one.await;
         }

@@ -3,20 +3,30 @@
 //! Its replicas must have been in sync once, all at the same time. Partitions without a leader do not count, because
 //! they may wait for the very node that is to be restarted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::AddressedPartition;
+use metadata::{AddressedPartition, Topic};
 
 use crate::shard::Broker;
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_millis(250);
+const TOPICS_AT_ONCE: usize = 512;
 
 /// The partitions whose leaders do not count this node's replica as in sync, by topic and number.
 /// `counts_added` includes the replicas that a reassignment is adding.
 pub(crate) fn lagging(broker: &Broker, counts_added: bool) -> Vec<(String, i32)> {
-    let (image, own) = (broker.image(), broker.node_id());
-    let all = image.topics().flat_map(|topic| {
+    lagging_in(broker, broker.image().topics(), counts_added)
+}
+
+fn lagging_in<'a>(
+    broker: &Broker,
+    topics: impl Iterator<Item = &'a Arc<Topic>>,
+    counts_added: bool,
+) -> Vec<(String, i32)> {
+    let own = broker.node_id();
+    let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
             topic,
             number,
@@ -34,6 +44,18 @@ pub(crate) fn lagging(broker: &Broker, counts_added: bool) -> Vec<(String, i32)>
     all.filter(lags).map(|it| (it.topic.name.to_string(), it.number)).collect()
 }
 
+async fn lags(broker: &Broker) -> bool {
+    let image = broker.image();
+    let mut topics = image.topics().peekable();
+    while topics.peek().is_some() {
+        if !lagging_in(broker, topics.by_ref().take(TOPICS_AT_ONCE), true).is_empty() {
+            return true;
+        }
+        broker.shard().yield_now().await;
+    }
+    false
+}
+
 /// Tells every shard when the node has caught up. On shard 0.
 pub(crate) async fn watch(broker: Broker) {
     // A new leader needs two looks at the replicas to find those that lag.
@@ -41,7 +63,7 @@ pub(crate) async fn watch(broker: Broker) {
     let mut lagged_at = broker.shard().now();
     while broker.shard().now().saturating_since(lagged_at) < settled_after {
         broker.shard().sleep(INTERVAL).await;
-        if !broker.image().is_founded() || !lagging(&broker, true).is_empty() {
+        if !broker.image().is_founded() || lags(&broker).await {
             lagged_at = broker.shard().now();
         }
     }

@@ -59,8 +59,11 @@ async fn retention(broker: Broker) {
             );
         }
         let mut reaches_bucket = true;
-        for partition in broker.partition_table().partitions() {
-            expire_records(&broker, &partition, trusted, &mut reaches_bucket).await;
+        for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
+            for partition in some {
+                expire_records(&broker, partition, trusted, &mut reaches_bucket).await;
+            }
+            broker.shard().yield_now().await;
         }
     }
 }

@@ -1,0 +1,69 @@
+//! Tells the other nodes which partitions this one leads, and their in-sync replicas. On shard 0.
+//!
+//! Changes are sent at once. Notices can be lost, so all leaderships are repeated from time to time.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rt::Notify;
+use wal::GroupId;
+
+use super::hearsay::encode_leaders;
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the notice. `node_requests.rs` lists all of them.
+pub(crate) const LEADERS: u16 = 1;
+/// Groups in one notice: with all the replicas that there can be, it is not too long.
+const LEADERS_MAX: usize = 900;
+const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication::NOTICE_MAX_BYTES);
+/// Between two full notices, which share their connection with heartbeats.
+const PAUSE: Duration = Duration::from_millis(5);
+
+#[derive(Default)]
+pub(crate) struct Announcements {
+    due: RefCell<BTreeSet<GroupId>>,
+    added: Notify,
+}
+
+impl Broker {
+    /// Announces those of the groups that this node leads. It has an effect only on shard 0.
+    pub(crate) fn announce(&self, groups: impl Iterator<Item = GroupId>) {
+        if self.shard().id() == META_SHARD && self.nodes().network().is_some() {
+            self.nodes().announcements().add(groups);
+            self.nodes().tell_news();
+        }
+    }
+}
+
+impl Announcements {
+    pub fn add(&self, groups: impl Iterator<Item = GroupId>) {
+        self.due.borrow_mut().extend(groups);
+        self.added.notify_one();
+    }
+}
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let Some(network) = broker.nodes().network() else { return };
+    let Announcements { due, added } = broker.nodes().announcements();
+    loop {
+        let groups = std::iter::from_fn(|| due.borrow_mut().pop_first()).take(LEADERS_MAX);
+        let in_sync = |group| broker.with_image(|image| broker.nodes().in_sync(image, group));
+        let led = Vec::from_iter(
+            groups.filter_map(|group| Some((group, broker.led_in(group)?, in_sync(group)))),
+        );
+        if !led.is_empty() {
+            let body = encode_leaders(&led);
+            network
+                .peers()
+                .into_iter()
+                .for_each(|node| network.notify(node, LEADERS, body.clone()));
+        }
+        let is_done = due.borrow().is_empty();
+        match is_done {
+            true => added.notified().await,
+            false => broker.shard().sleep(PAUSE).await,
+        }
+    }
+}

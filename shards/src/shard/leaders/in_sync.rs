@@ -1,0 +1,256 @@
+//! Watches the replicas of the partitions that this shard leads.
+//!
+//! Those that keep up are *in sync*: they count for `min.insync.replicas`, and clients see them.
+//! Each partition returns to its preferred replica once that is in sync. A look skips the groups
+//! that rest, unless their topic or a node has changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use metadata::{Image, NodeId, Replica};
+use raft::driver::Follower;
+use wal::{GroupId, ReplicaId};
+
+use super::leaderships::{hand_over, judge_isolated};
+use super::progress::Progress;
+use crate::config::leader_racks::{preferred, LeaderRacks};
+use crate::config::spare_replicas::{demandable, is_spare_of};
+use crate::shard::Broker;
+
+/// Partitions that one shard hands over in one look, since each refuses appends meanwhile.
+const MOVES_MAX: usize = 8;
+/// The same for partitions in which nothing happens.
+const IDLE_MOVES_MAX: usize = 2048;
+/// Other tasks run after this many groups.
+const GROUPS_AT_ONCE: usize = 256;
+/// The time that is left to the election after each transfer.
+const MOVE_PAUSE: Duration = Duration::from_micros(300);
+
+#[derive(Default)]
+struct Watch {
+    /// The groups that need another look even if they rest.
+    known: BTreeMap<GroupId, Progress>,
+    /// This node is to lead nothing.
+    is_urgent: bool,
+    /// The transfers that this look has begun.
+    moves: usize,
+    idle_moves: usize,
+}
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let mut watch = Watch::default();
+    let mut seen = (broker.image(), Vec::new());
+    loop {
+        broker.shard().sleep(broker.options().replication.lag_check_interval).await;
+        let image = broker.image();
+        let alive =
+            image.brokers().map(|node| node.id).filter(|node| broker.nodes().is_alive(*node));
+        let (old, were_alive) = std::mem::replace(&mut seen, (image.clone(), alive.collect()));
+        let is_urgent = !broker.nodes().has_sound_disks(broker.node_id())
+            || broker.leads_last(broker.node_id());
+        watch = Watch { known: watch.known, is_urgent, ..Watch::default() };
+        let mut groups = [broker.groups().awake(), broker.groups().take_rested()].concat();
+        groups.extend(watch.known.keys());
+        if is_urgent || were_alive != seen.1 || !image.has_same_nodes(&old) {
+            groups.extend(broker.partition_table().groups());
+        } else {
+            for topic in
+                image.topics_changed_since(&old).into_iter().filter_map(|change| change.new)
+            {
+                groups.extend(topic.partitions.iter().map(|partition| partition.group));
+            }
+        }
+        groups.sort();
+        groups.dedup();
+        // Clients wait for these.
+        let active = BTreeSet::from_iter(broker.groups().active());
+        groups.sort_by_cached_key(|group| !active.contains(group));
+        let mut pause = None;
+        for some in groups.chunks(GROUPS_AT_ONCE) {
+            if let Some(pause) = pause {
+                broker.shard().yield_now().await;
+                broker.shard().sleep(pause).await;
+            }
+            let before = watch.idle_moves;
+            publish(&broker, watch.look(&broker, some)).await;
+            pause = Some(MOVE_PAUSE * (watch.idle_moves - before) as u32);
+        }
+    }
+}
+
+impl Watch {
+    /// Returns the groups whose in-sync replicas have changed.
+    fn look(&mut self, broker: &Broker, groups: &[GroupId]) -> Vec<(GroupId, Vec<NodeId>)> {
+        let image = broker.image();
+        let mut changed = Vec::new();
+        for &group in groups {
+            let Some((nodes, to)) = look_at(broker, &image, group, &mut self.known) else {
+                self.known.remove(&group);
+                continue;
+            };
+            let rests = broker.groups().rests(group);
+            let (moved, moved_max) = match rests {
+                true => (&mut self.idle_moves, IDLE_MOVES_MAX),
+                false => (&mut self.moves, MOVES_MAX),
+            };
+            if let Some(to) = to.filter(|_| self.is_urgent || *moved < moved_max) {
+                *moved += 1;
+                hand_over(broker, group, to);
+            }
+            if rests && is_settled(broker, &image, group, &nodes) {
+                self.known.remove(&group);
+            }
+            if Some(&nodes) != broker.nodes().known_in_sync(group).as_ref() {
+                changed.push((group, nodes));
+            }
+        }
+        changed
+    }
+}
+
+/// Whether all replicas on live nodes are in sync, and none of them is to lead instead of this one.
+fn is_settled(broker: &Broker, image: &Image, group: GroupId, in_sync: &[NodeId]) -> bool {
+    let own = broker.node_id();
+    let racks = LeaderRacks::of(image, group);
+    let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
+    let nodes = preferred(image, group).into_iter().map(|replica| replica.node).enumerate();
+    let mut others = nodes.filter(|(_, node)| *node != own && broker.nodes().is_alive(*node));
+    others.all(|(place, node)| place > 0 && rank(node) >= rank(own) && in_sync.contains(&node))
+}
+
+async fn publish(broker: &Broker, changed: Vec<(GroupId, Vec<NodeId>)>) {
+    if changed.is_empty() {
+        return;
+    }
+    let note = move |broker: Broker| {
+        for (group, nodes) in &changed {
+            broker.nodes().note_in_sync(*group, nodes.clone());
+        }
+        broker.announce(changed.iter().map(|(group, _)| *group));
+        std::future::ready(())
+    };
+    broker.call_all(note).await;
+}
+
+/// The replica that is to lead a group in place of this node's: the preferred one, else one in a better rack, or any
+/// if a disk here is full, or much slower than those of the others, or if this node is to lead last.
+/// `in_sync` are the nodes that keep up.
+fn successor(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    in_sync: &[NodeId],
+    progress: &mut Progress,
+) -> Option<ReplicaId> {
+    let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
+    let (nodes, slow) = (broker.nodes(), broker.nodes().slow_disks());
+    let has_space =
+        |it: &&Replica| it.node != own && in_sync.contains(&it.node) && !nodes.is_full(it.node);
+    let is_fast = |it: &&Replica| !slow.includes(it.node);
+    let mut replicas = preferred(image, group);
+    let first = *replicas.first()?;
+    replicas.sort_by_key(|replica| broker.leads_last(replica.node));
+    let is_willing =
+        |replica: &&Replica| !broker.leads_last(replica.node) && !broker.is_draining(replica.node);
+    let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
+    let is_better =
+        |it: &&Replica| is_willing(it) && (it.id == first.id || rank(it.node) < rank(own));
+    let able = || replicas.iter().filter(has_space);
+    let better = able().filter(|it| is_fast(it) || slow.includes(own)).filter(is_better);
+    let probation = |node| match racks.is_empty() {
+        true => Duration::ZERO,
+        false => broker.nodes().relapses().probation(node, now),
+    };
+    let settled = progress.settled(better.map(|it| (it.id, probation(it.node))));
+    let others = replicas.iter().map(|it| it.node).filter(|it| *it != own && nodes.is_alive(*it));
+    if nodes.is_full(own) || slow.stands_out(own, others) {
+        // A partition takes no records while its next leader catches up.
+        let is_current = |it: &&Replica| broker.groups().is_current(group, it.id);
+        let is_lesser_evil = |it: &&Replica| {
+            broker.is_disk_full() || slow.hangs_unlike(own, it.node) && is_current(it)
+        };
+        let sound = able().filter(is_fast).find(is_current);
+        return sound.or_else(|| able().find(is_lesser_evil)).map(|it| it.id);
+    }
+    if broker.leads_last(own) {
+        // A node with a slow disk would return the leadership at once.
+        let mut heirs =
+            able().filter(is_willing).filter(|heir| is_fast(heir) || slow.includes(own));
+        return heirs.find(|heir| broker.groups().is_current(group, heir.id)).map(|heir| heir.id);
+    }
+    // Among equally busy disks, leaders return to their preferred replicas.
+    let is_no_worse =
+        |it: &&Replica| is_fast(it) || progress.is_busy() && slow.is_no_better(own, it.node);
+    let successor = able().find(|it| Some(it.id) == settled).filter(is_no_worse)?;
+    (!nodes.is_kept(group, now)).then_some(successor.id)
+}
+
+/// The nodes with in-sync replicas of a partition that this shard leads, and the replica that is to lead it
+/// instead, if any. `None` if this shard does not lead it, or if it has one replica.
+fn look_at(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    known: &mut BTreeMap<GroupId, Progress>,
+) -> Option<(Vec<NodeId>, Option<ReplicaId>)> {
+    let partition = broker.partition(group)?;
+    if partition.borrow().is_isolated() {
+        // Other nodes may have come back.
+        judge_isolated(broker, &partition);
+    }
+    if !partition.borrow().is_replicated() || !partition.borrow().is_leader() {
+        // A new leader serves when it has committed an entry, and for that it may need a follower that lags.
+        let is_elected = broker.groups().status(group).is_some_and(|status| status.is_leader);
+        broker.groups().hurry(group, is_elected && !partition.borrow().is_leader());
+        // Without a majority, it may still be shown as the leader.
+        let mut nodes =
+            broker.nodes().known_in_sync(group).filter(|_| partition.borrow().is_isolated())?;
+        nodes.retain(|node| broker.nodes().is_alive(*node));
+        known.remove(&group);
+        return Some((nodes, None));
+    }
+    let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
+    let (term, end) = (status.term, status.last_index);
+    let followers = broker.groups().followers(group);
+    let node_of = |id| broker.nodes().node_of(image, group, id);
+    let new = || {
+        // The progress of a resting group is not kept. A replica that was missing then must catch up first.
+        let before =
+            broker.nodes().known_in_sync(group).filter(|_| broker.led_in(group) == Some(term));
+        let was_in_sync =
+            |id| before.as_ref().is_none_or(|all| node_of(id).is_some_and(|it| all.contains(&it)));
+        let trusted: Vec<Follower> =
+            followers.iter().copied().filter(|it| was_in_sync(it.replica)).collect();
+        Progress::new(term, (status.commit, end), &trusted, now)
+    };
+    let progress = known.entry(group).or_insert_with(new);
+    if progress.term != term {
+        *progress = new();
+    }
+    let is_usable = |id| {
+        node_of(id).is_some_and(|node| {
+            broker.nodes().is_alive(node) && !broker.nodes().is_offline(node, group)
+        })
+    };
+    let in_sync =
+        progress.in_sync(&followers, is_usable, (end, now), &broker.options().replication);
+    let others = in_sync.into_iter().filter_map(node_of);
+    let mut nodes: Vec<NodeId> = others.chain([broker.node_id()]).collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    // A replica that is being added has no vote yet, and cannot be in sync.
+    let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
+    partition.borrow_mut().note_in_sync(nodes.len(), demandable(image, group, voters));
+    let sound = nodes.iter().filter(|node| broker.nodes().has_sound_disks(**node)).count();
+    let can_help = |it: &Follower| {
+        let node = node_of(it.replica).filter(|node| it.is_voter && !nodes.contains(node));
+        node.is_some_and(|node| broker.nodes().has_sound_disks(node))
+    };
+    let clients_wait = 2 * nodes.len() <= voters
+        || !partition.borrow().has_min_in_sync()
+        || (2 * sound <= voters && followers.iter().any(can_help));
+    broker.groups().hurry(group, clients_wait);
+    let to = successor(broker, image, group, &nodes, progress);
+    Some((nodes, to))
+}
