@@ -47,6 +47,7 @@ pub(crate) use recover::known_membership;
 pub use recover::{is_voter, Fence};
 use rest::Absences;
 use ticks::Ticks;
+pub(crate) use ticks::FEW_GROUPS;
 pub use types::{
     Broken, DriverOptions, Follower, MembershipError, MembershipStep, OpenError, Opened,
     ProposeError, ReadError, Status, TransferError,

@@ -22,6 +22,10 @@ const HEARTBEAT_COST: usize = 8;
 const CAMPAIGN_COST: usize = 32;
 /// A shard is crowded if more groups than this need ticks.
 const CROWD: usize = 1024;
+/// Up to this many groups, heartbeats and elections are too cheap to keep an overload going.
+pub(crate) const FEW_GROUPS: usize = 128;
+/// The factor by which a timeout grows in an overload. It applies twice to idle groups.
+const PATIENCE: u8 = 4;
 
 #[derive(Default)]
 pub(super) struct Ticks {
@@ -31,6 +35,7 @@ pub(super) struct Ticks {
     rested: BTreeSet<usize>,
     /// See [`Driver::set_patient`].
     is_patient: bool,
+    suspects_leaders: bool,
 }
 
 #[derive(Default)]
@@ -66,13 +71,17 @@ impl Driver {
     /// Returns the cost.
     fn tick_group(&mut self, key: usize) -> usize {
         let is_patient = self.ticks.is_patient || self.is_crowded();
+        let has_many_idle = self.idle_awake_count() > FEW_GROUPS;
         let group = group_at(&mut self.members, key).filter(|group| group.lane.is_some());
         // A replica whose disk does not answer must not campaign: it could not lead.
         let Some(group) = group.filter(|group| !self.is_stalled || group.is_leader()) else {
             return SILENT_COST;
         };
         if is_patient && !self.is_stalled {
-            group.be_patient();
+            let factor = |applies: bool| if applies { PATIENCE } else { 1 };
+            let with_leader = factor(!group.is_active) * factor(!self.ticks.suspects_leaders);
+            // The last few elections may have split votes, and clients may wait for them.
+            group.be_patient(with_leader, factor(!group.is_active && has_many_idle));
         }
         if !group.tick(&mut self.random) {
             return SILENT_COST;
@@ -122,8 +131,10 @@ impl Driver {
         self.awake_count() > CROWD
     }
 
-    /// Sets whether heartbeats may be late although this shard is not crowded.
-    pub(crate) fn set_patient(&mut self, is_patient: bool) {
+    /// Sets whether heartbeats may be late although this shard is not crowded, and whether
+    /// some leaders are known to have failed although their nodes are up.
+    pub(crate) fn set_patient(&mut self, is_patient: bool, suspects_leaders: bool) {
+        self.ticks.suspects_leaders = suspects_leaders;
         self.ticks.is_patient = is_patient;
     }
 

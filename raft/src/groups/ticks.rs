@@ -8,10 +8,8 @@ use rt::Instant;
 use wal::GroupId;
 
 use super::{run, Groups, Inner};
-use crate::driver::TICK_SLOTS;
+use crate::driver::{FEW_GROUPS, TICK_SLOTS};
 
-/// With fewer groups, heartbeats and elections are too cheap to keep an overload going.
-const FEW_GROUPS: usize = 128;
 /// How long timeouts stay longer after the last sign of an overload.
 const PATIENT_FOR: Duration = Duration::from_secs(5);
 
@@ -20,6 +18,7 @@ pub(super) struct Overload {
     /// See [`Groups::take_overload`].
     is_own: Cell<bool>,
     patient_until: Cell<Instant>,
+    suspects_until: Cell<Instant>,
 }
 
 /// Ticks the driver while any group needs ticks.
@@ -48,7 +47,10 @@ pub(super) async fn follow(inner: Rc<Inner>) {
             }
             // The messages of the last step get time before the next step adds more.
             relief = if is_overloaded { (2 * late).min(inner.tick) } else { Duration::ZERO };
-            driver.set_patient(now < inner.overload.patient_until.get());
+            driver.set_patient(
+                now < inner.overload.patient_until.get(),
+                now < inner.overload.suspects_until.get(),
+            );
             driver.set_stalled(is_stalled);
             (0..slots).for_each(|_| driver.tick());
         }
@@ -67,6 +69,12 @@ impl Groups {
     #[doc(hidden)]
     pub fn note_overload(&self) {
         self.inner.overload.patient_until.set(self.inner.shard.now() + PATIENT_FOR);
+    }
+
+    /// A shard of another node hangs, or replicas there have gone offline.
+    #[doc(hidden)]
+    pub fn suspect_leaders(&self) {
+        self.inner.overload.suspects_until.set(self.inner.shard.now() + 2 * PATIENT_FOR);
     }
 
     /// How many groups are awake, but not [active](Groups::active).

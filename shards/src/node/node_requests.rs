@@ -75,13 +75,19 @@ impl NodeRequests {
         }
     }
 
+    /// Some replicas of a node do not run, although it is up.
+    fn suspect(&self, node: NodeId) {
+        self.broker.groups().suspect_leaders();
+        failover::node_changed(&self.broker, node, false);
+    }
+
     /// Another node cannot use these replicas. Their leaders, which may rest, are to know it.
     fn note_offline(&self, node: NodeId, body: &[u8]) {
         let groups = Fields::new(body).list(|fields| fields.u64().map(GroupId));
         match groups {
             Ok(groups) => {
                 if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
-                    failover::node_changed(&self.broker, node, false);
+                    self.suspect(node);
                 }
             }
             Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
@@ -112,7 +118,7 @@ impl Handlers for NodeRequests {
         match kind {
             LEADERS => {}
             HEALTH => return self.note_health(node, body),
-            HANGS => return failover::node_changed(&self.broker, node, false),
+            HANGS => return self.suspect(node),
             OVERLOADED => return self.broker.groups().note_overload(),
             OFFLINE => return self.note_offline(node, body),
             DRAINING => {

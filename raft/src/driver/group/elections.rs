@@ -6,29 +6,24 @@ use super::Group;
 
 /// How many more times a replica campaigns, one tick after the other, if it was told that there is no leader.
 const ATTEMPTS: u8 = 5;
-/// The factors by which election timeouts grow while nodes are overloaded.
-const ACTIVE_PATIENCE: u8 = 4;
-const IDLE_PATIENCE: u8 = 16;
 
 impl Group {
-    /// Called before a tick while messages may be late. Most such ticks do not count towards a
-    /// timeout that would depose a leader whose node is up, or abandon an election that is under way.
-    pub fn be_patient(&mut self) {
+    /// Called before a tick while messages may be late. It multiplies the timeouts that would depose
+    /// a leader whose node is up, and those that would abandon an election, by these factors.
+    pub fn be_patient(&mut self, with_leader: u8, with_election: u8) {
         self.rest_soon();
         let raft = &self.raw.raft;
-        let waits = match raft.state {
+        let has_leader = raft.leader_id != INVALID_ID;
+        let factor = match raft.state {
+            StateRole::PreCandidate => 1,
             // A transfer stops appends, so it must end in time.
-            StateRole::Leader => raft.lead_transferee.is_none(),
-            StateRole::PreCandidate => false,
-            // Clients wait for an active group, whose votes may have been split.
-            _ if raft.leader_id == INVALID_ID => {
-                !self.is_active && raft.term > raft.raft_log.last_term()
-            }
-            _ => !self.is_absent(raft.leader_id),
+            _ if raft.lead_transferee.is_some() => 1,
+            _ if has_leader && !self.is_absent(raft.leader_id) => with_leader,
+            _ if !has_leader && raft.term > raft.raft_log.last_term() => with_election,
+            _ => 1,
         };
-        let factor = if self.is_active { ACTIVE_PATIENCE } else { IDLE_PATIENCE };
         self.patient_ticks = (self.patient_ticks + 1) % factor;
-        if waits && self.patient_ticks != 0 {
+        if self.patient_ticks != 0 {
             let elapsed = &mut self.raw.raft.election_elapsed;
             *elapsed = elapsed.saturating_sub(1);
         }
