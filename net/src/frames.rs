@@ -109,7 +109,7 @@ impl FrameReader {
             stream: stream.clone(),
             network: network.clone(),
             buffer: BytesMut::new(),
-            charge: network.memory.charge(0),
+            charge: network.memory.charge_for_requests(),
             last_frame_bytes: 0,
             expected: Expected::Request,
             login_max_bytes: LOGIN_FRAME_MAX_BYTES,

@@ -196,7 +196,8 @@ impl LineBudget {
 ///
 /// Large frames are read only while there is room. If the budget were used up by incomplete frames,
 /// they would wait for each other. So one request at a time may exceed it (the overdraft), from its
-/// frame to its answer. Memory is therefore limited by the budget, one frame, and the small frames.
+/// frame to its answer. Memory is therefore limited by the budget, one frame, the small frames,
+/// and a reserve for responses.
 #[derive(Clone)]
 pub struct MemoryBudget {
     shared: Rc<Shared>,
@@ -205,6 +206,8 @@ pub struct MemoryBudget {
 struct Shared {
     max_bytes: usize,
     used: Cell<usize>,
+    /// The part of `used` that requests have.
+    of_requests: Cell<usize>,
     /// Counts what is used beyond `max_bytes`.
     pool: OnceCell<Pool>,
     overdrawn: Cell<bool>,
@@ -243,7 +246,14 @@ impl MemoryBudget {
     pub fn new(max_bytes: usize) -> MemoryBudget {
         let (used, overdrawn, freed) = (Cell::new(0), Cell::new(false), rt::Notify::new());
         MemoryBudget {
-            shared: Rc::new(Shared { max_bytes, used, pool: OnceCell::new(), overdrawn, freed }),
+            shared: Rc::new(Shared {
+                max_bytes,
+                used,
+                of_requests: Cell::new(0),
+                pool: OnceCell::new(),
+                overdrawn,
+                freed,
+            }),
         }
     }
 
@@ -275,7 +285,12 @@ impl MemoryBudget {
     /// Counts bytes that are already in memory, even if the budget is used up.
     pub fn charge(&self, bytes: usize) -> Charge {
         self.shared.set_used(self.shared.used.get() + bytes);
-        Charge { budget: self.clone(), bytes, overdraft: false }
+        Charge { budget: self.clone(), bytes, overdraft: false, is_request: false }
+    }
+
+    /// An empty charge for the requests of a connection.
+    pub(crate) fn charge_for_requests(&self) -> Charge {
+        Charge { budget: self.clone(), bytes: 0, overdraft: false, is_request: true }
     }
 
     /// Waits until there is room, then charges the bytes that a fetch may read now: `wanted`, but
@@ -284,7 +299,10 @@ impl MemoryBudget {
     pub async fn grant(&self, wanted: usize) -> Charge {
         loop {
             let notified = self.shared.freed.notified();
-            let free = self.shared.free_bytes();
+            // Batches that wait for a full log can use the budget up, and must not stop consumers.
+            let of_responses = self.used_bytes() - self.shared.of_requests.get();
+            let reserve = (self.shared.max_bytes / RESERVE_SHARE).saturating_sub(of_responses);
+            let free = self.shared.free_bytes().max(reserve);
             if free > 0 {
                 return self.charge(wanted.min((free / GRANT_SHARE).max(GRANT_MIN_BYTES)));
             }
@@ -310,6 +328,8 @@ impl MemoryBudget {
     }
 }
 
+/// Responses can always use one part in this many of the budget.
+const RESERVE_SHARE: usize = 8;
 /// A fetch gets one part in this many of the free bytes.
 const GRANT_SHARE: usize = 4;
 /// A fetch gets at least this many bytes, which suffices for a batch of the usual size.
@@ -320,6 +340,7 @@ pub struct Charge {
     budget: MemoryBudget,
     bytes: usize,
     overdraft: bool,
+    is_request: bool,
 }
 
 impl Charge {
@@ -342,6 +363,9 @@ impl Charge {
         let shared = &self.budget.shared;
         let was_short = self.budget.shared.has_used_its_own();
         shared.set_used(shared.used.get() - self.bytes + bytes);
+        if self.is_request {
+            shared.of_requests.update(|all| all - self.bytes + bytes);
+        }
         let less = bytes < self.bytes;
         self.bytes = bytes;
         if was_short && less {
@@ -354,7 +378,7 @@ impl Charge {
         assert!(bytes <= self.bytes, "a charge cannot be split into a larger part");
         self.bytes -= bytes;
         let overdraft = std::mem::take(&mut self.overdraft);
-        Charge { budget: self.budget.clone(), bytes, overdraft }
+        Charge { budget: self.budget.clone(), bytes, overdraft, is_request: self.is_request }
     }
 }
 
@@ -366,6 +390,9 @@ impl Drop for Charge {
         let was_short = self.budget.shared.has_used_its_own();
         let shared = &self.budget.shared;
         shared.set_used(shared.used.get() - self.bytes);
+        if self.is_request {
+            shared.of_requests.update(|all| all - self.bytes);
+        }
         // Notified even if the budget is still used up, because the overdraft may be free now.
         if was_short {
             shared.freed.notify_all();
@@ -446,6 +473,10 @@ mod tests {
         let last = grant(50 << 20).expect("some room");
         assert_eq!(last.bytes(), GRANT_MIN_BYTES);
         assert!(grant(1).is_none(), "no room");
+        drop((large, _rest, last));
+        let mut requests = budget.charge_for_requests();
+        requests.set(50 << 20);
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| grant(1 << 20))).len(), 5, "the reserve");
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! partition, has no room.
 //!
 //! There is one queue per shard, in order of arrival. While the log is full, all appends wait;
-//! while a group is full, only those of its partition. The queue is limited in bytes. Each caller
-//! limits its own waiting time: if it drops its place, nothing was appended. As long as no append
+//! while a group is full, only those of its partition. Its batches count as request memory. Each
+//! caller limits its own waiting time: if it drops its place, nothing was appended. As long as no append
 //! waits, the only cost is a check of the empty queue.
 //!
 //! Every batch of a client passes through here. So the backlog also keeps a batch from overtaking
