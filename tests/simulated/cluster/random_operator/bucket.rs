@@ -248,8 +248,9 @@ impl Operator {
 
     /// Copies the objects beneath the mount if the status asks for that, and returns whether it did.
     fn copy_hidden_objects(&mut self, bucket: &Bucket, status: &str) -> bool {
+        let reports = ["lacks the restore points", "has lost the only copy"];
         let is_asked =
-            status.contains("lacks the restore points") && !self.beneath_mount.is_empty();
+            reports.iter().any(|text| status.contains(text)) && !self.beneath_mount.is_empty();
         if is_asked {
             self.note("the objects beneath the mount are copied to the bucket");
             let present = bucket.objects();

@@ -96,10 +96,17 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether a removal has left no file in its directory: the replica is gone.
+    /// Whether a removal has left no file in its directory, and no successor on the node needs the
+    /// write-ahead log: the replica is gone.
     fn is_last_file(&self, world: &World, node: usize, removal: &Removal) -> bool {
         let mut files = disks(world, node).into_iter().flat_map(|disk| disk.files());
-        files.all(|file| file.parent() != removal.path.parent())
+        // The directory of replaced files is named <topic>.<partition>.<replica>.
+        let replaced = removal.path.to_str().and_then(|path| path.split_once("damaged/replaced/"));
+        let home = replaced.map(|(_, name)| PathBuf::from_iter(name.split('.').take(2)));
+        let is_successor = |file: &PathBuf| {
+            home.as_ref().is_some_and(|home| file.ancestors().any(|path| path.ends_with(home)))
+        };
+        files.all(|file| file.parent() != removal.path.parent() && !is_successor(&file))
     }
 
     /// Whether the files of a replica have a flaw now.
