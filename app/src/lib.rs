@@ -49,7 +49,7 @@ fn complain(text: &str) {
 
 /// Reports the first panic and ends the process: without one of its shards the broker would not work,
 /// because the others would wait for it for ever. A panic is a bug, unless it says that the disk has
-/// failed.
+/// failed or that a thread cannot be started.
 fn abort_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -60,6 +60,8 @@ fn abort_on_panic() {
             let stop =
                 "the broker stops at once, so that it acknowledges nothing that the disk lacks";
             let failure = Failure::new(Exit::DataFolder, message).detail(stop).hint(hint);
+            complain(&failure.to_string());
+        } else if let Some(failure) = host::causes::explain_panic(text) {
             complain(&failure.to_string());
         } else {
             report(info);

@@ -28,6 +28,10 @@ const KEPT: [(&str, u64); 6] = [
 ];
 /// The lowest value that the options of requests and of the cache accept.
 const BUDGET_MIN_MIB: u64 = 16;
+/// With their copies for the disk, large batches take about 2.5 times the request memory, and a busy node needs
+/// about 100 MiB besides. So below the first limit no budget gets more than an eighth, and below the second none fits.
+const TIGHT_MIB: u64 = 512;
+const MEMORY_MIN_MIB: u64 = 256;
 
 /// What the defaults of requests, the cache and the write-ahead log give to each shard, if the machine can afford it.
 const REQUESTS_PER_SHARD_MIB: u64 = 64;
@@ -204,6 +208,7 @@ fn memory(resolved: &mut Resolved, limits: Limits, shards: u64) -> Fit {
         let mut mib = resolved.value(name).map_or(0, Value::number::<i64>).max(0) as u64 >> 20;
         let mut from = String::new();
         if let Some((limit_mib, limit)) = &limit {
+            let divisor = if *limit_mib < TIGHT_MIB { divisor.max(8) } else { divisor };
             let share_mib = (limit_mib / divisor).max(BUDGET_MIN_MIB);
             if !matches!(resolved.origin(name), Origin::Default | Origin::Host(_)) {
                 from = " (as set)".to_owned();
@@ -230,6 +235,10 @@ fn memory(resolved: &mut Resolved, limits: Limits, shards: u64) -> Fit {
             BUDGETS.map(|(name, ..)| name).join(", ")
         )
     });
+    let too_little = (limit_mib < MEMORY_MIN_MIB).then(|| {
+        format!("under load the broker can exceed the {limit}, and the kernel may kill it: give it at least {MEMORY_MIN_MIB} MiB")
+    });
+    let warning = too_little.or(warning);
     if is_host {
         return Fit { text, warning };
     }
@@ -304,7 +313,11 @@ mod tests {
                 let (requests, cache, cleaner) = budgets_mib(&resolved);
                 let all = requests + cache + cleaner.unwrap_or(128) + SHARD_MIB * u64::from(shards);
                 let fits = 4 * all <= 3 * mib;
-                assert_eq!(fits, resolved.sizing.warnings().count() == 0, "{cpus} CPUs, {mib} MiB");
+                assert_eq!(
+                    fits && mib >= 256,
+                    resolved.sizing.warnings().count() == 0,
+                    "{cpus} CPUs, {mib} MiB"
+                );
                 let budget = resolved.config.wal_budget_bytes;
                 assert!(
                     wal::WalOptions::for_shards(budget, shards).budget_bytes * u64::from(shards)
@@ -364,7 +377,7 @@ mod tests {
             (Some(65_536), (512, 128, None), 0),
             (Some(2048), (512, 128, None), 0),
             (Some(1024), (256, 128, Some(64)), 0),
-            (Some(256), (64, 32, Some(16)), 0),
+            (Some(256), (32, 32, Some(16)), 0),
             (Some(40), (16, 16, Some(16)), 1),
         ] {
             let resolved = fitted(&[("shards", "2")], None, limit);

@@ -1,4 +1,4 @@
-//! Names two causes of a failed start for which the kernel's error code is misleading.
+//! Names the limits of the host that would otherwise look like a bad data directory or a bug.
 //!
 //! They are looked for only after a failure, so no host that works is refused.
 
@@ -15,10 +15,12 @@ pub(crate) fn explain<'a>(failure: Failure, data_dirs: impl Iterator<Item = &'a 
     if has(libc::ECANCELED) || has(libc::EAGAIN) {
         // Other processes may end, so a restart can succeed.
         let exit = if failure.exit == Exit::DataFolder { Exit::Failed } else { failure.exit };
-        return Failure::new(exit, "the broker cannot start another thread").detail(failure.message).hint(
-            "allow four threads for each shard and 64 more (`ulimit -u`, systemd's TasksMax, a \
-             container's limit of processes), or lower shards",
-        );
+        return no_thread(exit, &failure.message);
+    }
+    if has(libc::EMFILE) && failure.exit == Exit::DataFolder {
+        return Failure::new(Exit::Machine, "the broker cannot open another file")
+            .detail(failure.message)
+            .hint("raise the limit of open files (`ulimit -n`, systemd's LimitNOFILE), or lower shards");
     }
     let mut sizes = data_dirs.filter_map(|path| Some((path, logical_block_bytes(path)?)));
     match sizes.find(|(_, bytes)| has(libc::EINVAL) && *bytes > rt::BLOCK_BYTES as u64) {
@@ -29,6 +31,18 @@ pub(crate) fn explain<'a>(failure: Failure, data_dirs: impl Iterator<Item = &'a 
         }
         None => failure,
     }
+}
+
+/// glommio and the standard library panic if they cannot start a thread.
+pub(crate) fn explain_panic(text: &str) -> Option<Failure> {
+    text.starts_with("failed to spawn thread").then(|| no_thread(Exit::Failed, text))
+}
+
+fn no_thread(exit: Exit, detail: &str) -> Failure {
+    Failure::new(exit, "the broker cannot start another thread").detail(detail).hint(
+        "allow four threads for each shard and 64 more (`ulimit -u`, systemd's TasksMax, a \
+         container's limit of processes), or lower shards",
+    )
 }
 
 fn logical_block_bytes(path: &Path) -> Option<u64> {
@@ -44,13 +58,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lack_of_threads_is_no_fault_of_the_data_directory() {
+    fn a_lack_of_threads_or_descriptors_is_no_fault_of_the_data_directory() {
         let explained = |code| {
             let error = std::io::Error::from_raw_os_error(code);
             explain(Failure::new(Exit::DataFolder, format!("wal/0: {error}")), std::iter::empty())
         };
         assert_eq!(explained(libc::ECANCELED).exit, Exit::Failed);
         assert!(explained(libc::EAGAIN).hint.unwrap().contains("TasksMax"));
+        assert_eq!(explained(libc::EMFILE).exit, Exit::Machine);
         assert_eq!(explained(libc::EIO).exit, Exit::DataFolder);
     }
 }
