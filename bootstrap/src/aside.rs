@@ -37,6 +37,7 @@ pub async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
 
 /// Sets the data aside if the node was removed, also that in the further data folders.
 pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
+    set_aside_returned(data, more).await?;
     if !data.exists(REMOVED).await? {
         return Ok(());
     }
@@ -48,20 +49,7 @@ pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     }
     // The mark and the layout tell whose a folder is, so they go last.
     for data in own.into_iter().chain([data]) {
-        let aside = data.make_subdir(&name).await?;
-        for name in DATA {
-            if data.exists(name).await? {
-                data.rename_into(name, &aside, name).await?;
-            }
-        }
-        aside.sync().await?;
-        data.sync().await?;
-        if data.exists(MARK_FILE).await? {
-            data.rename_into(MARK_FILE, &aside, MARK_FILE).await?;
-            aside.sync().await?;
-            data.sync().await?;
-        }
-        places.push(aside.path().display().to_string());
+        places.push(move_data(data, &name).await?);
     }
     data.rename(REMOVED, REJOINS).await?;
     data.sync().await?;
@@ -71,6 +59,48 @@ pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
         places.join(" and ")
     );
     Ok(())
+}
+
+/// A further directory that was offline when the node rejoined still has the removed node's data.
+async fn set_aside_returned(data: &Dir, more: &[Dir]) -> io::Result<()> {
+    for further in more {
+        // An operator may have copied the old data back. Then it is in use.
+        if !matches!(Folders::belongs_to(further, data).await, Ok(false)) {
+            continue;
+        }
+        for entry in data.list().await? {
+            if !(entry.is_dir && entry.name.starts_with(REMOVED)) {
+                continue;
+            }
+            let removed = data.open_subdir(&entry.name).await?;
+            if matches!(Folders::belongs_to(further, &removed).await, Ok(true)) {
+                let place = move_data(further, &entry.name).await?;
+                tracing::warn!(
+                    "a data directory was offline when this node rejoined its cluster. Its old data is \
+                     in {place}; delete that directory when you no longer need it"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Moves a node's files into a subdirectory, and returns the path of that.
+async fn move_data(data: &Dir, subdirectory: &str) -> io::Result<String> {
+    let aside = data.make_subdir(subdirectory).await?;
+    for name in DATA {
+        if data.exists(name).await? {
+            data.rename_into(name, &aside, name).await?;
+        }
+    }
+    aside.sync().await?;
+    data.sync().await?;
+    if data.exists(MARK_FILE).await? {
+        data.rename_into(MARK_FILE, &aside, MARK_FILE).await?;
+        aside.sync().await?;
+        data.sync().await?;
+    }
+    Ok(aside.path().display().to_string())
 }
 
 pub async fn rejoins(data: &Dir) -> io::Result<bool> {
@@ -84,4 +114,36 @@ pub async fn note_joined(data: &Dir) -> io::Result<()> {
         data.sync().await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use wal::layout::Layout;
+
+    use super::*;
+
+    #[test]
+    fn a_directory_that_was_offline_at_the_rejoin_can_return() {
+        rt::sim::run(1, |shard| async move {
+            let data = shard.create_dir(Path::new("/data")).await.unwrap();
+            let more = [shard.create_dir(Path::new("/second")).await.unwrap()];
+            let start = async |more: &[Dir]| {
+                set_aside(&data, more).await.unwrap();
+                let paths = Vec::from_iter(more.iter().map(|dir| PathBuf::from(dir.path())));
+                let folders = Folders::open(&shard, &data, &paths, 1 - more.len()).await.unwrap();
+                Layout::open_in(&shard, &folders, 1).await.unwrap().node
+            };
+            let old = start(&more).await;
+            more[0].make_subdir(shards::storage::FOLDER).await.unwrap();
+            note_removal(&shard, &data).await.unwrap();
+            let new = start(&[]).await;
+            assert_ne!(new, old);
+            assert_eq!(start(&more).await, new);
+            let left = more[0].list().await.unwrap();
+            let aside = more[0].open_subdir(&left[0].name).await.unwrap();
+            assert!(aside.exists(shards::storage::FOLDER).await.unwrap(), "{left:?}");
+        });
+    }
 }
