@@ -6,6 +6,7 @@ does so only on request. Real browsers would take the processor from the brokers
 Turns with and without consoles alternate under the same load.
 With --chromium, one browser then loads every page beside these consoles. With --background, the nodes
 are then restarted with `console` on and off in turn, which shows what collecting the figures costs.
+SCALE=0.01 creates fewer topics and groups, to try the script.
 """
 
 import argparse
@@ -25,10 +26,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from queues import SCALE
+
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 from launcher import broker  # type: ignore[import-not-found]
 
-TOPICS, PARTITIONS, GROUPS = 1000, 10, 1000
+# PAGES needs topic-7 and group-7.
+TOPICS = GROUPS = max(8, int(1000 * SCALE))
+PARTITIONS = 10
 POLL_SECONDS = 3
 SETTLING_SECONDS = 30
 API = "/api/v1"

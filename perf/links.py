@@ -25,9 +25,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from queues import KAFKA_PROPERTIES, PORT, Lab, cpu_seconds, summary
+from queues import KAFKA_PROPERTIES, PORT, SCALE, Lab, cpu_seconds, summary
 
-SCALE = float(os.environ.get("SCALE", "1"))
 RECORD = b"x" * 1024 + b"\n"
 RECORDS_PER_MB = 1024
 BACKLOG_MB = int(700 * SCALE)

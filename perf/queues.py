@@ -6,6 +6,7 @@
     perf/queues.py BINARY memory            resident memory during ten million acknowledgements of single records
 
 KAFKA_LIB is a directory with Kafka's jars, such as the one that tests/clients/queues.sh fills.
+SCALE=0.01 shortens failover and memory, to try the script.
 """
 
 import contextlib
@@ -26,9 +27,10 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 from launcher import Process, broker  # type: ignore[import-not-found]
 
+SCALE = float(os.environ.get("SCALE", "1"))
 PORT = 19300
 RECORDS = 500_000
-MILLION = 1_000_000
+ACKNOWLEDGEMENTS = max(1, int(1000 * SCALE)) * 10_000
 TURNS = 3
 KAFKA_WARM_UP_SECONDS = 60
 # A member of Kafka gets its partitions with its second heartbeat, and the tool counts that wait.
@@ -206,7 +208,7 @@ def failover(lab: Lab) -> None:
         lab.command(port, "cluster status")
     fill(lab, ports[1], "--replication-factor 3", 100_000)
     confirmed, seconds = confirmations(list(ports.values())), dict[str, list[float]]()
-    for role in ["leader", "coordinator", "both"] * 4:
+    for role in ["leader", "coordinator", "both"] * max(1, int(4 * SCALE)):
         coordinator = json.loads(lab.command(ports[1], "group describe workers --output json"))["coordinator"]
         leader = coordinator if role == "both" else coordinator % 3 + 1
         for replicas in ([leader], [leader, *(ports.keys() - {leader})]):
@@ -227,14 +229,14 @@ def failover(lab: Lab) -> None:
 
 def memory(lab: Lab) -> None:
     pid, total, shown = lab.single().pid, 0, 0
-    fill(lab, PORT, "", 10 * MILLION)
+    fill(lab, PORT, "", ACKNOWLEDGEMENTS)
     for count in confirmations([PORT]):
         total += count
         if total >= shown:
             resident = int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
             print(f"{total:,} acknowledgements: {resident / 2**20:.1f} MiB")
-            shown += MILLION
-        if total >= 10 * MILLION:
+            shown += ACKNOWLEDGEMENTS // 10
+        if total >= ACKNOWLEDGEMENTS:
             return
 
 

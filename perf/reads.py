@@ -18,6 +18,7 @@ stalled-512m  1,000 consumers stop reading, in a control group of 512 MiB
 stalled-8g    the same with 8 GiB
 
 The brokers alternate. Each turn has a new Chronik, and the same Kafka, which warms up first.
+SCALE=0.01 shrinks the GB and TURNS=1 runs one turn, to try the script.
 """
 
 import contextlib
@@ -40,6 +41,7 @@ from queues import (
     KAFKA_PROPERTIES,
     KAFKA_WARM_UP_SECONDS,
     PORT,
+    SCALE,
     Lab,
     cpu_seconds,
     summary,
@@ -50,7 +52,7 @@ TURNS = int(os.environ.get("TURNS", "3"))
 PARTITIONS = 4
 BATCH_RECORDS = 15
 # Of each partition, so that the topic has a GB.
-BATCHES = 17_500
+BATCHES = 25 * max(1, int(700 * SCALE))
 CPUS = sorted(os.sched_getaffinity(0))[:2]
 Results = dict[str, float]
 

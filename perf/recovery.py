@@ -5,6 +5,7 @@ restart   the time until every partition has acknowledged a record, the memory t
 catch-up  the rate at which one of three nodes replicates the records that it has missed
 
 The records are written without the caps. The requirements are those of writes.py, but a volume has twice --gibibytes and 6 GiB more.
+SCALE=0.01 writes fewer records, to try the script.
 """
 
 import argparse
@@ -16,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-from queues import PORT, Lab
+from queues import PORT, SCALE, Lab
 from reads import BATCH_RECORDS, Results
 from volume import Volume
 from wire import MIB, Connection, batch
@@ -59,7 +60,7 @@ class Cluster:
         load = Load(Row(partitions, BATCH_RECORDS, 5 if partitions < 100 else 1), ports, [1] * partitions)
         deadline = time.monotonic() + LIMIT_SECONDS
         stored = 0
-        while stored < gibibytes << 30:
+        while stored < (gibibytes << 30) * SCALE:
             if time.monotonic() > deadline:
                 sys.exit(f"error: only {stored} bytes were acknowledged in {LIMIT_SECONDS} s")
             stored += len(load.run(0.1)) * BATCH_BYTES

@@ -23,9 +23,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from links import string, wait_until
-from queues import PORT, Lab, summary
+from queues import PORT, SCALE, Lab, summary
 
-SCALE = float(os.environ.get("SCALE", "1"))
 FEW, MANY = 100, int(100_000 * SCALE)
 # The numbers of versions, and of fields in each schema.
 SIZES = [(FEW, 10), (MANY // 10, 10), (MANY // 10, 100), (MANY // 2, 10), (MANY, 10)]
@@ -169,7 +168,8 @@ def paced(per_second: int, request: Callable[[], None]) -> list[float]:
     """The milliseconds of each request in a round. Their times are random, so that two clients do not fall into step."""
     started, latencies = time.monotonic(), list[float]()
     due = started
-    while max(due := due + random.expovariate(per_second), time.monotonic()) < started + ROUND_SECONDS:
+    # Quantiles need two values, also in a short round.
+    while max(due := due + random.expovariate(per_second), time.monotonic()) < started + ROUND_SECONDS or len(latencies) < 2:
         time.sleep(max(0.0, due - time.monotonic()))
         sent = time.monotonic()
         request()
@@ -217,7 +217,7 @@ def registrations(node: Node) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) not in (2, 3):
+    if len(sys.argv) not in (2, 3) or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     with contextlib.ExitStack() as stack:
         lab = Lab(sys.argv[1], stack)

@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# Runs each Python benchmark briefly through perf/run, in its own network and process namespaces. It judges no speed.
+#
+#   tests/benchmarks.sh BINARY TOOLS_DIR        TOOLS_DIR has loadgen
+#
+# Needs root, and 10 GiB in TMPDIR. Exits with 77 if this machine lacks the namespaces, or the capped volumes of perf/writes.py.
+set -euo pipefail
+[ $# = 2 ] || { echo "usage: tests/benchmarks.sh BINARY TOOLS_DIR" >&2; exit 2; }
+binary=$(realpath -e "$1")
+loadgen=$(realpath -e "$2/loadgen")
+cd "$(dirname "$0")/.."
+. tests/clients/install.sh
+
+fail() { echo "error: $*" >&2; exit 1; }
+cannot() { echo "NOT CHECKED: $*"; exit 77; }
+
+# scale.py and balance.py have their own steps in .ci/run.
+scripts=$(perf/run scripts)
+while read -r script _; do
+    [[ $script =~ ^(scale|balance)\.py$ ]] || grep -q "^briefly $script " tests/benchmarks.sh ||
+        fail "perf/$script is not covered: add it to tests/benchmarks.sh"
+done <<<"$scripts"
+
+# The shell remains process 1, because a benchmark in its place would ignore SIGTERM.
+isolated=(unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && "$@"; exit' sh)
+need ip iproute2
+"${isolated[@]}" true || cannot "network and process namespaces are not available: run this as root"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+briefly() {
+    echo "== after $SECONDS s: perf/run $*"
+    SCALE=0.02 TURNS=1 TMPDIR=$work "${isolated[@]}" perf/run "$@" || fail "perf/run $* has failed"
+}
+
+briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
+briefly links.py "$binary" promotion
+briefly queues.py "$binary" failover
+briefly queues.py "$binary" memory
+briefly reads.py tls,follower "chronik=$binary"
+briefly schemas.py "$binary"
+
+need losetup mount
+need mkfs.xfs xfsprogs
+if ! { [ -w /sys/fs/cgroup/blkio ] && grep -q ':blkio:/$' /proc/self/cgroup && losetup --find >/dev/null; }; then
+    cannot "writes.py and recovery.py need a loop device, and the root group of cgroup v1's blkio controller"
+fi
+briefly writes.py many "chronik=$binary --wal-budget-bytes 64MiB" --turns 1 --seconds 3
+briefly recovery.py restart "chronik=$binary --wal-budget-bytes 64MiB" --turns 1 --gibibytes 1
+echo "all benchmarks have run in $SECONDS s"
