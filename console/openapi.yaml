@@ -64,6 +64,15 @@ paths:
           description: The answer.
           content: {application/json: {schema: {$ref: '#/components/schemas/Traffic'}}}
         default: {$ref: '#/components/responses/Error'}
+  /cluster/clients:
+    get:
+      operationId: clients
+      summary: Lists the ten users and client ids that load the cluster most. Needs Describe on the cluster.
+      responses:
+        '200':
+          description: Their rates over the last 10 to 20 seconds.
+          content: {application/json: {schema: {$ref: '#/components/schemas/ClientLoads'}}}
+        default: {$ref: '#/components/responses/Error'}
   /nodes/{name}/stop:
     get:
       operationId: checkStop
@@ -532,7 +541,7 @@ components:
     Cluster:
       type: object
       required: [cluster_id, controller_id, format_level, health, summary, problems, nodes, topics, partitions, without_leader, under_replicated, groups,
-        moves, backup, notes]
+        moves, balancer, backup, notes]
       properties:
         cluster_id: {type: string}
         controller_id: {type: [integer, 'null']}
@@ -547,6 +556,7 @@ components:
         under_replicated: {type: integer}
         groups: {type: integer}
         moves: {$ref: '#/components/schemas/Moves'}
+        balancer: {$ref: '#/components/schemas/BalancerStatus'}
         backup: {oneOf: [{$ref: '#/components/schemas/Backup'}, {type: 'null'}], description: Null without an object store.}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Problem:
@@ -631,6 +641,43 @@ components:
         filled_partitions: {type: integer}
         bytes: {type: integer}
         filled_bytes: {type: integer}
+    BalancerStatus:
+      type: object
+      required: [state, reason, moves]
+      properties:
+        state: {type: string, description: 'One of off, waiting, moving, balanced and limited.'}
+        reason: {type: string}
+        moves: {type: array, items: {$ref: '#/components/schemas/BalancerMove'}}
+    BalancerMove:
+      type: object
+      required: [topic, partition, kind, from, to, reason]
+      properties:
+        topic: {type: string}
+        partition: {type: integer}
+        kind: {type: string, enum: [replica, leader]}
+        from: {type: array, items: {type: integer}}
+        to: {type: array, items: {type: integer}}
+        reason: {type: string}
+    ClientLoads:
+      type: object
+      required: [clients, notes]
+      properties:
+        clients: {type: array, items: {$ref: '#/components/schemas/ClientLoad'}, description: The heaviest comes first.}
+        notes: {type: array, items: {type: string}, description: Sentences about the nodes that have not responded.}
+    ClientLoad:
+      type: object
+      required: [user, client_id, software, connections, bytes_in_per_second, bytes_out_per_second, requests_per_second, errors_per_second,
+        throttled_seconds_per_second]
+      properties:
+        user: {type: string}
+        client_id: {type: string}
+        software: {type: array, items: {type: string}}
+        connections: {type: integer}
+        bytes_in_per_second: {type: number}
+        bytes_out_per_second: {type: number}
+        requests_per_second: {type: number}
+        errors_per_second: {type: number}
+        throttled_seconds_per_second: {type: number, description: Summed over the connections.}
     Traffic:
       type: object
       required: [interval_ms, points, notes]

@@ -50,11 +50,10 @@ struct Console {
     state: Rc<State>,
 }
 
-/// Other shards than shard 0 use only `budgets` and `times`.
+/// Other shards than shard 0 use only `budgets`.
 #[derive(Default)]
 struct State {
     budgets: http::Budgets,
-    times: observe::positions::Times,
     sessions: access::Sessions,
     attempts: access::Attempts,
     throttles: nodes::execute::Throttles,

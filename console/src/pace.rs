@@ -4,39 +4,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use rt::{Instant, Semaphore, Shard};
-
-/// The number of steps after which a loop lets other tasks run.
-const STEPS_AT_ONCE: usize = 96;
-
-/// Counts the steps of a loop.
-pub struct Pace<'a> {
-    shard: &'a Shard,
-    steps: usize,
-}
-
-impl Pace<'_> {
-    pub fn on(shard: &Shard) -> Pace<'_> {
-        Pace { shard, steps: 0 }
-    }
-
-    pub async fn step(&mut self) {
-        self.steps(1).await;
-    }
-
-    /// Lets all other tasks of the shard go first, if it is time for that.
-    pub async fn steps(&mut self, count: usize) {
-        self.steps += count;
-        if self.steps >= STEPS_AT_ONCE {
-            self.steps = 0;
-            self.shard.in_background(|| true, pin!(std::future::ready(()))).await;
-        }
-    }
-}
+pub use shards::shard::pace::Pace;
 
 /// A value that one caller computes for all, so that ten consoles cost no more than one.
 pub struct Cached<T> {

@@ -405,6 +405,17 @@ groups:
           summary: "The group {{ $labels.group }} is more than 15 minutes behind in {{ $value }} partitions of {{ $labels.topic }}."
           action: Check the group's consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").
 
+      - alert: ChronikConsumerLagsInTime
+        expr: |
+          max by (job, group, topic) (chronik_consumer_lag_seconds) > 900
+          unless on (job, group, topic) ALERTS{alertname="ChronikConsumerBehind", alertstate="firing"}
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The oldest record of {{ $labels.topic }} that the group {{ $labels.group }} has not committed is {{ $value | humanizeDuration }} old."
+          action: Check the group's consumers, or start more of them. Also check that producers set current timestamps.
+
       - alert: ChronikDeadLettersIncomplete
         expr: |
           sum by (job, instance) (

@@ -20,3 +20,9 @@ scrape_configs:
   # - job_name: chronik
   #   dns_sd_configs:
   #     - names: [_metrics._tcp.chronik.kafka.svc.cluster.local]
+
+  # # For dashboards and alerts that were written for kafka_exporter. Only one of the nodes reports these series.
+  # - job_name: kafka-exporter
+  #   metrics_path: /metrics/kafka-exporter
+  #   static_configs:
+  #     - targets: [node1.example.com:9404, node2.example.com:9404, node3.example.com:9404]

@@ -265,11 +265,13 @@ impl Client {
     /// Receives the next frame, without its length field.
     pub async fn receive_frame(&mut self) -> Result<Bytes, ClientError> {
         self.fill(4).await?;
-        let length = self.buffer.get_i32();
+        // The length stays in the buffer, so that a caller can drop this future and call again.
+        let length = (&self.buffer[..4]).get_i32();
         if length < 0 || length as u32 > FRAME_MAX_BYTES {
             return Err(ClientError::BadLength(length));
         }
-        self.fill(length as usize).await?;
+        self.fill(4 + length as usize).await?;
+        self.buffer.advance(4);
         Ok(self.buffer.split_to(length as usize).freeze())
     }
 

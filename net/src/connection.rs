@@ -23,6 +23,7 @@ use crate::limits::{Charge, Network};
 use crate::listener::Listener;
 use crate::login::Login;
 use crate::moving::{Departure, Moving};
+use crate::phases::{Phase, Timed};
 use crate::pipeline::{Entry, Pipeline, State, ALL_COMMITS_MAX_BYTES};
 use crate::produce::{self, ProduceQueue, Start};
 use crate::responses::Responses;
@@ -131,6 +132,8 @@ struct Connection {
     progress: Cell<bool>,
     /// The time of the present round of reading and writing, once a request has needed it.
     round_time: Cell<Option<rt::Instant>>,
+    /// How long the last request took to arrive.
+    receive_time: Cell<Duration>,
     produces: OnceCell<Option<Box<dyn ProduceQueue>>>,
     /// The lists of the last Produce request.
     spare: Cell<ProduceRequest>,
@@ -190,6 +193,7 @@ impl Connection {
             produces,
             spare,
             bulk: Cell::default(),
+            receive_time: Cell::default(),
         }
     }
 
@@ -344,6 +348,7 @@ impl Connection {
                 }
             };
             bytes_in_turn += frame.len();
+            self.receive_time.set(frames.receive_time);
             let started = match login.as_deref_mut() {
                 Some(login) if login.expects_bare_token() => {
                     Box::pin(self.answer_bare_token(login, &frame)).await
@@ -416,8 +421,8 @@ impl Connection {
             login.admit(api.key).map_err(Ended::Stopped)?;
         }
         let elements = schema::check(api, version, &body).map_err(|_| Ended::BadBody)?;
-        if elements > LOGIN_ELEMENTS_MAX && login.as_ref().is_some_and(|it| !it.is_authenticated())
-        {
+        let awaits_login = login.as_ref().is_some_and(|it| !it.is_authenticated());
+        if elements > LOGIN_ELEMENTS_MAX && awaits_login {
             return Err(Ended::BadBody);
         }
         let is_produce = api.key == ApiKey::Produce;
@@ -429,6 +434,9 @@ impl Connection {
         let body = body.map_err(|_| Ended::BadBody)?;
         self.note_software(&body, version);
         self.turn(api.key, size_bytes).await?;
+        if !awaits_login {
+            self.count_request(client_id.as_deref(), frame_bytes);
+        }
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
         }
@@ -462,6 +470,10 @@ impl Connection {
         self.pipeline.borrow_mut().started(entry);
         self.count_commits(api.key);
         Ok(())
+    }
+
+    fn count_request(&self, client_id: Option<&str>, bytes: usize) {
+        self.context.count_request(&self.network.clients, client_id.unwrap_or_default(), bytes);
     }
 
     fn count_commits(&self, api: ApiKey) {
@@ -508,6 +520,7 @@ impl Connection {
         let RequestKind::ApiVersions(request) = body else { return };
         if let Some(software) = api_versions::from_request(request, version) {
             self.context.software.replace(Some(software));
+            self.context.account.take();
         }
     }
 
@@ -599,9 +612,14 @@ impl Connection {
             let has_state =
                 written.iter().any(|it| it.api.key != ApiKey::Produce && !it.api.is_fetch());
             let held = has_state.then(|| self.network.answers.charge(bytes));
+            let timed = self.sample_socket(&written[0]);
             self.send(responses.take(), bytes).await;
             drop(held);
             let now = self.shard.now();
+            if let Some((api, since)) = timed {
+                let time = self.receive_time.get() + now.saturating_since(since);
+                self.network.phases.record(api, Phase::Socket, time);
+            }
             for entry in written.drain(..) {
                 self.finish(entry, now);
             }
@@ -613,6 +631,16 @@ impl Connection {
         }
         // No request holds memory any more, and `run` limits this wait.
         let _ = self.stream.socket().flush().await;
+    }
+
+    /// The request's API and the present time, if the write of its response is to be timed.
+    fn sample_socket(&self, entry: &Entry) -> Option<(Timed, rt::Instant)> {
+        let api = match entry.api.key {
+            ApiKey::Produce => Timed::Produce,
+            ApiKey::Fetch => Timed::Fetch,
+            _ => return None,
+        };
+        self.network.phases.samples_socket(api, entry.started).then(|| (api, self.shard.now()))
     }
 
     async fn next_entry(&self) -> Option<Entry> {

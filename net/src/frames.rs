@@ -81,6 +81,8 @@ pub(crate) struct FrameReader {
     charge: Charge,
     /// The size of the last frame. The next one is expected to be similar.
     last_frame_bytes: usize,
+    /// How long the rest of the last frame took after its first bytes.
+    pub(crate) receive_time: Duration,
     pub(crate) expected: Expected,
     /// The longest frame if no request is expected.
     login_max_bytes: u32,
@@ -111,6 +113,7 @@ impl FrameReader {
             buffer: BytesMut::new(),
             charge: network.memory.charge_for_requests(),
             last_frame_bytes: 0,
+            receive_time: Duration::ZERO,
             expected: Expected::Request,
             login_max_bytes: LOGIN_FRAME_MAX_BYTES,
         }
@@ -177,6 +180,8 @@ impl FrameReader {
         }
         self.fill(whole, whole, &mut started, idleness).await?;
         self.last_frame_bytes = whole;
+        self.receive_time =
+            started.map_or(Duration::ZERO, |at| self.shard.now().saturating_since(at));
         self.buffer.advance(LENGTH_BYTES);
         let frame = self.buffer.split_to(length as usize).freeze();
         self.charge.set(whole + self.buffer.len());

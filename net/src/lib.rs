@@ -9,6 +9,8 @@ pub mod allowances;
 pub mod api_versions;
 pub mod batch;
 pub mod client;
+#[doc(hidden)]
+pub mod clients;
 mod compat;
 pub mod connection;
 pub mod error;
@@ -20,6 +22,8 @@ pub mod limits;
 pub mod listener;
 mod login;
 mod moving;
+#[doc(hidden)]
+pub mod phases;
 mod pipeline;
 #[doc(hidden)]
 pub mod pool;

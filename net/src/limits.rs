@@ -10,6 +10,8 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::clients::Clients;
+use crate::phases::Phases;
 use crate::pool::Pool;
 use crate::registry::FRAME_MAX_BYTES;
 use crate::stats::Stats;
@@ -74,6 +76,10 @@ impl Default for Limits {
 pub struct Network {
     pub limits: Rc<Limits>,
     pub stats: Rc<Stats>,
+    #[doc(hidden)]
+    pub clients: Rc<Clients>,
+    #[doc(hidden)]
+    pub phases: Rc<Phases>,
     pub memory: MemoryBudget,
     /// For answers that describe state, which may be far larger than their requests. They count in `memory` too
     /// while they are sent.
@@ -114,6 +120,8 @@ impl Network {
         Network {
             limits: Rc::new(limits),
             stats: Rc::new(Stats::new()),
+            clients: Rc::default(),
+            phases: Rc::default(),
             memory: MemoryBudget::new(memory_max_bytes),
             answers: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
             refusal_lines: Rc::default(),

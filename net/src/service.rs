@@ -17,6 +17,7 @@ use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
 use rt::ShardId;
 
+use crate::clients::Account;
 use crate::moving::Affinity;
 use crate::produce::ProduceQueue;
 use crate::unsent::{length, Section};
@@ -137,6 +138,7 @@ pub struct ConnectionContext {
     /// The records in the next response. None if no socket is going to send it.
     pub(crate) sections: RefCell<Option<Vec<Section>>>,
     sessions: AssertUnwindSafe<OnceCell<Box<dyn Any>>>,
+    pub(crate) account: AssertUnwindSafe<RefCell<Option<Box<Account>>>>,
 }
 
 /// The part of a [`ConnectionContext`] that moves with its connection.
@@ -167,6 +169,7 @@ impl ConnectionContext {
             affinity: RefCell::default(),
             sections: RefCell::default(),
             sessions: AssertUnwindSafe::default(),
+            account: AssertUnwindSafe::default(),
         }
     }
 
@@ -204,6 +207,7 @@ impl ConnectionContext {
             affinity: _,
             sections: _,
             sessions: _,
+            account: _,
             request_bytes: _,
             delays_next_request: _,
             audited_commit: _,

@@ -342,6 +342,16 @@ impl Shard {
         }
     }
 
+    /// How long the shard's thread has waited for a CPU. Zero in the simulator, or if the kernel
+    /// does not count that.
+    #[doc(hidden)]
+    pub fn cpu_wait(&self) -> Duration {
+        let Backend::Uring(_) = &self.0.backend else { return Duration::ZERO };
+        let counters = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        let waited_ns = counters.split(' ').nth(1).and_then(|counter| counter.parse().ok());
+        Duration::from_nanos(waited_ns.unwrap_or_default())
+    }
+
     /// The resources that the process uses. `None` in the simulator, or if the kernel does not
     /// provide the figures.
     pub async fn process_usage(&self) -> Option<ProcessUsage> {

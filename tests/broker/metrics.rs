@@ -13,11 +13,11 @@ use requests::text;
 use crate::hostile::{batch, create, produce};
 use crate::support::http::get;
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{eventually, Broker, PATIENCE};
 
 /// Three batches of two records in `counted`; all read once; the group `readers` has committed
 /// offset 2, and somebody asked for a topic that is not there.
-fn used(arguments: &[&str]) -> (Broker, u64) {
+pub fn used(arguments: &[&str]) -> (Broker, u64) {
     let broker = Broker::start_with(arguments);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "counted", &[]);
@@ -147,6 +147,7 @@ fn series_of_consumer_lag_are_limited() {
 #[test]
 fn names_types_and_labels_are_those_of_the_golden_file() {
     let (broker, _) = used(&[]);
+    eventually("the lag is measured", || scrape(&broker).contains("chronik_consumer_lag_seconds"));
     let found = families(&scrape(&broker));
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/metrics.txt");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

@@ -136,6 +136,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
@@ -641,6 +642,21 @@ tests:
             exp_annotations:
               summary: 'The group billing is more than 15 minutes behind in 1 partitions of orders.'
               action: 'Check the group''s consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").'
+
+  - name: a consumer lags in time, without series of partitions
+    interval: 1m
+    input_series:
+      - {series: 'chronik_consumer_lag_seconds{job="chronik",instance="node1:9092",group="billing",topic="orders"}', values: '0+60x45 0x5'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
+      - eval_time: 40m
+        alertname: ChronikConsumerLagsInTime
+        exp_alerts:
+          - exp_labels: {job: chronik, group: billing, topic: orders, severity: warning}
+            exp_annotations:
+              summary: 'The oldest record of orders that the group billing has not committed is 40m 0s old.'
+              action: 'Check the group''s consumers, or start more of them. Also check that producers set current timestamps.'
+      - {eval_time: 48m, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
 
   - name: there are more groups than shown
     interval: 1m

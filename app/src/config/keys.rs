@@ -2,6 +2,7 @@
 
 mod kept;
 mod object_store;
+mod operations;
 mod schema_registry;
 mod security;
 
@@ -33,8 +34,14 @@ pub const GOSSIP_PORT: u16 = 7946;
 /// Every option.
 pub static KEYS: &[Key] = &ALL;
 
-const PARTS: [&[Key]; 6] =
-    [BROKER, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS, schema_registry::KEYS];
+const PARTS: [&[Key]; 6] = [
+    BROKER,
+    kept::KEYS,
+    security::KEYS,
+    object_store::KEYS,
+    operations::KEYS,
+    schema_registry::KEYS,
+];
 static ALL: [Key; PARTS[0].len()
     + PARTS[1].len()
     + PARTS[2].len()
@@ -743,56 +750,4 @@ const BROKER: &[Key] = &[
     kafka(Section::Limits, "fetch_max_bytes"),
     kafka(Section::Limits, "max_incremental_fetch_session_cache_slots"),
     kafka(Section::Limits, "producer_id_expiration_ms"),
-];
-
-const OPERATIONS: &[Key] = &[
-    key(
-        Section::Operations,
-        "consumer_lag_series_max",
-        Kind::Integer { min: 0, max: 1_000_000 },
-        Default::Is("10000"),
-        "The maximum number of consumer lag series in /metrics, one per group and partition. \
-         Series beyond the limit are omitted and counted. 0 disables the lag series.",
-        |config, value| config.consumer_lag_series_max = value.number(),
-    ),
-    key(
-        Section::Operations,
-        "partition_series_max",
-        Kind::Integer { min: 0, max: LONG },
-        Default::Unset("unlimited"),
-        "The maximum number of per-partition series in /metrics; each partition has twelve. \
-         Node-level totals always include all partitions.",
-        |config, value| config.partition_series_max = Some(value.number()),
-    ),
-    key(
-        Section::Operations,
-        "kafka_environment",
-        Kind::Bool,
-        Default::Is("false"),
-        "Whether to apply the KAFKA_ environment variables that Kafka's container images use. \
-         They override the configuration file; CHRONIK_ variables and flags override them. \
-         Unless this is set, a variable about membership, security or retention stops a new node.",
-        |config, value| config.kafka_environment = value.flag(),
-    ),
-    key(
-        Section::Operations,
-        "conversion_incomplete",
-        Kind::Bool,
-        Default::Is("false"),
-        "Whether this file lacks Kafka settings about membership, security or retention. \
-         `config convert` sets it and lists them, and a new node does not start until it is removed.",
-        |config, value| config.conversion_incomplete = value.flag(),
-    ),
-    Key {
-        environment: &["RUST_LOG"],
-        ..key(
-            Section::Operations,
-            "log_filter",
-            Kind::Text,
-            Default::Is("info"),
-            "The log level, or a list of filter directives such as `info,chronik_wal=debug`. \
-             SIGHUP reloads it from the configuration file.",
-            |config, value| config.log_filter = value.text(),
-        )
-    },
 ];

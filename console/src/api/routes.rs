@@ -66,6 +66,7 @@ routes! {
     }
     GET "/cluster" "" cluster::describe;
     GET "/cluster/traffic" "" cluster::traffic;
+    GET "/cluster/clients" "" cluster::clients;
     GET "/nodes/{name}/stop" "" cluster::stops::check;
     PUT "/nodes/{name}/maintenance" "" cluster::stops::begin_maintenance;
     DELETE "/nodes/{name}/maintenance" "" cluster::stops::end_maintenance;

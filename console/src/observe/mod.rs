@@ -40,6 +40,7 @@ pub struct Observed {
     reports: Cached<survey::Reports>,
     survey: Cached<survey::Survey>,
     pub chart: Cached<Reply>,
+    pub clients: Cached<Reply>,
 }
 
 impl Observed {

@@ -1,74 +1,14 @@
-//! Where partitions begin and end, and the time of the record at an offset.
+//! Asks the consoles of other nodes for the positions of partitions. On shard 0.
 //!
-//! Unlike ListOffsets, this does not have a majority confirm the leader, which would wake every
-//! resting group that a console shows. So an end may be too low, but never too high.
-//! Shard 0 asks, and the shard of each partition answers.
+//! The broker has a call of its own for that, which releases up to 0.4.0 lack.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use net::batch::BatchHeader;
-use rt::Instant;
-use shards::log::{Offset, PartitionLog, ReadRequest};
 use shards::metadata::{GroupId, NodeId};
+use shards::shard::positions::{self, Positions};
+pub use shards::shard::positions::{AboutOffsets, Asked, Position};
 
 use crate::error::{Error, Result};
 use crate::nodes::{self, Kind, Question};
-use crate::pace::Pace;
 use crate::Console;
-
-/// Offsets in one question, so that encoding it is a short step.
-const ASKED_MAX: usize = 500;
-/// What one shard spends on the times of one question.
-const READING_TIME: Duration = Duration::from_millis(200);
-const READ_MAX_BYTES: u64 = 4 << 20;
-/// What a short read from a segment counts as.
-const READ_MIN_BYTES: u64 = 64 << 10;
-/// Markers of transactions that are passed on the way to a record.
-const MARKERS_MAX: usize = 4;
-const TIMES_MAX: usize = 20_000;
-
-#[derive(Clone, Copy, prost::Message)]
-pub struct Asked {
-    #[prost(uint64, tag = 1)]
-    pub group: u64,
-    /// The offset whose age is wanted.
-    #[prost(int64, optional, tag = 2)]
-    pub offset: Option<i64>,
-    /// Whether that is worth a read from a segment.
-    #[prost(bool, tag = 3)]
-    pub reads_disk: bool,
-}
-
-impl From<GroupId> for Asked {
-    fn from(group: GroupId) -> Asked {
-        Asked { group: group.0, ..Asked::default() }
-    }
-}
-
-#[derive(Clone, Copy, prost::Message)]
-pub struct Position {
-    #[prost(bool, tag = 1)]
-    exists: bool,
-    #[prost(int64, tag = 2)]
-    pub start: i64,
-    #[prost(int64, tag = 3)]
-    pub high_watermark: i64,
-    #[prost(int64, tag = 4)]
-    pub last_stable_offset: i64,
-    #[prost(uint64, tag = 5)]
-    pub size_bytes: u64,
-    /// Of the first record from the asked offset on; 0 if there is none.
-    #[prost(int64, optional, tag = 6)]
-    pub age_ms: Option<i64>,
-}
-
-impl Position {
-    pub fn lag(&self, offset: i64) -> i64 {
-        shards::coordinators::consumer_groups::types::lag(offset, self.start..self.high_watermark)
-    }
-}
 
 /// The answers in the order of the questions, and why some are missing.
 pub type Found = (Vec<Option<Position>>, Vec<Error>);
@@ -82,38 +22,8 @@ pub async fn at(
     asked: &[Asked],
     node_of: impl Fn(GroupId) -> Option<NodeId>,
 ) -> Found {
-    let (mut slots, mut pace) = (BTreeMap::<NodeId, Vec<usize>>::new(), Pace::on(console.shard()));
-    for (slot, one) in asked.iter().enumerate() {
-        node_of(GroupId(one.group))
-            .into_iter()
-            .for_each(|it| slots.entry(it).or_default().push(slot));
-        pace.step().await;
-    }
-    let found = RefCell::new(vec![None; asked.len()]);
-    let ask = async |(node, slots): (NodeId, Vec<usize>)| {
-        for some in slots.chunks(ASKED_MAX) {
-            let question = AboutOffsets { asked: some.iter().map(|slot| asked[*slot]).collect() };
-            for (slot, it) in some.iter().zip(nodes::ask(console, node, question).await?.positions)
-            {
-                found.borrow_mut()[*slot] = it.exists.then_some(it);
-            }
-        }
-        Ok(())
-    };
-    let outcomes = rt::join_all(slots.into_iter().map(ask)).await;
-    (found.take(), outcomes.into_iter().filter_map(Result::err).collect())
-}
-
-#[derive(Clone, prost::Message)]
-pub struct AboutOffsets {
-    #[prost(message, repeated, tag = 1)]
-    asked: Vec<Asked>,
-}
-
-#[derive(Clone, prost::Message)]
-pub struct Positions {
-    #[prost(message, repeated, tag = 1)]
-    positions: Vec<Position>,
+    let ask = async |node, question| nodes::ask(console, node, question).await;
+    positions::gather(console.shard(), asked, node_of, ask).await
 }
 
 impl Question for AboutOffsets {
@@ -124,117 +34,7 @@ impl Question for AboutOffsets {
         false
     }
 
-    async fn answer(mut self, console: &Console) -> Result<Positions> {
-        self.asked.truncate(ASKED_MAX);
-        let (broker, mut by_shard) = (&console.broker, BTreeMap::<_, Vec<_>>::new());
-        let mut positions = vec![Position::default(); self.asked.len()];
-        for (slot, asked) in self.asked.into_iter().enumerate() {
-            by_shard.entry(broker.shard_of(GroupId(asked.group))).or_default().push((slot, asked));
-        }
-        let calls = by_shard
-            .into_iter()
-            .map(|(shard, asked)| broker.call(shard, |broker| look_up(Console::of(broker), asked)));
-        for (slot, position) in rt::join_all(calls).await.into_iter().flatten() {
-            positions[slot] = position;
-        }
-        Ok(Positions { positions })
-    }
-}
-
-async fn look_up(console: Console, asked: Vec<(usize, Asked)>) -> Vec<(usize, Position)> {
-    let (mut found, mut pace) = (Vec::new(), Pace::on(console.shard()));
-    let until = console.shard().now() + READING_TIME;
-    let mut reader = Reader { console: &console, until, read_bytes: 0 };
-    for (slot, asked) in asked {
-        pace.steps(2).await;
-        let Some(partition) = console.broker.partition(GroupId(asked.group)) else { continue };
-        let (mut position, log) = {
-            let partition = partition.borrow();
-            let position = Position {
-                exists: true,
-                start: partition.log_start(),
-                high_watermark: partition.high_watermark(),
-                last_stable_offset: partition.last_stable_offset(),
-                size_bytes: if asked.offset.is_none() { partition.log().size_bytes() } else { 0 },
-                age_ms: None,
-            };
-            (position, partition.log().clone())
-        };
-        position.age_ms = reader.age_ms(&log, asked, position.high_watermark).await;
-        found.push((slot, position));
-    }
-    found
-}
-
-/// What was found at offsets, by group and offset. So a group that stands still costs one read.
-#[derive(Default)]
-pub struct Times(RefCell<BTreeMap<(u64, i64), Seen>>);
-
-#[derive(Clone, Copy)]
-enum Seen {
-    Record { timestamp_ms: i64 },
-    Marker { next: i64 },
-    Unreadable,
-}
-
-struct Reader<'a> {
-    console: &'a Console,
-    until: Instant,
-    read_bytes: u64,
-}
-
-impl Reader<'_> {
-    /// Records that only the bucket has count as old as the first one on disk.
-    async fn age_ms(&mut self, log: &PartitionLog, asked: Asked, end: i64) -> Option<i64> {
-        let mut offset = asked.offset?.max(log.log_start().0);
-        for _ in 0..=MARKERS_MAX {
-            if offset >= end {
-                return Some(0);
-            }
-            let known = self.console.times.0.borrow().get(&(asked.group, offset)).copied();
-            let seen = match known {
-                Some(seen) => seen,
-                None => Box::pin(self.read(log, asked, offset, end)).await?,
-            };
-            match seen {
-                Seen::Marker { next } => offset = next,
-                Seen::Record { timestamp_ms: ..0 } | Seen::Unreadable => break,
-                Seen::Record { timestamp_ms } => {
-                    return Some((self.console.shard().wall_ms() - timestamp_ms).max(0))
-                }
-            }
-        }
-        None
-    }
-
-    async fn read(
-        &mut self,
-        log: &PartitionLog,
-        asked: Asked,
-        offset: i64,
-        end: i64,
-    ) -> Option<Seen> {
-        let (from, shard) = (Offset(offset), self.console.shard());
-        let is_recent = log.is_recent(from);
-        let has_budget = asked.reads_disk && self.read_bytes < READ_MAX_BYTES;
-        if !(is_recent || has_budget) || shard.now() >= self.until {
-            return None;
-        }
-        let request = ReadRequest { from, up_to: Offset(end), max_bytes: 0, at_least_one: true };
-        let answer = log.read(request).await.unwrap_or_default();
-        let seen = match answer.batches.first().map(|batch| BatchHeader::parse(batch)) {
-            Some(Ok(it)) if it.is_control() => Seen::Marker { next: it.next_offset() },
-            Some(Ok(it)) => Seen::Record { timestamp_ms: it.effective_max_timestamp() },
-            _ => Seen::Unreadable,
-        };
-        if !is_recent {
-            self.read_bytes += answer.bytes.max(READ_MIN_BYTES);
-            let mut times = self.console.times.0.borrow_mut();
-            if times.len() >= TIMES_MAX {
-                times.clear();
-            }
-            times.insert((asked.group, offset), seen);
-        }
-        Some(seen)
+    async fn answer(self, console: &Console) -> Result<Positions> {
+        Ok(self.look_up(&console.broker).await)
     }
 }

@@ -43,7 +43,10 @@ impl Connection {
                 }
             };
             match written {
-                Ok(()) => add(&self.network.stats.bytes_out, bytes as u64),
+                Ok(()) => {
+                    add(&self.network.stats.bytes_out, bytes as u64);
+                    self.context.count(|usage| usage.sent_bytes += bytes as u64);
+                }
                 Err(_) => {
                     self.pipeline.borrow_mut().hung_up = true;
                     // This ends the reading half too.

@@ -73,6 +73,7 @@ impl Connection {
             streams::decode_frame(&frame).map_err(|_| Ended::BadBody)?;
         let (api_key, empty) = body.counterpart();
         self.turn(api_key, size_bytes).await?;
+        self.count_request(client_id.as_deref(), frame.len());
         if let Some(until) = self.context.muted_until.take() {
             self.stay_muted(until).await?;
         }

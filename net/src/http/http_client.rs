@@ -76,7 +76,9 @@ async fn exchange(
     Ok(Answer { status: head.status.as_u16(), body })
 }
 
-pub(super) async fn ask(
+/// Sends a request over a connection that the caller has opened.
+#[doc(hidden)]
+pub async fn ask(
     transport: Transport,
     mut request: hyper::Request<Bytes>,
 ) -> io::Result<hyper::Response<Bytes>> {

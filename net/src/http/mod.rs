@@ -4,6 +4,7 @@
 //! requests, unless it has a [`site`] for the path. Runs in the task of its connection.
 
 pub mod document;
+mod gzip;
 pub mod http_client;
 mod http_stream;
 pub mod router;
@@ -87,8 +88,13 @@ async fn serve_over(
                 let asked = Visit { host: host(&head), head, peer, is_admin_port, body };
                 return Ok(visit(site, asked, &activity).await);
             }
-            let answer = answer(request, peer, service, &network, &activity).await;
-            Ok::<_, Infallible>(into_response(answer))
+            let wants_gzip = gzip::is_wanted(&request);
+            let mut response =
+                into_response(answer(request, peer, service, &network, &activity).await);
+            if wants_gzip && response.status().is_success() {
+                gzip::compress(shard, &mut response).await;
+            }
+            Ok::<_, Infallible>(response.map(Full::new))
         }
     });
     let connection = hyper::server::conn::http1::Builder::new()
@@ -225,9 +231,9 @@ fn host(head: &Parts) -> Option<String> {
     Some(host.trim_matches(['[', ']']).to_owned())
 }
 
-fn into_response(answer: HttpAnswer) -> hyper::Response<Full<Bytes>> {
+fn into_response(answer: HttpAnswer) -> hyper::Response<Bytes> {
     let HttpAnswer { status, content_type, body } = answer;
-    let mut response = hyper::Response::new(Full::new(body));
+    let mut response = hyper::Response::new(body);
     *response.status_mut() =
         hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
     let content_type = HeaderValue::from_static(content_type);

@@ -196,6 +196,12 @@ impl LogContext {
         Ok(self.files.disks.find(identity).await?.map(|home| home.disk))
     }
 
+    /// Keeps new replicas off these disks.
+    #[doc(hidden)]
+    pub fn cordon(&self, disks: std::collections::BTreeSet<usize>) {
+        self.files.disks.cordoned.replace(disks);
+    }
+
     /// The free space of the fullest disk; 0 if it is unknown.
     pub async fn available_bytes(&self) -> u64 {
         self.files.available_bytes().await

@@ -15,6 +15,7 @@ use uuid::Uuid;
 use wal::Owner;
 
 use super::access::Access;
+use super::balancing::Balancing;
 use super::command::{Assignment, ConfigResource, Endpoint};
 use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
@@ -52,6 +53,7 @@ pub struct Image {
     pub(super) restore: Option<Arc<Restore>>,
     pub(super) links: Arc<Links>,
     pub(super) stops: Arc<Stops>,
+    pub(super) balancing: Arc<Balancing>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
@@ -170,6 +172,7 @@ impl Image {
             restore: None,
             links: Arc::default(),
             stops: Arc::default(),
+            balancing: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

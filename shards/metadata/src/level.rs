@@ -23,7 +23,8 @@ const ENABLED: [&str; 10] = [
     "Clients can use share groups and streams groups.",
     "Links can copy topics and committed offsets from other clusters.",
     "A node with a saturated disk can keep WAL files as data, and copy their records to segments later.",
-    "The controller lets only one node or rack stop at a time, and nodes have a maintenance mode.",
+    "The controller lets only one node or rack stop at a time, and can balance the cluster. Nodes have a \
+     maintenance mode, and can be cordoned.",
 ];
 
 /// The level from which on the cluster heals.
@@ -53,6 +54,10 @@ pub const KEPT_FILES_LEVEL: u16 = 9;
 /// The level from which on the metadata has [`crate::Stops`].
 #[doc(hidden)]
 pub const STOPS_LEVEL: u16 = 10;
+
+/// The level from which on the metadata has [`crate::balancing::Balancing`].
+#[doc(hidden)]
+pub const BALANCING_LEVEL: u16 = 10;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

@@ -10,6 +10,8 @@
 
 pub mod access;
 mod backup_mark;
+#[doc(hidden)]
+pub mod balancing;
 mod changes;
 mod codec;
 mod command;
@@ -45,8 +47,8 @@ pub use image::{
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
-    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL, LINKS_LEVEL,
-    OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL, STOPS_LEVEL,
+    enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL,
+    LINKS_LEVEL, OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL, STOPS_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use log_command::LogCommand;

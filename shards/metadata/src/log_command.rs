@@ -7,15 +7,18 @@
 use bytes::Bytes;
 use wal::Fields;
 
+use super::balancing::BalanceStep;
 use super::codec::{DecodeError, Writer};
 use super::command::{Command, Outcome, COMMAND_VERSION};
 use super::error::MetaError;
-use super::level::STOPS_LEVEL;
+use super::level::{BALANCING_LEVEL, STOPS_LEVEL};
 use super::state::State;
 use super::stops::StopStep;
 
 /// The kind of [`LogCommand::Stop`].
 const STOP: u8 = 27;
+/// The kind of [`LogCommand::Balance`].
+const BALANCE: u8 = 28;
 
 /// One change of the metadata. Its proposer has chosen every id and time in it.
 #[doc(hidden)]
@@ -25,6 +28,7 @@ pub enum LogCommand {
     /// The commands up to format level 9, which have the kinds 1 to 26.
     Base(Command),
     Stop(StopStep),
+    Balance(BalanceStep),
 }
 
 impl LogCommand {
@@ -33,6 +37,7 @@ impl LogCommand {
         match self {
             LogCommand::Base(command) => command.format_level(),
             LogCommand::Stop(_) => STOPS_LEVEL,
+            LogCommand::Balance(_) => BALANCING_LEVEL,
         }
     }
 
@@ -41,6 +46,7 @@ impl LogCommand {
         match self {
             LogCommand::Base(command) => command.encode(now_ms),
             LogCommand::Stop(step) => encode_entry(STOP, now_ms, |body| step.write(body)),
+            LogCommand::Balance(step) => encode_entry(BALANCE, now_ms, |body| step.write(body)),
         }
     }
 
@@ -48,6 +54,7 @@ impl LogCommand {
     pub fn decode(bytes: &[u8]) -> Result<(i64, LogCommand), DecodeError> {
         decode_entry(bytes, |kind, body| match kind {
             STOP => StopStep::read(body).map(LogCommand::Stop),
+            BALANCE => BalanceStep::read(body).map(LogCommand::Balance),
             base => Command::decode_body(base, body).map(LogCommand::Base),
         })
     }
@@ -57,6 +64,7 @@ impl LogCommand {
         match self {
             LogCommand::Base(command) => state.apply(command, now_ms),
             LogCommand::Stop(step) => Ok(state.take_stop_step(step)),
+            LogCommand::Balance(step) => Ok(state.take_balance_step(step, now_ms)),
         }
     }
 }

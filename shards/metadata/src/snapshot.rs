@@ -21,7 +21,8 @@
 //!   restore (restore.rs)                                                    in version 6
 //!   option<restore>, mark (backup_mark.rs)                                  in version 7
 //!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   from version 8 on
-//!   grants and maintenance (stops.rs)                                       in version 9
+//!   grants and maintenance (stops.rs)                                       from version 9 on
+//!   manual topics, cordoned nodes and recent moves (balancing.rs)           in version 10
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -35,6 +36,7 @@ use wal::{FieldError, Fields};
 
 use super::access::codec::{read_change, write_change};
 use super::backup_mark::BackupMark;
+use super::balancing::Balancing;
 use super::codec::{read_level, DecodeError, Writer};
 use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
@@ -50,7 +52,7 @@ use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 9;
+pub const SNAPSHOT_VERSION: u32 = 10;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -68,6 +70,8 @@ const HAS_MARK: u32 = 7;
 const HAS_LINKS: u32 = 8;
 /// It is written while a node may stop or is in maintenance, which needs format level 10.
 const HAS_STOPS: u32 = 9;
+/// It is written while [`Balancing`] holds anything, which also needs format level 10.
+const HAS_BALANCING: u32 = 10;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -78,6 +82,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if *self.image.balancing != Balancing::default() => HAS_BALANCING,
             _ if *self.image.stops != Stops::default() => HAS_STOPS,
             _ if !self.image.links.by_name.is_empty() => HAS_LINKS,
             _ if self.backup_mark.is_some() => HAS_MARK,
@@ -109,6 +114,9 @@ impl State {
         }
         if version >= HAS_STOPS {
             self.image.stops.write(&mut body);
+        }
+        if version >= HAS_BALANCING {
+            self.image.balancing.write(&mut body);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -263,6 +271,9 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     }
     if version >= HAS_STOPS {
         image.stops = Arc::new(Stops::read(r)?);
+    }
+    if version >= HAS_BALANCING {
+        image.balancing = Arc::new(Balancing::read(r)?);
     }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })

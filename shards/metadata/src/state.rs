@@ -272,6 +272,7 @@ impl State {
         Arc::make_mut(&mut image.leaving).remove(&node);
         Arc::make_mut(&mut image.healing).standing_by.remove(&node);
         Arc::make_mut(&mut image.stops).forget(node);
+        Arc::make_mut(&mut image.balancing).cordoned.remove(&node);
     }
 
     /// All replicas on a node give way to new ones there.

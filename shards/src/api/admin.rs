@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome};
+use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome, TopicId};
 use net::ConnectionContext;
 
 use crate::cluster::healing::replacement::ReplaceError;
@@ -57,6 +57,12 @@ pub trait Admin {
         command: Command,
         timeout: Duration,
     ) -> impl Future<Output = Result<Outcome, SubmitError>>;
+
+    /// Records that a user has chosen replicas of these topics, which need not exist yet.
+    #[doc(hidden)]
+    fn mark_manual(&self, _topics: Vec<TopicId>) -> impl Future<Output = Result<(), SubmitError>> {
+        std::future::ready(Ok(()))
+    }
 
     /// Raises the format level if every member supports it, or only checks that.
     fn raise_format_level(

@@ -8,12 +8,17 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
+use metadata::balancing::BalanceStep;
 use metadata::sizes::Sizes;
-use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, HEALING_LEVEL, META_GROUP};
+use metadata::{
+    Command, Image, LogCommand, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL,
+    HEALING_LEVEL, META_GROUP,
+};
 use net::allowances::{Allowances, Claimant, Share};
 use net::ConnectionContext;
 use wal::{GroupId, Term};
 
+use crate::api::admin::SUBMIT_TIMEOUT;
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
@@ -67,7 +72,29 @@ impl Admin for Broker {
         // The partitions exist, so the client must get its answer even if no leader is elected.
         let patience = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_PATIENCE);
         let _ = self.shard().timeout(patience, first_leaders(self, &before, &growing)).await;
+        // An operator who has cordoned this node expects the next request to avoid it.
+        let until = self.shard().now() + patience;
+        while !self.is_cordon_recorded() && self.shard().now() < until {
+            self.shard().sleep(ELECTION_CHECK).await;
+        }
         Ok(outcome)
+    }
+
+    async fn mark_manual(&self, topics: Vec<TopicId>) -> Result<(), SubmitError> {
+        let image = self.image();
+        let new = BTreeSet::from_iter(topics)
+            .into_iter()
+            .filter(|topic| !image.balancing().manual.contains(topic));
+        let topics = Vec::from_iter(new);
+        if topics.is_empty() || image.format_level() < BALANCING_LEVEL {
+            return Ok(());
+        }
+        let marking = self.submit_any(LogCommand::Balance(BalanceStep::MarkManual { topics }));
+        self.shard()
+            .timeout(SUBMIT_TIMEOUT, marking)
+            .await
+            .unwrap_or(Err(SubmitError::TimedOut))
+            .map(drop)
     }
 
     fn leadership(&self, group: GroupId) -> Leadership {

@@ -113,7 +113,11 @@ impl Quota {
             if self.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
         let throttle_ms = self.add(amount as f64).min(max_ms);
         if throttle_ms > 0 {
-            let until = self.broker.shard().now() + Duration::from_millis(throttle_ms as u64);
+            let now = self.broker.shard().now();
+            let until = now + Duration::from_millis(throttle_ms as u64);
+            // Throttles that overlap count once.
+            let from = context.muted_until.get().unwrap_or(now).max(now);
+            context.count(|usage| usage.throttled += until.saturating_since(from));
             context.muted_until.update(|before| before.max(Some(until)));
         }
         throttle_ms

@@ -61,7 +61,7 @@ async fn heartbeat(
     body: HeartbeatRequest,
 ) -> HeartbeatResponse {
     send_heartbeat(broker, request, body).await.unwrap_or_else(|refusal| {
-        broker.stats().told(request.api_key, refusal.code.code());
+        broker.stats().count_error(&request.context, request.api_key, refusal.code.code());
         HeartbeatResponse {
             error_code: refusal.code.code(),
             error_message: refusal.message,

@@ -7,6 +7,7 @@
 //! of the connection. `administration.rs` has the table of rare requests.
 
 use std::future::Future;
+use std::rc::Rc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
@@ -43,7 +44,7 @@ pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
 }
 
 fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
-    let key = request.api_key;
+    let key = (request.api_key, request.context.clone());
     match body {
         RequestKind::ListOffsets(body) => {
             counted(broker.clone(), key, records::list_offsets::handle(broker, request, body))
@@ -69,13 +70,13 @@ fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> Loc
 /// Counts the errors in the answer for the metrics.
 fn counted(
     broker: Broker,
-    api: ApiKey,
+    (api, context): (ApiKey, Rc<ConnectionContext>),
     answering: impl Future<Output = Answer> + 'static,
 ) -> LocalFuture<Answer> {
     Box::pin(async move {
         let answer = answering.await;
         if let Answer::Message(response) = &answer {
-            let mut note = |code| broker.stats().told(api, code);
+            let mut note = |code| broker.stats().count_error(&context, api, code);
             error_codes::each(response, &mut note);
         }
         answer

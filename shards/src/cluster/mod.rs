@@ -1,5 +1,7 @@
 //! What keeps a cluster complete: changes of its membership, and the repair of damaged or lost replicas.
 
+#[doc(hidden)]
+pub mod balancer;
 pub mod healing;
 pub(crate) mod membership;
 pub(crate) mod placement;

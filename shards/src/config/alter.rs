@@ -10,7 +10,7 @@ use metadata::{ConfigChange, Configs};
 use super::definition::{elements, Definition, Type};
 use super::error::ConfigError;
 use super::layers::BrokerView;
-use super::{broker, client_metrics, group, spare_replicas, topic};
+use super::{balancing, broker, client_metrics, group, spare_replicas, topic};
 
 /// One change of a request: a key and an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +143,14 @@ fn validated(
     }
     let checked = match target {
         Target::Topic { set, brokers } => topic::validate_on(&whole, set, brokers)?,
-        Target::Broker { .. } => broker::validate(&whole, true)?,
+        Target::Broker { set, brokers } => {
+            let checked = broker::validate(&whole, true)?;
+            balancing::check_level(&checked, set, brokers.format_level())?;
+            checked
+                .get(balancing::CORDONED)
+                .map_or(Ok(()), |list| balancing::check_cordoned(list, brokers))?;
+            checked
+        }
         Target::AllBrokers { .. } => broker::validate(&whole, false)?,
         Target::Group { brokers, .. } => group::validate(&whole, brokers)?,
         Target::ClientMetrics { .. } => client_metrics::validate(&whole)?,

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::str::FromStr;
 use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::{Assignor, ConsumerConfig};
@@ -20,7 +21,7 @@ use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
-use super::{dead_nodes, leader_racks, spare_replicas};
+use super::{balancing, dead_nodes, leader_racks, spare_replicas};
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,9 +207,12 @@ pub(super) fn key(name: &str) -> Option<&'static BrokerKey> {
 
 /// The limit for all moves between the data directories of this broker.
 pub(crate) fn directory_move_bytes_per_s(settings: &Settings, image: &Image) -> u64 {
-    let (view, key) =
-        (BrokerView::new(settings, image), "replica.alter.log.dirs.io.max.bytes.per.second");
-    definition(key).and_then(|key| view.value(key)?.parse().ok()).unwrap_or(u64::MAX)
+    parsed(settings, image, "replica.alter.log.dirs.io.max.bytes.per.second").unwrap_or(u64::MAX)
+}
+
+/// The present value of a key that [`BrokerConfig`] lacks.
+pub(crate) fn parsed<T: FromStr>(settings: &Settings, image: &Image, key: &str) -> Option<T> {
+    BrokerView::new(settings, image).value(definition(key)?)?.parse().ok()
 }
 
 /// Describes every key of this broker; a throttle, or `leader.racks`, only if it is set.
@@ -249,9 +253,8 @@ pub fn describe_all_brokers(all: &Configs) -> Vec<Described> {
         .collect()
 }
 
-/// How Kafka's keys for listeners, plug-ins and folders begin. No request may change such things here.
-const NODE_KEYS: [&str; 6] =
-    ["config.providers", "cordoned.", "listener.", "metric.reporters", "sasl.", "ssl."];
+/// How Kafka's keys for listeners and plug-ins begin. No request may change such things here.
+const NODE_KEYS: [&str; 5] = ["config.providers", "listener.", "metric.reporters", "sasl.", "ssl."];
 
 /// Checks new values of broker keys, for one broker if `one_broker`, else for all.
 pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigError> {
@@ -273,7 +276,13 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
     if let Some(names) = names_of(|mode| matches!(mode, Mode::ReadOnly | Mode::Fixed)) {
         return Err(ConfigError::Static(names));
     }
-    for name in [leader_racks::KEY, dead_nodes::KEY, spare_replicas::BROKER_KEY] {
+    for name in [
+        leader_racks::KEY,
+        dead_nodes::KEY,
+        spare_replicas::BROKER_KEY,
+        balancing::ENABLE,
+        balancing::RATE,
+    ] {
         if one_broker && changed.contains_key(name) {
             return Err(ConfigError::AllBrokersOnly(name));
         }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use metadata::{AlteredResource, Command, ConfigChange, ConfigResource, Image, NodeId};
 
 use super::broker::{self, Settings};
-use super::layers::BrokerView;
 
 pub(crate) const KEY: &str = "dead.node.reassignment.delay.ms";
 /// The resource that holds the defaults with which the cluster was created.
@@ -28,8 +27,7 @@ pub fn enable_by_default() -> Command {
 
 /// None if the replicas of dead nodes stay where they are.
 pub(crate) fn delay(settings: &Settings, image: &Image) -> Option<Duration> {
-    let value = BrokerView::new(settings, image).value(broker::definition(KEY)?)?;
-    value.parse().ok().map(Duration::from_millis)
+    broker::parsed(settings, image, KEY).map(Duration::from_millis)
 }
 
 #[cfg(test)]

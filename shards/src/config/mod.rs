@@ -9,6 +9,7 @@
 //! shard.
 
 pub mod alter;
+pub(crate) mod balancing;
 pub mod batches;
 pub mod broker;
 mod broker_table;

@@ -6,8 +6,10 @@
 use std::sync::Arc;
 
 use log::CompactionConfig;
+use metadata::balancing::TOPIC_KEY;
 use metadata::{Configs, Image, NodeId};
 
+use super::balancing;
 use super::bucket::{self, Tiering};
 use super::definition::Definition;
 use super::error::ConfigError;
@@ -139,6 +141,7 @@ pub fn validate_on(
 ) -> Result<Configs, ConfigError> {
     let checked = check_all(configs)?;
     leader_racks::check_level(&checked, before, brokers.format_level())?;
+    balancing::check_level(&checked, before, brokers.format_level())?;
     bucket::check(&checked, before, brokers).map(|()| checked)
 }
 
@@ -198,7 +201,7 @@ impl Described {
         {
             return is_shown;
         }
-        let is_ours = ["backup.enable", leader_racks::KEY, super::WRITE_CACHING]
+        let is_ours = [TOPIC_KEY, "backup.enable", leader_racks::KEY, super::WRITE_CACHING]
             .contains(&self.definition.name);
         // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
         let is_throttle = [

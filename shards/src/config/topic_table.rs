@@ -1,4 +1,4 @@
-//! The topic configurations of Kafka, `backup.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
+//! The topic configurations of Kafka, `auto.balance`, `backup.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -36,7 +36,9 @@ const FILES: Effect = Effect::None("the broker manages segment and index files i
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 41] = [
+pub static TOPIC_KEYS: [TopicKey; 42] = [
+    row("auto.balance", Type::String, None, Rule::OneOf(&["true", "false"]), &[],
+        "Whether the balancer may move the topic's replicas and leaders. By default it may, unless a user has assigned replicas of the topic. Specific to Chronik."),
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
         "Whether the topic's records are backed up to the object store. If false, a restore creates an empty topic that continues at the same offsets. Specific to Chronik."),
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],

@@ -10,6 +10,7 @@ use super::documents::{
     ClusterStatus, Leaving, Member, NodeStatus, PartitionCounts, Rack, Verbatim,
 };
 use crate::api::Admin;
+use crate::cluster::balancer;
 use crate::cluster::membership::survival::{self, Links, RackLoss};
 use crate::config::leader_racks;
 use crate::shard::health::Health;
@@ -97,6 +98,7 @@ fn not_joined(broker: &Broker, image: &Image) -> Vec<NodeStatus> {
 
 /// The whole answer, for a caller that has reached this node by that host.
 pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
+    let balancer = broker.shard().spawn(balancer::status(broker.clone()));
     let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
     let links = Links::ask(broker).await;
     let health = Health::of(broker).await;
@@ -131,6 +133,7 @@ pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
             stands_by: Some(image.stands_by(node.id)),
             maintenance: Some(image.stops().maintenance.contains(&node.id)),
             allowed_to_stop: Some(image.stops().grants.contains_key(&node.id)),
+            cordoned: Some(image.balancing().cordoned.contains(&node.id)),
             leaving: image.is_leaving(node.id).then(|| Leaving::of(broker, node.id).into()),
         }),
     });
@@ -150,6 +153,7 @@ pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
         warnings: Some(warnings(broker, &image)),
         problems: Some(problems.iter().map(|problem| problem.text.clone()).collect()),
         problem_details: Some(super::health::details(problems)),
+        balancer: Some(balancer.await.into()),
         partitions: PartitionCounts {
             count,
             without_leader: health.partitions.without_leader,

@@ -47,6 +47,8 @@ documents! {
         problems: Option<Vec<String>>,
         problem_details: Option<Vec<Verbatim<ProblemDetail>>>,
         partitions: PartitionCounts,
+        #[doc(hidden)]
+        balancer: Option<Verbatim<crate::cluster::balancer::BalancerStatus>>,
     }
 
     /// A node that has joined has `member`, and any other has `raft_address`.
@@ -71,6 +73,7 @@ documents! {
         stands_by: Option<bool>,
         maintenance: Option<bool>,
         allowed_to_stop: Option<bool>,
+        cordoned: Option<bool>,
         leaving: Option<Verbatim<Leaving>>,
     }
 

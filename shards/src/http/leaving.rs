@@ -53,8 +53,8 @@ fn obstacle(
     }
     if wanted.contains(&node) {
         let is_free = able.iter().any(|new| !wanted.contains(new));
-        let needs = "has no other node to go to: start one that is down, free space on a full disk, or add \
-                     a node";
+        let needs = "has no other node to go to: start one that is down, free space on a full disk, lift a \
+                     cordon, or add a node";
         let no_room = broker.nodes().rooms().unplaced(node, broker.shard().now()).map(|_| {
             "does not fit on another node: enlarge a disk, shorten its retention, or add a node"
         });

@@ -12,6 +12,8 @@
 
 mod cluster_status;
 pub mod documents;
+mod exporter;
+mod hardware_test;
 mod health;
 mod leader_requests;
 mod leaving;
@@ -32,7 +34,10 @@ use net::{HttpAnswer, HttpRequest};
 use security::Secret;
 
 use crate::api::audit;
+use crate::cluster::balancer;
 use crate::config::{Options, SecurityOptions};
+use crate::metrics::scrape::{self, Detail};
+use crate::metrics::{clients, usage};
 use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
@@ -50,7 +55,8 @@ pub const MONITORED: [&str; 5] =
 
 /// Whether monitors and probes read this path. The length of [`MONITORED`] is part of its type.
 pub(crate) fn is_monitored(path: &str) -> bool {
-    MONITORED.contains(&path) || path == "/health/stoppable"
+    MONITORED.contains(&path)
+        || ["/health/stoppable", "/metrics/topics", "/metrics/kafka-exporter"].contains(&path)
 }
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
@@ -106,7 +112,9 @@ pub(super) fn settled(entry: Option<audit::Entry>, answer: HttpAnswer) -> HttpAn
 }
 
 const ROUTES: &[Route] = crate::routes! { broker, request;
-    GET "/metrics" => metrics(&broker).await;
+    GET "/metrics" => metrics_text(scrape::scrape(&broker).await);
+    GET "/metrics/topics" => metrics_text(scrape::in_detail(&broker, Detail::Topics).await);
+    GET "/metrics/kafka-exporter" => exporter::scrape(&broker, &request).await;
     GET "/health" => health::health(&broker).await;
     GET "/health/live" => HttpAnswer::text(200, "live\n");
     GET "/health/ready" => health::ready(&broker).await;
@@ -114,6 +122,10 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     GET "/health/stoppable" => health::stoppable(&broker);
     GET "/cluster/moves" => moves::moves(&broker, &request).await;
     GET "/cluster/status" => json(200, &cluster_status::status(&broker, request.host.as_deref()).await);
+    GET "/cluster/clients" => document(clients::of_cluster(&broker).await);
+    GET "/cluster/usage" => document(usage::of_cluster(&broker).await);
+    GET "/cluster/balancer" => document(balancer::status(broker).await);
+    POST "/cluster/balancer/dry-run" => document(balancer::dry_run(&broker).await);
     GET "/cluster/allow-stop" => stops::allow(&broker, &request).await;
     POST "/cluster/allow-stop" => stops::allow(&broker, &request).await;
     POST "/cluster/resume" => stops::resume(&broker, &request).await;
@@ -123,6 +135,7 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     POST "/cluster/upgrade" => upgrade::upgrade(&broker, &request).await;
     POST "/admin/transfer-leader" => leader_requests::transfer(&broker, &request).await;
     POST "/admin/rebalance" => rebalance::rebalance(&broker, &request).await;
+    POST "/admin/hardware-test" => hardware_test::run(&broker, &request).await;
     POST "/admin/recover-partition" => recovery::recover(&broker, &request).await;
 };
 
@@ -210,9 +223,12 @@ fn is_known(host: &str, names: &[String]) -> bool {
     host.parse::<IpAddr>().is_ok() || names.iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
-async fn metrics(broker: &Broker) -> HttpAnswer {
-    let body = crate::metrics::scrape(broker).await.into();
-    HttpAnswer { status: 200, content_type: METRICS_TEXT, body }
+fn metrics_text(text: String) -> HttpAnswer {
+    HttpAnswer { status: 200, content_type: METRICS_TEXT, body: text.into() }
+}
+
+fn document(body: impl serde::Serialize) -> HttpAnswer {
+    json(200, &serde_json::json!(body))
 }
 
 pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {

@@ -51,8 +51,10 @@ pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 
 async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError> {
     let image = broker.image();
-    let waiting: Vec<NodeId> =
-        image.standing_by().filter(|node| broker.nodes().is_alive(*node)).collect();
+    let waiting: Vec<NodeId> = image
+        .standing_by()
+        .filter(|node| broker.nodes().is_alive(*node) && !image.balancing().cordoned.contains(node))
+        .collect();
     let able = [draining::able(broker, &image), waiting.clone()].concat();
     if let Some(replicas) = asked.wish.replicas.filter(|replicas| *replicas > able.len()) {
         let nodes = able.len();

@@ -203,6 +203,13 @@ fn requests(broker: &Broker, samples: &mut Samples) {
                     time spent waiting for data.";
         samples.latency("chronik_request_seconds", help, &labels, &api.latency_us);
     }
+    for ((api, phase), times_us) in broker.network().phases.times_us() {
+        let labels = Labels::of(&[("api", &format!("{api:?}")), ("phase", phase.name())]);
+        let help =
+            "Time that a sample of Produce and Fetch requests has waited for the shard, the \
+                    disk, the replicas, the socket, or new records.";
+        samples.latency("chronik_request_phase_seconds", help, &labels, &times_us);
+    }
     for (key, code, count) in broker.stats().errors() {
         let api = net::registry::find(key).map_or_else(|| key.to_string(), |api| api.name());
         let error = ErrorCode::from_code(code)

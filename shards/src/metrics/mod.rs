@@ -1,11 +1,20 @@
 //! Metrics in Prometheus' text format: collects the counters of every shard and prints them.
 
+#[doc(hidden)]
+pub mod clients;
 mod distances;
+pub(crate) mod groups;
+#[doc(hidden)]
+pub mod hardware;
 mod health;
 pub(crate) mod io;
+mod lags;
+pub(crate) mod monitoring;
 pub(crate) mod node;
 pub(crate) mod partitions;
 pub(crate) mod scrape;
+#[doc(hidden)]
+pub mod usage;
 
 pub use crate::shard::samples::{self, Kind, Labels, Samples};
 pub use scrape::scrape;

@@ -8,6 +8,7 @@ use metadata::META_GROUP;
 use wal::GroupId;
 
 use crate::config::spare_replicas::demandable;
+use crate::metrics::scrape::Detail;
 use crate::metrics::{Labels, Samples};
 use crate::partition::Partition;
 use crate::shard::{Broker, META_SHARD};
@@ -35,10 +36,13 @@ pub(super) struct Partitions {
 
 impl Partitions {
     /// Adds `__meta` and the partitions that are offline.
-    pub fn begin(broker: &Broker, samples: &mut Samples) -> Partitions {
+    pub fn begin(broker: &Broker, samples: &mut Samples, detail: Detail) -> Partitions {
         let (shard, shards) = (broker.shard().id().0, u64::from(broker.shard().count()));
         let share = |series: u64| (series / SERIES_EACH + u64::from(shard)) / shards;
-        let room = broker.options().partition_series_max.map_or(u64::MAX, share);
+        let room = match detail {
+            Detail::Partitions => broker.options().partition_series_max.map_or(u64::MAX, share),
+            Detail::Topics => 0,
+        };
         let mut all = Partitions { room, ..Partitions::default() };
         if broker.shard().id() == META_SHARD {
             let labels = Labels::of(&[("topic", "__meta"), ("partition", "0")]);

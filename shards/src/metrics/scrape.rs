@@ -4,18 +4,19 @@
 //! steps, and a separate thread merges and prints them. Dashboards depend on the names;
 //! `tests/golden/metrics.txt` in the root of the repository pins them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coordinators::consumer_groups::types::{self, Committed};
 use replication::Snapshot;
 
 use crate::metrics::io::shard_labels;
+use crate::metrics::monitoring::Monitoring;
 use crate::metrics::node::Node;
 use crate::metrics::partitions::{Partitions, PARTITIONS_AT_ONCE};
-use crate::metrics::{Labels, Samples};
+use crate::metrics::{clients, lags, Labels, Samples};
 use crate::partition::Partition;
-use crate::shard::Broker;
+use crate::shard::{Broker, META_SHARD};
 
 /// The counters of one shard.
 struct Gathered {
@@ -29,17 +30,38 @@ struct Gathered {
 
 type Ends = BTreeMap<Arc<str>, BTreeMap<i32, (i64, i64)>>;
 
+/// The smallest unit that has series of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Partitions,
+    Topics,
+}
+
 /// The whole text of a scrape.
 pub async fn scrape(broker: &Broker) -> String {
-    let shards = broker.call_all(|broker| async move { one_shard(&broker).await }).await;
+    in_detail(broker, Detail::Partitions).await
+}
+
+pub(crate) async fn in_detail(broker: &Broker, detail: Detail) -> String {
+    let shards =
+        broker.call_all(move |broker| async move { one_shard(&broker, detail).await }).await;
+    let monitored = async |broker: Broker| {
+        (clients::samples(&broker).await, Monitoring::of(&broker).lags.last())
+    };
+    let (mut all, measured) = broker.call(META_SHARD, monitored).await;
     let node = Node::gather(broker).await;
     let health = super::health::gather(broker).await;
     let lag_series_max = broker.options().consumer_lag_series_max;
     let print = move || {
-        let mut all = Samples::default();
         node.add_to(&mut all);
         all.merge(health);
-        lag(&mut all, &shards, lag_series_max);
+        lag(&mut all, &shards, lag_series_max, detail);
+        // Since the measurement, a group may have been deleted, or have moved to another node.
+        let committed = shards.iter().flat_map(|shard| &shard.committed);
+        let present = BTreeSet::from_iter(committed.map(|offset| (&offset.group, &offset.topic)));
+        let current =
+            measured.iter().filter(|((group, topic), _)| present.contains(&(group, topic)));
+        current.for_each(|(names, partitions)| lags::add(&mut all, names, partitions));
         shards.into_iter().for_each(|shard| all.merge(shard.samples));
         all.text()
     };
@@ -47,13 +69,13 @@ pub async fn scrape(broker: &Broker) -> String {
     broker.shard().blocking(print).await.unwrap_or_default()
 }
 
-async fn one_shard(broker: &Broker) -> Gathered {
+async fn one_shard(broker: &Broker, detail: Detail) -> Gathered {
     let mut samples = Samples::default();
     shard(broker, &mut samples);
     crate::metrics::io::io(broker, &mut samples);
     replication(broker, &mut samples);
     broker.features().all().iter().for_each(|feature| feature.metrics(broker, &mut samples));
-    let mut partitions = Partitions::begin(broker, &mut samples);
+    let mut partitions = Partitions::begin(broker, &mut samples, detail);
     let mut ends = Ends::new();
     let (mut topics, mut oldest) = (BTreeMap::new(), None);
     for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
@@ -161,6 +183,7 @@ struct Traffic {
     bytes_in: u64,
     records_in: u64,
     bytes_out: u64,
+    size_bytes: u64,
 }
 
 impl std::ops::AddAssign for Traffic {
@@ -168,6 +191,7 @@ impl std::ops::AddAssign for Traffic {
         self.bytes_in += other.bytes_in;
         self.records_in += other.records_in;
         self.bytes_out += other.bytes_out;
+        self.size_bytes += other.size_bytes;
     }
 }
 
@@ -177,6 +201,7 @@ fn traffic(partition: &Partition) -> Traffic {
         bytes_in: counted.bytes_in.get(),
         records_in: counted.records_in.get(),
         bytes_out: counted.bytes_out.get(),
+        size_bytes: partition.log().size_bytes(),
     }
 }
 
@@ -188,21 +213,22 @@ fn one_topic(samples: &mut Samples, topic: &str, traffic: &Traffic) {
     counter("chronik_topic_records_in_total", "Records appended, by topic.", traffic.records_in);
     let help = "Record batch bytes fetched by consumers, by topic.";
     counter("chronik_topic_bytes_out_total", help, traffic.bytes_out);
+    let help = "Size of the record batches in this node's replicas, by topic.";
+    samples.gauge("chronik_topic_size_bytes", help, &labels, traffic.size_bytes as f64);
 }
 
 /// The committed offsets of the groups that this node coordinates, and their lag. The offsets of a group come from one
 /// shard and the ends of its partitions from all shards, so they are combined here. Only other nodes know the
 /// ends of partitions without a replica here.
-fn lag(samples: &mut Samples, shards: &[Gathered], series_max: u32) {
+fn lag(samples: &mut Samples, shards: &[Gathered], series_max: u32, detail: Detail) {
     let mut ends = BTreeMap::new();
     for (topic, of_shard) in shards.iter().flat_map(|shard| &shard.ends) {
         let of_topic: &mut BTreeMap<i32, (i64, i64)> = ends.entry(topic.as_ref()).or_default();
         of_topic.extend(of_shard);
     }
     let shown = shards.iter().flat_map(|shard| &shard.committed).take(series_max as usize);
-    let mut count = 0;
-    for committed in shown {
-        count += 1;
+    let count = shown.clone().count();
+    for committed in shown.filter(|_| detail == Detail::Partitions) {
         let labels = Labels::of(&[
             ("group", &committed.group),
             ("topic", &committed.topic),

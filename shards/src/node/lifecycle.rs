@@ -19,12 +19,14 @@ use wal::{Damage, Owner, RecoveredReplica, Wal};
 
 use crate::api::share::create_dead_letter_topic;
 use crate::api::topics::listings::Listings;
+use crate::cluster::balancer::Balancer;
 use crate::cluster::healing::{failed_reads, refill};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
 use crate::cluster::stops;
 use crate::config::{Options, ReplicationOptions};
+use crate::metrics::monitoring::Monitoring;
 use crate::node::node_requests::{tell_leaders, NodeRequests};
 use crate::queues::Queues;
 use crate::shard::broker::Parts;
@@ -117,6 +119,8 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     broker.plug_in(Rc::new(super::calls::Core));
     broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
     broker.plug_in(Rc::new(Listings::new()));
+    broker.plug_in(Rc::new(Balancer::new()));
+    Monitoring::plug_into(&broker);
     features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
     groups.start();

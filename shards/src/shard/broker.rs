@@ -99,6 +99,9 @@ pub(super) struct Inner {
     stopping: Cell<bool>,
     stopped: Notify,
     pub(super) level_raised: Notify,
+    /// Notified once for each new image, for the one task that waits.
+    pub(super) installed: Notify,
+    pub(super) times: super::positions::Times,
 }
 
 impl Broker {
@@ -144,6 +147,8 @@ impl Broker {
             stopping: Cell::new(false),
             stopped: Notify::new(),
             level_raised: Notify::new(),
+            installed: Notify::new(),
+            times: Default::default(),
             parts,
         };
         Broker { inner: Rc::new(inner) }

@@ -15,6 +15,10 @@ pub mod health;
 mod key_refreshes;
 pub(crate) mod leaders;
 pub mod nodes;
+#[doc(hidden)]
+pub mod pace;
+#[doc(hidden)]
+pub mod positions;
 pub(crate) mod replicas;
 pub mod router;
 pub mod samples;

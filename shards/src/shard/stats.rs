@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use net::{ApiKey, ErrorCode};
+use net::{ApiKey, ConnectionContext, ErrorCode};
 use rt::Instant;
 
 /// Larger batches are counted with this size; frames are smaller.
@@ -121,6 +121,14 @@ impl Stats {
     pub fn told(&self, api: ApiKey, code: i16) {
         if code != ErrorCode::None.code() {
             *self.errors.borrow_mut().entry((api as i16, code)).or_default() += 1;
+        }
+    }
+
+    /// The same, and counts it for the connection's client too.
+    pub(crate) fn count_error(&self, context: &ConnectionContext, api: ApiKey, code: i16) {
+        if code != ErrorCode::None.code() {
+            self.told(api, code);
+            context.count(|usage| usage.errors += 1);
         }
     }
 

@@ -47,7 +47,7 @@ const DETAILS: [&str; FORMAT_LEVEL as usize] = [
     "[Queues](queues.md)",
     "[Links](links.md)",
     "[Kept WAL files](durability.md#kept-wal-files)",
-    "[Stopping nodes](stopping.md)",
+    "[Stopping nodes](stopping.md), [balancing](balancing.md)",
 ];
 
 /// The newest release that cannot open a cluster of this level.

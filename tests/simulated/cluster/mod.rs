@@ -1,5 +1,6 @@
 //! Whole clusters in the simulator: the code of every layer, on several nodes.
 
+mod balancing;
 mod behind;
 mod bucket;
 mod catch_up;
@@ -34,6 +35,7 @@ mod leaving;
 mod links;
 mod members;
 mod mirrors;
+mod monitoring;
 mod moves;
 mod operators;
 mod orders;

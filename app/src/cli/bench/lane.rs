@@ -5,9 +5,11 @@
 //! is used by one future on the shard of the command.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::Credentials;
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -31,6 +33,9 @@ use crate::failure::{Exit, Failure};
 
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
+/// The first version of ApiVersions with tagged fields, and a tag that no broker knows.
+const PADDED_VERSION: i16 = 3;
+const PADDING_TAG: i32 = 10_000;
 const FETCH_WAIT_MS: i32 = 500;
 /// The default of Kafka's consumers.
 const PARTITION_BYTES: i32 = 1 << 20;
@@ -46,29 +51,64 @@ pub async fn open(
     layout: &Layout,
     connections: usize,
 ) -> Result<Vec<Lane>, Failure> {
-    let (shard, mut lanes) = (session.shard().clone(), Vec::new());
+    let routes = routes(session, topic, layout, connections).await?;
+    connect(session.shard(), &credentials::of_process(), routes).await
+}
+
+/// A lane that is not connected yet. Another thread can connect it.
+#[derive(Clone)]
+pub struct Route {
+    host: String,
+    peer: SocketAddr,
+    topic: TopicName,
+    partitions: Vec<i32>,
+}
+
+pub async fn routes(
+    session: &mut Session,
+    topic: &str,
+    layout: &Layout,
+    connections: usize,
+) -> Result<Vec<Route>, Failure> {
+    let mut routes = Vec::new();
     let all: usize = layout.leaders.values().map(Vec::len).sum();
     for (leader, partitions) in &layout.leaders {
         let peer = session.client(*leader).await?.stream().peer_addr();
         let host =
             layout.hosts.get(leader).ok_or_else(|| no_answer(&format!("broker {leader}")))?;
-        let address = format!("{host}:{}", peer.port());
         let count = ((connections * partitions.len() + all / 2) / all).max(1);
-        for nth in 0..count {
-            let credentials = credentials::of_process();
-            let connecting = credentials.connect(&shard, host, peer);
-            let mut lane = Lane {
-                client: limited(&shard, &address, CONNECT_LIMIT, connecting).await?,
-                shard: shard.clone(),
-                address: address.clone(),
-                topic: text(topic),
-                partitions: share(partitions, nth, count),
-                round_trip: Duration::MAX,
-                is_throttled: false,
-            };
-            lane.ping().await?;
-            lanes.push(lane);
-        }
+        routes.extend((0..count).map(|nth| Route {
+            host: host.clone(),
+            peer,
+            topic: text(topic),
+            partitions: share(partitions, nth, count),
+        }));
+    }
+    Ok(routes)
+}
+
+pub async fn connect(
+    shard: &Shard,
+    credentials: &Credentials,
+    routes: Vec<Route>,
+) -> Result<Vec<Lane>, Failure> {
+    let mut lanes = Vec::new();
+    for Route { host, peer, topic, partitions } in routes {
+        let address = format!("{host}:{}", peer.port());
+        let client =
+            limited(shard, &address, CONNECT_LIMIT, credentials.connect(shard, &host, peer))
+                .await?;
+        let mut lane = Lane {
+            client,
+            shard: shard.clone(),
+            address,
+            topic,
+            partitions,
+            round_trip: Duration::MAX,
+            is_throttled: false,
+        };
+        lane.ping().await?;
+        lanes.push(lane);
     }
     Ok(lanes)
 }
@@ -121,6 +161,21 @@ impl Lane {
             .with_timeout_ms(REQUEST_TIMEOUT_MS)
             .with_topic_data(vec![topic]);
         self.encode(&request, PRODUCE_VERSION)
+    }
+
+    /// Encodes a request with these bytes, which the broker only has to receive.
+    pub fn padded_request(&self, padding: Bytes) -> Result<Bytes, Failure> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("chronik-bench"))
+            .with_client_software_version(text(env!("CARGO_PKG_VERSION")))
+            .with_unknown_tagged_field(PADDING_TAG, padding);
+        self.encode(&request, PADDED_VERSION)
+    }
+
+    pub async fn skip_response(&mut self) -> Result<(), Failure> {
+        limited(&self.shard, &self.address, ANSWER_LIMIT, self.client.receive_frame())
+            .await
+            .map(drop)
     }
 
     pub async fn send(&mut self, request: Bytes) -> Result<(), Failure> {

@@ -3,8 +3,10 @@
 //! Three phases follow each other in a topic that exists only for the run: latency at a paced rate
 //! while the broker is quiet, produce throughput, and consume throughput. Nothing is sent twice, so
 //! every error of a broker ends the run. All connections belong to one shard. The throughput
-//! phases work only on whole batches, so that the client is not the limit.
+//! phases work only on whole batches, so that the client is not the limit. `capacity` has the
+//! longer `bench report`.
 
+mod capacity;
 mod consume;
 mod lane;
 mod latency;
@@ -21,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use clap::ArgMatches;
 use rt::signals::Signal;
-use rt::thread_channel::{channel, ThreadReceiver};
+use rt::thread_channel::channel;
 use rt::Either;
 
 use self::plan::Plan;
@@ -39,9 +41,13 @@ pub const COMMANDS: &[Entry] = &[(plan::command, run)];
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
 fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    if let Some(("report", of_report)) = matches.subcommand() {
+        return capacity::run(matches, of_report);
+    }
     let (plan, as_json) = (Plan::read(matches)?, is_json(matches));
     let name = scratch::unique_name();
-    let stop = stop_at_signals(name.clone())?;
+    let (sender, stop) = channel();
+    stop_at_signals(name.clone(), move || _ = sender.send(()))?;
     progress::waiting("preparing the topic");
     in_session(move |mut session| async move {
         let mut topic = Scratch::new(name);
@@ -119,20 +125,19 @@ async fn measure(
     Ok(())
 }
 
-/// The receiver gets a value at the first signal to stop. A later signal ends the process.
-fn stop_at_signals(topic: String) -> Result<ThreadReceiver<()>, Failure> {
+/// Calls `stop` at the first signal to stop. A later signal ends the process.
+fn stop_at_signals(topic: String, stop: impl Fn() + Send + 'static) -> Result<(), Failure> {
     let unable = |error| Failure::new(Exit::Machine, format!("signals: {error}"));
     rt::signals::block().map_err(unable)?;
-    let ((sender, receiver), first) = (channel(), OnceLock::new());
+    let first = OnceLock::new();
     let deliver = move |signal| match signal {
         Signal::User1 => {}
-        _ if first.get_or_init(Instant::now).elapsed() < SAME_SIGNAL => drop(sender.send(())),
+        _ if first.get_or_init(Instant::now).elapsed() < SAME_SIGNAL => stop(),
         _ => {
             progress::end();
             note(&format!("error: a second signal has ended the run; topic {topic} may remain"));
             std::process::exit(Exit::Failed as i32);
         }
     };
-    rt::signals::deliver(deliver).map_err(unable)?;
-    Ok(receiver)
+    rt::signals::deliver(deliver).map_err(unable).map(drop)
 }

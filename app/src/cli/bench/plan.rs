@@ -33,70 +33,72 @@ const ABOUT: &str = "Benchmark a running Chronik or Apache Kafka cluster: produc
                      its completed phases and exits with code 1.";
 
 pub fn command() -> Command {
+    with_bootstrap(Command::new("bench"))
+        .about("Benchmark the throughput and latency of a running broker")
+        .long_about(ABOUT)
+        .args(flags())
+        .arg(format_flag())
+        .subcommand(super::capacity::command())
+}
+
+/// The flags that [`Plan::read`] reads.
+pub(super) fn flags() -> Vec<Arg> {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
     let count = |range, allowed| within(amounts::integer, range, allowed);
     let bytes = |range, allowed| within(amounts::bytes, range, allowed);
     let seconds = |text: &str| amounts::millis(text, 1_000);
-    with_bootstrap(Command::new("bench"))
-        .about("Benchmark the throughput and latency of a running broker")
-        .long_about(ABOUT)
-        .args([
-            flag("duration", "TIME", "Total duration of all phases; the default unit is seconds")
-                .default_value("60s")
-                .value_parser(within(seconds, 1_000..=3_600_000, "1s to 1h")),
-            flag(
-                "max-bytes",
-                "SIZE",
-                "Maximum bytes to write to each replica, capped at a quarter of the free disk \
+    vec![
+        flag("duration", "TIME", "Total duration of all phases; the default unit is seconds")
+            .default_value("60s")
+            .value_parser(within(seconds, 1_000..=3_600_000, "1s to 1h")),
+        flag(
+            "max-bytes",
+            "SIZE",
+            "Maximum bytes to write to each replica, capped at a quarter of the free disk \
                  space that the brokers report",
-            )
-            .default_value("2GiB")
-            .value_parser(bytes(1 << 20..=1 << 40, "1MiB to 1TiB")),
-            flag("record-size", "SIZE", "Size of each record's random value")
-                .default_value("1000")
-                .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
-            flag("batch-size", "SIZE", "Maximum batch size; a larger record is sent alone")
-                .default_value("256KiB")
-                .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
-            flag(
-                "rate",
-                "N",
-                "Records per second in the latency phase [default: 1000, capped at 10 MB/s]",
-            )
-            .value_parser(count(1..=1_000_000, "1 to 1000000")),
-            flag("partitions", "N", "Partition count of the benchmark topic")
-                .short('p')
-                .default_value("16")
-                .value_parser(count(1..=1_000, "1 to 1000")),
-            flag(
-                "replication-factor",
-                "N",
-                "The replication factor [default: the cluster's default]",
-            )
+        )
+        .default_value("2GiB")
+        .value_parser(bytes(1 << 20..=1 << 40, "1MiB to 1TiB")),
+        flag("record-size", "SIZE", "Size of each record's random value")
+            .default_value("1000")
+            .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
+        flag("batch-size", "SIZE", "Maximum batch size; a larger record is sent alone")
+            .default_value("256KiB")
+            .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
+        flag(
+            "rate",
+            "N",
+            "Records per second in the latency phase [default: 1000, capped at 10 MB/s]",
+        )
+        .value_parser(count(1..=1_000_000, "1 to 1000000")),
+        flag("partitions", "N", "Partition count of the benchmark topic")
+            .short('p')
+            .default_value("16")
+            .value_parser(count(1..=1_000, "1 to 1000")),
+        flag("replication-factor", "N", "The replication factor [default: the cluster's default]")
             .short('r')
             .value_parser(count(1..=100, "1 to 100")),
-            flag("acks", "WHO", "Wait for all in-sync replicas (all), or for the leader (1)")
-                .default_value("all")
-                .allow_negative_numbers(true)
-                .value_parser(acks),
-            flag(
-                "connections",
-                "N",
-                "Total number of broker connections; each leader gets at least one",
-            )
-            .default_value("16")
-            .value_parser(count(1..=256, "1 to 256")),
-            flag(
-                "topic-config",
-                "NAME=VALUE",
-                "Set a configuration of the benchmark topic; can be repeated",
-            )
-            .action(ArgAction::Append)
-            .value_parser(crate::cli::topic::settings::name_and_value),
-            format_flag(),
-        ])
+        flag("acks", "WHO", "Wait for all in-sync replicas (all), or for the leader (1)")
+            .default_value("all")
+            .allow_negative_numbers(true)
+            .value_parser(acks),
+        flag(
+            "connections",
+            "N",
+            "Total number of broker connections; each leader gets at least one",
+        )
+        .default_value("16")
+        .value_parser(count(1..=256, "1 to 256")),
+        flag(
+            "topic-config",
+            "NAME=VALUE",
+            "Set a configuration of the benchmark topic; can be repeated",
+        )
+        .action(ArgAction::Append)
+        .value_parser(crate::cli::topic::settings::name_and_value),
+    ]
 }
 
 /// Why the value of a flag is refused.
@@ -146,7 +148,8 @@ pub struct Plan {
 
 impl Plan {
     pub fn read(matches: &ArgMatches) -> Result<Plan, Failure> {
-        let given = |name| matches.get_one::<u64>(name).copied();
+        // `bench report` has no rate.
+        let given = |name| matches.try_get_one::<u64>(name).ok().flatten().copied();
         let number = |name| given(name).expect("the flag has a default");
         let record_bytes = number("record-size");
         let default_rate = (DEFAULT_RATE_MAX_BYTES / record_bytes).clamp(1, DEFAULT_RATE);
@@ -165,7 +168,7 @@ impl Plan {
         plan.check().map(|()| plan)
     }
 
-    fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self) -> Result<(), Failure> {
         if self.max_bytes < self.needed_bytes() {
             let message = format!("--max-bytes is less than four batches of {}", self.batch());
             return Err(Failure::new(Exit::Usage, message)
@@ -227,7 +230,7 @@ impl Plan {
     }
 
     /// With less, a phase might have nothing to measure.
-    fn needed_bytes(&self) -> u64 {
+    pub(super) fn needed_bytes(&self) -> u64 {
         4 * self.batch_bytes_of(self.batch_records())
     }
 

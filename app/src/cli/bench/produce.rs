@@ -17,7 +17,7 @@ use super::throughput::{take_throttled, Clock, Limit, Throughput};
 use crate::failure::Failure;
 
 /// As for Kafka's producers.
-const IN_FLIGHT_MAX: usize = 5;
+pub(super) const IN_FLIGHT_MAX: usize = 5;
 /// A lane whose answers take longer has one request in flight. So the phase also ends on time with a
 /// slow network or a quota.
 const SLOW: Duration = Duration::from_secs(1);

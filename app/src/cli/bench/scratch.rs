@@ -28,6 +28,7 @@ pub fn unique_name() -> String {
 }
 
 /// Call [`Scratch::delete`] after [`Scratch::create`], also if that has failed.
+#[derive(Clone)]
 pub struct Scratch {
     pub name: String,
     /// The broker has created the topic for this run, or has left open whether it did.
@@ -41,6 +42,8 @@ pub struct Layout {
     /// The advertised hosts of the brokers that have replicas.
     pub hosts: BTreeMap<i32, String>,
     pub replication_factor: usize,
+    /// The nodes of each partition.
+    pub replicas: BTreeMap<i32, Vec<i32>>,
 }
 
 impl Scratch {
@@ -110,6 +113,16 @@ impl Scratch {
             answer.brokers.iter().filter(|it| replicas().any(|all| all.contains(&it.node_id)));
         Ok(Layout {
             leaders,
+            replicas: topic
+                .partitions
+                .iter()
+                .map(|partition| {
+                    (
+                        partition.partition_index,
+                        partition.replica_nodes.iter().map(|node| node.0).collect(),
+                    )
+                })
+                .collect(),
             hosts: used.map(|broker| (broker.node_id.0, broker.host.to_string())).collect(),
             replication_factor: replicas().map(Vec::len).min().unwrap_or_default(),
         })

@@ -75,7 +75,5 @@ impl Clock {
 
 /// How long this thread has run, or waited for a processor where the kernel counts that.
 fn busy(shard: &Shard) -> Duration {
-    let figures = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let waited_ns = figures.split(' ').nth(1).and_then(|figure| figure.parse().ok());
-    shard.stats().cpu + Duration::from_nanos(waited_ns.unwrap_or_default())
+    shard.stats().cpu + shard.cpu_wait()
 }

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 
-use client::{Cluster, ClusterError, Error};
+use client::{Cluster, ClusterError, Credentials, Error};
 use net::client::ClientError;
 use net::{ErrorCode, LocalFuture, StrBytes};
 use rt::{uring, IoBackend, Shard};
@@ -78,9 +78,18 @@ where
 
 /// Connects to the first of the bootstrap brokers that can be reached.
 pub async fn open(shard: Shard, bootstrap: &str) -> Result<Session, Failure> {
+    open_with(shard, bootstrap, credentials::of_process()).await
+}
+
+/// The same for a second cluster, which must not get the credentials of the first.
+pub(crate) async fn open_with(
+    shard: Shard,
+    bootstrap: &str,
+    credentials: Arc<Credentials>,
+) -> Result<Session, Failure> {
     let places = bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty());
     let bootstrap = places.map(host_and_port).collect::<Result<_, _>>()?;
-    Session::open(shard, bootstrap, credentials::of_process()).await
+    Session::open(shard, bootstrap, credentials).await
 }
 
 impl ClusterError for Failure {

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST};
 use rt::Shard;
 use security::tls::{explain, Authorities, Transport, Trust};
 use serde::de::DeserializeOwned;
@@ -12,7 +13,6 @@ use super::connect::{bootstrap, host_and_port, on_shard, CONNECT_LIMIT};
 use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
-const ANSWER_MAX_BYTES: usize = 16 << 20;
 const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT";
 const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
                        the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
@@ -70,29 +70,30 @@ pub async fn request(
         }
         None => socket.into(),
     };
-    let authorization = if method == "GET" { String::new() } else { authorization()? };
-    let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{authorization}Content-Length: 0\r\n\
-         Connection: close\r\n\r\n"
-    );
-    stream.write_all(&mut vec![Bytes::from(head)]).await?;
-    let mut answer = BytesMut::new();
-    while answer.len() < ANSWER_MAX_BYTES && stream.read_into(&mut answer).await? > 0 {}
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    let status = head.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-    let no_http = || std::io::Error::other(format!("{address} does not respond to HTTP requests"));
-    Ok(Answer { status: status.ok_or_else(no_http)?, body: body.to_owned() })
+    let mut request =
+        hyper::Request::builder().method(method).uri(path).header(HOST, address.to_string());
+    request = request.header(CONNECTION, "close").header(CONTENT_LENGTH, 0);
+    if let Some(value) = if method == "GET" { None } else { authorization()? } {
+        request = request.header(AUTHORIZATION, value);
+    }
+    let request = request.body(Bytes::new()).map_err(std::io::Error::other)?;
+    let response = net::http_client::ask(stream, request).await.map_err(|error| {
+        std::io::Error::other(format!("{address} does not respond to HTTP requests ({error})"))
+    })?;
+    Ok(Answer {
+        status: response.status().as_u16(),
+        body: String::from_utf8_lossy(response.body()).into_owned(),
+    })
 }
 
 /// The header with the admin token, if the environment or the profile names a file with one.
-fn authorization() -> std::io::Result<String> {
+fn authorization() -> std::io::Result<Option<String>> {
     let Some(path) = super::target::admin_token_file() else {
-        return Ok(String::new());
+        return Ok(None);
     };
     let token = crate::secrets::token(path)
         .map_err(|reason| std::io::Error::other(format!("the admin token: {reason}")))?;
-    Ok(format!("Authorization: Bearer {}\r\n", token.reveal()))
+    Ok(Some(format!("Bearer {}", token.reveal())))
 }
 
 /// Sends a request to the first of the bootstrap brokers that answers HTTP. So one list can name the Kafka listener and

@@ -1,7 +1,9 @@
 //! `chronik-server cluster`: the state of a running cluster (`status`), who leads its partitions (`leaders.rs`), where
-//! their replicas are (`rebalance.rs`), who belongs to it (`members.rs`, `removal.rs`),
+//! their replicas are (`rebalance.rs`, `balancer.rs`), who loads it (`clients.rs`), who belongs to it (`members.rs`, `removal.rs`),
 //! who may stop (`stops.rs`), and its format level (`upgrade.rs`).
 
+mod balancer;
+mod clients;
 mod leaders;
 mod members;
 pub(super) mod progress;
@@ -28,6 +30,8 @@ pub fn command() -> Command {
         .subcommand(stops::resume_command())
         .subcommand(leaders::transfer_command())
         .subcommand(rebalance::command())
+        .subcommand(balancer::command())
+        .subcommand(clients::command())
         .subcommand(members::init_command())
         .subcommand(members::join_command())
         .subcommand(removal::command())
@@ -41,6 +45,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("resume", matches)) => stops::resume(matches),
         Some(("transfer-leader", matches)) => leaders::transfer(matches),
         Some(("rebalance", matches)) => rebalance::run(matches),
+        Some(("balancer", matches)) => balancer::run(matches),
+        Some(("clients", matches)) => clients::run(matches),
         Some(("init", matches)) => members::init(matches),
         Some(("join", matches)) => members::join(matches),
         Some(("remove", matches)) => removal::run(matches),

@@ -4,6 +4,7 @@
 //! only the first member of each of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use admin::groups::{self, coordinator, Committed, Coordinated, Group, Member};
 use admin::offsets::{self, Offsets};
@@ -13,12 +14,13 @@ use shards::coordinators::consumer_groups::share_protocol::SHARE;
 use shards::coordinators::consumer_groups::streams_protocol::STREAMS;
 use shards::coordinators::consumer_groups::types::lag;
 
+use super::ages::{self, Unread};
 use crate::cli::client::connect::{Session, EARLIEST, LATEST};
 use crate::cli::output::or_dash;
 use crate::cli::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
 
-const COLUMNS: [(&str, &str); 8] = [
+const COLUMNS: [(&str, &str); 9] = [
     ("TOPIC", "topic"),
     ("PARTITION", "partition"),
     ("OFFSET", "offset"),
@@ -27,6 +29,7 @@ const COLUMNS: [(&str, &str); 8] = [
     ("MEMBER", "member_id"),
     ("CLIENT", "client_id"),
     ("HOST", "host"),
+    ("LAG-SECONDS", "lag_seconds"),
 ];
 
 pub async fn describe(session: Session, group: String, format: Format) -> Result<(), Failure> {
@@ -87,6 +90,7 @@ async fn partitions(
     let topics: BTreeSet<String> =
         offsets.keys().cloned().chain(owners.keys().map(|(topic, _)| topic.clone())).collect();
     let mut rows = Vec::new();
+    let mut unread = Unread::new();
     for topic in topics {
         let [firsts, ends] = bounds(session, &topic).await?;
         let committed = offsets.get(&topic);
@@ -105,8 +109,18 @@ async fn partitions(
             row["offset"] = json!(offset);
             row["end_offset"] = json!(end);
             row["lag"] = json!(offset.zip(end).map(|(offset, end)| lag(offset, first..end)));
+            let offsets = offset.zip(end).map(|(offset, end)| offset.max(first)..end);
+            row["lag_seconds"] =
+                json!(offsets.as_ref().is_some_and(Range::is_empty).then_some(0.0));
+            if let Some(offsets) = offsets.filter(|offsets| !offsets.is_empty()) {
+                unread.entry(topic.clone()).or_default().insert(number, offsets);
+            }
             rows.push(((topic.clone(), number), row));
         }
+    }
+    let ages = ages::seconds(session, unread).await;
+    for (partition, row) in &mut rows {
+        ages.get(partition).inspect(|seconds| row["lag_seconds"] = json!(seconds));
     }
     Ok(rows)
 }

@@ -4,6 +4,7 @@
 //! written as by a consumer that is not a member, which the coordinator allows while the group has
 //! no members.
 
+mod ages;
 mod config;
 mod describe;
 mod reset;

@@ -429,6 +429,7 @@ fn settings(
             .with(name, &value)
             .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     }
+    settings.check_cordoned().map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     Ok(settings)
 }
 

@@ -48,7 +48,6 @@ const ROWS: &[Row] = &[
     ),
     harmless("cluster.id kraft.cluster.id", "the cluster generates its own id, which cluster_id can pin afterwards"),
     harmless("broker.id.generation.* reserved.broker.*", "node_id sets the id, and a node that joins can get a free one"),
-    row("cordoned.log.dirs", |_, _| true, "every data directory gets new replicas, so remove it"),
     row(
         "controller.listener.names inter.broker.listener.name security.inter.broker.protocol \
          control.plane.listener.name",

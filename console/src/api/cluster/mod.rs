@@ -26,6 +26,7 @@ use problems::Problem;
 
 /// For how long all callers get the same answer.
 const SHARED_FOR: Duration = Duration::from_secs(2);
+const CLIENTS_MAX: usize = 10;
 
 pub async fn describe(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
@@ -42,6 +43,7 @@ async fn overview(console: &Console, survey: &Survey) -> Value {
     let moves =
         if survey.partitions.moving > 0 { Moves::of(broker).await } else { Moves::default() };
     let backup = progress::backup(broker).await;
+    let balancer = shards::balancer::status(broker.clone()).await;
     let problems = problems::find(broker, survey, &moves, backup.as_ref()).await;
     json!({
         "cluster_id": image.cluster_id(),
@@ -56,6 +58,7 @@ async fn overview(console: &Console, survey: &Survey) -> Value {
         "under_replicated": survey.partitions.under_replicated,
         "groups": survey.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
         "moves": progress::moves(&moves),
+        "balancer": balancer,
         "backup": backup,
         "notes": survey.reports.notes(),
     })
@@ -121,4 +124,14 @@ pub async fn traffic(call: Call) -> Result<Reply> {
         Reply::json(&Traffic { interval_ms: INTERVAL_MS, points, notes })
     });
     Ok(Reply::clone(&*chart.await))
+}
+
+pub async fn clients(call: Call) -> Result<Reply> {
+    call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
+    let heaviest = call.console.observed.clients.or_else(call.console.shard(), SHARED_FOR, async {
+        let mut loads = shards::metrics::clients::of_cluster(&call.console.broker).await;
+        loads.clients.truncate(CLIENTS_MAX);
+        Reply::json(&loads)
+    });
+    Ok(Reply::clone(&*heaviest.await))
 }

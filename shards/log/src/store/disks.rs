@@ -27,6 +27,8 @@ pub(crate) struct Disks {
     turn: Turn,
     /// The replicas that get the first disk.
     pub pinned: RefCell<BTreeSet<wal::Owner>>,
+    /// The disks that get no new replicas, unless that is all of them.
+    pub cordoned: RefCell<BTreeSet<usize>>,
     /// The partitions of which this process has begun a move, by topic and number.
     pub moved: RefCell<BTreeSet<([u8; 16], i32)>>,
 }
@@ -46,6 +48,7 @@ impl Disks {
             topics: RefCell::default(),
             moved: RefCell::default(),
             pinned: RefCell::default(),
+            cordoned: RefCell::default(),
             turn: shard.common(Turn::default),
         }
     }
@@ -134,9 +137,12 @@ impl Disks {
     /// The next one of the disks that have at least half as much free space as the emptiest.
     async fn choose(&self) -> usize {
         let available = self.available().await;
-        let most = available.iter().copied().max().unwrap_or(0);
-        let roomy: Vec<usize> =
-            (0..available.len()).filter(|at| available[*at] >= most / 2).collect();
+        let cordoned = self.cordoned.borrow();
+        // A replica that was assigned before the node was cordoned still needs a disk.
+        let is_open = |disk: &usize| !cordoned.contains(disk) || cordoned.len() >= self.count();
+        let open = (0..self.count()).filter(is_open);
+        let most = open.clone().map(|disk| available[disk]).max().unwrap_or(0);
+        let roomy: Vec<usize> = open.filter(|at| available[*at] >= most / 2).collect();
         roomy[self.turn.0.fetch_add(1, Ordering::Relaxed) % roomy.len()]
     }
 

@@ -85,7 +85,9 @@ fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
             });
         }
         Verdict::Refuse(response) => {
-            error_codes::each(&response, &mut |code| broker.stats().told(request.api_key, code));
+            error_codes::each(&response, &mut |code| {
+                broker.stats().count_error(&request.context, request.api_key, code)
+            });
             Answer::Message(*response)
         }
         Verdict::Close => Answer::Close { reason: "the request is not authorized" },

@@ -5,7 +5,6 @@
 //! does not have yet; `kafka-reassign-partitions` asks again.
 
 use std::collections::BTreeMap;
-use std::future::{ready, Ready};
 use std::path::Path;
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
@@ -59,20 +58,34 @@ pub async fn handle(
 }
 
 /// Runs on the shard that owns the partitions. Each request has the place of the target directory.
-fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Ready<Vec<(usize, ErrorCode)>> {
-    let request = |ask: &Ask<usize>| match broker.partition(ask.group) {
-        Some(partition) => {
-            if broker.data_folders().nth(1).is_some() {
-                partition.borrow().log().request_move(ask.what);
-            }
-            ErrorCode::None
-        }
-        None if broker.absent(ask.group) == ErrorCode::KafkaStorageError => {
-            ErrorCode::KafkaStorageError
-        }
-        None => ErrorCode::ReplicaNotAvailable,
-    };
-    ready(asks.iter().map(|ask| (ask.slot, request(ask))).collect())
+async fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Vec<(usize, ErrorCode)> {
+    let cordoned = broker.cordoned_directories(&broker.image());
+    let context = broker.partition_table().storage().context();
+    let mut codes = Vec::new();
+    for ask in asks {
+        let code =
+            match broker.partition(ask.group).map(|partition| partition.borrow().log().clone()) {
+                Some(_) if broker.data_folders().nth(1).is_none() => ErrorCode::None,
+                // A move out of a cordoned directory can still be cancelled.
+                Some(log)
+                    if cordoned.contains(&ask.what)
+                        && context.disk_of(log.identity()).await.ok().flatten()
+                            != Some(ask.what) =>
+                {
+                    ErrorCode::InvalidReplicaAssignment
+                }
+                Some(log) => {
+                    log.request_move(ask.what);
+                    ErrorCode::None
+                }
+                None if broker.absent(ask.group) == ErrorCode::KafkaStorageError => {
+                    ErrorCode::KafkaStorageError
+                }
+                None => ErrorCode::ReplicaNotAvailable,
+            };
+        codes.push((ask.slot, code));
+    }
+    codes
 }
 
 /// Answers each partition once. `code` gets its last folder in the request, its topic and its number.

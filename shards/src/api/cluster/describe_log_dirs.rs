@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
-//! Each data folder is a directory. A replica without segments is shown in the first one. The size of a partition counts
+//! Each data folder is a directory. A replica without segments is shown in the first one that is not cordoned. The size of a partition counts
 //! its records on disk and those that are still in the write-ahead log. A replica that is being moved is also
 //! shown in its target, as a future replica. An offline directory has KAFKA_STORAGE_ERROR.
 
@@ -12,6 +12,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, ResponseKind, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use log::DirectoryMove;
+use net::schema::newer::FIRST_FIELD;
 use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
@@ -19,7 +20,7 @@ use crate::api::steps::Steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) -> Answer {
+pub async fn handle(broker: Broker, request: Request, body: DescribeLogDirsRequest) -> Answer {
     let image = broker.image();
     let mut scatter = Scatter::default();
     let mut names: Vec<(StrBytes, i32)> = Vec::new();
@@ -71,6 +72,9 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
     for (data, topics) in broker.data_folders().zip(folders) {
         results.push(describe(data, topics).await);
     }
+    for place in broker.cordoned_directories(&image).into_iter().filter(|_| request.version >= 5) {
+        results[place].unknown_tagged_fields.insert(FIRST_FIELD, vec![1].into());
+    }
     results.extend(broker.options().offline_data_dirs.iter().map(|path| {
         DescribeLogDirsResult::default()
             .with_log_dir(StrBytes::from_string(absolute(path)))
@@ -115,13 +119,16 @@ struct Found {
 async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
     let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
     let mut steps = Steps::default();
+    let cordoned = broker.cordoned_directories(&broker.image());
+    let first = (0..broker.data_folders().count()).find(|place| !cordoned.contains(place));
     for ask in asks {
         steps.take(&broker, 1).await;
         let mut found = Found::default();
         if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);
             if broker.data_folders().nth(1).is_some() {
-                found.folder = context.disk_of(log.identity()).await.ok().flatten().unwrap_or(0);
+                found.folder =
+                    context.disk_of(log.identity()).await.ok().flatten().or(first).unwrap_or(0);
                 let moving = log.pending_move().filter(|it| it.disk != found.folder);
                 found.future = moving.map(|it| (it, log.log_end().0 - it.copied_to.0));
             }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::access::Rate;
+use net::phases::{Phase, Stopwatch, Timed};
 use net::wire::{
     encode_fetch, AbortedTransaction, EpochEnd, FetchAnswer, FetchPartition, FetchTopic,
 };
@@ -48,7 +49,7 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     let replica = if version >= 15 { body.replica_state.replica_id } else { body.replica_id };
     let stranger = !CONSUMER_IDS.contains(&replica.0);
     if !(0..=1).contains(&body.isolation_level) {
-        return refuse(&broker, ErrorCode::InvalidRequest, version);
+        return refuse(&broker, &request, ErrorCode::InvalidRequest);
     }
     let by_id = version >= TOPIC_IDS_SINCE;
     let now = broker.shard().now();
@@ -56,7 +57,7 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     let plan = broker.sessions().borrow_mut().begin(session_request(&body, by_id), now, random);
     let mut plan = match plan {
         Ok(plan) => plan,
-        Err(refused) => return refuse(&broker, refused.0, version),
+        Err(refused) => return refuse(&broker, &request, refused.0),
     };
     let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
     if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
@@ -85,10 +86,11 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         knows_followers: version >= FOLLOWERS_SINCE,
         is_replica: stranger,
     };
+    let mut stopwatch = Stopwatch::since(broker.network().phases.sample(Timed::Fetch, now));
     let mut slots = Slots::new(&broker, consumer, &mut plan, now);
     // Reserves the memory until this handler returns the answer; from then on the connection
     // accounts for it.
-    let Some(_held) = read_until_enough(&broker, &mut slots, &limits).await else {
+    let Some(_held) = read_until_enough(&broker, &mut slots, &limits, &mut stopwatch).await else {
         return Answer::Close { reason: "a long Fetch has waited too long for memory" };
     };
     if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
@@ -101,15 +103,17 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         && broker.shard().now() < until
     {
         broker.shard().sleep(SUCCESSOR_INTERVAL).await;
+        stopwatch.lap(broker.shard(), Phase::Replicas);
     }
+    stopwatch.stop(&broker.network().phases, Timed::Fetch);
     answer(&broker, &request, &plan, slots, read_committed)
 }
 
 /// An answer with a top-level error and without topics.
-fn refuse(broker: &Broker, error: ErrorCode, version: i16) -> Answer {
-    broker.stats().told(ApiKey::Fetch, error.code());
+fn refuse(broker: &Broker, request: &Request, error: ErrorCode) -> Answer {
+    broker.stats().count_error(&request.context, ApiKey::Fetch, error.code());
     let answer = FetchAnswer { error, ..empty(0) };
-    Answer::Encoded(encode_fetch(answer, version))
+    Answer::Encoded(encode_fetch(answer, request.version))
 }
 
 fn empty(session_id: i32) -> FetchAnswer {
@@ -144,7 +148,7 @@ fn answer(
         }
         bytes += found.bytes();
         group.inspect(|group| request.context.note_records(group.0, &found.records));
-        broker.stats().told(ApiKey::Fetch, found.error.code());
+        broker.stats().count_error(&request.context, ApiKey::Fetch, found.error.code());
         if let Some(group) = group.filter(|_| found.error == ErrorCode::KafkaStorageError) {
             Failures::failed_on_node(broker.shard(), Operation::Fetch(group), found.error.name());
         }

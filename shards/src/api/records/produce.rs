@@ -119,6 +119,8 @@ struct Append {
     claim: Option<Claim>,
     /// The producer's previous batch has failed on the shard of the connection.
     follows_failure: bool,
+    /// When the request was read, if the phases of this batch are timed.
+    timed_since: Option<rt::Instant>,
 }
 
 /// What the producer waits for, for how long, and which error codes it knows.

@@ -345,10 +345,9 @@ impl Handler<'_> {
         let Handler { broker, request, mut response, .. } = self;
         let (image, mut leaders, mut bytes) =
             (broker.image(), CurrentLeaders::new(broker, &request.context), 0);
-        response
-            .error
-            .iter()
-            .for_each(|(code, _)| broker.stats().told(request.api_key, code.code()));
+        response.error.iter().for_each(|(code, _)| {
+            broker.stats().count_error(&request.context, request.api_key, code.code())
+        });
         response.topics.retain(|_, partitions| !partitions.is_empty());
         for (topic, partitions) in &mut response.topics {
             for (number, it) in partitions {
@@ -357,7 +356,7 @@ impl Handler<'_> {
                 let group = found.map(|it| it.group);
                 group.inspect(|group| request.context.note_records(group.0, &it.records));
                 for error in [it.fetch_error, it.acknowledge_error].into_iter().flatten() {
-                    broker.stats().told(request.api_key, error.code());
+                    broker.stats().count_error(&request.context, request.api_key, error.code());
                     it.current_leader = it.current_leader.or(leaders.after(error, group));
                 }
             }

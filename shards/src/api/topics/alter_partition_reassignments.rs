@@ -19,7 +19,7 @@ use metadata::{Command, Image, NodeId, Partition, Topic};
 use net::ErrorCode;
 use wal::GroupId;
 
-use super::replica_assignment::{check_manual, placer};
+use super::replica_assignment::{check_manual, mark_manual, placer};
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
@@ -44,6 +44,10 @@ pub async fn handle_alter<A: Admin>(
     let raised = moves.iter().flatten().filter(|(_, nodes)| nodes.len() > SHOWN_REPLICAS);
     let raised = BTreeSet::from_iter(raised.map(|(group, _)| *group));
     add_spares(admin, &image, &mut moves);
+    let assigned = |(group, nodes): &Asked| {
+        Some(image.partition_by_group(*group).filter(|_| !nodes.is_empty())?.topic.id)
+    };
+    mark_manual(admin, moves.iter_mut(), assigned).await;
     let command = |partitions| Command::MoveReplicas { partitions };
     items::submit(admin, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
     let raised = moves.iter().flatten().filter(|(group, _)| raised.contains(group));
@@ -111,7 +115,7 @@ fn check(
         };
     };
     let wanted: Vec<NodeId> = replicas.iter().map(|id| NodeId(id.0)).collect();
-    check_manual(image, &wanted)?;
+    check_manual(image, &wanted, Some(partition))?;
     let replicas = match partition.wanted().len() {
         3 if is_marked(&topic.configs) => SHOWN_REPLICAS,
         replicas => replicas,

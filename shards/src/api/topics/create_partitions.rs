@@ -3,6 +3,7 @@
 //! Departure: a request for too many partitions is refused as a whole before anything is created
 //! (Kafka fails in the middle).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -30,6 +31,11 @@ pub async fn handle<A: Admin>(
 ) -> CreatePartitionsResponse {
     let mut planned = plan(admin, &admin.image(), &request);
     if !request.validate_only {
+        let manual = request.topics.iter().filter(|topic| topic.assignments.is_some());
+        let manual = BTreeSet::from_iter(manual.map(|topic| &topic.name));
+        let items =
+            planned.iter_mut().filter(|(name, _)| manual.contains(name)).map(|(_, item)| item);
+        replica_assignment::mark_manual(admin, items, |more| Some(more.topic)).await;
         let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
         let topics = planned.iter_mut().map(|(_, more)| more);
         items::submit(admin, topics, timeout, |topics| Command::CreatePartitions { topics }).await;
@@ -142,7 +148,7 @@ fn manual(
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     }
     for nodes in &added {
-        replica_assignment::check_manual(image, nodes)?;
+        replica_assignment::check_manual(image, nodes, None)?;
     }
     Ok(added)
 }

@@ -4,7 +4,7 @@
 //! Answers when the partitions accept Produce. Departure: of two names in one request that differ
 //! only in `.` and `_` the second is refused, where Kafka checks only against existing topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -38,6 +38,10 @@ pub async fn handle<A: Admin>(
     let mut plan = plan(admin, &image, &request);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     if !request.validate_only {
+        let manual = request.topics.iter().filter(|topic| !topic.assignments.is_empty());
+        let manual = BTreeSet::from_iter(manual.map(|topic| &topic.name));
+        let items = plan.iter_mut().filter(|(name, _)| manual.contains(name)).map(|(_, item)| item);
+        replica_assignment::mark_manual(admin, items, |topic| Some(topic.id)).await;
         submit(admin, &mut plan, timeout).await;
     }
     let topics = plan.into_iter().map(|(name, planned)| match planned {
@@ -248,7 +252,7 @@ fn manual(image: &Image, topic: &CreatableTopic) -> Result<Vec<Assignment>, Refu
     let mut partitions: BTreeMap<i32, Assignment> = BTreeMap::new();
     for assignment in &topic.assignments {
         let nodes: Assignment = assignment.broker_ids.iter().map(|id| NodeId(id.0)).collect();
-        replica_assignment::check_manual(image, &nodes)?;
+        replica_assignment::check_manual(image, &nodes, None)?;
         let number = assignment.partition_index;
         if partitions.insert(number, nodes).is_some() {
             return refuse(format!(

@@ -92,7 +92,10 @@ async fn respond(broker: &Broker, request: &Request, arrived: Instant) -> Option
     // Sending copies megabytes into the socket, which the next request must not do in the same round.
     broker.shard().yield_now().await;
     let listing = listings.current(broker, Form::of(broker, request, body), body, arrived).await?;
-    listing.errors.iter().for_each(|code| broker.stats().told(ApiKey::Metadata, *code));
+    listing
+        .errors
+        .iter()
+        .for_each(|code| broker.stats().count_error(&request.context, ApiKey::Metadata, *code));
     let caller = Caller::of(broker, request).filter(|caller| !caller.is_super_user);
     let (count, topics) = match &caller {
         Some(caller) => listing.visible(broker, caller).await,

@@ -314,7 +314,7 @@ impl<A: Admin> Builder<'_, A> {
 }
 
 /// The current state of a partition's replicas, as clients see it.
-pub(super) struct PartitionStatus {
+pub(crate) struct PartitionStatus {
     pub code: ErrorCode,
     /// -1 if there is no leader, or if it cannot be reached.
     pub leader: BrokerId,

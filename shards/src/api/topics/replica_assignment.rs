@@ -1,8 +1,8 @@
 //! Connects the handlers with `cluster/placement`, and checks assignments that clients have chosen.
 //!
-//! Pure functions, any shard.
+//! Any shard.
 
-use metadata::{Image, NodeId};
+use metadata::{Image, NodeId, Partition, TopicId};
 use net::ErrorCode;
 
 use crate::api::admin::Admin;
@@ -21,8 +21,12 @@ impl From<TooFewBrokers> for Refusal {
     }
 }
 
-/// Checks the replicas that a client chose for one partition.
-pub(super) fn check_manual(image: &Image, nodes: &[NodeId]) -> Result<(), Refusal> {
+/// Checks the replicas that a client chose for one partition, which is `present` in a reassignment.
+pub(super) fn check_manual(
+    image: &Image,
+    nodes: &[NodeId],
+    present: Option<&Partition>,
+) -> Result<(), Refusal> {
     let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     if nodes.is_empty() {
         return refuse(
@@ -43,5 +47,27 @@ pub(super) fn check_manual(image: &Image, nodes: &[NodeId]) -> Result<(), Refusa
              registered."
         ));
     }
+    let mut new =
+        sorted.iter().filter(|node| !present.is_some_and(|partition| partition.is_on(**node)));
+    if let Some(node) = new.find(|node| image.balancing().cordoned.contains(node)) {
+        return refuse(format!(
+            "The manual partition assignment includes broker {node}, but all its log directories are cordoned."
+        ));
+    }
     Ok(())
+}
+
+/// Tells the balancer to leave the topics of these items alone. This precedes the assignments, so
+/// that no crash leaves one of them unmarked. If it fails, those items fail.
+pub(super) async fn mark_manual<'a, T: 'a>(
+    admin: &impl Admin,
+    items: impl Iterator<Item = &'a mut Result<T, Refusal>>,
+    manual_topic: impl Fn(&T) -> Option<TopicId>,
+) {
+    let manual = items.filter_map(|item| Some((manual_topic(item.as_ref().ok()?)?, item)));
+    let (topics, items): (Vec<_>, Vec<_>) = manual.unzip();
+    if let Err(error) = admin.mark_manual(topics).await {
+        let refusal = Refusal::from(error);
+        items.into_iter().for_each(|item| *item = Err(refusal.clone()));
+    }
 }

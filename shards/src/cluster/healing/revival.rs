@@ -144,8 +144,11 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
-        let able = draining::able(broker, &image);
-        let tight = able.iter().filter(|node| !broker.nodes().has_room(**node, Margin::Preferred));
+        let able = draining::working(broker, &image);
+        let tight = able.iter().filter(|node| {
+            !broker.nodes().has_room(**node, Margin::Preferred)
+                || image.balancing().cordoned.contains(node)
+        });
         let mut spread = Spread::of(&image, Budget::avoiding(tight.copied()));
         let revival = |it: &Stalled| {
             let (group, began, keep) = (it.group, it.began, it.kept().map(|report| report.replica));

@@ -102,6 +102,13 @@ fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId)
 
 /// The nodes that can take replicas now.
 pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
+    let mut nodes = working(broker, image);
+    nodes.retain(|node| !image.balancing().cordoned.contains(node));
+    nodes
+}
+
+/// The same with those that are cordoned.
+pub(crate) fn working(broker: &Broker, image: &Image) -> Vec<NodeId> {
     let nodes = broker.nodes();
     let is_able = |node: &NodeId| nodes.is_alive(*node) && !nodes.is_full(*node);
     image.staying().map(|broker| broker.id).filter(is_able).collect()

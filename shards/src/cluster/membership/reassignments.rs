@@ -19,6 +19,7 @@ use raft::eraftpb::ConfState;
 use wal::{GroupId, Owner, ReplicaId};
 
 use super::pace;
+use crate::cluster::balancer::throttle::Throttle;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::replicas::proof;
 use crate::shard::Broker;
@@ -62,6 +63,7 @@ struct UnderWay {
 pub(crate) async fn follow(broker: Broker) {
     let (mut moving, mut version, mut looked_at) = (Vec::new(), 0, broker.shard().now());
     let mut proven = BTreeSet::new();
+    let mut throttle = Throttle::default();
     loop {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
@@ -74,6 +76,7 @@ pub(crate) async fn follow(broker: Broker) {
         let time = now.saturating_since(std::mem::replace(&mut looked_at, now));
         // A pause must not be made up for with a burst.
         pace::allow(&broker, &image, &moving, time.min(10 * INTERVAL));
+        throttle.allow(&broker, &image, time.min(10 * INTERVAL));
         let mut under_way = UnderWay { proven, ..UnderWay::default() };
         let done =
             moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));

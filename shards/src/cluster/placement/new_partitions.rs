@@ -4,8 +4,9 @@
 //! those. Ties go to the broker that leads least in all, and then least on the partition's shard,
 //! assuming that all have as many shards as this one. `spread.rs` chooses the followers.
 //! Brokers that are down count only if there are too few others, and nearly full ones are avoided likewise.
+//! Cordoned ones get nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use rt::ShardId;
@@ -20,17 +21,19 @@ pub(crate) const RECENT_PARTITIONS: usize = 4096;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "Unable to replicate the partition {replicas} time(s): The target replication factor of \
-     {replicas} cannot be reached because only {brokers} broker(s) are registered."
+     {replicas} cannot be reached because only {brokers} broker(s) are registered{cordons}."
 )]
 pub(crate) struct TooFewBrokers {
     replicas: i16,
     brokers: usize,
+    cordons: &'static str,
 }
 
 /// Assigns the new partitions of one request.
 pub(crate) struct Placer<'a> {
     brokers: Vec<NodeId>,
     are_alive: Vec<bool>,
+    cordoned: &'a BTreeSet<NodeId>,
     /// How many partitions each broker is to lead, with those that this has assigned.
     leads: Vec<usize>,
     by_shard: ShardLeads,
@@ -57,7 +60,15 @@ impl Placer<'_> {
         let stays = |node| !image.is_leaving(node) && !image.stands_by(node);
         let is_cluster = image.brokers().any(|broker| broker.raft_endpoint().is_some());
         let members = is_cluster.then(|| image.members().filter(|it| stays(it.node)).count());
-        Placer { brokers, are_alive, leads, by_shard, spread, members }
+        Placer {
+            brokers,
+            are_alive,
+            cordoned: &image.balancing().cordoned,
+            leads,
+            by_shard,
+            spread,
+            members,
+        }
     }
 
     /// The default number of replicas, or fewer until the cluster has enough nodes.
@@ -72,14 +83,16 @@ impl Placer<'_> {
         partitions: usize,
         replicas: i16,
     ) -> Result<Vec<Assignment>, TooFewBrokers> {
-        let Placer { brokers, are_alive, leads, by_shard, spread, .. } = self;
+        let Placer { brokers, are_alive, cordoned, leads, by_shard, spread, .. } = self;
         let wanted = usize::try_from(replicas).unwrap_or_default();
-        if wanted > brokers.len() || brokers.is_empty() {
-            return Err(TooFewBrokers { replicas, brokers: brokers.len() });
+        let mut able =
+            Vec::from_iter((0..brokers.len()).filter(|at| !cordoned.contains(&brokers[*at])));
+        if wanted > able.len() || able.is_empty() {
+            let cordons = if able.len() < brokers.len() { " and not cordoned" } else { "" };
+            return Err(TooFewBrokers { replicas, brokers: able.len(), cordons });
         }
-        let alive = are_alive.iter().filter(|is_alive| **is_alive).count();
-        let able: Vec<usize> =
-            (0..brokers.len()).filter(|at| are_alive[*at] || alive < wanted).collect();
+        let alive = able.iter().filter(|at| are_alive[**at]).count();
+        able.retain(|at| are_alive[*at] || alive < wanted);
         let mut leaders = able.clone();
         leaders.retain(|at| !spread.budget.is_tight(None, brokers[*at]));
         let leaders = if leaders.len() < wanted.max(1) { &able } else { &leaders };
@@ -142,6 +155,7 @@ impl Placer<'_> {
             ((safety, cost), *node)
         };
         let all = self.brokers.iter().zip(&self.are_alive);
+        let all = all.filter(|(node, _)| !self.cordoned.contains(node) || present.contains(node));
         let ranked = all.filter(|(node, _)| !nodes.contains(node)).map(rank);
         let Some((best, _)) = ranked.clone().min() else { return false };
         let equals = Vec::from_iter(ranked.filter(|(rank, _)| *rank == best).map(|(_, node)| node));
@@ -195,6 +209,7 @@ mod tests {
         for (nodes, shards, partitions) in [(3, 6, 240), (4, 8, 240), (8, 32, 2048), (30, 32, 9600)]
         {
             let mut placer = Placer {
+                cordoned: &BTreeSet::new(),
                 brokers: (1..=nodes as i32).map(NodeId).collect(),
                 are_alive: vec![true; nodes],
                 leads: vec![0; nodes],
@@ -219,7 +234,15 @@ mod tests {
         let (brokers, spread) = ([1, 2, 3].map(NodeId).to_vec(), Spread::default());
         let are_alive = vec![true, false, true];
         let (leads, by_shard) = (vec![0; 3], ShardLeads::default());
-        let mut placer = Placer { brokers, are_alive, leads, by_shard, spread, members: None };
+        let mut placer = Placer {
+            cordoned: &BTreeSet::new(),
+            brokers,
+            are_alive,
+            leads,
+            by_shard,
+            spread,
+            members: None,
+        };
         let mut place = |replicas| {
             let placed =
                 placer.place(&[], 3, replicas).unwrap_or_else(|_| panic!("there are enough"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use metadata::access::Change;
+use metadata::balancing::BalanceStep;
 use metadata::{
     Assignment, Command, GroupId, LogCommand, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
 };
@@ -92,7 +93,11 @@ pub(crate) async fn reassign(
 }
 
 fn is_reassignment(command: &LogCommand) -> bool {
-    matches!(command, LogCommand::Base(Command::MoveReplicas { .. }))
+    matches!(
+        command,
+        LogCommand::Base(Command::MoveReplicas { .. })
+            | LogCommand::Balance(BalanceStep::Begin { .. })
+    )
 }
 
 fn propose(
@@ -127,7 +132,7 @@ fn needs_trust(command: &LogCommand) -> bool {
     // A new command needs trust until this function says otherwise.
     let command = match command {
         LogCommand::Base(command) => command,
-        LogCommand::Stop(_) => return false,
+        LogCommand::Stop(_) | LogCommand::Balance(_) => return false,
         _ => return true,
     };
     let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));

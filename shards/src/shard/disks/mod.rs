@@ -1,5 +1,6 @@
 //! What a node does while one of its disks is full, slow, hanging or offline, and what it knows of the other nodes' disks.
 
+pub(crate) mod cordons;
 pub(crate) mod log_starts;
 pub(crate) mod moves;
 pub(crate) mod returned;

@@ -60,7 +60,11 @@ pub(crate) async fn watch(broker: Broker) {
             broker.call_all(move |broker| async move { apply(&broker, space) }).await;
         }
         if broker.nodes().network().is_some() {
-            let (directories, least) = room_for_copies(&by_directory);
+            let cordoned = broker.cordoned_directories(&broker.image());
+            let is_open =
+                |place: &usize| !cordoned.contains(place) || cordoned.len() == by_directory.len();
+            let open = (0..by_directory.len()).filter(is_open).map(|place| by_directory[place]);
+            let (directories, least) = room_for_copies(&Vec::from_iter(open));
             let least = least.saturating_sub(reserve);
             note_room(&broker, directories * least, least, &mut sum_at).await;
         }

@@ -79,6 +79,16 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
+impl Broker {
+    /// The nodes with in-sync replicas, as the group's leader has last reported them. Any shard.
+    pub(crate) fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
+        match self.led_in(group) {
+            Some(_) => self.nodes().in_sync(image, group),
+            None => self.nodes().leader_of(group).map_or(Vec::new(), |leader| leader.in_sync),
+        }
+    }
+}
+
 impl Watch {
     /// Returns the groups whose in-sync replicas have changed.
     fn look(&mut self, broker: &Broker, groups: &[GroupId]) -> Vec<(GroupId, Vec<NodeId>)> {

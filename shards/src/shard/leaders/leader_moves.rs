@@ -74,7 +74,7 @@ impl Broker {
         results
     }
 
-    fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+    pub(crate) fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         let own = self.led_in(group).map(|_| self.node_id());
         own.or_else(|| self.nodes().leader_of(group).map(|leader| leader.node))
     }

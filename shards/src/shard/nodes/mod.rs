@@ -9,6 +9,7 @@ pub(crate) mod clocks;
 pub(crate) mod departures;
 pub(crate) mod distances;
 mod gaps;
+pub(crate) mod json_calls;
 mod last_leaders;
 pub mod orders;
 mod relapses;

@@ -172,7 +172,9 @@ impl Broker {
             self.inner.config.replace(Rc::new(config));
         }
         self.partition_table().storage().keeper.configure(&self.options().settings, &image);
+        self.partition_table().storage().context().cordon(self.cordoned_directories(&image));
         self.inner.image.replace(image.clone());
+        self.inner.installed.notify_one();
         if old.format_level() != image.format_level() {
             self.use_format_level(image.format_level());
             self.inner.level_raised.notify_all();

@@ -88,10 +88,7 @@ impl Throttle {
         for found in self.groups.iter().filter_map(|group| image.partition_by_group(*group)) {
             let (partition, group) = (found.partition, found.partition.group);
             let leads = broker.led_in(group).is_some();
-            let in_sync = match leads {
-                true => broker.nodes().in_sync(image, group),
-                false => broker.nodes().leader_of(group).map_or(Vec::new(), |it| it.in_sync),
-            };
+            let in_sync = broker.in_sync(image, group);
             let lags = match self.follower {
                 Some(node) => partition.is_on(node) && !in_sync.contains(&node),
                 None => leads && in_sync.len() < partition.replicas.len(),

@@ -33,6 +33,7 @@ impl Operator {
             Kind::ChangeAllAddresses => self.change_all_addresses()?,
             Kind::AllowedStops => self.allowed_stops()?,
             Kind::Unregister => self.unregister()?,
+            Kind::Balance => drop(self.balance()?),
             _ => unreachable!("{kind:?} is no drill"),
         }
         self.calm().map(|_| 1)

@@ -66,6 +66,8 @@ pub(super) enum Kind {
     AllowedStops,
     /// A node is emptied and unregistered with Kafka's APIs.
     Unregister,
+    /// The balancer evens out a topic while nodes fail.
+    Balance,
 }
 
 use Kind::*;
@@ -112,8 +114,8 @@ pub(super) const BUCKET_EVENTS: [Kind; 6] =
     [StoreTrouble, LostObject, CopiedCluster, Takeover, MovedPrefix, UnmountedBucket];
 
 /// One of them may follow the other events (`drills.rs`).
-pub(super) const DRILLS: [Kind; 6] =
-    [TightDisks, BusyDisks, PauseAll, ChangeAllAddresses, AllowedStops, Unregister];
+pub(super) const DRILLS: [Kind; 7] =
+    [TightDisks, BusyDisks, PauseAll, ChangeAllAddresses, AllowedStops, Unregister, Balance];
 
 /// About half of all kinds.
 pub(super) fn of_seed(seed: u64) -> Vec<Kind> {

@@ -11,6 +11,7 @@
 mod accidents;
 mod actions;
 mod advice;
+mod balancer;
 mod bucket;
 mod bucket_events;
 mod commands;

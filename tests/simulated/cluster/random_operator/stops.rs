@@ -66,7 +66,7 @@ impl Operator {
         self.check_writes(&view, &format!("node {node} was unregistered and node {next} stopped"))
     }
 
-    fn check_writes(&self, view: &View, event: &str) -> Result<(), String> {
+    pub(super) fn check_writes(&self, view: &View, event: &str) -> Result<(), String> {
         let is_tolerant =
             |partition: &&Placed| partition.topic == PROBE && partition.replicas.len() >= 3;
         let rejects = |partition: &&Placed| !(0..20).any(|_| self.accepts(partition, OUTAGE));

@@ -61,7 +61,7 @@ pub struct Properties {
     pub all: Vec<Property>,
     /// By line: why a variable cannot be resolved. That matters only if the property is used.
     unresolved: BTreeMap<usize, String>,
-    file: PathBuf,
+    pub(crate) file: PathBuf,
     folder: PathBuf,
 }
 

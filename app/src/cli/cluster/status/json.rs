@@ -29,6 +29,7 @@ pub fn of(status: &Status) -> Value {
             "under_replicated": status.under_replicated(),
         },
         "lacking": lacking.map(partition).collect::<Value>(),
+        "balancer": status.http.balancer,
         "moves": status.moves,
     })
 }
@@ -50,6 +51,7 @@ fn node(node: &Node) -> Value {
         "stands_by": http.stands_by,
         "maintenance": http.maintenance,
         "allowed_to_stop": http.allowed_to_stop,
+        "cordoned": http.cordoned,
         "votes": node.votes,
         "leaving": http.leaving,
         "version": http.version,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{racks, Partition, Status};
-use crate::cli::cluster::{progress, removal};
+use crate::cli::cluster::{balancer, progress, removal};
 use crate::cli::output::{list, or_dash, plain, Table};
 
 /// Partitions that are named; the others are counted.
@@ -22,6 +22,13 @@ pub fn of(status: &Status) -> String {
     }
     for node in status.members().filter(|node| node.http.allowed_to_stop == Some(true)) {
         let _ = writeln!(out, "\nnode {} has been allowed to stop", node.id);
+    }
+    for node in status.members().filter(|node| node.http.cordoned == Some(true)) {
+        let _ = writeln!(out, "\nnode {} is cordoned, and gets no new replicas", node.id);
+    }
+    if let Some(running) = status.http.balancer.as_ref().filter(|balancer| balancer.state != "off")
+    {
+        out += &balancer::summary("\nbalancer", running);
     }
     out + &racks::of(&status.http)
         + &moves(status)

@@ -6,6 +6,8 @@ import { BYTE_RATE, MILLISECONDS, RECORDS } from "../../ui/chart/options";
 import { PageHeader } from "../../ui/layout";
 import { Loaded, Notice } from "../../ui/states";
 import { Backup } from "./Backup";
+import { Balancer } from "./Balancer";
+import { Clients } from "./Clients";
 import { Health } from "./Health";
 import { Moves } from "./Moves";
 import { Nodes } from "./Nodes";
@@ -44,6 +46,8 @@ function ClusterPage() {
       </Loaded>
       <Traffic shownNotes={cluster?.notes} />
       <Rankings shownNotes={cluster?.notes} />
+      <Clients />
+      {cluster && cluster.balancer.state !== "off" && <Balancer {...cluster.balancer} />}
       {cluster && cluster.moves.partitions > 0 && <Moves moves={cluster.moves} />}
       {cluster && <Backup backup={cluster.backup} />}
     </>

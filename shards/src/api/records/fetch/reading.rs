@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
 use net::limits::Charge;
+use net::phases::{Phase, Stopwatch};
 use net::ErrorCode;
 use rt::ShardId;
 
@@ -72,9 +73,11 @@ pub(super) async fn read_until_enough(
     broker: &Broker,
     slots: &mut Slots<'_>,
     limits: &Limits,
+    stopwatch: &mut Stopwatch,
 ) -> Option<Charge> {
     let deadline = broker.shard().now() + limits.max_wait;
-    let mut reading = Reading { broker, limits, held: broker.network().memory.charge(0) };
+    let mut reading =
+        Reading { broker, limits, stopwatch, held: broker.network().memory.charge(0) };
     let mut due = Vec::from_iter(0..slots.all.len());
     loop {
         reading.read(slots, &due).await?;
@@ -90,6 +93,10 @@ pub(super) async fn read_until_enough(
         }));
         let changed = rt::either(slots.watch.changed(), loaded(broker, &unwatched));
         let _ = broker.shard().timeout_at(deadline, changed).await;
+        let is_loading = unwatched.iter().any(|slot| slot.found.is_loading);
+        reading
+            .stopwatch
+            .lap(broker.shard(), if is_loading { Phase::Disk } else { Phase::Records });
         unwatched.iter().for_each(|slot| slots.watch.mark(slot.index));
         // Fetches that hold records must not wait for each other's memory.
         let may_go_on = reading.held.bytes() == 0 || !broker.network().memory.is_short();
@@ -103,6 +110,7 @@ pub(super) async fn read_until_enough(
 struct Reading<'a> {
     broker: &'a Broker,
     limits: &'a Limits,
+    stopwatch: &'a mut Stopwatch,
     /// The bytes of all records so far.
     held: Charge,
 }
@@ -151,7 +159,9 @@ impl Reading<'_> {
         for call in Vec::from_iter(calls) {
             store(&mut found, call.await);
         }
+        self.stopwatch.lap(self.broker.shard(), Phase::Shard);
         self.read_segments(&items, &mut found, room, memory).await;
+        self.stopwatch.lap(self.broker.shard(), Phase::Disk);
         for ((place, item), mut found) in places.into_iter().zip(items).zip(found) {
             // Each shard may have read a first batch beyond the limits. Only one of them may stay.
             fetch::fit(&mut found.records, room.min(item.asked_bytes()), self.held.bytes() == 0);

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
+use net::phases::{Phase, Stopwatch, Timed};
 use net::ErrorCode;
 use raft::driver::Follower;
 use rt::local::oneshot;
@@ -53,7 +54,14 @@ pub(super) async fn conclude(
     at: rt::Instant,
 ) -> PartitionAnswer {
     let mut told = match started {
-        Ok(started) => finish(broker, started, at).await,
+        Ok(started) => {
+            let mut stopwatch = Stopwatch::since(started.timed_since);
+            stopwatch.lap(broker.shard(), Phase::Shard);
+            let answer = finish(broker, started, at, &mut stopwatch).await;
+            stopwatch.lap(broker.shard(), Phase::Replicas);
+            stopwatch.stop(&broker.network().phases, Timed::Produce);
+            answer
+        }
         Err(told) => told,
     };
     // A leader that was replaced without knowing it lacks the producer's latest batches.
@@ -99,9 +107,14 @@ pub(super) struct Started {
     partition: PartitionRef,
     stage: Stage,
     what: Facts,
+    timed_since: Option<rt::Instant>,
 }
 
 impl Started {
+    pub fn is_timed(&self) -> bool {
+        self.timed_since.is_some()
+    }
+
     /// The answer of an append that succeeds with a single wait. `None` if it needs [`conclude`], which
     /// also applies the time limit.
     pub fn poll_success(
@@ -147,13 +160,14 @@ pub(super) fn start(
     group: GroupId,
     request: &PartitionRequest,
 ) -> Result<Started, PartitionAnswer> {
-    let Append { batch, log_append_time_ms, terms, claim, follows_failure } = match request {
-        PartitionRequest::Append(append) => append,
-        PartitionRequest::Refuse(refused) => {
-            let log_start = partition_of(broker, group)?.borrow().log_start();
-            return Err(PartitionAnswer::refused(refused.clone(), log_start));
-        }
-    };
+    let Append { batch, log_append_time_ms, terms, claim, follows_failure, timed_since } =
+        match request {
+            PartitionRequest::Append(append) => append,
+            PartitionRequest::Refuse(refused) => {
+                let log_start = partition_of(broker, group)?.borrow().log_start();
+                return Err(PartitionAnswer::refused(refused.clone(), log_start));
+            }
+        };
     if *follows_failure {
         // This shard has not seen the previous batch, which ends where this one begins.
         broker.backlog().note_failure(group, Boundary::before(&batch.header));
@@ -178,7 +192,7 @@ pub(super) fn start(
             Err(error) => return Err(refused_by(&partition, &error)),
         },
     };
-    Ok(Started { partition, stage, what })
+    Ok(Started { partition, stage, what, timed_since: *timed_since })
 }
 
 fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
@@ -255,18 +269,26 @@ fn note_appended(
 }
 
 /// Waits for the outcome of an append that was started at this time.
-async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> PartitionAnswer {
-    let Started { partition, mut stage, what } = started;
+async fn finish(
+    broker: &Broker,
+    started: Started,
+    at: rt::Instant,
+    stopwatch: &mut Stopwatch,
+) -> PartitionAnswer {
+    let Started { partition, mut stage, what, .. } = started;
     let until = at + what.terms.timeout;
-    let (appended, wait) = loop {
+    let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
             Stage::Admitting(admitted) => {
-                admitted.await.unwrap_or(Err(AppendError::NotLeader.into()))
+                let admitted = admitted.await;
+                stopwatch.lap(broker.shard(), Phase::Replicas);
+                admitted.unwrap_or(Err(AppendError::NotLeader.into()))
             }
             Stage::Queued(place) => {
                 // Half of the request's time, so that the client still waits for the answer.
                 let appended = broker.shard().timeout_at(at + what.terms.timeout / 2, place).await;
+                stopwatch.lap(broker.shard(), Phase::Disk);
                 appended
                     .unwrap_or(Err(AppendError::Full(Full::Log)))
                     .map(Begun::Appended)
@@ -278,6 +300,15 @@ async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> Partition
             Err(error) => return not_admitted(&partition, error, what.terms.version),
         }
     };
+    if stopwatch.is_running() && !what.is_cached {
+        // The outcome comes first if the followers' disks are faster than this one.
+        let persisted = partition.borrow_mut().wait_for_persist(appended.index);
+        let first = broker.shard().timeout_at(until, rt::either(persisted, &mut wait)).await;
+        if let Ok(rt::Either::Right(outcome)) = first {
+            wait = Wait::Over(outcome);
+        }
+        stopwatch.lap(broker.shard(), Phase::Disk);
+    }
     let error = match broker.shard().timeout_at(until, wait).await {
         Ok(Outcome::Done) => match copies_to_await(&partition, &what) {
             Some(needed)

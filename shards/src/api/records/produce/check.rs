@@ -126,8 +126,14 @@ impl Checks {
         let what = match result {
             Ok(Stored { batch, log_append_time_ms }) => {
                 let claim = self.claim.clone().filter(|_| batch.header.is_transactional());
-                let append =
-                    Append { batch, log_append_time_ms, terms, claim, follows_failure: false };
+                let append = Append {
+                    batch,
+                    log_append_time_ms,
+                    terms,
+                    claim,
+                    follows_failure: false,
+                    timed_since: None,
+                };
                 PartitionRequest::Append(append)
             }
             Err(refused) if refused.hides_log_start => return Checked::Refused(refused),

@@ -14,6 +14,7 @@ use std::task::{ready, Context, Poll};
 use bytes::BytesMut;
 use kafka_protocol::messages::{ProduceRequest, TopicName};
 use metadata::access::Rate;
+use net::phases::Timed;
 use net::produce::Reply;
 use net::wire::ProduceWriter;
 use net::{ApiKey, ConnectionContext, LocalFuture, Request};
@@ -129,7 +130,7 @@ impl Queue {
         checked.reserve(pending.batches);
         broker.with_image(|image| checks.run((broker, image), request, body, &mut checked));
         if !checked.iter().any(|it| matches!(it, Checked::NeedsCodec(..))) {
-            all.send(pending, body, checked);
+            all.send(pending, body, checked, now);
             return None;
         }
         let (queue, broker, body) = (self.clone(), broker.clone(), body.clone());
@@ -137,7 +138,7 @@ impl Queue {
             checks.run_codecs(&broker, &body, &mut checked).await;
             let at = broker.shard().now();
             let pending = Pending { at, until: at + super::timeout(&body), ..pending };
-            queue.0.borrow_mut().send(pending, &body, checked);
+            queue.0.borrow_mut().send(pending, &body, checked, now);
         }))
     }
 
@@ -157,11 +158,21 @@ impl Queue {
 
 impl InFlight {
     /// This shard begins its part last, so that the others work meanwhile.
-    fn send(&mut self, mut request: Pending, body: &ProduceRequest, mut checked: Vec<Checked>) {
+    fn send(
+        &mut self,
+        mut request: Pending,
+        body: &ProduceRequest,
+        mut checked: Vec<Checked>,
+        read_at: Instant,
+    ) {
         let (broker, first) = (&self.broker, self.batches.len());
         let (mut scatter, mut has_failure) = (None::<Scatter<_, _>>, false);
         for ((topic, data), checked) in batches(body).zip(&mut checked) {
             has_failure |= track_failures(broker, topic, data, checked);
+        }
+        // Nothing in the request precedes the first batch, so all its waits are its own.
+        if let Some(Checked::For(_, PartitionRequest::Append(append))) = checked.first_mut() {
+            append.timed_since = broker.network().phases.sample(Timed::Produce, read_at);
         }
         let is_here = |group: GroupId| broker.shard_of(group) == broker.shard().id();
         for checked in &checked {
@@ -241,7 +252,7 @@ impl InFlight {
             let Progress::Answered(answer) = batch.progress else {
                 unreachable!("all batches of the request have their answers")
             };
-            self.broker.stats().told(ApiKey::Produce, answer.error.code());
+            self.broker.stats().count_error(&self.context, ApiKey::Produce, answer.error.code());
             (batch.partition, batch.group, answer)
         });
         if request.is_unanswered {
@@ -280,6 +291,12 @@ fn warn_of_empty(broker: &Broker, request: &Request) {
 impl Progress {
     fn start(broker: &Broker, group: GroupId, what: &PartitionRequest, at: Instant) -> Progress {
         match start(broker, group, what) {
+            // Only the oldest request is polled, so a timed batch needs a task to see its events.
+            Ok(started) if started.is_timed() => {
+                let own = broker.clone();
+                let concluding = async move { conclude(&own, group, Ok(started), at).await };
+                Progress::Concluding(Box::pin(broker.shard().spawn(concluding)))
+            }
             Ok(started) => Progress::Started(group, started),
             refused => Progress::concluding(broker, group, refused, at),
         }

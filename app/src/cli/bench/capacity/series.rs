@@ -1,0 +1,226 @@
+//! Measures one cluster with one replication factor, in a topic that exists only for that.
+//!
+//! The steps are: the path from the client alone, a warm-up, the peak, a rest, and parts of the peak.
+
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Credentials;
+use shards::metrics::usage::ClusterUsage;
+
+use super::load::{self, Pacing, Step};
+use super::results::{Point, Results, Series};
+use super::verdict::{self, Peak};
+use crate::cli::bench::lane;
+use crate::cli::bench::plan::Plan;
+use crate::cli::bench::scratch::Scratch;
+use crate::cli::client::connect::{on_shard, open_with, Session};
+use crate::cli::client::http;
+use crate::cli::output::note;
+use crate::failure::{Exit, Failure};
+
+/// The parts of the peak at which latency is measured. Each takes one unit of time.
+const LOADS: [f64; 4] = [0.25, 0.5, 0.75, 0.9];
+/// With half a unit each for the client's path and the rest, and two each for the warm-up and the peak.
+const TIME_UNITS: u32 = 9;
+const UNIT_MIN: Duration = Duration::from_millis(300);
+/// The units of time at the peak's rate that all steps write.
+const BYTE_UNITS: f64 = 6.4;
+/// The equivalent command runs for about this long.
+const COMMAND_SECONDS: f64 = 30.0;
+
+const ENDED_EARLY: &str =
+    "Steps have ended early at the limit of bytes, which is --max-bytes or a \
+                           quarter of the free space. A short peak may not be sustainable.";
+const SHARED_HOST: &str = "The client shares its host with a broker, so they compete for the CPUs.";
+
+/// What all series of a report share.
+#[derive(Clone)]
+pub struct Setup {
+    pub plan: Plan,
+    /// The beginning of the topics' names.
+    pub topic: String,
+    pub threads: usize,
+    pub is_stopped: Arc<AtomicBool>,
+}
+
+/// A cluster that is measured.
+#[derive(Clone)]
+pub struct Subject {
+    bootstrap: String,
+    credentials: Arc<Credentials>,
+    properties: Option<PathBuf>,
+    /// Only the first one is asked over HTTP, so the second never sees the admin token.
+    has_usage: bool,
+    pub brokers: usize,
+}
+
+impl Subject {
+    pub fn new(
+        bootstrap: String,
+        credentials: Arc<Credentials>,
+        properties: Option<PathBuf>,
+        is_first: bool,
+    ) -> Result<Subject, Failure> {
+        let subject =
+            Subject { bootstrap, credentials, properties, has_usage: is_first, brokers: 0 };
+        let brokers = subject.in_session(async |session| {
+            Ok(session.metadata(Some(&[]), false).await?.brokers.len())
+        })?;
+        Ok(Subject { brokers: brokers.max(1), has_usage: subject.usage().is_some(), ..subject })
+    }
+
+    pub fn usage(&self) -> Option<ClusterUsage> {
+        self.has_usage.then(|| http::ask("GET", "/cluster/usage".into()))?.ok()?.document().ok()
+    }
+
+    fn in_session<T: Send + 'static>(
+        &self,
+        body: impl AsyncFnOnce(Session) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let Subject { bootstrap, credentials, .. } = self.clone();
+        on_shard(async move |shard| body(open_with(shard, &bootstrap, credentials).await?).await)
+    }
+}
+
+/// Adds the series to the results as soon as it has its peak.
+pub fn measure(
+    setup: &Setup,
+    subject: &Subject,
+    factor: i16,
+    time: Duration,
+    results: &mut Results,
+) -> Result<(), Failure> {
+    let plan = Plan { replication_factor: Some(factor), ..setup.plan.clone() };
+    let setup = Setup {
+        plan: plan.clone(),
+        topic: format!("{}-{}", setup.topic, results.series.len()),
+        ..setup.clone()
+    };
+    let mut topic = Scratch::new(setup.topic.clone());
+    let (created, topic) = subject
+        .in_session(async move |session| Ok((topic.create(&session, &plan).await, topic)))?;
+    let hint = format!("delete the topic with `chronik-server topic delete {}`", topic.name);
+    let outcome = created.and_then(|()| steps(setup, subject, topic.clone(), time, results));
+    let deleted = subject
+        .in_session(async move |session| topic.delete(&session).await)
+        .map_err(|failure| failure.hint(hint));
+    if let (Err(_), Err(left)) = (&outcome, &deleted) {
+        note(left.to_string().trim_end());
+    }
+    outcome.and(deleted)
+}
+
+fn steps(
+    mut setup: Setup,
+    subject: &Subject,
+    topic: Scratch,
+    time: Duration,
+    results: &mut Results,
+) -> Result<(), Failure> {
+    let Plan { partitions, connections, .. } = setup.plan;
+    let (routes, free_bytes, layout) = subject.in_session(async move |mut session| {
+        let layout = topic.ready(&session, partitions).await?;
+        let routes = lane::routes(&mut session, &topic.name, &layout, connections).await?;
+        Ok((routes, topic.free_bytes(&session, &layout).await, layout))
+    })?;
+    setup.plan.fit_into(free_bytes)?;
+    let unit = (time / TIME_UNITS).max(UNIT_MIN);
+    let unit_bytes = setup.plan.max_bytes as f64 / BYTE_UNITS;
+    if unit_bytes < setup.plan.needed_bytes() as f64 {
+        return Err(Failure::new(
+            Exit::Usage,
+            "the steps of the report have no room for their batches",
+        )
+        .hint("raise --max-bytes, or lower --batch-size"));
+    }
+    let run = |step, watch: &mut dyn FnMut()| {
+        load::run(&setup, &subject.credentials, &routes, step, watch)
+    };
+    let path =
+        run(Step { pacing: Pacing::Discarded, time: unit / 2, max_bytes: u64::MAX }, &mut || {})?;
+    let at_peak =
+        Step { pacing: Pacing::Peak, time: 2 * unit, max_bytes: (2.0 * unit_bytes) as u64 };
+    run(at_peak, &mut || {})?;
+    let mut usages = Vec::new();
+    let peak = run(at_peak, &mut || usages.extend(subject.usage()))?;
+    let hardware = subject.has_usage.then_some(&results.hardware);
+    let (resources, waits_ms, bottleneck) = verdict::of(&Peak {
+        outcome: &peak,
+        path: &path,
+        layout: &layout,
+        usages: &usages,
+        hardware,
+    });
+    let point = Point::of(1.0, &peak, &setup.plan);
+    results.note_if(peak.is_exhausted, ENDED_EARLY);
+    results.note_if(peak.is_local, SHARED_HOST);
+    results.series.push(Series {
+        cluster: subject.bootstrap.clone(),
+        replication_factor: layout.replication_factor,
+        commands: commands(
+            &setup.plan,
+            subject,
+            layout.replication_factor,
+            point.records_per_second,
+        ),
+        points: Vec::new(),
+        peak: point,
+        resources,
+        waits_ms,
+        bottleneck,
+    });
+    std::thread::sleep((unit / 2).min(Duration::from_secs(5)));
+    for load in LOADS {
+        let pacing = Pacing::BatchesPerSecond(load * peak.batches_per_second());
+        let outcome =
+            run(Step { pacing, time: unit, max_bytes: (load * unit_bytes) as u64 }, &mut || {})?;
+        let series = results.series.last_mut().expect("it was added");
+        series.points.push(Point::of(load, &outcome, &setup.plan));
+    }
+    Ok(())
+}
+
+/// How Kafka's tools create the same topic, and send the same records and batches.
+fn commands(plan: &Plan, subject: &Subject, factor: usize, records_per_second: f64) -> [String; 2] {
+    let Plan { partitions, record_bytes, batch_bytes, .. } = plan;
+    let servers = quoted(&subject.bootstrap);
+    let file = |flag| {
+        subject
+            .properties
+            .iter()
+            .map(|file| format!(" {flag} {}", quoted(&file.to_string_lossy())))
+            .collect::<String>()
+    };
+    let configs: String = plan
+        .topic_options
+        .iter()
+        .map(|(name, value)| format!(" --config {}", quoted(&format!("{name}={value}"))))
+        .collect();
+    let records =
+        (records_per_second * COMMAND_SECONDS).min((plan.max_bytes / record_bytes) as f64).ceil();
+    let acks = if plan.acks == 1 { "1" } else { "all" };
+    let request_bytes = (2 * record_bytes.max(batch_bytes)).max(1 << 20);
+    [
+        format!("kafka-topics.sh --create --topic perf --partitions {partitions} --replication-factor {factor}{configs} --bootstrap-server {servers}{}", file("--command-config")),
+        format!(
+            "kafka-producer-perf-test.sh --topic perf --num-records {records} --record-size {record_bytes} --throughput -1{} \
+             --producer-props bootstrap.servers={servers} acks={acks} batch.size={batch_bytes} linger.ms=5 \
+             max.request.size={request_bytes} enable.idempotence=false",
+            file("--producer.config")
+        ),
+    ]
+}
+
+/// As one word of a shell.
+fn quoted(word: &str) -> String {
+    match word
+        .chars()
+        .all(|character| character.is_ascii_alphanumeric() || ".,:/=_-".contains(character))
+    {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

@@ -1,0 +1,302 @@
+//! The balancer: with `auto.balance.enable`, the controller evens out replicas and leaders in steps.
+//!
+//! `obstacles` says when it must wait, `meter` measures the partitions, `placement/automatic.rs`
+//! plans, and the leaders carry the moves out as ordinary reassignments, under `throttle`. A step
+//! begins only when no reassignment is running. All that the next controller needs is in the
+//! metadata. On shard 0, except for the throttle and the requests of operators.
+//!
+//! ```text
+//! call 64  response: the controller's BalancerStatus as JSON
+//! ```
+
+mod meter;
+mod obstacles;
+pub(crate) mod throttle;
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use metadata::balancing::{BalanceStep, PlannedMove};
+use metadata::{Image, LogCommand, META_GROUP};
+use rt::{Instant, Semaphore};
+use serde::{Deserialize, Serialize};
+
+use super::membership::decides;
+use super::placement::automatic::Plan;
+use super::placement::Budget;
+use crate::config::balancing::ENABLE;
+use crate::config::broker::parsed;
+use crate::shard::disks::cordons;
+use crate::shard::feature::{Call, Feature};
+use crate::shard::nodes::json_calls;
+use crate::shard::{Broker, META_SHARD};
+use meter::Meter;
+
+const STATUS: u16 = 64;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two measurements. A balanced cluster also waits the second time for each partition.
+const STEP_INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_PER_PARTITION: Duration = Duration::from_millis(1);
+/// After a fault, and on a new controller.
+const CALM_FOR: Duration = Duration::from_secs(30);
+/// A step moves a tenth of the partitions within these limits, and what the throttle copies in this time.
+const STEP_MOVES_MIN: usize = 2;
+const STEP_MOVES_MAX: usize = 64;
+const STEP_SECONDS: u64 = 20;
+const DRY_RUN_MEASURES_FOR: Duration = Duration::from_secs(3);
+const DRY_RUN_MOVES_MAX: usize = 200;
+
+/// `GET /cluster/balancer`, and the result of a dry run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BalancerStatus {
+    /// `off`, `waiting`, `moving`, `balanced`, or `limited` if no allowed move would help.
+    pub state: String,
+    pub reason: String,
+    /// Those that are running, or those of a dry run.
+    pub moves: Vec<BalancerMove>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BalancerMove {
+    pub topic: String,
+    pub partition: i32,
+    /// `replica` or `leader`.
+    pub kind: String,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+    pub reason: String,
+}
+
+impl BalancerStatus {
+    fn new(state: &str, reason: impl Into<String>) -> BalancerStatus {
+        BalancerStatus { state: state.into(), reason: reason.into(), moves: Vec::new() }
+    }
+
+    fn waiting(reason: impl Into<String>) -> BalancerStatus {
+        BalancerStatus::new("waiting", reason)
+    }
+
+    fn with<'a>(
+        self,
+        image: &Image,
+        moves: impl Iterator<Item = &'a PlannedMove>,
+    ) -> BalancerStatus {
+        let describe = |planned: &PlannedMove| {
+            let found = image.partition_by_group(planned.group)?;
+            Some(BalancerMove {
+                topic: found.topic.name.to_string(),
+                partition: found.number,
+                kind: if planned.target().is_some() { "replica" } else { "leader" }.into(),
+                from: planned.from.iter().map(|node| node.0).collect(),
+                to: planned.to.iter().map(|node| node.0).collect(),
+                reason: planned.reason.clone(),
+            })
+        };
+        BalancerStatus { moves: moves.filter_map(describe).collect(), ..self }
+    }
+}
+
+pub(crate) struct Balancer {
+    /// None unless this node is the controller, and balances.
+    status: RefCell<Option<BalancerStatus>>,
+    dry_run: Semaphore,
+}
+
+impl Balancer {
+    pub fn new() -> Balancer {
+        Balancer { status: RefCell::default(), dry_run: Semaphore::new(1) }
+    }
+
+    fn of(broker: &Broker) -> std::rc::Rc<Balancer> {
+        broker.feature().expect("every shard has the feature")
+    }
+}
+
+impl Feature for Balancer {
+    fn start(&self, broker: &Broker) {
+        if broker.shard().id() == META_SHARD {
+            broker.shard().spawn(cordons::follow(broker.clone())).detach();
+            if broker.nodes().network().is_some() {
+                broker.shard().spawn(follow(broker.clone())).detach();
+            }
+        }
+    }
+
+    fn calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            STATUS, Meta => json_calls::respond(&body, async |()| Some(own_status(&broker))).await;
+        }
+    }
+}
+
+/// Asks the controller. Any shard.
+pub async fn status(broker: Broker) -> BalancerStatus {
+    let broker = &broker;
+    let mut status = None;
+    if let Some(controller) = broker.leader_of(META_GROUP) {
+        status = json_calls::ask(broker, controller, STATUS, &(), STATUS_TIMEOUT).await;
+    }
+    let status =
+        status.unwrap_or_else(|| match is_enabled(broker) && broker.nodes().network().is_some() {
+            true => BalancerStatus::waiting("no controller responds, or it runs an older release"),
+            false => own_status(broker),
+        });
+    let image = broker.image();
+    status.with(&image, image.balancing().running(&image))
+}
+
+/// What the balancer would do now, even if it is off. It changes nothing. Any shard of any node.
+pub(crate) async fn dry_run(broker: &Broker) -> BalancerStatus {
+    let running = broker.call(META_SHARD, async |broker| {
+        let _only = Balancer::of(&broker).dry_run.acquire(1).await;
+        if let Some(obstacle) = obstacles::thorough(&broker).await {
+            return BalancerStatus::waiting(obstacle);
+        }
+        let mut meter = Meter::default();
+        meter.measure(&broker).await;
+        broker.shard().sleep(DRY_RUN_MEASURES_FOR).await;
+        let (status, moves) = plan(&broker, &mut meter, DRY_RUN_MOVES_MAX, u64::MAX).await;
+        status.with(&broker.image(), moves.iter())
+    });
+    running.await
+}
+
+fn is_enabled(broker: &Broker) -> bool {
+    parsed(&broker.options().settings, &broker.image(), ENABLE) == Some(true)
+}
+
+fn own_status(broker: &Broker) -> BalancerStatus {
+    match Balancer::of(broker).status.borrow().clone() {
+        _ if !is_enabled(broker) => BalancerStatus::new("off", format!("{ENABLE} is false")),
+        _ if broker.nodes().network().is_none() => {
+            BalancerStatus::new("balanced", "this is the only node")
+        }
+        status => status.unwrap_or_else(|| BalancerStatus::waiting("it is starting")),
+    }
+}
+
+/// What a controller knows while it balances.
+struct Run {
+    meter: Meter,
+    /// When it last saw an obstacle.
+    calm_since: Instant,
+    step_at: Instant,
+}
+
+/// Runs for as long as the shard lives.
+async fn follow(broker: Broker) {
+    let balancer = Balancer::of(&broker);
+    loop {
+        let now = broker.shard().now();
+        let mut run = Run { meter: Meter::default(), calm_since: now, step_at: now };
+        while is_enabled(&broker) && decides(&broker) {
+            if let Some(status) = run.advance(&broker).await {
+                balancer.status.replace(Some(status));
+            }
+            broker.shard().sleep(CHECK_INTERVAL).await;
+        }
+        balancer.status.take();
+        broker.shard().sleep(CHECK_INTERVAL).await;
+    }
+}
+
+impl Run {
+    /// Takes a step if one is due. None means that the status is unchanged.
+    async fn advance(&mut self, broker: &Broker) -> Option<BalancerStatus> {
+        let now = broker.shard().now();
+        let image = broker.image();
+        if let Some(obstacle) = obstacles::quick(broker) {
+            return Some(self.wait(broker, obstacle));
+        }
+        if let Some(running) = image.balancing().running(&image).next() {
+            // The new leaders need a moment to report their in-sync replicas.
+            self.step_at = self.step_at.max(now + 3 * CHECK_INTERVAL);
+            return Some(BalancerStatus::new("moving", &running.reason));
+        }
+        if now < self.step_at {
+            return None;
+        }
+        self.step_at = now + STEP_INTERVAL;
+        let partitions = image.tally().leads.values().sum::<usize>();
+        let moves_max = (partitions / 10).clamp(STEP_MOVES_MIN, STEP_MOVES_MAX);
+        let bytes_max = throttle::rate(broker, &image).saturating_mul(STEP_SECONDS);
+        let (status, moves) = plan(broker, &mut self.meter, moves_max, bytes_max).await;
+        // This comes last, so that it is as fresh as it can be when the moves begin.
+        if let Some(obstacle) = obstacles::thorough(broker).await {
+            return Some(self.wait(broker, obstacle));
+        }
+        if broker.nodes().observed(self.calm_since, now) < CALM_FOR {
+            let reason = format!(
+                "it begins when the cluster has been healthy for {} seconds",
+                CALM_FOR.as_secs()
+            );
+            return Some(BalancerStatus::waiting(reason));
+        }
+        if moves.is_empty() || !is_enabled(broker) || !decides(broker) {
+            self.step_at = self.step_at + IDLE_PER_PARTITION * partitions as u32;
+            return Some(status);
+        }
+        let described = status.clone().with(&image, moves.iter()).moves;
+        if let Err(error) =
+            broker.submit_any(LogCommand::Balance(BalanceStep::Begin { moves })).await
+        {
+            return Some(self.wait(broker, error.to_string()));
+        }
+        for BalancerMove { topic, partition, from, to, reason, .. } in described {
+            tracing::info!(
+                topic,
+                partition,
+                "the balancer reassigns {from:?} to {to:?}, because {reason}"
+            );
+        }
+        Some(status)
+    }
+
+    fn wait(&mut self, broker: &Broker, obstacle: String) -> BalancerStatus {
+        self.calm_since = broker.shard().now();
+        self.step_at = self.calm_since + STEP_INTERVAL;
+        BalancerStatus::waiting(obstacle)
+    }
+}
+
+/// Measures, and plans moves until one of the limits is reached.
+async fn plan(
+    broker: &Broker,
+    meter: &mut Meter,
+    moves_max: usize,
+    bytes_max: u64,
+) -> (BalancerStatus, Vec<PlannedMove>) {
+    let Some(loads) = meter.measure(broker).await else {
+        return (BalancerStatus::waiting("a leader has not reported its partitions"), Vec::new());
+    };
+    let image = broker.image();
+    let room = |node| Some((node, broker.nodes().room_of(node)?));
+    let budget = Budget {
+        rooms: image.brokers().filter_map(|node| room(node.id)).collect(),
+        ..Budget::default()
+    };
+    let now_ms = broker.shard().wall_ms();
+    let planning = broker.shard().blocking(move || {
+        let mut plan = Plan::new(&image, &loads, budget, now_ms);
+        let mut moves = Vec::new();
+        let mut bytes = 0;
+        while moves.len() < moves_max && bytes < bytes_max {
+            let Some(planned) = plan.next() else { break };
+            bytes += planned.target().map_or(0, |_| loads[&planned.group].bytes);
+            moves.push(planned);
+        }
+        let status = match (moves.first(), plan.imbalance()) {
+            (Some(first), _) => BalancerStatus::new("moving", &first.reason),
+            (None, Some(imbalance)) => BalancerStatus::new(
+                "limited",
+                format!("{imbalance}, but no allowed move improves that"),
+            ),
+            (None, None) => BalancerStatus::new("balanced", "each node is near its share"),
+        };
+        (status, moves)
+    });
+    planning
+        .await
+        .unwrap_or_else(|_| (BalancerStatus::waiting("this node is stopping"), Vec::new()))
+}

@@ -1,0 +1,59 @@
+//! The state that monitoring keeps between scrapes, its tasks, and its calls between nodes.
+//!
+//! Every shard has the feature, and only shard 0 uses its state. Nothing is stored on disk.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use rt::Semaphore;
+
+use super::{clients, groups, hardware, lags, usage};
+use crate::shard::feature::{Call, Feature};
+use crate::shard::nodes::json_calls::respond;
+use crate::shard::{positions, Broker, META_SHARD};
+
+pub(crate) struct Monitoring {
+    pub(super) clients: clients::Collector,
+    pub(super) lags: lags::Lags,
+    /// A scrape of the whole cluster needs much memory, so one runs at a time.
+    pub(crate) cluster_scrape: Semaphore,
+    pub(super) hardware_test: Semaphore,
+}
+
+impl Monitoring {
+    pub fn plug_into(broker: &Broker) {
+        broker.plug_in(Rc::new(Monitoring {
+            clients: clients::Collector::new(broker.shard().now()),
+            lags: lags::Lags::default(),
+            cluster_scrape: Semaphore::new(1),
+            hardware_test: Semaphore::new(1),
+        }));
+    }
+
+    pub fn of(broker: &Broker) -> Rc<Monitoring> {
+        assert_eq!(broker.shard().id(), META_SHARD, "only shard 0 monitors");
+        broker.feature().expect("every shard has the feature")
+    }
+}
+
+impl Feature for Monitoring {
+    fn start(&self, broker: &Broker) {
+        let shard = broker.shard();
+        if shard.id() == META_SHARD {
+            shard.spawn(clients::follow(broker.clone())).detach();
+            shard.spawn(lags::follow(broker.clone())).detach();
+            shard.spawn(hardware::remove_leftovers(broker.clone())).detach();
+        }
+    }
+
+    fn calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            positions::POSITIONS, Meta => positions::respond(&broker, body).await;
+            clients::CLIENTS, Meta => respond(&body, async |()| Some(clients::of_node(&broker).await)).await;
+            usage::USAGE, Meta => respond(&body, async |()| Some(usage::of_node(&broker).await)).await;
+            groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
+            hardware::TEST, Meta => respond(&body, async |test| hardware::respond(&broker, test).await).await;
+            hardware::DISCARD, Any => Some(Bytes::new());
+        }
+    }
+}

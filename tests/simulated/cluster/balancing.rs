@@ -1,0 +1,74 @@
+//! The balancer's throttle and dry run, and cordoned nodes. The simulated operator adds faults.
+
+use std::time::Duration;
+
+use net::ErrorCode;
+
+use crate::cluster::catch_up::TOPIC;
+use crate::cluster::client::ClusterClient;
+use crate::cluster::dead_nodes::cluster;
+
+const SECOND: Duration = Duration::from_secs(1);
+const BROKERS: (i8, &str) = (4, "");
+
+async fn replicas_on(client: &ClusterClient, topic: &str, node: i32) -> usize {
+    let partitions = client.partitions(1, topic).await;
+    partitions.iter().filter(|partition| partition.replica_nodes.contains(&node.into())).count()
+}
+
+#[test]
+fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
+    let cluster = cluster(1, 4);
+    cluster.ask(async |client| {
+        for (partition, leader) in client.leaders(1, TOPIC).await.into_iter().enumerate() {
+            for _ in 0..100 {
+                assert_eq!(client.produce_bytes(leader, partition, 40_000).await, 0);
+            }
+            client.assign(1, TOPIC, partition as i32, &[1, 2, 3]).await;
+        }
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+        client.shard.sleep(15 * SECOND).await;
+        let plan = client.post(2, "/cluster/balancer/dry-run").await;
+        assert!(plan.contains(r#""state":"limited""#), "{plan}");
+        client.set(2, TOPIC, "auto.balance", "true").await;
+        let plan = client.post(2, "/cluster/balancer/dry-run").await;
+        assert_eq!(plan.matches(r#""kind":"replica""#).count(), 3, "{plan}");
+    });
+    cluster.world.run_for(40 * SECOND);
+    cluster.ask(async |client| {
+        assert_eq!(replicas_on(&client, TOPIC, 4).await, 0, "it is off by default");
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "300000").await, 0);
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
+        client.shows(3, "/cluster/status", "node 4 has 0% of its share").await;
+    });
+    // The first step copies 8 MB.
+    cluster.world.run_for(12 * SECOND);
+    cluster.ask(async |client| {
+        let moves = client.request(1, "GET", "/cluster/moves").await;
+        assert!(!moves.contains(r#""partitions":0"#), "{moves}");
+        assert_eq!(replicas_on(&client, TOPIC, 4).await, 2);
+        client.shows(3, "/cluster/balancer", r#""state":"balanced""#).await;
+        assert_eq!(replicas_on(&client, TOPIC, 4).await, 3);
+    });
+}
+
+#[test]
+fn a_cordoned_node_keeps_its_replicas_and_gets_no_others() {
+    cluster(1, 4).ask(async |client| {
+        assert_eq!(client.alter(4, (4, "4"), "cordoned.log.dirs", "*").await, 0);
+        client.shows(1, "/cluster/status", r#""cordoned":true"#).await;
+        assert_eq!(client.create(1, "three", 8, 3).await, 0);
+        assert_eq!(
+            client.create(1, "four", 1, 4).await,
+            ErrorCode::InvalidReplicationFactor.code()
+        );
+        assert!(!client.try_assign(1, "three", 0, &[1, 2, 4]).await);
+        client.post(1, "/admin/rebalance?replicas=true").await;
+        assert_eq!(
+            [replicas_on(&client, "three", 4).await, replicas_on(&client, TOPIC, 4).await],
+            [0, 3]
+        );
+        assert_eq!(client.alter(4, (4, "4"), "cordoned.log.dirs", "").await, 0);
+        assert_eq!(client.create(4, "four", 1, 4).await, 0);
+    });
+}
