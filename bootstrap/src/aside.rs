@@ -133,7 +133,15 @@ mod tests {
                 set_aside(&data, more).await.unwrap();
                 let paths = Vec::from_iter(more.iter().map(|dir| PathBuf::from(dir.path())));
                 let folders = Folders::open(&shard, &data, &paths, 1 - more.len()).await.unwrap();
-                Layout::open_in(&shard, &folders, 1).await.unwrap().node
+                let layout = Layout::open_in(&shard, &folders, 1).await.unwrap();
+                if !more.is_empty() {
+                    let options = wal::WalOptions::for_shards(64 << 20, 1);
+                    layout
+                        .change_in(&shard, &folders, 1, options, |_| rt::ShardId(0))
+                        .await
+                        .unwrap();
+                }
+                layout.node
             };
             let old = start(&more).await;
             more[0].make_subdir(shards::storage::FOLDER).await.unwrap();
@@ -141,7 +149,8 @@ mod tests {
             let new = start(&[]).await;
             assert_ne!(new, old);
             assert_eq!(start(&more).await, new);
-            let left = more[0].list().await.unwrap();
+            let mut left = more[0].list().await.unwrap();
+            left.retain(|entry| entry.name.starts_with(REMOVED));
             let aside = more[0].open_subdir(&left[0].name).await.unwrap();
             assert!(aside.exists(shards::storage::FOLDER).await.unwrap(), "{left:?}");
         });
