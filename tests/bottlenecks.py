@@ -88,6 +88,12 @@ def hot_partition(lab):
     expect(lab, "one_shard", "--partitions 1")
 
 
+def hot_partition_on_a_shared_disk(lab):
+    in_memory(lab)
+    start(lab, 3)
+    expect(lab, "one_shard", "--partitions 1 --replication-factor 1")
+
+
 def starved_client(lab):
     in_memory(lab)
     start(lab, 1)
@@ -117,7 +123,7 @@ if __name__ == "__main__":
     if "TESTS_OWN_NAMESPACES" not in os.environ:
         os.environ["TESTS_OWN_NAMESPACES"] = "1"
         os.execvp("unshare", ["unshare", "--net", "--mount", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv])
-    cases = {case.__name__: case for case in (capped_volume, capped_link, capped_client_link, hot_partition, starved_client, killed_node)}
+    cases = {case.__name__: case for case in (capped_volume, capped_link, capped_client_link, hot_partition, hot_partition_on_a_shared_disk, starved_client, killed_node)}
     for name in sys.argv[2:] or cases:
         print(f"== {name}", flush=True)
         with contextlib.ExitStack() as stack:

@@ -122,6 +122,8 @@ fn a_report_measures_two_clusters_and_leaves_nothing_behind() {
     let report = json_of(&first, &format!("{flags} --compare {} --html {page}", second.address()));
     assert!(report["hardware"]["disks"][1]["bytes_per_second"].as_f64() > Some(0.0), "{report}");
     assert!(report["series"][1]["points"][3]["p99_ms"].as_f64() > Some(0.0), "{report}");
+    let tool = report["series"][1]["commands"][1].as_str().unwrap();
+    assert!(tool.contains(&format!(":{} acks=all", second.port())), "{tool}");
     let page = std::fs::read_to_string(page).unwrap();
     assert!(
         page.contains("&lt;b&gt;disk") && page.contains("<svg") && !page.contains("NaN"),

@@ -31,6 +31,7 @@ pub struct ClusterUsage {
 #[serde(default)]
 pub struct NodeUsage {
     pub node: i32,
+    pub cordoned: bool,
     /// A monotonic clock with an arbitrary origin.
     pub clock_seconds: f64,
     pub partitions_per_shard: usize,
@@ -63,6 +64,7 @@ pub(super) async fn of_node(broker: &Broker) -> NodeUsage {
     });
     NodeUsage {
         node: broker.node_id().0,
+        cordoned: broker.image().balancing().cordoned.contains(&broker.node_id()),
         clock_seconds: broker.shard().now().saturating_since(Instant::ZERO).as_secs_f64(),
         partitions_per_shard: broker.options().partitions_per_shard,
         shards,

@@ -19,7 +19,7 @@ use crate::cli::bench::lane::{self, Lane, Route, Values};
 use crate::cli::bench::produce::IN_FLIGHT_MAX;
 use crate::cli::bench::throughput::take_throttled;
 use crate::cli::client::connect::on_shard;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// The threads connect in this time, and then begin together.
 const LEAD_TIME: Duration = Duration::from_millis(100);
@@ -136,9 +136,7 @@ pub fn run(
     }
     let outcomes =
         Vec::from_iter(running.into_iter().map(|thread| thread.join().expect("no thread panics")));
-    if setup.is_stopped.load(Ordering::Relaxed) {
-        return Err(Failure::new(Exit::Failed, "a signal has ended the run"));
-    }
+    setup.check_running()?;
     let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
     Ok(outcomes.into_iter().reduce(Outcome::merge).expect("there is a connection"))
 }

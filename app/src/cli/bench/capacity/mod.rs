@@ -92,6 +92,9 @@ pub fn run(of_bench: &ArgMatches, matches: &ArgMatches) -> Result<(), Failure> {
     }
     let plan = Plan::read(matches)?;
     let [html, json] = ["html", "json"].map(|name| matches.get_one::<PathBuf>(name));
+    if html.is_some() && html == json {
+        return Err(Failure::new(Exit::Usage, "name different files for --html and --json"));
+    }
     // A mistake in a path must not cost the results of five minutes.
     [html, json].into_iter().flatten().try_for_each(|file| check_writable(file))?;
     let topic = scratch::unique_name();
@@ -158,13 +161,13 @@ fn measure(matches: &ArgMatches, mut setup: Setup, results: &mut Results) -> Res
     ));
     let mut ticker = Ticker::new(time);
     if usage.nodes.is_empty() {
-        results.notes.push("The cluster has not reported its resources, so only a limit of the client can be named. That needs Chronik 0.5.0 or later. With TLS or SASL, also name the admin port with -b.".into());
+        results.notes.push("The cluster has not reported its resources, so only a limit of the client can be named. That needs Chronik 0.5.0 or later. With TLS or SASL, also name the admin port: -b HOST:9092,HOST:ADMIN_PORT.".into());
     } else if !matches.get_flag("no-hardware") {
         let seconds = (time.as_secs() / 20).clamp(1, SECONDS_MAX);
         let both = Duration::from_secs(seconds * usage.nodes.len().min(2) as u64);
         ticker.begin("hardware", both);
         time = time.saturating_sub(both);
-        results.hardware = hardware(seconds)?;
+        results.hardware = hardware(seconds, &setup)?;
     }
     for (subject, factor) in &runs {
         let each = time / runs.len() as u32;
@@ -186,18 +189,21 @@ fn subjects(matches: &ArgMatches) -> Result<Vec<Subject>, Failure> {
                 ..Credentials::default()
             },
         };
-        all.push(Subject::new(
-            target::addresses(second)?,
-            Arc::new(credentials),
-            file.cloned(),
-            false,
-        )?);
+        let second =
+            Subject::new(target::addresses(second)?, Arc::new(credentials), file.cloned(), false);
+        all.push(second.map_err(|failure| failure.hint("check --compare and --compare-config"))?);
     }
     Ok(all)
 }
 
-fn hardware(seconds: u64) -> Result<Hardware, Failure> {
-    let response = http::ask("POST", format!("/admin/hardware-test?seconds={seconds}"));
+fn hardware(seconds: u64, setup: &Setup) -> Result<Hardware, Failure> {
+    let path = format!("/admin/hardware-test?seconds={seconds}");
+    let request = std::thread::spawn(|| http::ask("POST", path));
+    while !request.is_finished() {
+        setup.check_running()?;
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let response = request.join().expect("no thread panics");
     response.and_then(|response| response.document()).map_err(|failure| {
         failure.hint("--no-hardware skips the tests of the disks and the network")
     })

@@ -3,7 +3,7 @@
 //! The steps are: the path from the client alone, a warm-up, the peak, a rest, and parts of the peak.
 
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,10 +46,21 @@ pub struct Setup {
     pub is_stopped: Arc<AtomicBool>,
 }
 
+impl Setup {
+    pub fn check_running(&self) -> Result<(), Failure> {
+        match self.is_stopped.load(Ordering::Relaxed) {
+            true => Err(Failure::new(Exit::Failed, "a signal has ended the run")),
+            false => Ok(()),
+        }
+    }
+}
+
 /// A cluster that is measured.
 #[derive(Clone)]
 pub struct Subject {
     bootstrap: String,
+    /// For Kafka's tools, which would hang at an admin port among the bootstrap servers.
+    listeners: String,
     credentials: Arc<Credentials>,
     properties: Option<PathBuf>,
     /// Only the first one is asked over HTTP, so the second never sees the admin token.
@@ -64,16 +75,34 @@ impl Subject {
         properties: Option<PathBuf>,
         is_first: bool,
     ) -> Result<Subject, Failure> {
-        let subject =
-            Subject { bootstrap, credentials, properties, has_usage: is_first, brokers: 0 };
-        let brokers = subject.in_session(async |session| {
-            Ok(session.metadata(Some(&[]), false).await?.brokers.len())
+        let mut subject = Subject {
+            bootstrap,
+            listeners: String::new(),
+            credentials,
+            properties,
+            has_usage: is_first,
+            brokers: 0,
+        };
+        let listeners = subject.in_session(async |session| {
+            let brokers = session.metadata(Some(&[]), false).await?.brokers;
+            Ok(Vec::from_iter(brokers.iter().map(|broker| match broker.host.contains(':') {
+                true => format!("[{}]:{}", broker.host, broker.port),
+                false => format!("{}:{}", broker.host, broker.port),
+            })))
         })?;
-        Ok(Subject { brokers: brokers.max(1), has_usage: subject.usage().is_some(), ..subject })
+        let usage = subject.usage();
+        subject.has_usage = usage.is_some();
+        subject.brokers = usage.map_or(listeners.len(), |usage| usage.nodes.len()).max(1);
+        subject.listeners = listeners[..listeners.len().min(3)].join(",");
+        Ok(subject)
     }
 
+    /// Cordoned nodes are left out, since they get no partitions.
     pub fn usage(&self) -> Option<ClusterUsage> {
-        self.has_usage.then(|| http::ask("GET", "/cluster/usage".into()))?.ok()?.document().ok()
+        let response = self.has_usage.then(|| http::ask("GET", "/cluster/usage".into()))?;
+        let mut usage: ClusterUsage = response.ok()?.document().ok()?;
+        usage.nodes.retain(|node| !node.cordoned);
+        Some(usage)
     }
 
     fn in_session<T: Send + 'static>(
@@ -186,7 +215,7 @@ fn steps(
 /// How Kafka's tools create the same topic, and send the same records and batches.
 fn commands(plan: &Plan, subject: &Subject, factor: usize, records_per_second: f64) -> [String; 2] {
     let Plan { partitions, record_bytes, batch_bytes, .. } = plan;
-    let servers = quoted(&subject.bootstrap);
+    let servers = quoted(&subject.listeners);
     let file = |flag| {
         subject
             .properties

@@ -196,17 +196,19 @@ impl Peak<'_> {
                     .saturating_sub(before.disk_bytes.get(directory).copied().unwrap_or(0))
                     as f64
                     / seconds;
-                all.extend(limit.map(|limit| {
-                    flow(
-                        Kind::Disk,
-                        format!("the disk of node {} at {directory}", after.node),
-                        used,
-                        limit,
-                    )
-                }));
+                let name = format!("the disk of node {} at {directory}", after.node);
+                all.extend(limit.map(|limit| (name, used, limit)));
             }
         }
-        all
+        // The bandwidth of an idle node's disk is available too: either the nodes share one device,
+        // or more partitions would use it.
+        if self.nodes().any(|(node, ..)| !self.layout.hosts.contains_key(&node.node)) {
+            let together = all.into_iter().reduce(|sum, (_, used, limit)| {
+                ("the disks of all nodes".into(), sum.1 + used, sum.2 + limit)
+            });
+            all = Vec::from_iter(together);
+        }
+        all.into_iter().map(|(name, used, limit)| flow(Kind::Disk, name, used, limit)).collect()
     }
 
     /// The links between the nodes, and all links from and to each node.
