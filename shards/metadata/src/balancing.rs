@@ -99,6 +99,11 @@ impl Balancing {
         of_last_step.filter(is_running).map(|begun| &begun.planned)
     }
 
+    /// Whether one of those is the reassignment of this partition.
+    pub fn is_moving(&self, image: &Image, group: GroupId) -> bool {
+        self.running(image).any(|planned| planned.group == group)
+    }
+
     pub(super) fn write(&self, out: &mut Writer) {
         out.list(&self.manual, |out, topic| out.uuid(topic.0));
         out.list(&self.cordoned, |out, node| out.i32(node.0));

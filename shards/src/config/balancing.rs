@@ -23,14 +23,18 @@ pub(crate) fn includes(list: &str, directory: &str) -> bool {
 }
 
 /// Rejects new values that an older node would ignore, or on which it would fail.
-pub(super) fn check_level(
+pub(crate) fn check_level(
     configs: &Configs,
     before: &Configs,
     level: u16,
 ) -> Result<(), ConfigError> {
     let is_new =
         |key: &&str| configs.get(*key).is_some_and(|value| before.get(*key) != Some(value));
-    match [TOPIC_KEY, CORDONED].into_iter().find(is_new).filter(|_| level < BALANCING_LEVEL) {
+    match [TOPIC_KEY, CORDONED, ENABLE, RATE]
+        .into_iter()
+        .find(is_new)
+        .filter(|_| level < BALANCING_LEVEL)
+    {
         Some(name) => Err(ConfigError::NeedsLevel { name, level: BALANCING_LEVEL }),
         None => Ok(()),
     }

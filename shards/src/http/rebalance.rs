@@ -56,8 +56,9 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         .filter(|node| broker.nodes().is_alive(*node) && !image.balancing().cordoned.contains(node))
         .collect();
     let able = [draining::able(broker, &image), waiting.clone()].concat();
-    if let Some(replicas) = asked.wish.replicas.filter(|replicas| *replicas > able.len()) {
-        let nodes = able.len();
+    // A cordoned node may have its replicas already.
+    let nodes = draining::working(broker, &image).len() + waiting.len();
+    if let Some(replicas) = asked.wish.replicas.filter(|replicas| *replicas > nodes) {
         let text = format!("{replicas} replicas need as many nodes that run and have space, and there are {nodes}\n");
         return Ok(HttpAnswer::text(409, text));
     }
@@ -67,7 +68,10 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     let (sizes, budget) = measure(broker, &image).await;
     let moves = match balance::plan(&image, &sizes, &able, asked.wish, budget) {
         Ok(moves) => moves,
-        Err(error) => return Ok(HttpAnswer::text(409, format!("{error}\n"))),
+        Err(error) => {
+            let hint = if able.len() < nodes { " (cordoned nodes do not count)" } else { "" };
+            return Ok(HttpAnswer::text(409, format!("{error}{hint}\n")));
+        }
     };
     let replicas =
         moves.iter().filter_map(|it| Some(describe(&image, &sizes, it)?.into())).collect();

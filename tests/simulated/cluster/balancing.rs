@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use net::ErrorCode;
+use rt::sim::CrashKind;
 
 use crate::cluster::catch_up::TOPIC;
 use crate::cluster::client::ClusterClient;
@@ -70,5 +71,43 @@ fn a_cordoned_node_keeps_its_replicas_and_gets_no_others() {
         );
         assert_eq!(client.alter(4, (4, "4"), "cordoned.log.dirs", "").await, 0);
         assert_eq!(client.create(4, "four", 1, 4).await, 0);
+    });
+}
+
+#[test]
+fn a_slow_move_holds_up_neither_a_restart_nor_a_repair() {
+    let cluster = cluster(1, 4);
+    cluster.ask(async |client| {
+        for (partition, leader) in client.leaders(1, TOPIC).await.into_iter().enumerate() {
+            for _ in 0..200 {
+                assert_eq!(client.produce_bytes(leader, partition, 15_000).await, 0);
+            }
+            client.assign(1, TOPIC, partition as i32, &[1, 2, 3]).await;
+        }
+        client.set(2, TOPIC, "auto.balance", "true").await;
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "2048").await, 0);
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
+    });
+    cluster.world.run_for(70 * SECOND);
+    cluster.crash(4, CrashKind::Kill);
+    cluster.revive(4);
+    cluster.world.run_for(15 * SECOND);
+    cluster.ask(async |client| {
+        assert_eq!(replicas_on(&client, TOPIC, 4).await, 1);
+        client.shows(4, "/health/synced", "200 OK").await;
+    });
+    cluster.crash(4, CrashKind::Kill);
+    cluster.ask(async |client| client.await_replicas_off(1, 4).await);
+}
+
+#[test]
+fn a_partition_on_a_cordoned_node_gets_its_spare_elsewhere() {
+    cluster(1, 3).ask(async |client| {
+        assert_eq!(client.alter(3, (4, "3"), "cordoned.log.dirs", "*").await, 0);
+        client.shows(1, "/cluster/status", r#""cordoned":true"#).await;
+        assert_eq!(client.create(1, "two", 1, 2).await, 0);
+        assert_eq!(client.alter(1, (4, "1"), "cordoned.log.dirs", "*").await, 0);
+        assert_eq!(client.alter(3, (4, "3"), "cordoned.log.dirs", "").await, 0);
+        client.shows(3, "/metrics", r#"topic="two""#).await;
     });
 }

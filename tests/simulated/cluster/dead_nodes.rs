@@ -45,7 +45,7 @@ impl ClusterClient {
     }
 
     /// Waits until every partition has three replicas in sync, none of them on `dead`.
-    async fn await_replicas_off(&self, asked: usize, dead: usize) {
+    pub async fn await_replicas_off(&self, asked: usize, dead: usize) {
         loop {
             let partitions = self.partitions(asked, "spread").await;
             let is_whole =

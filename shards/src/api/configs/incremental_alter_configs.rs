@@ -119,7 +119,9 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
     let changes = changes?;
     if resource == ConfigResource::AllBrokers {
         let values = changes.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
-        leader_racks::check_level(&values.collect(), set, image.format_level())?;
+        let values = values.collect();
+        leader_racks::check_level(&values, set, image.format_level())?;
+        crate::config::balancing::check_level(&values, set, image.format_level())?;
     }
     let altered = AlteredResource { changes, resource, replace };
     check_mirror(image, set, &altered)?;

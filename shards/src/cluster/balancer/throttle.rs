@@ -2,7 +2,8 @@
 //!
 //! Each shard takes the share of the partitions that it leads. What producers write to a partition
 //! comes on top, since the copy of a busy one would otherwise never end. A partition that has lost
-//! an in-sync replica is not limited, because it needs its copies.
+//! an in-sync replica is not limited, because it needs its copies. Nor is one that a decommission
+//! waits for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +32,7 @@ impl Throttle {
         for planned in &copies {
             let Some(partition) = broker.partition(planned.group) else { continue };
             let in_sync = broker.in_sync(image, planned.group);
-            if !planned.from.iter().all(|node| in_sync.contains(node)) {
+            if !planned.from.iter().all(|node| in_sync.contains(node) && !image.is_leaving(*node)) {
                 continue;
             }
             let produced = partition.borrow().traffic().bytes_in.get();

@@ -207,10 +207,12 @@ impl<'a> View<'a> {
             partition.replicas.iter().copied().partition(|it| partition.is_new(*it));
         let copies = old.iter().filter(|it| !self.down.contains(&it.node)).count();
         // A running reassignment may be an operator's. It changes only if it waits for this node, and
-        // the partition is short of copies meanwhile.
+        // the partition is short of copies meanwhile, or it is the balancer's.
         let may_change = partition.moving.as_ref().is_none_or(|moving| {
             let is_target = moving.to.contains(&node) && new.iter().any(|it| it.node == node);
-            is_target && copies < moving.to.len()
+            is_target
+                && (copies < moving.to.len()
+                    || self.image.balancing().is_moving(self.image, partition.group))
         });
         may_change && 2 * copies > old.len() && self.image.ruler(partition.group).is_none()
     }

@@ -111,7 +111,7 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
     };
     let plan = |budget| {
         let image = broker.image();
-        due(&image, &names, &wanted, &super::draining::able(broker, &image), budget)
+        due(&image, &names, &wanted, &super::draining::working(broker, &image), budget)
     };
     let groups: Vec<GroupId> = plan(Budget::default()).into_iter().map(|it| it.0).collect();
     if groups.is_empty() {
@@ -128,13 +128,13 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
     }
 }
 
-/// The partitions with fewer than `replicas`, although more of `able` could have one,
+/// The partitions with fewer than `replicas`, although more of `working` could have one,
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
     names: &BTreeSet<&str>,
     replicas: &dyn Fn(&Topic) -> usize,
-    able: &[NodeId],
+    working: &[NodeId],
     mut budget: Budget,
 ) -> Vec<(GroupId, Assignment)> {
     if image.leaving().len() > 0 {
@@ -148,6 +148,8 @@ fn due(
     let partitions = topics.flat_map(|(topic, replicas)| {
         topic.partitions.iter().enumerate().map(move |it| (it, replicas, is_marked(&topic.configs)))
     });
+    let mut able = working.to_vec();
+    able.retain(|node| !image.balancing().cordoned.contains(node));
     let mut spread = None;
     let grown = partitions.filter_map(|((number, partition), replicas, has_spares)| {
         let all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
@@ -156,14 +158,14 @@ fn due(
         // With two replicas, the failure of either stops writes: one alone is better until there are three.
         let is_better = grown > all.len() && (grown == replicas || grown > 2);
         // A reassignment that waits for a lost node would stand in the way of the partition's recovery.
-        let can_move = partition.moving.is_none() && all.iter().all(|node| able.contains(node));
+        let can_move = partition.moving.is_none() && all.iter().all(|node| working.contains(node));
         if !can_move || !is_better {
             return None;
         }
         let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
         // The spare must stay last.
         let leader = (!has_spares).then(|| nodes[number % nodes.len()]);
-        Some((partition.group, spread.grown(partition, grown, leader, able)?))
+        Some((partition.group, spread.grown(partition, grown, leader, &able)?))
     });
     grown.take(super::MOVED_PARTITIONS_MAX).collect()
 }

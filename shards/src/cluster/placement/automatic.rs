@@ -41,6 +41,8 @@ const MARGIN: f64 = 1.25;
 const FILL_MAX: f64 = 0.7;
 /// A leadership moves only if it has this part of a node's traffic.
 const TRAFFIC_MIN: f64 = 0.0001;
+/// The topics of `bench` exist for minutes, so nothing should move because of them.
+const BENCH_PREFIX: &str = "chronik-bench-";
 
 /// What the controller has measured of a partition. One that is missing does not move.
 #[derive(Clone, Copy, Debug, Default)]
@@ -134,7 +136,7 @@ impl<'a> Plan<'a> {
         budget.sizes = loads.iter().map(|(group, load)| (*group, load.bytes)).collect();
         let mut nodes = BTreeMap::from_iter(image.staying().map(|node| (node.id, Node::default())));
         let mut items = Vec::new();
-        for topic in image.topics() {
+        for topic in image.topics().filter(|topic| !topic.name.starts_with(BENCH_PREFIX)) {
             let racks = LeaderRacks::of_topic(image, Some(topic));
             for partition in &topic.partitions {
                 let replicas = partition.wanted_nodes();

@@ -15,7 +15,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const TOPICS_AT_ONCE: usize = 512;
 
 /// The partitions whose leaders do not count this node's replica as in sync, by topic and number.
-/// `counts_added` includes the replicas that a reassignment is adding.
+/// `counts_added` includes the replicas that a reassignment is adding, except for the balancer's,
+/// whose throttle would hold up a rolling restart.
 pub(crate) fn lagging(broker: &Broker, counts_added: bool) -> Vec<(String, i32)> {
     lagging_in(broker, broker.image().topics(), counts_added)
 }
@@ -26,6 +27,8 @@ fn lagging_in<'a>(
     counts_added: bool,
 ) -> Vec<(String, i32)> {
     let own = broker.node_id();
+    let image = broker.image();
+    let counts_added = |group| counts_added && !image.balancing().is_moving(&image, group);
     let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
             topic,
@@ -36,7 +39,8 @@ fn lagging_in<'a>(
     let lags = |it: &AddressedPartition<'_>| {
         let is_wanted = it.partition.is_on(own)
             && it.partition.moving.as_ref().is_none_or(|moving| {
-                moving.to.contains(&own) && (counts_added || moving.from.contains(&own))
+                moving.to.contains(&own)
+                    && (moving.from.contains(&own) || counts_added(it.partition.group))
             });
         let group = it.partition.group;
         is_wanted && broker.led_in(group).is_none() && broker.nodes().lags_behind(group)
