@@ -144,7 +144,8 @@ fn a_group_is_reset_described_and_deleted() {
     assert_eq!(said, "TOPIC  PARTITION  OFFSET  NEW OFFSET\nt      0          -       1\n");
     let shown = tool(&broker, &["group", "describe", "g"]);
     let row = shown.lines().last().unwrap().split_whitespace().collect::<Vec<_>>();
-    assert_eq!(row, ["t", "0", "1", "3", "2", "-", "-", "-"], "{shown}");
+    assert_eq!(row[..8], ["t", "0", "1", "3", "2", "-", "-", "-"], "{shown}");
+    assert!(row[8].parse::<f64>().unwrap() > 0.0, "{shown}");
     let groups = tool(&broker, &["group", "list"]);
     assert!(groups.contains("g      Empty  classic"), "{groups}");
     tool(&broker, &["group", "delete", "g"]);

@@ -174,7 +174,7 @@ mod tests {
                 Kind::Minutes { .. } => Some("_minutes"),
                 _ => None,
             };
-            let name = key.name.strip_suffix("_per_s").unwrap_or(key.name);
+            let name = key.name.trim_end_matches("_per_s").trim_end_matches("_per_second");
             let has = ["_bytes", "_ms", "_minutes"].into_iter().find(|u| name.ends_with(u));
             assert_eq!(has, expected, "{}", key.name);
         }

@@ -339,5 +339,5 @@ fn options_of_kafka_do_what_the_reference_says() {
             assert!(taken.is_ok(), "{name} = {edge}: {taken:?}");
         }
     }
-    assert_eq!(options, 92);
+    assert_eq!(options, 96);
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 
-use crate::http::{is_monitored, MONITORED};
+use crate::http::{is_monitored, ALSO_MONITORED, MONITORED};
 
 /// The connections of the metrics port, without the reserve that each HTTP port has.
 pub(super) const CONNECTIONS_MAX: usize = 64;
@@ -26,7 +26,10 @@ impl Service for MetricsOnly {
             true => 405,
             false => 404,
         };
-        let text = format!("the metrics port serves only GET {}\n", MONITORED.join(", "));
+        let text = format!(
+            "the metrics port serves only GET {}\n",
+            [&MONITORED[..], &ALSO_MONITORED].concat().join(", ")
+        );
         Box::pin(std::future::ready(HttpAnswer::text(status, text)))
     }
 }

@@ -53,10 +53,13 @@ const TOKEN_MISSING: &str =
 pub const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 
-/// Whether monitors and probes read this path. The length of [`MONITORED`] is part of its type.
+/// More such paths. The length of [`MONITORED`] is part of its public type.
+pub(crate) const ALSO_MONITORED: [&str; 3] =
+    ["/health/stoppable", "/metrics/topics", "/metrics/kafka-exporter"];
+
+/// Whether monitors and probes read this path.
 pub(crate) fn is_monitored(path: &str) -> bool {
-    MONITORED.contains(&path)
-        || ["/health/stoppable", "/metrics/topics", "/metrics/kafka-exporter"].contains(&path)
+    MONITORED.contains(&path) || ALSO_MONITORED.contains(&path)
 }
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {

@@ -181,9 +181,12 @@ fn a_group_is_reset_to_a_time_and_by_a_shift() {
         let group = json_of(subject, "group describe g");
         assert_eq!(fields(&group), "assignor coordinator members name partitions state type");
         assert_eq!(column(&group, "offset"), json!([6, 0]));
+        let lag_seconds = &group["partitions"][1]["lag_seconds"];
+        assert!(lag_seconds.as_f64() > Some(0.0), "{group}");
         assert_eq!(
             group["partitions"][1],
             json!({"topic": "t", "partition": 1, "offset": 0, "end_offset": 1, "lag": 1,
+                   "lag_seconds": lag_seconds,
                    "member_id": null, "member_ids": [], "client_id": null, "host": null})
         );
         assert_eq!(

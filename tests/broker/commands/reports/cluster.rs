@@ -71,11 +71,11 @@ fn status(site: &Site) {
     });
     let of_route =
         "cluster_id node_id controller_id format_level size reachable has_quorum nodes racks \
-         warnings partitions problems problem_details";
+         warnings partitions problems problem_details balancer";
     assert_fields(&status, &format!("{of_route} lacking moves"));
     let of_node =
         "id address raft_address joined reachable leads rack stands_by votes leaving version \
-                   format_level_max round_trip_ms state replicas in_sync allowed_to_stop maintenance";
+                   format_level_max round_trip_ms state replicas in_sync allowed_to_stop maintenance cordoned";
     assert_fields(&status["nodes"][0], of_node);
     assert_fields(&status["moves"], "partitions bytes bytes_left bytes_per_second_max moves");
     let port = site.kafka_port;

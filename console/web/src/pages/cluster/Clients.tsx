@@ -9,7 +9,7 @@ import { Text } from "../../ui/Text";
 
 const COLUMNS: Column<ClientLoad>[] = [
   { title: "Client id", kind: "name", cell: (load) => <Text of={load.client_id} /> },
-  { title: "User", kind: "long", cell: (load) => <Text of={load.user} /> },
+  { title: "User", kind: "name", cell: (load) => <Text of={load.user} /> },
   {
     title: "Software",
     kind: "long",
