@@ -89,7 +89,11 @@ fn no_node_shows_an_older_epoch_or_an_unlisted_leader() {
 
 #[test]
 fn a_node_is_unlisted_before_it_closes_its_connections() {
-    let cluster = with_topic(1, 3, 3);
+    (1..=8).for_each(stop_a_watched_node);
+}
+
+fn stop_a_watched_node(seed: u64) {
+    let cluster = with_topic(seed, 3, 3);
     let seen = watch(&cluster, Duration::from_millis(20));
     cluster.world.run_for(SECOND);
     let signalled = cluster.world.now();

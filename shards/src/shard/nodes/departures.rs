@@ -17,6 +17,8 @@ pub(crate) const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
 pub(crate) const STOPPED_LISTED_FOR: Duration = Duration::from_secs(1);
 /// A node that drains repeats its notice, so one that expires cannot outlast a restart.
 const DRAINING_EXPIRES_AFTER: Duration = Duration::from_secs(2);
+/// A node that returns right after it has drained is listed unless it refuses a connection by then.
+const RETURN_DOUBTED_FOR: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub struct Departures {
@@ -37,9 +39,11 @@ impl Departures {
         match change {
             PeerChange::Up => {
                 self.listed_until.borrow_mut().insert(node, None);
-                self.draining.borrow_mut().remove(&node);
                 self.up_since.borrow_mut().insert(node, now);
             }
+            // The last messages of a stopping node can follow the end of one of its connections, so
+            // that it seems to return. That must not list it for another second.
+            PeerChange::Refused if self.last_notice(node, now).is_some() => self.unlist(node, now),
             PeerChange::Refused => self.unlist(node, now + STOPPED_LISTED_FOR),
             PeerChange::Closed | PeerChange::Silent => self.unlist(node, now + SILENT_LISTED_FOR),
         }
@@ -59,7 +63,18 @@ impl Departures {
     }
 
     pub fn is_draining(&self, node: NodeId, now: Instant) -> bool {
-        self.draining.borrow().get(&node).is_some_and(|at| now < *at + DRAINING_EXPIRES_AFTER)
+        self.last_notice(node, now).is_some_and(|at| !self.has_returned_after(node, at))
+            || self.may_be_closing(node, now)
+    }
+
+    fn may_be_closing(&self, node: NodeId, now: Instant) -> bool {
+        self.last_notice(node, now).is_some()
+            && self.up_since.borrow().get(&node).is_some_and(|up| now < *up + RETURN_DOUBTED_FOR)
+    }
+
+    /// When a node has last said that it drains, unless that has expired.
+    fn last_notice(&self, node: NodeId, now: Instant) -> Option<Instant> {
+        self.draining.borrow().get(&node).copied().filter(|at| now < *at + DRAINING_EXPIRES_AFTER)
     }
 
     pub(crate) fn has_returned_after(&self, node: NodeId, time: Instant) -> bool {
@@ -84,6 +99,11 @@ impl Departures {
 
     /// Whether a node is up, or was a short while ago.
     pub fn is_shown(&self, node: NodeId, now: Instant) -> bool {
-        self.listed_until.borrow().get(&node).is_some_and(|until| until.is_none_or(|it| now < it))
+        !self.may_be_closing(node, now)
+            && self
+                .listed_until
+                .borrow()
+                .get(&node)
+                .is_some_and(|until| until.is_none_or(|it| now < it))
     }
 }
