@@ -99,7 +99,7 @@ fn a_topic_with_one_replica_takes_records_while_it_moves() {
 #[test]
 fn a_new_replica_has_no_vote_until_it_has_the_records() {
     const RECORDS: i64 = 200;
-    let cluster = Cluster::new(2, 3);
+    let cluster = Cluster::new(3, 3);
     cluster.await_starts(1);
     cluster.client(|client| async move {
         client.acquainted(3).await;
