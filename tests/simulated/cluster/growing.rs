@@ -141,9 +141,7 @@ fn with_a_new_node(seed: u64, tune: fn(&mut Options)) -> Cluster {
 
 #[test]
 fn a_rebalance_shows_its_plan_obeys_its_rate_and_can_be_cancelled() {
-    // With some seeds, `in_sync.rs` looks while a partition changes its leader, and lifts the limit
-    // until its next look.
-    let cluster = with_a_new_node(1, |_| {});
+    let cluster = with_a_new_node(3, |_| {});
     cluster.client(|client| async move {
         for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
             for _ in 0..100 {

@@ -45,6 +45,8 @@ pub(crate) async fn follow(broker: Broker) {
         }
         if !won.is_empty() {
             broker.stats().won_elections(won.len());
+            // They have committed an entry, so their throttles apply again (`in_sync.rs`).
+            won.iter().for_each(|won| broker.groups().hurry(group_of(won), false));
             // A partition may have been lost and won again since the last look at it.
             won.iter().for_each(|won| broker.cease_coordinator(won.borrow().identity()));
             broker.shard().spawn(begin_to_lead(broker.clone(), won)).detach();
