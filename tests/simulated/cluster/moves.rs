@@ -99,29 +99,34 @@ fn a_topic_with_one_replica_takes_records_while_it_moves() {
 #[test]
 fn a_new_replica_has_no_vote_until_it_has_the_records() {
     const RECORDS: i64 = 200;
-    let cluster = Cluster::new(3, 3);
-    cluster.await_starts(1);
-    cluster.client(|client| async move {
-        client.acquainted(3).await;
-        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
-        for _ in 0..RECORDS {
-            assert_eq!(client.produce(1, "spread", 0, &"long".repeat(10_000)).await.0, 0);
-        }
-    });
-    cluster.disk(2).set_faults(DiskFaults { slow_by_ns: 100_000_000, ..DiskFaults::default() });
-    cluster.client(|client| async move {
-        client.assign(1, "spread", 0, &[1, 2]).await;
-        let mut end = RECORDS;
-        while client.partitions(1, "spread").await[0].isr_nodes.len() == 1 {
-            let began = client.shard.now();
-            write(&client, 1, end..end + 1).await;
-            let took = client.shard.now().saturating_since(began);
-            assert!(took < Duration::from_secs(2), "a record took {took:?}");
-            end += 1;
-            client.shard.sleep(4 * PAUSE).await;
-        }
-        assert!(end > RECORDS + 20, "the copy must take a while");
-        assert_eq!(client.fetch(2, "spread", 0, RECORDS, 11).await.records.min(1), 1);
+    for_seeds(4, |seed| {
+        // The WAL has room for the whole copy. A voter with a full one would delay writes too.
+        let cluster = Cluster::tuned(seed, &[Duration::ZERO; 3], |options| {
+            options.wal_budget_bytes = 32 << 20
+        });
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            client.acquainted(3).await;
+            assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+            for _ in 0..RECORDS {
+                assert_eq!(client.produce(1, "spread", 0, &"long".repeat(10_000)).await.0, 0);
+            }
+        });
+        cluster.disk(2).set_faults(DiskFaults { slow_by_ns: 100_000_000, ..DiskFaults::default() });
+        cluster.client(|client| async move {
+            client.assign(1, "spread", 0, &[1, 2]).await;
+            let mut end = RECORDS;
+            while client.partitions(1, "spread").await[0].isr_nodes.len() == 1 {
+                let began = client.shard.now();
+                write(&client, 1, end..end + 1).await;
+                let took = client.shard.now().saturating_since(began);
+                assert!(took < Duration::from_secs(2), "a record took {took:?}");
+                end += 1;
+                client.shard.sleep(4 * PAUSE).await;
+            }
+            assert!(end > RECORDS + 20, "the copy must take a while");
+            assert_eq!(client.fetch(2, "spread", 0, RECORDS, 11).await.records.min(1), 1);
+        });
     });
 }
 
