@@ -90,7 +90,10 @@ impl Files {
         }
         let is_needed =
             dir.space().await.is_ok_and(|space| space.available_bytes < space.total_bytes / 8);
-        if is_safe && !is_needed {
+        if is_safe && is_needed {
+            // Closing the file frees it too, but blocks the shard meanwhile.
+            let _ = file.set_len(0).await;
+        } else if is_safe {
             let shard = self.shard.clone();
             let free = async move {
                 shorten(&shard, &file).await;
