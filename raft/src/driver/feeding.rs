@@ -66,6 +66,12 @@ impl Driver {
         }
     }
 
+    pub(crate) fn raise_read_budget(&mut self, key: u32, bytes: u64) {
+        if let Some(budget) = self.budgets.get_mut(&key) {
+            budget.bytes = budget.bytes.saturating_add_unsigned(bytes);
+        }
+    }
+
     /// From now on `is_full` says which replicas would drop records for lack of disk space. Nothing is read for
     /// them, unless clients wait for them. Can be set once.
     pub(crate) fn note_full_disks(

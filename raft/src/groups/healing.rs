@@ -46,4 +46,11 @@ impl Groups {
         self.inner.driver.borrow_mut().limit_reads_of(key, groups, bytes);
         self.wake();
     }
+
+    /// Adds to one of those budgets, which keeps its groups and its unused bytes.
+    #[doc(hidden)]
+    pub fn raise_read_budget(&self, key: u32, bytes: u64) {
+        self.inner.driver.borrow_mut().raise_read_budget(key, bytes);
+        self.wake();
+    }
 }

@@ -65,7 +65,7 @@ pub(crate) async fn follow(broker: Broker) {
     let mut proven = BTreeSet::new();
     let mut throttle = Throttle::default();
     loop {
-        broker.shard().sleep(INTERVAL).await;
+        throttle.sleep(&broker, INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
         if std::mem::replace(&mut version, image.version()) != image.version() {
             moving = image.tally().moving.iter().copied().collect();
