@@ -9,12 +9,12 @@ use std::time::Duration;
 use admin::topics::{self, Shape};
 use client::ClusterError;
 use net::ErrorCode;
+use shards::balancer::BENCH_PREFIX;
 
 use super::plan::Plan;
 use crate::cli::client::connect::{checked, no_answer, Session, LATEST};
 use crate::failure::{Exit, Failure};
 
-const PREFIX: &str = "chronik-bench-";
 /// How long the partitions of the new topic may be without a leader.
 const READY_LIMIT: Duration = Duration::from_secs(30);
 /// How long a deletion is tried again, for example while a broker restarts.
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const KEPT: Duration = Duration::from_secs(3_600);
 
 pub fn unique_name() -> String {
-    format!("{PREFIX}{:016x}", fastrand::u64(..))
+    format!("{BENCH_PREFIX}{:016x}", fastrand::u64(..))
 }
 
 /// Call [`Scratch::delete`] after [`Scratch::create`], also if that has failed.
@@ -186,7 +186,7 @@ fn options(plan: &Plan) -> Vec<(String, String)> {
 pub fn with_permissions(failure: Failure) -> Failure {
     match failure.code == Some(ErrorCode::TopicAuthorizationFailed) {
         true => failure.hint(format!(
-            "`bench` needs Create, Write, Read and Delete for topics with the prefix {PREFIX}"
+            "`bench` needs Create, Write, Read and Delete for topics with the prefix {BENCH_PREFIX}"
         )),
         false => failure,
     }

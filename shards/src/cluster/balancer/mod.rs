@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::membership::decides;
 use super::placement::automatic::Plan;
+pub use super::placement::automatic::BENCH_PREFIX;
 use super::placement::Budget;
 use crate::config::balancing::ENABLE;
 use crate::config::broker::parsed;

@@ -42,7 +42,7 @@ const FILL_MAX: f64 = 0.7;
 /// A leadership moves only if it has this part of a node's traffic.
 const TRAFFIC_MIN: f64 = 0.0001;
 /// The topics of `bench` exist for minutes, so nothing should move because of them.
-const BENCH_PREFIX: &str = "chronik-bench-";
+pub const BENCH_PREFIX: &str = "chronik-bench-";
 
 /// What the controller has measured of a partition. One that is missing does not move.
 #[derive(Clone, Copy, Debug, Default)]
