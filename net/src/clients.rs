@@ -54,17 +54,24 @@ pub struct Drained {
 /// The clients of one shard.
 #[derive(Debug, Default)]
 pub struct Clients {
-    entries: RefCell<BTreeMap<ClientNames, Rc<Cell<Usage>>>>,
+    entries: RefCell<BTreeMap<ClientNames, Rc<Entry>>>,
     accounts: Cell<usize>,
     unnamed: Cell<Usage>,
+}
+
+/// Connections with the same names share it, so that it stays in the CPU's cache.
+#[derive(Debug)]
+struct Entry {
+    names: ClientNames,
+    usage: Cell<Usage>,
 }
 
 impl Clients {
     pub fn drain(&self) -> Drained {
         let mut named = Vec::new();
-        self.entries.borrow_mut().retain(|names, usage| {
-            let connections = Rc::strong_count(usage) - 1;
-            named.push((names.clone(), usage.take(), connections));
+        self.entries.borrow_mut().retain(|names, entry| {
+            let connections = Rc::strong_count(entry) - 1;
+            named.push((names.clone(), entry.usage.take(), connections));
             connections > 0
         });
         Drained { named, unnamed: self.unnamed.take() }
@@ -80,9 +87,11 @@ impl Clients {
                 (shortened(&software.name).into(), shortened(&software.version).into())
             }),
         };
-        let usage = self.entries.borrow_mut().entry(names.clone()).or_default().clone();
+        let new =
+            |names: &ClientNames| Rc::new(Entry { names: names.clone(), usage: Cell::default() });
+        let entry = self.entries.borrow_mut().entry(names).or_insert_with_key(new).clone();
         self.accounts.update(|count| count + 1);
-        Account { clients: self.clone(), names, usage }
+        Account { clients: self.clone(), entry }
     }
 }
 
@@ -90,18 +99,17 @@ impl Clients {
 #[derive(Debug)]
 pub(crate) struct Account {
     clients: Rc<Clients>,
-    names: ClientNames,
-    usage: Rc<Cell<Usage>>,
+    entry: Rc<Entry>,
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
         let Clients { entries, accounts, unnamed } = &*self.clients;
         accounts.update(|count| count - 1);
-        let is_last = Rc::strong_count(&self.usage) == 2;
+        let is_last = Rc::strong_count(&self.entry) == 2;
         if is_last && entries.borrow().len() > accounts.get() + CLOSED_MAX {
-            entries.borrow_mut().remove(&self.names);
-            change(unnamed, |usage| *usage += self.usage.take());
+            entries.borrow_mut().remove(&self.entry.names);
+            change(unnamed, |usage| *usage += self.entry.usage.take());
         }
     }
 }
@@ -111,9 +119,9 @@ impl ConnectionContext {
     pub(crate) fn count_request(&self, clients: &Rc<Clients>, client_id: &str, bytes: usize) {
         let client_id = shortened(client_id);
         let mut account = self.account.borrow_mut();
-        account.take_if(|account| account.names.client_id != client_id);
-        let account = account.get_or_insert_with(|| Box::new(clients.open(self, client_id)));
-        change(&account.usage, |usage| {
+        account.take_if(|account| account.entry.names.client_id != client_id);
+        let account = account.get_or_insert_with(|| clients.open(self, client_id));
+        change(&account.entry.usage, |usage| {
             usage.requests += 1;
             usage.received_bytes += bytes as u64;
         });
@@ -123,7 +131,7 @@ impl ConnectionContext {
     #[doc(hidden)]
     pub fn count(&self, add: impl FnOnce(&mut Usage)) {
         if let Some(account) = &*self.account.borrow() {
-            change(&account.usage, add);
+            change(&account.entry.usage, add);
         }
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use rt::{Instant, Shard};
 
-/// One request in so many is timed. It is a prime, so that it follows no cycle of partitions.
-const SAMPLE_EVERY: u32 = 127;
+/// The sampling interval, in requests. It is a prime, so that it follows no cycle of partitions.
+const SAMPLE_EVERY: u32 = 1021;
 /// A request is also timed if none was for this long.
 const SAMPLE_AFTER: Duration = Duration::from_millis(100);
 const TIME_MAX_US: u64 = 600_000_000;

@@ -138,7 +138,7 @@ pub struct ConnectionContext {
     /// The records in the next response. None if no socket is going to send it.
     pub(crate) sections: RefCell<Option<Vec<Section>>>,
     sessions: AssertUnwindSafe<OnceCell<Box<dyn Any>>>,
-    pub(crate) account: AssertUnwindSafe<RefCell<Option<Box<Account>>>>,
+    pub(crate) account: AssertUnwindSafe<RefCell<Option<Account>>>,
 }
 
 /// The part of a [`ConnectionContext`] that moves with its connection.
