@@ -124,6 +124,8 @@ def main(lab: Lab, options: argparse.Namespace) -> None:
     settled = time.monotonic() - CALM_SECONDS
     if not all(producer.is_alive() for producer in producers):
         sys.exit("error: a producer has failed")
+    # Reading the records is traffic, for which leaders would move.
+    lab.command(PORT, "broker config set auto.balance.enable=false")
     is_done.set()
     for producer in producers:
         producer.join()
