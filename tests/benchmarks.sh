@@ -35,6 +35,7 @@ briefly() {
 
 briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
 briefly links.py "$binary" promotion
+briefly paired.py fetch "$binary" "$binary" --loadgen "$loadgen" --rounds 2 --seconds 1
 briefly queues.py "$binary" failover
 briefly queues.py "$binary" memory
 briefly reads.py tls,follower "chronik=$binary"
