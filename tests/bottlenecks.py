@@ -55,6 +55,7 @@ def expect(lab, kind, flags="", prefix=()):
     report = json.loads(subprocess.check_output(command, timeout=200))
     bottleneck = report["series"][0]["bottleneck"]
     assert bottleneck["kind"] == kind, json.dumps(report, indent=1)
+    assert all(second["bottleneck"]["kind"] != "network" for second in report["series"][1:] if "--compare" in flags), report
     print(bottleneck["evidence"])
     return report["hardware"]
 
@@ -79,7 +80,8 @@ def capped_client_link(lab):
     in_memory(lab)
     start(lab, 1)
     cap_ports(lab, [PORT])
-    expect(lab, "network")
+    # A second cluster does not report its CPUs, so a slow broker would look the same.
+    expect(lab, "network", f"--compare 127.0.0.1:{PORT}")
 
 
 def hot_partition(lab):

@@ -20,8 +20,8 @@ const SATURATED: f64 = 0.75;
 const SKEWED: f64 = 0.5;
 /// A client that is stopped for this part of the time is at a limit that the host has set.
 const STALLED: f64 = 0.3;
-/// If all links of a node carry more than this multiple of its best one, they share no limit.
-const SHARED_MAX: f64 = 1.15;
+/// Traffic above this multiple of a supposed limit of the network proves that it is none.
+const NETWORK_SHARE_MAX: f64 = 1.15;
 
 const MORE_CLIENT: &str = "Give the client more CPU, run it on a host of its own, or raise --batch-size. The cluster may deliver more.";
 const MORE_PARTITIONS: &str = "Spread the load over more partitions, since each belongs to one shard, or lower partitions_per_shard. Larger batches also cost less.";
@@ -47,14 +47,12 @@ pub fn of(peak: &Peak<'_>) -> (Vec<Resource>, BTreeMap<String, f64>, Bottleneck)
     let (shards, is_skewed) = peak.shards();
     let mut resources = vec![client(peak.outcome)];
     resources.extend(shards.into_iter().chain(busiest(peak.disks())).chain(busiest(peak.links())));
-    // That step shows the limit of the network only if the client's CPU was not the limit in it.
-    if client(peak.path).share < SATURATED {
-        resources.push(flow(
-            Kind::Network,
-            "the network from the client".into(),
-            peak.outcome.bytes_per_second(),
-            peak.path.bytes_per_second(),
-        ));
+    // That step shows the limit of the network only if no CPU was the limit in it. Of a cluster
+    // that reports nothing, that is unknown.
+    if client(peak.path).share < SATURATED && !peak.usages.is_empty() {
+        let [used, limit] = [peak.outcome, peak.path].map(Outcome::bytes_per_second);
+        let path = flow(Kind::Network, "the network from the client".into(), used, limit);
+        resources.extend(Some(path).filter(|path| path.share <= NETWORK_SHARE_MAX));
     }
     let waits_ms = peak.waits_ms();
     let bottleneck = match peak.outcome.is_throttled {
@@ -251,7 +249,7 @@ impl Peak<'_> {
         // With one replica, only the client sends, and it may use another network than the nodes.
         let is_replicated = self.layout.replication_factor > 1;
         let is_plausible = |resource: &Resource| {
-            resource.share <= SHARED_MAX && (is_replicated || !self.outcome.is_local)
+            resource.share <= NETWORK_SHARE_MAX && (is_replicated || !self.outcome.is_local)
         };
         single.chain(shared.flatten().filter(is_plausible)).collect()
     }
