@@ -19,11 +19,9 @@ fn the_start_screen_offers_an_id_that_keeps_an_empty_node_from_bootstrapping() {
 
     let port = reserve_pair();
     let empty = node(port, &pinned);
-    eventually("the empty node listens", || {
-        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
-    });
     eventually("it says why it waits", || {
-        http::get(port, "/health").body.contains("only joins that cluster")
+        http::try_get(port, "/health")
+            .is_ok_and(|health| health.body.contains("only joins that cluster"))
     });
     assert!(!empty.log().contains("Bootstrapped"), "{}", empty.log());
 

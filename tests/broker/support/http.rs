@@ -1,6 +1,6 @@
 //! A plain HTTP request on the Kafka port, as `curl` would send it.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
 use super::PATIENCE;
@@ -23,19 +23,29 @@ pub fn request_with(port: u16, method: &str, path: &str, headers: &str) -> Answe
 
 /// As [`request_with`], with a body.
 pub fn send(port: u16, method: &str, path: &str, headers: &str, body: &str) -> Answer {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    try_send(port, method, path, headers, body).unwrap()
+}
+
+fn try_send(port: u16, method: &str, path: &str, headers: &str, body: &str) -> io::Result<Answer> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
     let text = format!(
         "{method} {path} HTTP/1.1\r\n{headers}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len()
     );
-    stream.write_all(text.as_bytes()).unwrap();
+    stream.write_all(text.as_bytes())?;
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
+    stream.read_to_string(&mut answer)?;
+    let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     let status = head.split_whitespace().nth(1).and_then(|code| code.parse().ok());
-    Answer { status: status.expect("a status"), head: head.into(), body: body.into() }
+    Ok(Answer { status: status.expect("a status"), head: head.into(), body: body.into() })
 }
 
 pub fn get(port: u16, path: &str) -> Answer {
     request(port, "GET", path)
+}
+
+/// For a broker that may not serve yet. An accepted connection does not prove that it does, because
+/// the checks for a free port also listen for a moment.
+pub fn try_get(port: u16, path: &str) -> io::Result<Answer> {
+    try_send(port, "GET", path, "Host: localhost\r\n", "")
 }
