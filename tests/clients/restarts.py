@@ -58,6 +58,9 @@ def proxy_of(node):
     return CLIENT, PORT + node
 
 
+BROKERS = ",".join("{}:{}".format(*proxy_of(node)) for node in IDS)
+
+
 async def forward(reader, writer, delay):
     """Delays the data, and the end of the connection too."""
     queue = asyncio.Queue()
@@ -115,7 +118,9 @@ def check_admin(admin):
     wait_until("the admin client sees two nodes", lambda: len(admin.describe_cluster().result().nodes) == len(IDS) - 1)
     groups = admin.list_consumer_groups().result()
     assert groups.valid and not groups.errors, groups.errors
-    for future in admin.describe_consumer_groups([group.group_id for group in groups.valid]).values():
+    # On Kafka too, an admin client keeps using the coordinator that it has cached after the group has moved (docs/stopping.md).
+    new_admin = AdminClient({"bootstrap.servers": BROKERS, "log_level": 0})
+    for future in new_admin.describe_consumer_groups([group.group_id for group in groups.valid]).values():
         future.result()
     create_topics(admin, [NewTopic("by-admin", 1, 1)])
     admin.delete_topics(["by-admin"])["by-admin"].result()
@@ -249,12 +254,11 @@ def main(directory, program, count, *names):
     for node in IDS:
         in_background(asyncio.run, proxy(node))
     applications = []
-    brokers = ",".join("{}:{}".format(*proxy_of(node)) for node in IDS)
     with Nodes(program, directory / "nodes", proxy_of) as nodes:
         try:
             wait_until("the cluster is formed", lambda: all(map(is_in_sync, IDS)), OSError)
-            applications = [Application(name, commands(directory)[name], directory, brokers) for name in names or commands(directory)]
-            restart(nodes, applications, int(count), AdminClient({"bootstrap.servers": brokers, "log_level": 0}))
+            applications = [Application(name, commands(directory)[name], directory, BROKERS) for name in names or commands(directory)]
+            restart(nodes, applications, int(count), AdminClient({"bootstrap.servers": BROKERS, "log_level": 0}))
             for application in applications:
                 application.finish()
         except BaseException:
