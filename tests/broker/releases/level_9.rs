@@ -26,6 +26,7 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             let mut cluster = Cluster::new();
             for node in 1..=3 {
                 let folder = unpack(release, &format!("{name}-{node}"));
+                assert_holes_are_readable(&folder.path().join("data"));
                 cluster.begin_at(node, Box::new(|_| {}), folder, &flags(&setup, node));
             }
             cluster.wait_until_ready();
@@ -33,12 +34,21 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             let expected = recorded(release, &name);
             let found = || contents::of(&nodes, false);
             contents::assert_same(&expected, &found(), &name);
-            assert!((1..=3).all(|node| has_links_to_wal(cluster.node(node))));
             fill_holes(&mut cluster);
             contents::assert_same(&expected, &found(), "after filling");
             write_without_a_node(&mut cluster);
         }
     }
+}
+
+/// This must precede the start, because a node at once fills holes that are older than a day.
+fn assert_holes_are_readable(data: &Path) {
+    let inspected =
+        run(&["inspect", "segments", "--output", "json", "--data-dir", data.to_str().unwrap()]);
+    let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
+    assert!(found["kept_wal"]["bytes"].as_u64() > Some(0), "{found}");
+    let segments = found["segments"].as_array().unwrap();
+    assert!(segments.iter().all(|segment| segment["whole"] == true), "{found}");
 }
 
 /// Each node's copy is verified, not only that of the leader.
