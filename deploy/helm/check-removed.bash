@@ -12,16 +12,26 @@ metrics() (
     timeout 10 cat <&3
 )
 
-for host; do
-    # A decommissioned node exits, and its pod starts again.
-    until found=$(metrics "$host") && [[ $found = "HTTP/1.1 200"* ]]; do
-        [ $SECONDS -lt 60 ] || { echo "error: $host does not respond. If it is no member, set forceUpgrade=true." && exit 1; }
-        sleep 1
-    done
+# Fails, and prints why, unless the pod can be deleted.
+is_removed() {
+    local found
+    # Only a response that has reached this metric is long enough to show a member.
+    if ! found=$(metrics "$1") || [[ $found != "HTTP/1.1 200"*'raft_is_leader{topic="__meta"'* ]]; then
+        echo "does not respond. If it is no member, set forceUpgrade=true."
+        return 1
+    fi
     # Releases before 0.5.0 lack the first metric, but show their replicas.
     # A here-string would need a writable file system.
     if echo "$found" | grep -qP '^(chronik_node_stands_by 0|raft_is_leader\{topic="(?!__meta"))'; then
-        echo "error: $host is still a member. Raise the value of replicas, or run 'chronik-server cluster remove' first."
-        exit 1
+        echo "is still a member. Raise the value of replicas, or run 'chronik-server cluster remove' first."
+        return 1
     fi
+}
+
+for host; do
+    # A decommissioned node reports itself as a member for a few seconds. Then it exits, and its pod starts again.
+    until reason=$(is_removed "$host"); do
+        [ $SECONDS -lt 60 ] || { echo "error: $host $reason" && exit 1; }
+        sleep 2
+    done
 done

@@ -6,6 +6,7 @@ CHRONIK_TEST_ROUNDS says how often all pods are deleted (default: 3).
 import json
 import os
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import restarts
 from launcher import show_logs, wait_until
@@ -95,8 +96,12 @@ class Chart(unittest.TestCase):
         await_ready(4)
         self.assertRaisesRegex(Failed, "replicas-keeps-all-members", upgrade, NO_DELAY)
         self.assertIn("is still a member", sh("kubectl logs -l app=chronik-check"))
-        cli(0, "cluster remove 4")
-        upgrade(NO_DELAY)
+        # A node learns of its removal late, so the hook can find it still a member.
+        with ThreadPoolExecutor() as pool:
+            upgraded = pool.submit(upgrade, NO_DELAY)
+            wait_until("the hook runs", lambda: upgraded.done() or "Running" in sh("sleep 1; kubectl get pods -l app=chronik-check"))
+            cli(0, "cluster remove 4")
+            upgraded.result()
         wait_until("the pod is gone", lambda: len(pods()) == 3)
 
     def test_a_bad_setting_is_rolled_back(self):
