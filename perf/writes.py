@@ -8,7 +8,7 @@ slow   1,000 partitions get 5,000 records of 1 KB a second
 
 The last subject may be kafka=KAFKA_LIB.
 Retention keeps about 2 GiB. Each turn has new brokers and volumes, and Kafka first warms up without the caps.
-Needs root, Linux 6.2, the blkio controller of cgroup v1, and 10 GiB in TMPDIR for each node.
+Needs root, Linux 6.2, xfsprogs, the blkio controller of cgroup v1, and 10 GiB in TMPDIR for each node.
 """
 
 import argparse
