@@ -1,5 +1,7 @@
 //! Records in kept WAL files survive what operators do to a node, and reach their segments later.
 
+use std::path::Path;
+
 use crate::budgets::{fetch_from, metric, produce_to, start};
 use crate::repair::files;
 use crate::support::wire::Wire;
@@ -25,6 +27,16 @@ pub fn assert_whole(broker: &Broker, batches: usize) {
     }
 }
 
+/// Asserts that a stopped node keeps more than `kept_bytes`, and that all its segments verify.
+pub fn assert_holes_are_readable(data: &Path, kept_bytes: u64) {
+    let inspected =
+        run(&["inspect", "segments", "--output", "json", "--data-dir", data.to_str().unwrap()]);
+    let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
+    assert!(found["kept_wal"]["bytes"].as_u64() > Some(kept_bytes), "{found}");
+    let segments = found["segments"].as_array().unwrap();
+    assert!(segments.iter().all(|segment| segment["whole"] == true), "{found}");
+}
+
 #[test]
 fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     let flags = ["--wal-keep-files", "always", "--wal-budget-bytes", "64MiB"];
@@ -34,11 +46,7 @@ fn kept_records_outlive_the_wal_and_its_shard_and_are_copied_on_request() {
     assert!(metric(&broker, "chronik_flush_bytes_total") < 30e6);
     broker.kill();
     let data = broker.data_dir();
-    let inspected =
-        run(&["inspect", "segments", "--output", "json", "--data-dir", data.to_str().unwrap()]);
-    let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
-    assert!(found["kept_wal"]["bytes"].as_f64() > Some(50e6), "{found}");
-    assert!(found["segments"].as_array().unwrap().iter().all(|it| it["whole"] == true), "{found}");
+    assert_holes_are_readable(&data, 50_000_000);
     let segment = files(&data, ".kept")[0].parent().unwrap().with_extension("log");
     let copy = data.with_file_name("copy.log");
     let export = ["inspect", "--export-segment", segment.to_str().unwrap(), copy.to_str().unwrap()];

@@ -10,6 +10,7 @@ use super::workload::{self, create, create_with, plain, send};
 use super::{contents, endings, files_below, has_holes, recorded, recording, releases, unpack};
 use crate::budgets::metric;
 use crate::cluster::Cluster;
+use crate::kept_files::assert_holes_are_readable;
 use crate::support::{eventually, run, running, Broker};
 
 const KEPT: &str = "kept";
@@ -26,7 +27,8 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             let mut cluster = Cluster::new();
             for node in 1..=3 {
                 let folder = unpack(release, &format!("{name}-{node}"));
-                assert_holes_are_readable(&folder.path().join("data"));
+                // Before the start, because a node at once fills holes that are older than a day.
+                assert_holes_are_readable(&folder.path().join("data"), 0);
                 cluster.begin_at(node, Box::new(|_| {}), folder, &flags(&setup, node));
             }
             cluster.wait_until_ready();
@@ -39,16 +41,6 @@ fn holes_spares_and_cached_writes_open_whole_and_go_on() {
             write_without_a_node(&mut cluster);
         }
     }
-}
-
-/// This must precede the start, because a node at once fills holes that are older than a day.
-fn assert_holes_are_readable(data: &Path) {
-    let inspected =
-        run(&["inspect", "segments", "--output", "json", "--data-dir", data.to_str().unwrap()]);
-    let found: serde_json::Value = serde_json::from_slice(&inspected.stdout).unwrap();
-    assert!(found["kept_wal"]["bytes"].as_u64() > Some(0), "{found}");
-    let segments = found["segments"].as_array().unwrap();
-    assert!(segments.iter().all(|segment| segment["whole"] == true), "{found}");
 }
 
 /// Each node's copy is verified, not only that of the leader.
