@@ -161,4 +161,18 @@ pub enum AnyMutation {
     ServeHoles,
     /// Maintenance gets the disk only while nothing is committed.
     StarveMaintenance,
+    /// A throttled connection reads its next request, and holds that memory while it waits.
+    ThrottledReadsAhead,
+    /// A partition that commits nothing accepts batches until the request memory is used up.
+    UnboundedBacklog,
+    /// Compaction gets no more of the disk as it falls behind, and slows no producer down.
+    CompactionIgnoresBacklog,
+    /// A restart forgets the files of a replica that was being deleted.
+    ForgetMovedReplica,
+    /// After a clean restart, the index of an active segment is rebuilt from its first byte.
+    ScanActiveSegment,
+    /// A catch-up reads a block of the write-ahead log for each entry.
+    RereadWalBlocks,
+    /// Transactional ids that have ended stay until their expiry, even at the limit.
+    KeepEndedIds,
 }
