@@ -251,7 +251,11 @@ impl File {
                 if chance > 0 && state.rng.u32(..1_000_000) < chance {
                     return Err(libc::EIO);
                 }
-                state.volume(device).disk.read(open.inode, position, len)
+                let bytes = state.volume(device).disk.read(open.inode, position, len)?;
+                let skipped = position as usize % crate::BLOCK_BYTES;
+                let blocks = (skipped + bytes.len()).next_multiple_of(crate::BLOCK_BYTES);
+                state.nodes[device.node].read_bytes += blocks as u64;
+                Ok(bytes)
             });
         done.await.map(Bytes::from)
     }

@@ -511,6 +511,12 @@ impl Disk<'_> {
         self.world.inner.state.borrow().nodes[self.device.node].written_bytes
     }
 
+    /// The same for reads, in whole blocks, as direct I/O transfers them.
+    #[doc(hidden)]
+    pub fn read_bytes(&self) -> u64 {
+        self.world.inner.state.borrow().nodes[self.device.node].read_bytes
+    }
+
     /// The contents of the disk after a crash at this moment. The node continues undisturbed. Only
     /// `seed` decides what survives, so one run can be tested with a crash at each of its steps.
     pub fn after(&self, kind: CrashKind, seed: u64) -> DiskImage {

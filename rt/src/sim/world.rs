@@ -98,6 +98,7 @@ pub(super) struct Node {
     /// is complete.
     pub(super) operations: u64,
     pub(super) written_bytes: u64,
+    pub(super) read_bytes: u64,
     pub(super) polls: u64,
     pub(super) wake_ups: u64,
     pub(super) wall_offset_ms: i64,
@@ -230,6 +231,7 @@ impl Inner {
                 )],
                 operations: 0,
                 written_bytes: 0,
+                read_bytes: 0,
                 polls: 0,
                 wake_ups: 0,
                 wall_offset_ms: 0,
