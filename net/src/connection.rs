@@ -32,6 +32,7 @@ use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
+mod backpressure;
 mod sending;
 mod unregistered;
 
@@ -140,6 +141,10 @@ struct Connection {
     commits: RefCell<Charge>,
     /// After a long fetch response: its token of the bulk consumers, and the bytes of all those.
     bulk: Cell<Option<(Rc<()>, usize)>>,
+    /// Whether a request has ever arrived before the response to the previous one was sent.
+    pipelines: Cell<bool>,
+    /// Whether the last Produce request took long, or was refused for lack of room.
+    is_slow: Cell<bool>,
 }
 
 impl Idleness for Connection {
@@ -161,6 +166,9 @@ const ELEMENTS_FREE: u32 = 1024;
 const PRODUCE_ELEMENTS_FREE: u32 = 16;
 /// The approximate memory for an array element in the decoded request and its answer.
 const ELEMENT_BYTES: usize = 512;
+
+/// A request that holds no more than this stays in the shard's budget, however long it waits.
+const LINGERING_MIN_BYTES: usize = 16 * 1024;
 
 /// The tagged fields of a request before authentication. Decoded, they take far more than their bytes.
 const LOGIN_ELEMENTS_MAX: u32 = 16;
@@ -193,6 +201,8 @@ impl Connection {
             produces,
             spare,
             bulk: Cell::default(),
+            pipelines: Cell::default(),
+            is_slow: Cell::default(),
             receive_time: Cell::default(),
         }
     }
@@ -379,9 +389,9 @@ impl Connection {
         login: Option<&Login>,
     ) -> Result<(Bytes, Charge), Ended> {
         let destination = self.context.affinity.borrow().destination();
+        self.await_frame(frames).await?;
         if let Some(to) = destination {
             // A client that waits for each answer has no request in flight when its next one arrives.
-            frames.first_bytes(self).await?;
             if self.is_idle() && login.is_none_or(Login::is_authenticated) {
                 if self.service.allows_move(to) {
                     let (unread, session) = (frames.take_buffer(), login.and_then(Login::session));
@@ -437,8 +447,9 @@ impl Connection {
         if !awaits_login {
             self.count_request(client_id.as_deref(), frame_bytes);
         }
-        if let Some(until) = self.context.muted_until.take() {
-            Box::pin(self.stay_muted(until)).await?;
+        if self.context.muted_until.get().is_some() {
+            // The request before this one has caused a throttle while this one was being read.
+            Box::pin(self.stay_muted()).await?;
         }
         if api.is_fetch() {
             self.context.affinity.borrow_mut().fetched();
@@ -524,20 +535,6 @@ impl Connection {
         }
     }
 
-    /// Waits for the end of a throttle, which may be far away, unless the client leaves.
-    async fn stay_muted(&self, until: rt::Instant) -> Result<(), Ended> {
-        let gone = async {
-            self.shard.sleep(HANGUP_WATCH_AFTER).await;
-            self.stream.socket().closed().await;
-            // A producer with acks=0 leaves while its last requests wait here.
-            self.shard.sleep(self.network.limits.linger).await;
-        };
-        match rt::either(self.shard.sleep_until(until), gone).await {
-            Either::Left(()) => Ok(()),
-            Either::Right(()) => Err(Ended::Eof),
-        }
-    }
-
     /// Charges the memory of a decoded request with many elements, which may be many times the size
     /// of its frame, and returns it. Waits for room in the budget first if they are very many.
     async fn afford(&self, charge: &mut Charge, elements: u32, is_produce: bool) -> usize {
@@ -611,11 +608,12 @@ impl Connection {
             let bytes = responses.bytes();
             let has_state =
                 written.iter().any(|it| it.api.key != ApiKey::Produce && !it.api.is_fetch());
-            let held = has_state.then(|| self.network.answers.charge(bytes));
+            // The requests are gone, and the client may take long to read their responses.
+            written.iter_mut().for_each(|entry| entry.charge.set(0));
             let timed = self.sample_socket(&written[0]);
-            self.send(responses.take(), bytes).await;
-            drop(held);
+            self.send(responses.take(), bytes, has_state).await;
             let now = self.shard.now();
+            self.note_pace(&written[0], now);
             if let Some((api, since)) = timed {
                 let time = self.receive_time.get() + now.saturating_since(since);
                 self.network.phases.record(api, Phase::Socket, time);
@@ -660,6 +658,10 @@ impl Connection {
     async fn respond(&self, entry: &mut Entry, responses: &mut Responses) {
         let is_fetch = entry.api.is_fetch();
         let is_overdraft = entry.charge.is_overdraft();
+        // A large JoinGroup or Fetch may wait for long. Produce requests give way by themselves.
+        let bytes = entry.charge.bytes();
+        let may_linger = entry.api.key != ApiKey::Produce && bytes > LINGERING_MIN_BYTES;
+        let held = (may_linger && !is_overdraft).then(|| entry.charge.split(bytes));
         let added = poll_fn(|context| match entry.state {
             State::Running(_) if is_fetch && self.pipeline.borrow().hung_up => {
                 entry.state = State::Taken;
@@ -667,6 +669,10 @@ impl Connection {
             }
             _ => self.poll_response(entry, responses, context),
         });
+        if held.is_some() {
+            return Box::pin(self.network.hold_briefly(&self.shard, bytes, || drop(held), added))
+                .await;
+        }
         if !is_overdraft {
             return added.await;
         }

@@ -83,6 +83,8 @@ pub(crate) struct FrameReader {
     last_frame_bytes: usize,
     /// How long the rest of the last frame took after its first bytes.
     pub(crate) receive_time: Duration,
+    /// When the wait for the next frame began. None if it was in the buffer already.
+    pub(crate) waited_since: Option<rt::Instant>,
     pub(crate) expected: Expected,
     /// The longest frame if no request is expected.
     login_max_bytes: u32,
@@ -114,6 +116,7 @@ impl FrameReader {
             charge: network.memory.charge_for_requests(),
             last_frame_bytes: 0,
             receive_time: Duration::ZERO,
+            waited_since: Some(shard.now()),
             expected: Expected::Request,
             login_max_bytes: LOGIN_FRAME_MAX_BYTES,
         }
@@ -134,6 +137,20 @@ impl FrameReader {
         let mut first = [0; 4];
         first.copy_from_slice(&self.buffer[..4]);
         Ok(first)
+    }
+
+    /// Whether the frame that has [begun](Self::first_bytes) needs room in the memory budget.
+    pub(crate) fn next_is_large(&self) -> bool {
+        (&self.buffer[..LENGTH_BYTES]).get_u32() as usize > LARGE_FRAME_BYTES - LENGTH_BYTES
+    }
+
+    /// Keeps only the bytes that have arrived, and lets the next read be short. For a long wait.
+    pub(crate) fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+        self.last_frame_bytes = 0;
+        // As in `wait_for_frame`, the smallest buffers are not counted.
+        let is_small = self.buffer.len() <= READ_MIN_BYTES + LOOK_AHEAD_BYTES;
+        self.charge.set(if is_small { 0 } else { self.buffer.len() });
     }
 
     /// The bytes that were read and do not belong to a frame yet.
@@ -204,6 +221,7 @@ impl FrameReader {
         let idle_max = self.network.limits.idle;
         let ready = self.last_frame_bytes.clamp(READ_MIN_BYTES, READ_AHEAD_MAX_BYTES);
         let mut since = self.shard.now();
+        self.waited_since = Some(since);
         let mut reserve = match self.network.memory.has_plenty(ready) {
             _ if self.expected != Expected::Request => IDLE_BUFFER_BYTES,
             true => ready,

@@ -33,6 +33,8 @@ pub mod reader;
 pub mod refused;
 pub mod registry;
 mod responses;
+#[doc(hidden)]
+pub mod retry_order;
 pub mod schema;
 pub mod service;
 pub mod stats;

@@ -7,6 +7,8 @@
 //! must not be delayed.
 
 use std::cell::{Cell, OnceCell};
+use std::future::Future;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -92,6 +94,8 @@ pub struct Network {
     pub password_checks: Rc<rt::Semaphore>,
     /// Changes of delegation tokens take turns.
     pub token_changes: Rc<rt::Semaphore>,
+    /// The node's memory for requests and responses that linger, so that they leave the shard's budgets.
+    pub(crate) lingering: Pool,
     /// The bytes that fetches may wait for from disks.
     disk_reads: Rc<rt::Semaphore>,
     /// Each connection that has had a long fetch response holds one.
@@ -102,6 +106,10 @@ pub struct Network {
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
 }
+
+/// After this time, a request counts as lingering. With less, more of those that only compute or read
+/// would overlap; with more, others would wait longer behind it.
+const LINGER_AFTER: Duration = Duration::from_secs(1);
 
 /// Counts the clones of its field.
 #[derive(Default)]
@@ -124,6 +132,7 @@ impl Network {
             phases: Rc::default(),
             memory: MemoryBudget::new(memory_max_bytes),
             answers: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
+            lingering: Pool::default(),
             refusal_lines: Rc::default(),
             denial_lines: Rc::default(),
             password_checks: Rc::new(rt::Semaphore::new(1)),
@@ -134,6 +143,34 @@ impl Network {
             slow_logins: Rc::default(),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),
+        }
+    }
+
+    /// Lets requests and responses that linger leave this shard's budgets, while this pool of the node has room.
+    #[doc(hidden)]
+    pub fn with_lingering(self, lingering: Pool) -> Network {
+        Network { lingering, ..self }
+    }
+
+    /// Awaits `work`, for which the caller holds `bytes` of this shard's budgets. If it takes long,
+    /// they count in the node's pool for lingering requests instead, and `release` is called.
+    #[doc(hidden)]
+    pub async fn hold_briefly<T>(
+        &self,
+        shard: &rt::Shard,
+        bytes: usize,
+        release: impl FnOnce(),
+        work: impl Future<Output = T>,
+    ) -> T {
+        let mut work = pin!(work);
+        loop {
+            if let Ok(result) = shard.timeout(LINGER_AFTER, &mut work).await {
+                return result;
+            }
+            if let Some(_loan) = self.lingering.overdraw(bytes) {
+                release();
+                return work.await;
+            }
         }
     }
 
@@ -234,8 +271,8 @@ impl Shared {
     }
 
     /// Only then can a task wait. The next charge that shrinks here wakes it.
-    fn has_used_its_own(&self) -> bool {
-        self.used.get() >= self.max_bytes
+    fn may_have_waiters(&self) -> bool {
+        self.used.get() >= self.max_bytes - self.max_bytes / PROMPT_SHARE
     }
 
     fn free_bytes(&self) -> usize {
@@ -276,7 +313,20 @@ impl MemoryBudget {
     /// Whether the budget is used up. Requests that use memory without making progress are then
     /// closed.
     pub fn is_short(&self) -> bool {
-        self.shared.has_used_its_own() && self.shared.free_bytes() == 0
+        self.used_bytes() >= self.shared.max_bytes && self.shared.free_bytes() == 0
+    }
+
+    /// Whether requests have left only the part of the budget that slow producers must not take.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let Shared { max_bytes, of_requests, pool, .. } = &*self.shared;
+        let all_bytes = max_bytes + pool.get().map_or(0, Pool::size);
+        of_requests.get() >= max_bytes - max_bytes / PROMPT_SHARE
+            && self.shared.free_bytes() <= all_bytes / PROMPT_SHARE
+    }
+
+    /// Resolves when a charge shrinks while the budget is crowded or short.
+    pub(crate) async fn freed(&self) {
+        self.shared.freed.notified().await;
     }
 
     /// Whether a quarter of the budget is used. Fetches then keep no records that they cannot send.
@@ -336,6 +386,9 @@ impl MemoryBudget {
     }
 }
 
+/// One part in this many of the budget is reserved for producers that get their responses soon. They
+/// return it many times a second, so a quarter carries more than a disk can write.
+const PROMPT_SHARE: usize = 4;
 /// Responses can always use one part in this many of the budget.
 const RESERVE_SHARE: usize = 8;
 /// A fetch gets one part in this many of the free bytes.
@@ -369,14 +422,14 @@ impl Charge {
     /// Changes the number of bytes.
     pub fn set(&mut self, bytes: usize) {
         let shared = &self.budget.shared;
-        let was_short = self.budget.shared.has_used_its_own();
+        let is_awaited = shared.may_have_waiters();
         shared.set_used(shared.used.get() - self.bytes + bytes);
         if self.is_request {
             shared.of_requests.update(|all| all - self.bytes + bytes);
         }
         let less = bytes < self.bytes;
         self.bytes = bytes;
-        if was_short && less {
+        if is_awaited && less {
             shared.freed.notify_all();
         }
     }
@@ -395,14 +448,14 @@ impl Drop for Charge {
         if self.overdraft {
             self.budget.shared.overdrawn.set(false);
         }
-        let was_short = self.budget.shared.has_used_its_own();
+        let is_awaited = self.budget.shared.may_have_waiters();
         let shared = &self.budget.shared;
         shared.set_used(shared.used.get() - self.bytes);
         if self.is_request {
             shared.of_requests.update(|all| all - self.bytes);
         }
         // Notified even if the budget is still used up, because the overdraft may be free now.
-        if was_short {
+        if is_awaited && (self.bytes > 0 || self.overdraft) {
             shared.freed.notify_all();
         }
     }
@@ -411,7 +464,6 @@ impl Drop for Charge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::future::Future;
     use std::task::{Context, Poll, Waker};
 
     #[test]

@@ -30,7 +30,7 @@ pub(crate) struct Entry {
     pub size_bytes: usize,
     pub started: rt::Instant,
     pub state: State,
-    /// Held until the answer is written.
+    /// Its bytes count until the answer is ready, and its overdraft until that is written.
     pub charge: Charge,
 }
 

@@ -27,9 +27,21 @@ impl Pool {
         Loan { pool: self.clone(), amount: part(lent) }
     }
 
+    /// Lends all that is wanted if anything is free, so one loan can exceed the size.
+    pub(crate) fn overdraw(&self, wanted: usize) -> Option<Loan> {
+        let more = |lent| (lent < self.size).then_some(lent + wanted);
+        self.lent.fetch_update(Relaxed, Relaxed, more).ok()?;
+        Some(Loan { pool: self.clone(), amount: wanted })
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
     /// Changes what one borrower has, even beyond the size.
     pub(crate) fn replace(&self, old: usize, new: usize) {
-        self.lent.fetch_add(new.wrapping_sub(old), Relaxed);
+        let lent = self.lent.fetch_add(new.wrapping_sub(old), Relaxed);
+        assert!(lent >= old, "a pool gets back only what it has lent");
     }
 }
 

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
@@ -20,6 +21,7 @@ use rt::ShardId;
 use crate::clients::Account;
 use crate::moving::Affinity;
 use crate::produce::ProduceQueue;
+use crate::retry_order::RetryOrder;
 use crate::unsent::{length, Section};
 use crate::wire::COPY_MAX_BYTES;
 
@@ -120,7 +122,7 @@ pub struct ConnectionContext {
     pub software: RefCell<Option<Software>>,
     /// The name of the listener that has accepted the connection.
     pub listener: Rc<str>,
-    /// Set by the broker if the client exceeds a quota: no request is started before this time.
+    /// Set by the broker if the client exceeds a quota: no request is read before this time.
     pub muted_until: Cell<Option<rt::Instant>>,
     /// Whether the client has logged in with a delegation token.
     pub has_delegation_token: Cell<bool>,
@@ -134,6 +136,9 @@ pub struct ConnectionContext {
     pub delays_next_request: Cell<bool>,
     /// None until the client has authenticated.
     principal: OnceCell<String>,
+    retry_order: Arc<RetryOrder>,
+    /// Whether a batch was refused for lack of room since the last responses were written.
+    pub(crate) was_refused: Cell<bool>,
     pub(crate) affinity: RefCell<Affinity>,
     /// The records in the next response. None if no socket is going to send it.
     pub(crate) sections: RefCell<Option<Vec<Section>>>,
@@ -148,6 +153,7 @@ pub(crate) struct Client {
     has_delegation_token: bool,
     session_end: Option<rt::Instant>,
     principal: OnceCell<String>,
+    retry_order: Arc<RetryOrder>,
 }
 
 impl ConnectionContext {
@@ -166,6 +172,8 @@ impl ConnectionContext {
             delays_next_request: Cell::new(false),
             audited_commit: RefCell::default(),
             principal,
+            retry_order: Arc::default(),
+            was_refused: Cell::new(false),
             affinity: RefCell::default(),
             sections: RefCell::default(),
             sessions: AssertUnwindSafe::default(),
@@ -197,6 +205,18 @@ impl ConnectionContext {
         self.affinity.borrow_mut().produced(other, size_bytes);
     }
 
+    /// Notes that a partition had no room for a batch. The connection then leaves a reserve of the
+    /// request memory to others.
+    #[doc(hidden)]
+    pub fn note_refusal(&self) {
+        self.was_refused.set(true);
+    }
+
+    #[doc(hidden)]
+    pub fn retry_order(&self) -> &Arc<RetryOrder> {
+        &self.retry_order
+    }
+
     pub(crate) fn client(&self) -> Client {
         // All fields are named, so that a new one cannot be forgotten.
         let ConnectionContext {
@@ -211,6 +231,8 @@ impl ConnectionContext {
             request_bytes: _,
             delays_next_request: _,
             audited_commit: _,
+            was_refused: _,
+            retry_order,
             software,
             muted_until,
             has_delegation_token,
@@ -223,17 +245,26 @@ impl ConnectionContext {
             has_delegation_token: has_delegation_token.get(),
             session_end: session_end.get(),
             principal: principal.clone(),
+            retry_order: retry_order.clone(),
         }
     }
 
     pub(crate) fn with_client(self, client: Client) -> ConnectionContext {
-        let Client { software, muted_until, has_delegation_token, session_end, principal } = client;
+        let Client {
+            software,
+            muted_until,
+            has_delegation_token,
+            session_end,
+            principal,
+            retry_order,
+        } = client;
         ConnectionContext {
             software: software.into(),
             muted_until: muted_until.into(),
             has_delegation_token: has_delegation_token.into(),
             session_end: session_end.into(),
             principal,
+            retry_order,
             ..self
         }
     }

@@ -1,7 +1,8 @@
 //! Writes responses to the socket, and bounds the memory of those that a client does not read.
 //!
 //! While memory is tight, a stalled fetch response drops its records, and reads them again when the
-//! client continues (`unsent`). Other stalled responses end their connection if memory is used up.
+//! client continues (`unsent`). Other slow responses leave the shard's budgets for the node's pool of
+//! lingering responses. They end their connection only if that pool is used up too.
 
 use std::io;
 use std::rc::Rc;
@@ -11,6 +12,7 @@ use bytes::{Buf, Bytes};
 
 use super::{Connection, TURN_MAX_BYTES};
 use crate::limits::Charge;
+use crate::pool::Loan;
 use crate::stats::add;
 use crate::unsent::{length, Outline, Piece, Run};
 
@@ -31,12 +33,16 @@ const PROBE_BYTES: usize = 8 << 10;
 const UNSENT_MIN_BYTES: usize = 128 << 10;
 
 impl Connection {
-    pub(super) async fn send(&self, parts: &mut Vec<Bytes>, bytes: usize) {
+    /// `has_state` is set if a response describes the broker's state.
+    pub(super) async fn send(&self, parts: &mut Vec<Bytes>, bytes: usize, has_state: bool) {
         let sections = self.context.sections.replace(Some(Vec::new())).unwrap_or_default();
         if bytes > 0 && !self.pipeline.borrow().hung_up {
             let held = self.network.memory.charge(bytes);
             let written = match sections.is_empty() || bytes < RELEASE_MIN_BYTES {
-                true => self.write(parts, Stall::CloseIfShort).await.map(drop),
+                true => {
+                    let _of_state = has_state.then(|| self.network.answers.charge(bytes));
+                    self.write(parts, Stall::Linger { held, _of_state }).await.map(drop)
+                }
                 false => {
                     let outline = Outline::of(parts, sections);
                     Box::pin(self.write_records(parts, outline, held)).await
@@ -109,9 +115,11 @@ impl Connection {
 
     /// `None` if the log has lost or changed the records. The client then fetches again.
     async fn read_again(&self, run: &Run) -> Option<Vec<Bytes>> {
-        let _turn = self.network.admit_disk_read(run.bytes).await;
-        let _held = self.network.memory.charge(run.bytes);
-        let slices = self.service.read_again(run.source, run.offset, run.bytes).await?;
+        let turn = self.network.admit_disk_read(run.bytes).await;
+        let held = (turn, self.network.memory.charge(run.bytes));
+        let reading = self.service.read_again(run.source, run.offset, run.bytes);
+        let slices =
+            self.network.hold_briefly(&self.shard, run.bytes, || drop(held), reading).await?;
         run.matches(&slices).then_some(slices)
     }
 
@@ -124,7 +132,7 @@ impl Connection {
         loop {
             let look = patience.min(match stall {
                 Stall::Release(_) if waited.is_zero() || network.memory.is_tight() => RELEASE_AFTER,
-                Stall::Release(_) => MEMORY_CHECK,
+                Stall::Release(_) | Stall::Linger { .. } => MEMORY_CHECK,
                 _ if waited < UNSHARE_AFTER => UNSHARE_AFTER,
                 _ => patience,
             });
@@ -134,8 +142,17 @@ impl Connection {
             }
             stalled = if length(parts) < before { Duration::ZERO } else { stalled + look };
             let is_short = network.memory.is_short() || network.answers.is_short();
-            match stall {
+            match &stall {
                 _ if stalled >= network.limits.write_stall => return Err(self.give_up()),
+                Stall::Linger { held, .. } => match network.lingering.overdraw(held.bytes()) {
+                    Some(_loan) => stall = Stall::Lingering { _loan },
+                    // Even a client that keeps reading must not make others wait for long.
+                    None if waited >= patience && is_short => return Err(self.give_up()),
+                    None => {}
+                },
+                Stall::Lingering { .. } if stalled >= patience && network.lingering.free() == 0 => {
+                    return Err(self.give_up())
+                }
                 Stall::CloseIfShort if stalled >= patience && is_short => {
                     return Err(self.give_up())
                 }
@@ -164,6 +181,14 @@ impl Connection {
 enum Stall<'a> {
     Wait,
     CloseIfShort,
+    /// Exchanges these charges for a loan as soon as it can.
+    Linger {
+        held: Charge,
+        _of_state: Option<Charge>,
+    },
+    Lingering {
+        _loan: Loan,
+    },
     Release(&'a mut Outline),
 }
 

@@ -74,9 +74,7 @@ impl Connection {
         let (api_key, empty) = body.counterpart();
         self.turn(api_key, size_bytes).await?;
         self.count_request(client_id.as_deref(), frame.len());
-        if let Some(until) = self.context.muted_until.take() {
-            self.stay_muted(until).await?;
-        }
+        self.stay_muted().await?;
         let started = self.round_time();
         let request = Request {
             api_key,

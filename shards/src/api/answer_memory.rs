@@ -2,7 +2,8 @@
 //!
 //! Handlers show each thing once, so one answer is bounded by what the node keeps. Here the answers of all connections
 //! of a shard are bounded together: a request waits while their budget is used up, and reserves what its answer can
-//! take at most. The connection counts the answer from then on. Small answers never wait.
+//! take at most. The connection counts the answer from then on. Small answers never wait. A handler that itself waits,
+//! as for a coordinator, a disk or the controller, moves its reservation to the node's pool for lingering requests.
 
 use net::{Answer, LocalFuture, Request, RequestKind};
 
@@ -29,7 +30,8 @@ pub(super) fn reserve(
         let mut reserved = broker.network().answers.grant(bytes).await;
         // Once as a message, and once encoded.
         reserved.set(2 * bytes);
-        handle(broker, request).await
+        let answering = handle(broker.clone(), request);
+        broker.network().hold_briefly(broker.shard(), 2 * bytes, || drop(reserved), answering).await
     })
 }
 

@@ -13,6 +13,7 @@ use metadata::NodeId;
 use net::batch::{BatchHeader, Batches, HEADER_BYTES};
 use net::rewrite::is_filler;
 use net::ErrorCode;
+use rt::Either;
 use wal::GroupId;
 
 use crate::partition::{confirm_leader, Partition, PartitionRef};
@@ -225,7 +226,18 @@ async fn read_partition(
     }
     let request =
         ReadRequest { from, up_to: Offset(up_to), max_bytes: max_bytes as u64, at_least_one };
-    let read = read_records(&log, request).await;
+    let read = match reach {
+        Reach::Disk if !log.is_cached(from, request.max_bytes) => {
+            // All disks share the memory for such reads, so none waits for a disk that hangs.
+            match rt::either(log.disk_hangs(), read_records(&log, request)).await {
+                Either::Left(()) => {
+                    return FetchedPartition::failed(item.slot, ErrorCode::KafkaStorageError)
+                }
+                Either::Right(read) => read,
+            }
+        }
+        _ => read_records(&log, request).await,
+    };
     // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
     if request.from < log.log_start() && (read.is_err() || item.read_committed) {
         return remote::read(&partition.borrow(), item, request, found);

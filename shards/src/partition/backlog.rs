@@ -7,9 +7,10 @@
 //! waits, the only cost is a check of the empty queue.
 //!
 //! Every batch of a client passes through here. So the backlog also keeps a batch from overtaking
-//! the retry of the one before it; [`failed_batches`](super::failed_batches) says why.
+//! the retry of the one before it; [`failed_batches`](super::failed_batches) says why, and
+//! `net::retry_order` does so for producers without idempotence.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
@@ -17,6 +18,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use net::batch::Batch;
+use net::retry_order::Sent;
 use raft::Groups;
 use rt::local::oneshot;
 use rt::Notify;
@@ -24,6 +26,8 @@ use wal::{GroupId, Wal};
 
 use crate::partition::failed_batches::{Boundary, FailedBatches};
 use crate::partition::{AppendError, Appended, Full, PartitionRef};
+
+pub(crate) mod stalls;
 
 /// The memory of a waiting append without its batch.
 const WAITING_OVERHEAD_BYTES: u64 = 256;
@@ -47,6 +51,9 @@ struct Shared {
     /// Notified when the queue must be checked: appends were added or dropped.
     bell: Notify,
     failed: RefCell<FailedBatches<GroupId>>,
+    /// How many appends were made after a wait.
+    appended_count: Cell<u64>,
+    stalls: RefCell<stalls::Stalls>,
 }
 
 #[derive(Default)]
@@ -68,6 +75,7 @@ struct Waiting {
     group: GroupId,
     partition: PartitionRef,
     batch: Batch,
+    sent: Option<Sent>,
     answer: oneshot::Sender<Result<Appended, AppendError>>,
 }
 
@@ -81,27 +89,39 @@ impl Waiting {
 impl Backlog {
     pub fn new(max_bytes: u64) -> Backlog {
         let queue = RefCell::new(Queue { max_bytes, ..Queue::default() });
-        let shared = Shared { queue, bell: Notify::new(), failed: RefCell::default() };
+        let (failed, appended_count, stalls) = Default::default();
+        let shared = Shared { queue, bell: Notify::new(), failed, appended_count, stalls };
         Backlog { shared: Rc::new(shared) }
     }
 
     /// Appends a batch, or queues it after those that must come before it.
     pub fn append(&self, partition: &PartitionRef, batch: &Batch) -> Result<Begun, AppendError> {
+        self.append_sent(partition, batch, None)
+    }
+
+    /// As [`Self::append`]. A batch with `sent` also keeps its order among those of its connection.
+    pub(crate) fn append_sent(
+        &self,
+        partition: &PartitionRef,
+        batch: &Batch,
+        sent: Option<&Sent>,
+    ) -> Result<Begun, AppendError> {
         let group = partition.borrow().identity().owner.group;
         // Adding an append to the queue changes nothing for the earlier ones.
         let joins = self.shared.queue.borrow().must_wait(group);
         if !joins {
-            match self.try_append(partition, batch) {
+            match self.try_append(partition, batch, sent) {
                 Ok(appended) => return Ok(Begun::Appended(appended)),
                 Err(AppendError::Full(full)) => self.shared.queue.borrow_mut().note(full),
-                Err(error) => return Err(self.noted(group, batch, error)),
+                Err(error) => return Err(self.noted(group, batch, sent, error)),
             }
         }
         let (answer, receiver) = rt::oneshot();
         let partition = partition.clone();
-        let waiting = Waiting { group, partition, batch: batch.clone(), answer };
+        let waiting =
+            Waiting { group, partition, batch: batch.clone(), sent: sent.cloned(), answer };
         if !self.shared.queue.borrow_mut().push(waiting) {
-            return Err(self.noted(group, batch, AppendError::Full(Full::Backlog)));
+            return Err(self.noted(group, batch, sent, AppendError::Full(Full::Backlog)));
         }
         if !joins {
             self.shared.bell.notify_one();
@@ -110,18 +130,24 @@ impl Backlog {
     }
 
     /// Appends a batch now, unless it would overtake the retry of the batch before it.
-    fn try_append(&self, partition: &PartitionRef, batch: &Batch) -> Result<Appended, AppendError> {
+    fn try_append(
+        &self,
+        partition: &PartitionRef,
+        batch: &Batch,
+        sent: Option<&Sent>,
+    ) -> Result<Appended, AppendError> {
         let mut partition = partition.borrow_mut();
         let group = partition.identity().owner.group;
         let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
         // A follower gives its usual answer, so that the client looks for the leader.
-        let overtakes =
-            follows_failure && partition.is_leader() && partition.may_lack_earlier(batch);
+        let overtakes = partition.is_leader()
+            && ((follows_failure && partition.may_lack_earlier(batch))
+                || sent.is_some_and(Sent::overtakes));
         // This comes first, so that a batch for which both hold is refused only once.
         if partition.refuses_latecomer(batch) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
-        partition.append_of_client(batch)
+        partition.append_of_client(batch).inspect(|_| sent.into_iter().for_each(Sent::appended))
     }
 
     /// The batch that ends at `end` has failed with a retriable error. Callers must report their
@@ -131,9 +157,16 @@ impl Backlog {
     }
 
     /// Returns the error of a batch, and notes the failure if it is retriable.
-    fn noted(&self, group: GroupId, batch: &Batch, error: AppendError) -> AppendError {
+    fn noted(
+        &self,
+        group: GroupId,
+        batch: &Batch,
+        sent: Option<&Sent>,
+        error: AppendError,
+    ) -> AppendError {
         if error.code().is_retriable() {
             self.note_failure(group, Boundary::after(&batch.header));
+            sent.into_iter().for_each(Sent::refused);
         }
         error
     }
@@ -182,12 +215,16 @@ impl Backlog {
                 self.note_failure(waiting.group, Boundary::after(&waiting.batch.header));
                 continue;
             }
+            let sent = waiting.sent.as_ref();
             let outcome = match self.shared.queue.borrow().must_wait(waiting.group) {
                 true => waiting.partition.borrow().check_open().map(|_| None),
-                false => self.try_append(&waiting.partition, &waiting.batch).map(Some),
+                false => self.try_append(&waiting.partition, &waiting.batch, sent).map(Some),
             };
             match outcome {
-                Ok(Some(appended)) => drop(waiting.answer.send(Ok(appended))),
+                Ok(Some(appended)) => {
+                    self.shared.appended_count.update(|count| count + 1);
+                    drop(waiting.answer.send(Ok(appended)));
+                }
                 Ok(None) => self.shared.queue.borrow_mut().keep(waiting),
                 Err(AppendError::Full(full)) => {
                     let mut queue = self.shared.queue.borrow_mut();
@@ -195,7 +232,7 @@ impl Backlog {
                     queue.keep(waiting);
                 }
                 Err(error) => {
-                    let error = self.noted(waiting.group, &waiting.batch, error);
+                    let error = self.noted(waiting.group, &waiting.batch, sent, error);
                     drop(waiting.answer.send(Err(error)));
                 }
             }

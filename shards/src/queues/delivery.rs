@@ -139,12 +139,14 @@ pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> Fetched
     let network = queue.broker.network();
     let log = queue.partition.borrow().log().clone();
     let from = log::Offset(item.ask.fetch_offset);
-    let _reserved = match log.is_cached(from, max_bytes as u64) || from >= log.log_end() {
+    let reserved = match log.is_cached(from, max_bytes as u64) || from >= log.log_end() {
         true => None,
         false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
     };
     let find = |group| queue.broker.find_partition(group);
-    fetch::read(&find, vec![item], max_bytes).await.pop().expect("each item has a result")
+    let reading = fetch::read(&find, vec![item], max_bytes);
+    let found = network.hold_briefly(queue.broker.shard(), max_bytes, || drop(reserved), reading);
+    found.await.pop().expect("each item has a result")
 }
 
 pub(super) fn item(queue: &Queue, fetch_offset: i64, read_committed: bool) -> Item {

@@ -110,8 +110,9 @@ impl Broker {
         let config = BrokerConfig::resolve(&parts.options.settings, &image);
         let request_bytes = parts.options.request_memory_bytes as usize;
         let budgets = Budgets::of(&parts.shard, request_bytes, config.fetch_sessions_max as usize);
-        let Budgets { requests, fetch_sessions, .. } = budgets.clone();
-        let network = net::Network::new(limits(&config, &parts.options), requests.own);
+        let Budgets { requests, lingering, fetch_sessions, .. } = budgets.clone();
+        let network = net::Network::new(limits(&config, &parts.options), requests.own)
+            .with_lingering(lingering);
         network.memory.borrow_from(requests.pool);
         let image = Rc::new(RefCell::new(image));
         let served = image.clone();
@@ -135,6 +136,7 @@ impl Broker {
             admissions: Queues::default(),
             // A waiting batch counts in the memory of its connection's shard, which stops reading when
             // that is used up. A limit here would fail the producers instead of slowing them down.
+            // Only the batches of a stalled partition give way (`produce/patience.rs`).
             backlog: Backlog::new(u64::MAX),
             features: Features::default(),
             follower_reads: FollowerReads::default(),

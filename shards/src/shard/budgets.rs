@@ -20,6 +20,8 @@ pub(crate) struct Budget {
 pub(crate) struct Budgets {
     /// In bytes.
     pub requests: Budget,
+    /// For requests and responses that linger: another quarter of the request memory.
+    pub lingering: Pool,
     pub fetch_sessions: Budget,
     compaction: Budget,
 }
@@ -34,6 +36,7 @@ impl Budgets {
         };
         shard.common(|| Budgets {
             requests: divide(request_bytes),
+            lingering: Pool::new(request_bytes / 4),
             fetch_sessions: divide(fetch_sessions),
             compaction: divide(PARTS),
         })

@@ -139,6 +139,15 @@ impl LogContext {
 }
 
 impl PartitionLog {
+    /// Resolves when an operation has been waiting for its disk for seconds.
+    #[doc(hidden)]
+    pub async fn disk_hangs(&self) {
+        let PartitionInner { context, identity, .. } = &*self.inner;
+        while !context.disk_hangs(context.known_disk(identity)) {
+            context.shard.sleep(HANGS_AFTER / 4).await;
+        }
+    }
+
     /// Whether its disk hangs, and further records would take the WAL from other disks' partitions.
     pub fn is_stuck(&self) -> bool {
         let PartitionInner { context, state, is_deferred, identity, .. } = &*self.inner;

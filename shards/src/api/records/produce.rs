@@ -12,10 +12,13 @@
 //! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
 //! add its partition to the transaction (KIP-890, version 12). A batch that would overtake the
 //! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
-//! (`partition/failed_batches.rs`).
+//! (`partition/failed_batches.rs`), and so do the batches in flight of a producer without
+//! idempotence (`net/src/retry_order.rs`). A stalled partition fails batches before their timeout
+//! if others need their memory (`patience.rs`).
 
 mod append;
 mod check;
+mod patience;
 mod queue;
 
 use std::future::poll_fn;
@@ -25,9 +28,11 @@ use bytes::BytesMut;
 use kafka_protocol::messages::ProduceRequest;
 use net::batch::Batch;
 use net::produce::Reply;
+use net::retry_order::Sent;
 use net::wire::{Leader, ProducePartition, RefusedRecord};
 use net::{Answer, ErrorCode, LocalFuture, Request};
 
+use self::patience::Origin;
 pub(crate) use self::queue::Queue;
 use crate::partition::validation::Refused;
 use crate::shard::coordination::admission::Claim;
@@ -119,6 +124,8 @@ struct Append {
     claim: Option<Claim>,
     /// The producer's previous batch has failed on the shard of the connection.
     follows_failure: bool,
+    /// Set if the producer is not idempotent, and gets a response.
+    sent: Option<Sent>,
     /// When the request was read, if the phases of this batch are timed.
     timed_since: Option<rt::Instant>,
 }
@@ -130,6 +137,7 @@ struct Terms {
     timeout: Duration,
     /// Of the request.
     version: i16,
+    origin: Origin,
 }
 
 fn timeout(body: &ProduceRequest) -> Duration {

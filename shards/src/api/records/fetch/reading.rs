@@ -187,16 +187,22 @@ impl Reading<'_> {
         let Some(bytes) = waves.most_bytes(found) else { return };
         memory.set(found.iter().map(FetchedPartition::bytes).sum());
         // It must not wait for memory in its turn, because the fetches behind it hold some.
-        let _turn = network.admit_disk_read(bytes).await;
+        let turn = network.admit_disk_read(bytes).await;
         memory.set(memory.bytes() + bytes);
-        while let Some((items, left)) = waves.next(found) {
-            let calls = by_shard(self.broker, &items).map(|(shard, items)| {
-                self.broker.call(shard, move |broker| async move {
-                    fetch::read_together(&|group| broker.find_partition(group), &items, left).await
-                })
-            });
-            rt::join_all(calls).await.into_iter().for_each(|read| store(found, read));
-        }
+        let reading = async {
+            while let Some((items, left)) = waves.next(found) {
+                let calls = by_shard(self.broker, &items).map(|(shard, items)| {
+                    self.broker.call(shard, move |broker| async move {
+                        fetch::read_together(&|group| broker.find_partition(group), &items, left)
+                            .await
+                    })
+                });
+                rt::join_all(calls).await.into_iter().for_each(|read| store(found, read));
+            }
+        };
+        network
+            .hold_briefly(self.broker.shard(), memory.bytes(), || drop((turn, memory)), reading)
+            .await;
     }
 }
 

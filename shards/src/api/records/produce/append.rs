@@ -1,16 +1,18 @@
 //! Appends a checked batch to its partition, and waits for the outcome. Runs on the shard that owns the partition.
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{pin, Pin};
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
 use net::phases::{Phase, Stopwatch, Timed};
+use net::retry_order::Sent;
 use net::ErrorCode;
 use raft::driver::Follower;
 use rt::local::oneshot;
 use wal::{GroupId, Index};
 
+use super::patience::{Cause, Patience};
 use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::scatter::Ask;
 use crate::api::transactions::admission_code;
@@ -150,7 +152,7 @@ enum Stage {
     /// It may wait for the transaction coordinator.
     Admitting(oneshot::Receiver<Admitted>),
     /// It waits for room in the write-ahead log.
-    Queued(Place),
+    Queued(Place, Option<Sent>),
     Appended(Appended, Wait),
 }
 
@@ -160,7 +162,7 @@ pub(super) fn start(
     group: GroupId,
     request: &PartitionRequest,
 ) -> Result<Started, PartitionAnswer> {
-    let Append { batch, log_append_time_ms, terms, claim, follows_failure, timed_since } =
+    let Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, timed_since } =
         match request {
             PartitionRequest::Append(append) => append,
             PartitionRequest::Refuse(refused) => {
@@ -173,8 +175,10 @@ pub(super) fn start(
         broker.backlog().note_failure(group, Boundary::before(&batch.header));
     }
     let end = Boundary::after(&batch.header);
-    let partition = partition_for_append(broker, group, terms.acks)
-        .inspect_err(|_| broker.backlog().note_failure(group, end))?;
+    let partition = partition_for_append(broker, group, terms).inspect_err(|_| {
+        broker.backlog().note_failure(group, end);
+        sent.iter().for_each(Sent::refused);
+    })?;
     let default = broker.options().acknowledge;
     let what = Facts {
         terms: *terms,
@@ -187,7 +191,8 @@ pub(super) fn start(
     };
     let stage = match claim {
         Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, batch)),
-        None => match broker.backlog().append(&partition, batch) {
+        None => match broker.backlog().append_sent(&partition, batch, sent.as_ref()) {
+            Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
             Ok(begun) => stage_of(broker, &partition, &what, begun),
             Err(error) => return Err(refused_by(&partition, &error)),
         },
@@ -199,25 +204,28 @@ fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, Partiti
     broker.partition(group).ok_or_else(|| PartitionAnswer::failed(broker.absent(group), None))
 }
 
-/// The partition, if it is here and has enough replicas for `acks`. All errors are retriable.
+/// The partition, if it is here, has enough replicas, and may be waited for. All errors are retriable.
 fn partition_for_append(
     broker: &Broker,
     group: GroupId,
-    acks: Acks,
+    terms: &Terms,
 ) -> Result<PartitionRef, PartitionAnswer> {
     let partition = partition_of(broker, group)?;
-    if acks == Acks::All && !partition.borrow().has_min_in_sync() {
-        let message = "fewer replicas are in sync than min.insync.replicas asks for";
-        let refused =
-            PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
-        return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
-    }
-    Ok(partition)
+    let message = if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
+        "fewer replicas are in sync than min.insync.replicas asks for"
+    } else if terms.origin.cannot_wait_for(broker, &partition) {
+        "the partition commits nothing, and request_memory_bytes is used up"
+    } else {
+        return Ok(partition);
+    };
+    let refused = PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
+    let log_start = partition.borrow().log_start();
+    Err(PartitionAnswer { log_start, ..refused })
 }
 
 fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
     match begun {
-        Begun::Waits(place) => Stage::Queued(place),
+        Begun::Waits(place) => Stage::Queued(place, None),
         Begun::Appended(appended) => {
             Stage::Appended(appended, note_appended(broker, partition, what, appended))
         }
@@ -276,23 +284,29 @@ async fn finish(
     stopwatch: &mut Stopwatch,
 ) -> PartitionAnswer {
     let Started { partition, mut stage, what, .. } = started;
-    let until = at + what.terms.timeout;
+    let (until, own) = (at + what.terms.timeout, Cause::Partition(&partition));
+    let mut patience = Patience::new(broker, what.terms.origin, at);
     let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
             Stage::Admitting(admitted) => {
-                let admitted = admitted.await;
+                let admitted = patience.wait(Cause::Other, rt::Instant::FAR, admitted).await;
                 stopwatch.lap(broker.shard(), Phase::Replicas);
-                admitted.unwrap_or(Err(AppendError::NotLeader.into()))
+                match admitted {
+                    Some(admitted) => admitted.unwrap_or(Err(AppendError::NotLeader.into())),
+                    None => Err(AppendError::Full(Full::Backlog).into()),
+                }
             }
-            Stage::Queued(place) => {
+            Stage::Queued(place, sent) => {
                 // Half of the request's time, so that the client still waits for the answer.
-                let appended = broker.shard().timeout_at(at + what.terms.timeout / 2, place).await;
+                let appended = patience.wait(own, at + what.terms.timeout / 2, place).await;
                 stopwatch.lap(broker.shard(), Phase::Disk);
-                appended
-                    .unwrap_or(Err(AppendError::Full(Full::Log)))
-                    .map(Begun::Appended)
-                    .map_err(AdmissionError::from)
+                let appended = appended.unwrap_or_else(|| {
+                    sent.iter().for_each(Sent::refused);
+                    let full = if patience.gives_way { Full::Backlog } else { Full::Log };
+                    Err(AppendError::Full(full))
+                });
+                appended.map(Begun::Appended).map_err(AdmissionError::from)
             }
         };
         match begun {
@@ -303,25 +317,27 @@ async fn finish(
     if stopwatch.is_running() && !what.is_cached {
         // The outcome comes first if the followers' disks are faster than this one.
         let persisted = partition.borrow_mut().wait_for_persist(appended.index);
-        let first = broker.shard().timeout_at(until, rt::either(persisted, &mut wait)).await;
-        if let Ok(rt::Either::Right(outcome)) = first {
+        let first = patience.wait(own, until, pin!(rt::either(persisted, &mut wait))).await;
+        if let Some(rt::Either::Right(outcome)) = first {
             wait = Wait::Over(outcome);
         }
         stopwatch.lap(broker.shard(), Phase::Disk);
     }
-    let error = match broker.shard().timeout_at(until, wait).await {
-        Ok(Outcome::Done) => match copies_to_await(&partition, &what) {
-            Some(needed)
-                if !has_copies(broker, &partition, (appended.index, needed), until).await =>
-            {
-                ErrorCode::NotEnoughReplicasAfterAppend
+    let error = match patience.wait(own, until, wait).await {
+        Some(Outcome::Done) => {
+            let Some(needed) = copies_to_await(&partition, &what) else {
+                return success(&partition, &what, appended);
+            };
+            let copied = pin!(has_copies(broker, &partition, appended.index, needed));
+            if patience.wait(Cause::Other, until, copied).await == Some(true) {
+                return success(&partition, &what, appended);
             }
-            _ => return success(&partition, &what, appended),
-        },
-        Ok(Outcome::LeadershipLost) => ErrorCode::NotLeaderOrFollower,
-        Ok(Outcome::MajorityLost) => ErrorCode::NotEnoughReplicasAfterAppend,
-        Ok(Outcome::Deleted) => ErrorCode::UnknownTopicOrPartition,
-        Err(_) => ErrorCode::RequestTimedOut,
+            ErrorCode::NotEnoughReplicasAfterAppend
+        }
+        Some(Outcome::LeadershipLost) => ErrorCode::NotLeaderOrFollower,
+        Some(Outcome::MajorityLost) => ErrorCode::NotEnoughReplicasAfterAppend,
+        Some(Outcome::Deleted) => ErrorCode::UnknownTopicOrPartition,
+        None => ErrorCode::RequestTimedOut,
     };
     // The batch was appended, but a new leader may remove it. Then its retry must come first.
     broker.backlog().note_failure(partition.borrow().identity().owner.group, what.end);
@@ -345,12 +361,12 @@ fn copies_to_await(partition: &PartitionRef, what: &Facts) -> Option<usize> {
     (what.terms.acks == Acks::All && needed > 2).then_some(needed)
 }
 
-/// Waits until a committed entry is durable on `needed` replicas. Returns false if that does not happen in time.
+/// Waits until a committed entry is durable on `needed` replicas. Returns false if this replica stops leading.
 async fn has_copies(
     broker: &Broker,
     partition: &PartitionRef,
-    (index, needed): (Index, usize),
-    until: rt::Instant,
+    index: Index,
+    needed: usize,
 ) -> bool {
     let group = partition.borrow().identity().owner.group;
     let needed = demandable(&broker.image(), group, needed);
@@ -364,7 +380,7 @@ async fn has_copies(
         if have + usize::from(own) >= needed {
             return true;
         }
-        if !partition.borrow().is_leader() || broker.shard().now() >= until {
+        if !partition.borrow().is_leader() {
             return false;
         }
         broker.shard().sleep(COPIES_INTERVAL).await;

@@ -1,6 +1,7 @@
 //! The checks of a Produce request that need no partition state. They run on the shard of the connection.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -8,10 +9,11 @@ use kafka_protocol::messages::ProduceRequest;
 use metadata::{Image, Topic, TopicId};
 use net::batch::BatchHeader;
 use net::produce::TOPIC_IDS_SINCE;
-use net::{ErrorCode, Request};
+use net::retry_order::Sent;
+use net::{ConnectionContext, ErrorCode, Request};
 use wal::GroupId;
 
-use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
+use super::{Acks, Append, Origin, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
 use crate::config::TopicConfig;
@@ -39,6 +41,7 @@ pub(super) struct Checks {
     now_ms: i64,
     effort: Effort,
     claim: Option<Claim>,
+    context: Rc<ConnectionContext>,
 }
 
 impl Checks {
@@ -48,7 +51,7 @@ impl Checks {
         let claim = id.map(|id| Claim { transactional_id: id.as_str().into(), adds });
         let mut effort = Effort::of_request(request.size_bytes as usize);
         effort.trusts_headers = !broker.options().validate_compressed_batches;
-        Checks { version: request.version, now_ms, effort, claim }
+        Checks { version: request.version, now_ms, effort, claim, context: request.context.clone() }
     }
 
     /// Adds a result for each batch, in order, without waiting.
@@ -60,8 +63,8 @@ impl Checks {
         results: &mut Vec<Checked>,
     ) {
         let (caller, version) = (Caller::of(broker, request), self.version);
-        let terms =
-            caller.iter().try_for_each(|it| it.check_transaction(body)).and(terms(body, version));
+        let terms = terms(body, version, Origin::here(broker));
+        let terms = caller.iter().try_for_each(|it| it.check_transaction(body)).and(terms);
         for topic in &body.topic_data {
             let allowed =
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
@@ -86,12 +89,13 @@ impl Checks {
         };
         if broker.is_disk_full() {
             let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
+            self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
         }
         let produced = self.produced(&topic.name, config, data);
         match produced.needs_codec() {
             true => Checked::NeedsCodec(located.group, terms, topic.name.clone(), config.clone()),
-            false => self.validated(located.group, terms, produced.run(&self.effort)),
+            false => self.validated(located.group, terms, data, produced.run(&self.effort)),
         }
     }
 
@@ -107,7 +111,7 @@ impl Checks {
             if let Checked::NeedsCodec(group, terms, topic, config) = result {
                 let validated =
                     self.produced(topic, config, data).validate(broker, &mut effort).await;
-                *result = self.validated(*group, *terms, validated);
+                *result = self.validated(*group, *terms, data, validated);
             }
         }
     }
@@ -122,7 +126,22 @@ impl Checks {
         Produced { records, config, partition, now_ms: self.now_ms, version: self.version }
     }
 
-    fn validated(&self, group: GroupId, terms: Terms, result: Result<Stored, Refused>) -> Checked {
+    fn sent(&self, group: GroupId, terms: Terms, data: &PartitionProduceData) -> Option<Sent> {
+        let header = header_of(data).filter(|it| !it.has_producer() && terms.acks != Acks::None)?;
+        Some(self.context.retry_order().sent(group.0, &header))
+    }
+
+    fn validated(
+        &self,
+        group: GroupId,
+        terms: Terms,
+        data: &PartitionProduceData,
+        result: Result<Stored, Refused>,
+    ) -> Checked {
+        let sent = self.sent(group, terms, data);
+        if result.as_ref().is_err_and(|refused| refused.error == ErrorCode::NotEnoughReplicas) {
+            sent.iter().for_each(Sent::refused);
+        }
         let what = match result {
             Ok(Stored { batch, log_append_time_ms }) => {
                 let claim = self.claim.clone().filter(|_| batch.header.is_transactional());
@@ -132,6 +151,7 @@ impl Checks {
                     terms,
                     claim,
                     follows_failure: false,
+                    sent,
                     timed_since: None,
                 };
                 PartitionRequest::Append(append)
@@ -152,7 +172,7 @@ pub(super) fn batches(
 }
 
 /// The kind of acknowledgement, or why the whole request is refused.
-fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
+fn terms(body: &ProduceRequest, version: i16, origin: Origin) -> Result<Terms, ErrorCode> {
     let mut producers = batches(body).filter_map(|(_, data)| transactional_producer(data));
     match producers.next() {
         Some(_) if body.transactional_id.is_none() => {
@@ -172,7 +192,7 @@ fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
         -1 => Acks::All,
         _ => return Err(ErrorCode::InvalidRequiredAcks),
     };
-    Ok(Terms { acks, timeout: super::timeout(body), version })
+    Ok(Terms { acks, timeout: super::timeout(body), version, origin })
 }
 
 fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {

@@ -17,12 +17,13 @@ use metadata::access::Rate;
 use net::phases::Timed;
 use net::produce::Reply;
 use net::wire::ProduceWriter;
-use net::{ApiKey, ConnectionContext, LocalFuture, Request};
+use net::{ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request};
 use rt::{Instant, Sleep};
 use wal::GroupId;
 
 use super::append::{append_all, conclude, start, Started};
 use super::check::{batches, track_failures, Checked, Checks};
+use super::patience::CHECK_INTERVAL;
 use super::{PartitionAnswer, PartitionRequest};
 use crate::api::quotas;
 use crate::api::records::current_leaders::{
@@ -64,6 +65,8 @@ struct Pending {
     until: Instant,
     topics: usize,
     batches: usize,
+    /// The count of the connection's `RetryOrder`, with the batches of this request.
+    sent_count: u64,
     /// The answers for its batches on other shards.
     elsewhere: Option<LocalFuture<Vec<PartitionAnswer>>>,
 }
@@ -120,6 +123,7 @@ impl Queue {
             until: now + super::timeout(body),
             topics: body.topic_data.len(),
             batches: batches(body).count(),
+            sent_count: 0,
             elsewhere: None,
         };
         if pending.batches == 0 {
@@ -207,6 +211,7 @@ impl InFlight {
         let topics = body.topic_data.iter();
         self.topics
             .extend(topics.map(|it| (it.name.clone(), it.topic_id, it.partition_data.len())));
+        request.sent_count = self.context.retry_order().sent_count();
         self.requests.push_back(request);
         checked.shrink_to(KEPT_ITEMS);
         self.checked = checked;
@@ -247,12 +252,16 @@ impl InFlight {
 
     fn reply(&mut self, response: &mut BytesMut) -> Reply {
         let request = self.requests.pop_front().expect("a request was started");
+        self.context.retry_order().responded(request.sent_count, || self.broker.shard().now());
         let topics = self.topics.drain(..request.topics);
         let mut answers = self.batches.drain(..request.batches).map(|batch| {
             let Progress::Answered(answer) = batch.progress else {
                 unreachable!("all batches of the request have their answers")
             };
             self.broker.stats().count_error(&self.context, ApiKey::Produce, answer.error.code());
+            if answer.error == ErrorCode::NotEnoughReplicas {
+                self.context.note_refusal();
+            }
             (batch.partition, batch.group, answer)
         });
         if request.is_unanswered {
@@ -327,7 +336,10 @@ impl Progress {
                     return Poll::Ready(());
                 }
                 Poll::Ready(None) => {}
-                Poll::Pending => ready!(poll_deadline(timer, request.until, context)),
+                Poll::Pending => {
+                    let until = request.until.min(request.at + CHECK_INTERVAL);
+                    ready!(poll_deadline(timer, until, context));
+                }
             }
         }
         *self = match std::mem::replace(self, Progress::Elsewhere) {

@@ -1,0 +1,92 @@
+//! Makes a connection wait before it reads its next request, where the wait holds no request memory.
+//!
+//! A connection waits for the end of a throttle, and while the memory that is left is reserved for
+//! producers whose batches do not wait long. Its request stays in the socket meanwhile.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use rt::{AnyMutation, Either};
+
+use super::{Connection, HANGUP_WATCH_AFTER};
+use crate::frames::{Ended, FrameReader, Idleness};
+use crate::pipeline::Entry;
+
+/// A producer counts as slow after a response that took this long. With less, a busy disk would keep
+/// all producers from the reserve; with more, those of a lagging partition would use it.
+const SLOW_RESPONSE: Duration = Duration::from_secs(1);
+
+impl Connection {
+    /// Waits until the next frame has begun to arrive, and may be read.
+    pub(super) async fn await_frame(&self, frames: &mut FrameReader) -> Result<(), Ended> {
+        let is_muted = || {
+            self.context.muted_until.get().is_some()
+                && !self.shard.is_mutated(AnyMutation::ThrottledReadsAhead)
+        };
+        if is_muted() {
+            // Otherwise the next read would take as many bytes as the last frame had.
+            frames.shrink();
+        }
+        frames.first_bytes(self).await?;
+        let waited_since = frames.waited_since.take();
+        self.pipelines.update(|before| before || waited_since.is_none() || !self.is_idle());
+        let order = self.context.retry_order();
+        order.next_arrives(waited_since, self.pipelines.get(), || self.shard.now());
+        if is_muted() {
+            frames.shrink();
+            Box::pin(self.stay_muted()).await?;
+        }
+        if self.must_give_way(frames) {
+            frames.shrink();
+            Box::pin(self.give_way(frames)).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for the end of a throttle, which may be far away, unless the client leaves.
+    pub(super) async fn stay_muted(&self) -> Result<(), Ended> {
+        let Some(until) = self.context.muted_until.take() else { return Ok(()) };
+        let gone = async {
+            self.shard.sleep(HANGUP_WATCH_AFTER).await;
+            self.stream.socket().closed().await;
+            // A producer with acks=0 leaves while its last requests wait here.
+            self.shard.sleep(self.network.limits.linger).await;
+        };
+        match rt::either(self.shard.sleep_until(until), gone).await {
+            Either::Left(()) => Ok(()),
+            Either::Right(()) => Err(Ended::Eof),
+        }
+    }
+
+    /// One small request always passes, because it may be a heartbeat.
+    fn must_give_way(&self, frames: &FrameReader) -> bool {
+        self.is_slow.get()
+            && self.network.memory.is_crowded()
+            && (frames.next_is_large() || !self.is_idle())
+            && !self.shard.is_mutated(AnyMutation::UnboundedBacklog)
+    }
+
+    /// The time limit keeps other producers from starving this one.
+    async fn give_way(&self, frames: &FrameReader) {
+        let until = self.shard.now() + self.network.limits.stall_when_short;
+        while self.must_give_way(frames) && self.shard.now() < until {
+            // The writing half has this polled again after each response.
+            let over = poll_fn(|_| match self.must_give_way(frames) {
+                true => Poll::Pending,
+                false => Poll::Ready(()),
+            });
+            let changed = rt::either(self.network.memory.freed(), over);
+            let _ = self.shard.timeout_at(until, changed).await;
+        }
+    }
+
+    /// Event: responses were written, of which this is the oldest.
+    pub(super) fn note_pace(&self, oldest: &Entry, now: rt::Instant) {
+        if oldest.api.key == ApiKey::Produce {
+            let is_late = now.saturating_since(oldest.started) >= SLOW_RESPONSE;
+            self.is_slow.set(self.context.was_refused.take() || is_late);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Ends the waits of a batch early when others need its request memory.
+//!
+//! A batch holds memory on the shard of its connection until it has its response. Backpressure is
+//! enough while its partition commits, however slowly. But a stalled partition returns nothing, so its
+//! batches fail with a retriable error while that memory is used up. Runs on the partition's shard.
+
+use std::future::Future;
+use std::time::Duration;
+
+use rt::{AnyMutation, Instant, ShardId};
+
+use crate::partition::backlog::stalls::STALL;
+use crate::partition::PartitionRef;
+use crate::shard::Broker;
+
+/// How often a batch that waits checks whether it must give way. A shorter wait costs no check.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The shard that holds the memory of a request.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    shard: ShardId,
+    was_short: bool,
+}
+
+impl Origin {
+    pub fn here(broker: &Broker) -> Origin {
+        Origin { shard: broker.shard().id(), was_short: is_short(broker) }
+    }
+
+    /// Whether a new batch would only add to those that must give way.
+    pub fn cannot_wait_for(self, broker: &Broker, partition: &PartitionRef) -> bool {
+        self.was_short && broker.backlog().is_stalled(&partition.borrow(), broker.shard().now())
+    }
+}
+
+fn is_short(broker: &Broker) -> bool {
+    broker.network().memory.is_short() && !broker.shard().is_mutated(AnyMutation::UnboundedBacklog)
+}
+
+/// What a batch waits for.
+#[derive(Clone, Copy)]
+pub(super) enum Cause<'a> {
+    Partition(&'a PartitionRef),
+    /// A coordinator or a certain replica. It counts as stalled once the batch has waited that long.
+    Other,
+}
+
+/// The waits of one batch.
+pub(super) struct Patience<'a> {
+    broker: &'a Broker,
+    origin: ShardId,
+    since: Instant,
+    next_check: Instant,
+    /// Once it is set, no wait takes any time.
+    pub gives_way: bool,
+}
+
+impl Patience<'_> {
+    pub fn new(broker: &Broker, origin: Origin, since: Instant) -> Patience<'_> {
+        let next_check = since + CHECK_INTERVAL;
+        Patience { broker, origin: origin.shard, since, next_check, gives_way: false }
+    }
+
+    /// The result of a wait. None at `until`, or when the batch gives way.
+    pub async fn wait<T>(
+        &mut self,
+        cause: Cause<'_>,
+        until: Instant,
+        mut event: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        loop {
+            // The event may have happened during the check, so it is polled once more.
+            let next = until.min(self.next_check);
+            match self.broker.shard().timeout_at(next, &mut event).await {
+                Ok(result) => return Some(result),
+                Err(_) if next == until || self.gives_way => return None,
+                Err(_) => Box::pin(self.check(cause)).await,
+            }
+        }
+    }
+
+    async fn check(&mut self, cause: Cause<'_>) {
+        let (broker, now) = (self.broker, self.broker.shard().now());
+        let is_stalled = match cause {
+            Cause::Partition(partition) => {
+                broker.backlog().note_waiting(&partition.borrow(), now);
+                broker.backlog().is_stalled(&partition.borrow(), now)
+            }
+            Cause::Other => now >= self.since + STALL,
+        };
+        let ask = |origin: Broker| async move { is_short(&origin) };
+        self.gives_way = is_stalled && broker.call(self.origin, ask).await;
+        if !self.gives_way {
+            self.next_check = now + CHECK_INTERVAL;
+        }
+    }
+}

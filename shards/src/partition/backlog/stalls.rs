@@ -1,0 +1,64 @@
+//! Notices that a partition commits nothing while batches wait for it.
+//!
+//! The batches that wait report here a few times a second, so a partition that commits in time causes
+//! no work. Lives on the shard of the partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rt::Instant;
+use wal::{GroupId, Index};
+
+use super::Backlog;
+use crate::partition::Partition;
+
+/// The time without a commit after which a partition is stalled. With less, a hiccup of a busy disk
+/// would give producers errors; with more, others would wait longer for request memory.
+pub(crate) const STALL: Duration = Duration::from_secs(3);
+
+pub(super) type Stalls = BTreeMap<GroupId, Stall>;
+
+/// A period in which batches have waited, and their partition has not advanced.
+#[derive(Clone, Copy)]
+pub(super) struct Stall {
+    progress: (Index, u64),
+    since: Instant,
+    last_seen: Instant,
+}
+
+impl Stall {
+    /// A stall that no batch has confirmed lately may be over, and only a new batch can tell.
+    fn is_recent(&self, now: Instant) -> bool {
+        now < self.last_seen + STALL
+    }
+}
+
+impl Backlog {
+    /// Event: a batch still waits, in this queue or for its commit.
+    pub(crate) fn note_waiting(&self, partition: &Partition, now: Instant) {
+        let since = self.present_stall(partition, now).map_or(now, |stall| stall.since);
+        let stall = Stall { progress: self.progress(partition), since, last_seen: now };
+        let mut stalls = self.shared.stalls.borrow_mut();
+        let is_new = stalls.insert(partition.identity.owner.group, stall).is_none();
+        if is_new && stalls.len().is_power_of_two() {
+            stalls.retain(|_, stall| stall.is_recent(now));
+        }
+    }
+
+    pub(crate) fn is_stalled(&self, partition: &Partition, now: Instant) -> bool {
+        let stall = self.present_stall(partition, now);
+        stall.is_some_and(|stall| stall.last_seen.saturating_since(stall.since) >= STALL)
+    }
+
+    fn present_stall(&self, partition: &Partition, now: Instant) -> Option<Stall> {
+        let stall = *self.shared.stalls.borrow().get(&partition.identity.owner.group)?;
+        (stall.progress == self.progress(partition) && stall.is_recent(now)).then_some(stall)
+    }
+
+    /// A partition with nothing to commit waits only for its turn, which nears while this queue advances.
+    fn progress(&self, partition: &Partition) -> (Index, u64) {
+        let has_uncommitted = partition.next_offset > partition.high_watermark();
+        let turns = if has_uncommitted { 0 } else { self.shared.appended_count.get() };
+        (partition.committed_index, turns)
+    }
+}
