@@ -82,6 +82,12 @@ pub trait Archive {
     fn start(&self) -> Index;
     /// Reads entries in order and without gaps. Returns at least the entry `wanted.from`.
     fn read(&self, wanted: Wanted) -> EntriesRead;
+    /// The payload of a committed entry with this term, if it is in memory. The entry may be above
+    /// the checkpoint.
+    #[doc(hidden)]
+    fn cached(&self, _index: Index, _term: Term) -> Option<Bytes> {
+        None
+    }
     /// Reads the terms of all entries above [`Archive::start`], each with its first entry. The first
     /// item may begin at the start itself, if that entry has the same term; otherwise a leader's
     /// first entry follows the start. Called only if a group has had more terms than a checkpoint

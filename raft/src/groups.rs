@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::eraftpb::ConfState;
-use rt::{Instant, Mutation, Notify, Shard, Task};
+use rt::{AnyMutation, Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
 pub use self::room::AcceptsRecords;
@@ -449,18 +449,22 @@ impl Groups {
         }
     }
 
-    /// Reads the payload of an [`crate::driver::OutgoingPayload::Wal`]: from the log, or from the
-    /// archive if a checkpoint has passed the entry meanwhile. `None` if this replica no longer has
-    /// the entry; the message must not be sent then.
+    /// Reads the payload of an [`crate::driver::OutgoingPayload::Wal`]: from the archive's memory,
+    /// from the log, or from the archive if a checkpoint has passed the entry meanwhile. `None` if
+    /// this replica no longer has the entry; the message must not be sent then.
     pub async fn read_to_send(
         &self,
         owner: Owner,
         index: Index,
         term: Term,
     ) -> Result<Option<Bytes>, PayloadError> {
-        let mut payload = self.read_payload(owner, index).await?;
-        let archive = self.inner.driver.borrow().archive(owner);
-        if let Some(archive) = archive.filter(|_| payload.is_none()) {
+        let archive = || self.inner.driver.borrow().archive(owner);
+        let uses_cache = !self.inner.shard.is_mutated(AnyMutation::RereadWalBlocks);
+        let mut payload = archive().filter(|_| uses_cache).and_then(|it| it.cached(index, term));
+        if payload.is_none() {
+            payload = self.read_payload(owner, index).await?;
+        }
+        if let Some(archive) = archive().filter(|_| payload.is_none()) {
             let read = archive.read(Wanted { from: index, last: index, max_bytes: 0 }).await;
             payload = match read {
                 Ok(entries) => entries.into_iter().next().map(|entry| entry.payload),

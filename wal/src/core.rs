@@ -19,6 +19,7 @@ use crate::gather::{Gather, Pushed};
 use crate::histograms::WalHistograms;
 use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
+use crate::read_cache::ReadCache;
 use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
 use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Index, Location, Owner};
@@ -111,6 +112,7 @@ pub(crate) struct Core {
     /// See [`crate::Wal::byte_microseconds`].
     pub byte_microseconds: Cell<u64>,
     pub disk: Disk,
+    pub read_cache: ReadCache,
     /// The last entry of each replica that was found damaged by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
@@ -186,6 +188,7 @@ impl Core {
     ) -> Core {
         Core {
             disk: Disk::of(&shard, &state.oldest().expect("a log has a file").file),
+            read_cache: ReadCache::new(&shard, options.budget_bytes),
             shard,
             dir,
             options,

@@ -18,7 +18,7 @@ use crate::recover::{self, RecoveredReplica};
 use crate::replay::{self, Met};
 use crate::salvage::Salvaged;
 use crate::types::{GroupId, LOG_ITSELF};
-use crate::{reached, recycle};
+use crate::{reached, read_cache};
 
 /// What to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -111,7 +111,7 @@ pub async fn read_replica(
         let at = entry.location;
         let file = found.files.iter().find(|file| file.header.sequence == at.file);
         let file = file.ok_or(WalError::Gone(at))?;
-        bodies.push(recycle::read_body(shard, &file.file, at).await?);
+        bodies.push(read_cache::read_body(shard, &file.file, at).await?);
     }
     Ok(Some(OfflineReplica { replica, bodies }))
 }

@@ -21,6 +21,7 @@ use crate::import::Import;
 use crate::index::{log_bytes, Replica};
 use crate::offline::{self, Substitute, Successor};
 use crate::options::WalOptions;
+use crate::read_cache::ReadCache;
 use crate::record::Damage;
 use crate::recover::fence_parts;
 use crate::recycle::{self, Live};
@@ -469,9 +470,11 @@ async fn move_to(
     here: impl Fn(Owner) -> bool,
 ) -> Result<(), WalError> {
     for source in old {
+        let bytes = source.files.values().map(|file| file.header.file_bytes).sum();
+        let cache = ReadCache::new(import.shard(), bytes);
         for (owner, replica) in source.replicas.iter().filter(|(owner, _)| here(**owner)) {
             for live in recycle::live_of(*owner, replica) {
-                move_record(import, source, live).await?;
+                move_record(import, source, &cache, live).await?;
             }
             if let (Some(damage), None, None) = (replica.damage(), replica.fence, replica.tombstone)
             {
@@ -482,13 +485,18 @@ async fn move_to(
     Ok(())
 }
 
-async fn move_record(import: &Import, source: &OldWal, live: Live) -> Result<(), WalError> {
+async fn move_record(
+    import: &Import,
+    source: &OldWal,
+    cache: &ReadCache,
+    live: Live,
+) -> Result<(), WalError> {
     let body = match live.has_own_body() {
         true => Bytes::new(),
         false => {
             let file = source.files.get(&live.location.file);
             let file = file.ok_or(WalError::Gone(live.location))?;
-            recycle::read_body(import.shard(), &file.file, live.location).await?
+            cache.read_body(&file.file, live.location).await?
         }
     };
     import.put(&live.parts(&[&body])).await

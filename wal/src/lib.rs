@@ -38,6 +38,7 @@ mod options;
 pub mod probe;
 mod progress;
 mod reached;
+mod read_cache;
 pub mod read_errors;
 mod record;
 mod recover;

@@ -30,15 +30,14 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{AnyMutation, File, Mutation, Shard};
+use rt::{AnyMutation, Mutation};
 
 use crate::core::{Core, State, RESERVED_FILES};
 use crate::error::{DiskError, WalError};
 use crate::files::{self, LogFile};
-use crate::format::{RecordHeader, RecordKind, BLOCK_BYTES, RECORD_HEADER_BYTES};
+use crate::format::{RecordHeader, RecordKind, BLOCK_BYTES};
 use crate::index::{log_bytes, Replica};
 use crate::options::{relocation_bytes, relocation_step_bytes, WalOptions};
-use crate::read_errors::retry_transient;
 use crate::record::{Damage, Head, Parts, RecordClass};
 use crate::types::{FileSequence, Index, Location, Owner, Term};
 
@@ -185,7 +184,7 @@ impl Step {
     async fn add(&mut self, core: &Core, file: &LogFile, record: Live) -> Result<(), WalError> {
         let body = match record.has_own_body() {
             true => Bytes::new(),
-            false => read_body(&core.shard, &file.file, record.location).await?,
+            false => core.read_cache.read_body(&file.file, record.location).await?,
         };
         self.bytes += log_bytes(record.location);
         self.records.push((record, body));
@@ -284,25 +283,6 @@ impl Live {
             tail: crate::Tail::default(),
         }
     }
-}
-
-/// Reads a record's body back and checks it against the record's header.
-pub(crate) async fn read_body(
-    shard: &Shard,
-    file: &File,
-    location: Location,
-) -> Result<Bytes, WalError> {
-    let start = location.position - RECORD_HEADER_BYTES as u64;
-    let length = RECORD_HEADER_BYTES + location.length as usize;
-    let record = retry_transient(shard, || file.read_at(start, length)).await?;
-    let header = RecordHeader::decode(&record).filter(|_| record.len() == length);
-    let Some(header) = header else { return Err(WalError::Damaged(location)) };
-    let body = record.slice(RECORD_HEADER_BYTES..);
-    let intact = crc32c::crc32c(&body) == header.body_crc || shard.broken(Mutation::IgnoreChecksum);
-    if header.body_length != location.length || !intact {
-        return Err(WalError::Damaged(location));
-    }
-    Ok(body)
 }
 
 /// Writes durably that the log does not need `file` any more.

@@ -11,9 +11,9 @@ use rt::{Dir, FileOptions, Shard};
 
 use crate::error::WalError;
 use crate::index::Replica;
+use crate::read_cache;
 use crate::record::Damage;
 use crate::recover::{self, RecoveredEntry, RecoveredReplica};
-use crate::recycle;
 use crate::replay::{self, LogFolder};
 use crate::types::{Identity, Index, Owner};
 
@@ -70,7 +70,7 @@ impl StoppedLog {
         let at = entry.location;
         let file = self.found.files.iter().find(|file| file.header.sequence == at.file);
         let file = file.ok_or(WalError::Gone(at))?;
-        recycle::read_body(&self.shard, &file.file, at).await
+        read_cache::read_body(&self.shard, &file.file, at).await
     }
 }
 

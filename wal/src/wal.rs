@@ -185,7 +185,14 @@ impl Wal {
         let (file, place) = place;
         // There was no await since the file was found to be open for readers.
         let _reading = file.readers.enter().ok_or(WalError::Gone(location))?;
-        recycle::read_body(&self.core.shard, &file.file, place).await
+        self.core.read_cache.read_body(&file.file, place).await
+    }
+
+    /// Frees the blocks that recent reads have shared, once nothing reads. To be called every now
+    /// and then.
+    #[doc(hidden)]
+    pub fn trim_read_cache(&self) {
+        self.core.read_cache.trim();
     }
 
     /// Where the record can be read now; `None` if it is not durable yet.
@@ -232,6 +239,12 @@ impl Wal {
     /// The replicas of which [`Wal::read_entry`] has found a damaged or unreadable entry since the last call.
     pub fn take_unreadable(&self) -> Vec<(Owner, Index)> {
         self.core.unreadable.take().into_iter().collect()
+    }
+
+    /// Whether the log has live records of a replica, or its tombstone.
+    #[doc(hidden)]
+    pub fn knows(&self, owner: Owner) -> bool {
+        self.core.state().index.replica(owner).is_some()
     }
 
     /// Forgets a removed replica: its tombstone is not relocated any more. To be called when the

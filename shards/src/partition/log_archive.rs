@@ -21,7 +21,7 @@ use log::{
 };
 use net::batch::BatchHeader;
 use raft::{Archive, ArchivedEntry, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted};
-use wal::{FieldError, Fields, GroupId, Index, Owner};
+use wal::{FieldError, Fields, GroupId, Index, Owner, Term};
 
 use super::append::descriptor_of;
 use super::producers::{Changes, ProducerStates};
@@ -126,6 +126,10 @@ impl Archive for LogArchive {
 
     fn read(&self, wanted: Wanted) -> EntriesRead {
         Box::pin(read(self.log.clone(), wanted, self.successors.fault.clone()))
+    }
+
+    fn cached(&self, index: Index, term: Term) -> Option<Bytes> {
+        self.log.cached_batch(index, term)
     }
 
     fn terms(&self) -> TermsRead {

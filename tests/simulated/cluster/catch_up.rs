@@ -132,3 +132,13 @@ fn a_throttle_limits_the_replicas_that_it_lists() {
         assert!(expected.contains(&seconds), "{side} {node} {replicas}: {seconds} s");
     }
 }
+
+/// The entries fill no block of their segments, so only the leader's WAL and its cache have them.
+#[test]
+fn a_follower_gets_recent_entries_from_the_memory_of_its_leader() {
+    let cluster = with_gap(1, 4, 40, 10);
+    let before = cluster.disk(1).read_bytes();
+    assert!(time_to_catch_up(&cluster, Duration::from_secs(10)).is_some());
+    let read_bytes = cluster.disk(1).read_bytes() - before;
+    assert!(read_bytes < 40 * 1024, "{read_bytes}");
+}

@@ -6,6 +6,7 @@ mod damage;
 mod disk_faults;
 mod kept;
 mod pacing;
+mod reads;
 mod records;
 
 use std::cell::RefCell;

@@ -15,7 +15,7 @@ use crate::segment::batch::BatchFault;
 use crate::segment::index::Seek;
 use crate::segment::map::BareEntry;
 use crate::state::SegmentPart;
-use crate::types::Position;
+use crate::types::{Payload, Position};
 
 /// How far a walk to the first entry reads ahead.
 const WALK_BYTES: u64 = 128 << 10;
@@ -63,6 +63,15 @@ impl PartitionLog {
     /// Never falls.
     pub fn entries_start(&self) -> Index {
         self.inner.state.borrow().entries_start
+    }
+
+    /// The batch of an entry, if the tail has it in memory.
+    #[doc(hidden)]
+    pub fn cached_batch(&self, index: Index, term: Term) -> Option<Bytes> {
+        let state = self.inner.state.borrow();
+        let batch = state.pending_after(index.previous()).next()?;
+        let Payload::Memory { bytes, .. } = &batch.payload else { return None };
+        ((batch.index, batch.term) == (index, term)).then(|| bytes.clone())
     }
 
     /// Entries from `from` on, in order and without a gap: up to `last`, to the sealed end, or to

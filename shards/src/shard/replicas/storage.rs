@@ -175,7 +175,7 @@ async fn run(flusher: Flusher, wal: Wal) {
 
 /// Starts a flush round when the write-ahead log is short of space: at once when it begins a file
 /// or refuses data, and repeatedly while that lasts. If rounds cannot free space any more, the log
-/// is informed. The cache and the keeper share its timer.
+/// is informed. The caches and the keeper share its timer.
 async fn watch(
     shard: Shard,
     wal: Wal,
@@ -204,6 +204,7 @@ async fn watch(
         if idle_since.is_some_and(done) {
             wal.nothing_to_flush();
         }
+        wal.trim_read_cache();
         context.trim_cache().await;
     }
 }
