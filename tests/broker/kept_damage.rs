@@ -117,7 +117,7 @@ fn damaged_tables_are_rebuilt_and_their_holes_filled() {
 
 #[test]
 fn a_repair_discards_no_batch_that_a_kept_file_has() {
-    for damage in ["name", "segment", "table and link"] {
+    for damage in ["name", "segment", "table and headers", "table and link"] {
         let mut broker = stopped_node();
         let (holes, links) = first_holes(&broker);
         // A batch at the edge of a hole may have been copied instead.
@@ -128,6 +128,15 @@ fn a_repair_discards_no_batch_that_a_kept_file_has() {
                 fs::remove_file(holes.with_extension("log")).unwrap();
                 let kept: i64 = links.iter().map(|link| range_of(link).count() as i64).sum();
                 lost_max = (8_000_000 - kept) / VALUE_BYTES as i64;
+            }
+            "table and headers" => {
+                fs::remove_file(holes.join("table")).unwrap();
+                // The second file also loses the header of its first frame, and a batch with it.
+                for (link, bytes) in [(&links[0], 4096), (&links[1], 8192)] {
+                    let kept = fs::File::options().write(true).open(link).unwrap();
+                    kept.write_all_at(&vec![0; bytes], 0).unwrap();
+                }
+                lost_max = 1;
             }
             _ => {
                 fs::remove_file(holes.join("table")).unwrap();

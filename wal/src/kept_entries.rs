@@ -1,7 +1,8 @@
 //! Finds a replica's entries in a kept file, without the log that has written it.
 //!
 //! The frames name the owner of each record, so what segments know about their holes can be rebuilt
-//! from here. Damaged frames give what can be salvaged. Reads only, on any shard.
+//! from here. Damaged frames give what can be salvaged, and a lost file header follows from the
+//! first intact frame. Reads only, on any shard.
 
 use std::io;
 
@@ -44,14 +45,15 @@ impl KeptEntries {
         replica: Option<ReplicaId>,
     ) -> io::Result<KeptEntries> {
         let mut found = KeptEntries::default();
-        let Ok(file) = FileHeader::decode(&read(0, BLOCK_BYTES as usize).await?) else {
-            return Ok(found);
-        };
+        let Some(file) = header(&read).await? else { return Ok(found) };
         // The end and the number of the last frame that was examined.
         let mut done = BLOCK_BYTES;
         let mut last = None;
         for start in (0..file.file_bytes).step_by(READ_BYTES as usize) {
             let bytes = read(start, READ_BYTES as usize).await?;
+            if bytes.is_empty() {
+                break;
+            }
             let positions = (start..).step_by(BLOCK_BYTES as usize);
             let frames =
                 positions.zip(bytes.chunks(BLOCK_BYTES as usize)).filter_map(|(at, block)| {
@@ -101,4 +103,24 @@ impl KeptEntries {
             }
         }
     }
+}
+
+/// The file's header, or else what its first intact frame says. Stale frames from the file's
+/// previous use come only after all of its own.
+async fn header(
+    read: &impl AsyncFn(u64, usize) -> io::Result<Bytes>,
+) -> io::Result<Option<FileHeader>> {
+    let mut header = FileHeader::decode(&read(0, BLOCK_BYTES as usize).await?).ok();
+    let mut start = BLOCK_BYTES;
+    while header.is_none() {
+        let bytes = read(start, READ_BYTES as usize).await?;
+        if bytes.is_empty() {
+            break;
+        }
+        let positions = (start..).step_by(BLOCK_BYTES as usize);
+        let mut blocks = positions.zip(bytes.chunks(BLOCK_BYTES as usize));
+        header = blocks.find_map(|(at, block)| FileHeader::of_frame(at, block));
+        start += READ_BYTES;
+    }
+    Ok(header)
 }

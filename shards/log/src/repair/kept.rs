@@ -176,7 +176,10 @@ async fn search(
             if !gaps.iter().any(|gap| gap.offsets.contains(&batch.offsets.start)) {
                 continue;
             }
-            let bytes = read(context, &kept, batch.extent).await?;
+            let bytes = match read(context, &kept, batch.extent).await {
+                Err(error) if is_corruption(&context.shard, &error) => continue,
+                read => read?,
+            };
             let Ok(head) = BatchHead::parse(&bytes) else { continue };
             // The epochs below the log start are unknown, and it may lie within the batch.
             let is_committed =

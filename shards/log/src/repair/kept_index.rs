@@ -21,8 +21,9 @@ pub(crate) struct KeptIndex {
     links: Vec<(Dir, String)>,
     /// The range of a replica's offsets in a file, by the file's place in `links`.
     offsets: BTreeMap<(Owner, usize), Range<Offset>>,
-    /// The first block identifies a file. The ids in the names are unique only within a shard.
-    headers: BTreeSet<Vec<u8>>,
+    /// The id in its links' names and its first two blocks identify a file. An id is unique only
+    /// within a shard, and lost headers are all alike.
+    seen: BTreeSet<(u64, Vec<u8>)>,
 }
 
 impl KeptIndex {
@@ -36,8 +37,8 @@ impl KeptIndex {
             for entry in searched(dir.list().await)?.unwrap_or_default() {
                 if entry.is_dir {
                     dirs.extend(searched(dir.open_subdir(&entry.name).await)?);
-                } else if Span::parse(&entry.name).is_some() {
-                    searched(index.add(context, &dir, entry.name).await)?;
+                } else if let Some(span) = Span::parse(&entry.name) {
+                    searched(index.add(context, &dir, &span).await)?;
                 }
             }
         }
@@ -50,10 +51,12 @@ impl KeptIndex {
         own.map(|((_, place), offsets)| (&self.links[*place], offsets))
     }
 
-    async fn add(&mut self, context: &LogContext, dir: &Dir, name: String) -> io::Result<()> {
+    async fn add(&mut self, context: &LogContext, dir: &Dir, span: &Span) -> io::Result<()> {
+        let name = span.name();
         let kept = dir.open_file(&name, FileOptions::READ).await?;
         let reader = context.files.reader_of(kept.clone());
-        if !self.headers.insert(reader.read(0, BLOCK_BYTES).await?.to_vec()) {
+        let start = reader.read_readable(&kept, 0..2 * BLOCK_BYTES as u64).await?;
+        if !self.seen.insert((span.file_id, start.to_vec())) {
             return Ok(());
         }
         let (batches, _) = reader.kept_batches(None, &kept).await?;

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use rt::{File, Semaphore};
+use bytes::Bytes;
+use rt::{File, Semaphore, BLOCK_BYTES};
 use wal::{KeptEntries, KeptEntry, Owner, ReplicaId};
 
 use super::holes::Holes;
@@ -21,6 +22,7 @@ use crate::types::Offset;
 const DESCRIPTOR_BYTES: u32 = 32;
 const BATCH_HEADER_BYTES: u64 = 61;
 const READ_BYTES: u64 = 1 << 20;
+const EIO: i32 = 5;
 
 /// What has been rebuilt of one segment's table.
 pub(super) struct Rebuilt {
@@ -89,16 +91,36 @@ impl SegmentReader {
         replica: Option<ReplicaId>,
         kept: &File,
     ) -> io::Result<(Vec<KeptBatch>, bool)> {
-        let read = async |at, length| self.read_file(kept, None, at..at + length as u64).await;
+        let read = async |at, length| self.read_readable(kept, at..at + length as u64).await;
         let found = KeptEntries::find(read, replica).await?;
         Ok((found.entries.iter().filter_map(KeptBatch::of).collect(), found.has_damage))
+    }
+
+    /// Reads whole blocks of a kept file. Those with a bad sector read as zeros, like other damage.
+    pub async fn read_readable(&self, kept: &File, range: Range<u64>) -> io::Result<Bytes> {
+        let is_bad_sector = |error: &io::Error| rt::os_code(error) == Some(EIO);
+        match self.read_file(kept, None, range.clone()).await {
+            Err(error) if is_bad_sector(&error) => {}
+            read => return read,
+        }
+        let (mut bytes, end) = (Vec::new(), range.end.min(kept.size().await?));
+        for start in (range.start..end).step_by(BLOCK_BYTES) {
+            let block = start..end.min(start + BLOCK_BYTES as u64);
+            match self.read_file(kept, None, block.clone()).await {
+                Err(error) if is_bad_sector(&error) => {
+                    bytes.resize((block.end - range.start) as usize, 0);
+                }
+                read => bytes.extend_from_slice(&read?),
+            }
+        }
+        Ok(bytes.into())
     }
 
     /// The start and the offset of the batch that has this position, found by the earlier bytes alone.
     async fn batch_at(&self, holes: &Holes, position: u64) -> io::Result<Option<(u64, Offset)>> {
         let reached = holes.rebuilt.reached.get().filter(|(at, _)| *at <= position);
         let (mut at, mut offset) = reached.unwrap_or((0, holes.base));
-        let mut bytes = bytes::Bytes::new();
+        let mut bytes = Bytes::new();
         while at + BATCH_HEADER_BYTES <= position {
             if (bytes.len() as u64) < BATCH_HEADER_BYTES {
                 bytes = Box::pin(self.read(at, READ_BYTES.min(position - at) as usize)).await?;
