@@ -91,6 +91,8 @@ pub struct LogContext {
     pub(super) staged_since: RefCell<VecDeque<Instant>>,
     /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
     pub(super) decompression: Semaphore,
+    /// Held by a scan for an index that no reader waits for, so that a start runs one at a time.
+    pub(super) background_scan: Semaphore,
     /// The passes of compaction and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
     cache: RefCell<CacheQueue>,
@@ -168,6 +170,7 @@ impl LogContext {
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),
             decompression: Semaphore::new(1),
+            background_scan: Semaphore::new(1),
             copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),

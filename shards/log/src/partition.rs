@@ -125,6 +125,12 @@ pub(super) struct PartitionInner {
     /// Segments whose index was rebuilt by this process. If a read still fails, the segment is
     /// damaged.
     pub rebuilt: RefCell<BTreeSet<Offset>>,
+    /// Held while an index file is read, and while a segment is scanned for its index, so that
+    /// readers share that work. Rounds wait only for the first.
+    pub index_load: Semaphore,
+    pub index_scan: Semaphore,
+    /// A task was started that fills the gap in the index of the active segment.
+    pub fills_gap: Cell<bool>,
     pub record_times: RefCell<RecordTimes>,
     /// See [`PartitionLog::take_failed_read`].
     pub failed_read: RefCell<Option<ReadError>>,
@@ -243,6 +249,9 @@ impl PartitionLog {
             making_room: Cell::new(false),
             asked: Cell::new(None),
             rebuilt: RefCell::default(),
+            index_load: Semaphore::new(1),
+            index_scan: Semaphore::new(1),
+            fills_gap: Cell::new(false),
             record_times: RefCell::default(),
             failed_read: RefCell::default(),
         };
@@ -412,6 +421,9 @@ impl LogContext {
     /// Removes the folders of a replica that was never opened, and is gone for good.
     pub async fn remove_unopened(&self, identity: &PartitionIdentity) -> std::io::Result<()> {
         drop(self.between_rounds(identity).await);
+        if self.files.dir(identity).await.is_ok() {
+            self.files.free_large_files(identity).await?;
+        }
         self.files.remove_replica(identity).await
     }
 }

@@ -18,8 +18,9 @@ use super::types::{
     BARE_BODY_MAX_BYTES,
 };
 use crate::flush::staged_batches::StagedEntry;
+use crate::segment::active_index::{ActiveIndex, IndexPlan};
 use crate::segment::batch_positions::{BatchPositions, Cursor, Pin, Upcoming};
-use crate::segment::index::{IndexCursor, IndexEntry};
+use crate::segment::index::IndexCursor;
 use crate::segment::map::{BareEntry, ClosedFacts};
 use crate::segment::roll::SegmentFill;
 
@@ -77,16 +78,8 @@ pub(super) struct Room {
 pub(super) struct Applied {
     pub closed: Vec<ClosedSegment>,
     pub active: Option<ActiveSegment>,
-    pub index: IndexChange,
+    pub index: IndexPlan,
     pub flushed: Flushed,
-}
-
-/// New entries of the active segment's index.
-pub(super) enum IndexChange {
-    /// The active segment has grown.
-    Append(Vec<IndexEntry>),
-    /// Another segment is active, or none.
-    Replace(Vec<IndexEntry>),
 }
 
 /// Where a batch can be read.
@@ -167,7 +160,7 @@ pub(super) struct LogState {
     pub closed: Vec<ClosedSegment>,
     pub active: Option<ActiveSegment>,
     /// Index of the active segment; `None` until it is read after a restart.
-    pub active_index: Option<Vec<IndexEntry>>,
+    pub active_index: Option<ActiveIndex>,
     /// Base offsets of segments whose files will be removed when a checkpoint without them is
     /// durable.
     pub obsolete: Vec<Offset>,
@@ -210,7 +203,7 @@ impl LogState {
             compacted: Compacted::NEVER,
             closed: Vec::new(),
             active: None,
-            active_index: Some(Vec::new()),
+            active_index: Some(ActiveIndex::default()),
             obsolete: Vec::new(),
             obsolete_state: Vec::new(),
             checkpointed: before,
@@ -242,7 +235,7 @@ impl LogState {
         state.entries_start = checkpoint.entries_start;
         state.entries_offset = None;
         state.active = checkpoint.active.as_ref().map(restore_active);
-        state.active_index = if state.active.is_some() { None } else { Some(Vec::new()) };
+        state.active_index = state.active.is_none().then(ActiveIndex::default);
         state
     }
 
@@ -440,7 +433,7 @@ impl LogState {
         }
         if let Some(active) = self.active.take() {
             self.obsolete.push(active.base_offset);
-            self.active_index = Some(Vec::new());
+            self.active_index = Some(ActiveIndex::default());
         }
         // No later segment begins below the next batch, so none of these names is used again.
         let begun = self.positions.retired(to.index, to.next_offset);
@@ -458,13 +451,7 @@ impl LogState {
         assert!(applied.flushed.index >= self.flushed.index, "segments never shrink");
         self.closed.extend(applied.closed);
         self.active = applied.active;
-        match applied.index {
-            IndexChange::Append(entries) => {
-                let index = self.active_index.get_or_insert_default();
-                index.extend(entries);
-            }
-            IndexChange::Replace(entries) => self.active_index = Some(entries),
-        }
+        self.active_index.get_or_insert_default().apply(applied.index);
         self.flushed = applied.flushed;
         let flushed = self.flushed.index;
         let closed = self.closed.last().map(|segment| segment.base_offset);
@@ -527,7 +514,7 @@ impl LogState {
         let fill = |active: &ActiveSegment| SegmentFill {
             base_offset: active.base_offset,
             bytes: active.sealed.0,
-            index_entries: self.active_index.as_ref().map_or(0, |index| index.len() as u64),
+            index_entries: self.active_index.as_ref().map_or(0, ActiveIndex::entry_count),
             first_timestamp: active.first_timestamp,
             jitter_ms: active.jitter_ms,
         };

@@ -23,6 +23,7 @@ mod inspect;
 mod kept;
 mod power;
 mod record_times;
+mod restarts;
 mod schedule;
 mod segment_identity;
 mod starts;

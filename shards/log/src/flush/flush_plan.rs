@@ -14,10 +14,11 @@ use wal::{Index, Term};
 
 use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
+use crate::segment::active_index::{ActiveIndex, IndexPlan, IndexWrite};
 use crate::segment::batch_positions::Begin;
-use crate::segment::index::{encode_block, IndexCursor, IndexEntry, BLOCK_ENTRIES};
+use crate::segment::index::IndexCursor;
 use crate::segment::map::{BareEntry, ClosedFacts, SegmentMap};
-use crate::state::{ActiveSegment, Applied, ClosedSegment, Flushed, IndexChange, LogState};
+use crate::state::{ActiveSegment, Applied, ClosedSegment, Flushed, LogState};
 use crate::types::{CommittedBatch, LastBatch, Offset, PlanInput, Position};
 
 /// The writes of one segment in one step.
@@ -32,9 +33,7 @@ pub(super) struct SegmentWrite {
     /// The batches to be written; the first one begins `skip` bytes before `from`.
     pub batches: Vec<CommittedBatch>,
     pub skip: u64,
-    /// The index blocks to write, with their numbers: full ones, and the last one of a closed
-    /// segment.
-    pub index_blocks: Vec<(u32, Vec<u8>)>,
+    pub index: Option<IndexWrite>,
     pub closed: bool,
 }
 
@@ -111,11 +110,7 @@ pub(super) struct Progress {
     flushed: Flushed,
     closed: Vec<ClosedSegment>,
     active: Option<ActiveSegment>,
-    index: IndexChange,
-    /// Number of entries that the index of the active segment has by now.
-    index_entries: usize,
-    /// Those of them that stand in no full block yet.
-    index_open: Vec<IndexEntry>,
+    index: IndexPlan,
     /// The `.map`s that changed, by the base offset of their segment.
     maps: BTreeMap<Offset, SegmentMap>,
 }
@@ -123,15 +118,12 @@ pub(super) struct Progress {
 impl Progress {
     /// The progress before the first step. The index of the active segment must have been read.
     pub fn new(state: &LogState) -> Progress {
-        let index = state.active_index.as_deref().unwrap_or_default();
         Progress {
             until: state.last_index,
             flushed: state.flushed,
             closed: Vec::new(),
             active: state.active.clone(),
-            index: IndexChange::Append(Vec::new()),
-            index_entries: index.len(),
-            index_open: unblocked(index).to_vec(),
+            index: state.active_index.as_ref().map(ActiveIndex::plan).unwrap_or_default(),
             maps: BTreeMap::new(),
         }
     }
@@ -176,38 +168,6 @@ impl Progress {
         let Progress { flushed, closed, active, index, maps, .. } = self;
         (maps, Applied { closed, active, index, flushed })
     }
-}
-
-impl Progress {
-    /// Adds entries to the index of the active segment, or of one that was just `created`. Returns
-    /// the blocks that became full, and the last one if the segment is `closed`.
-    fn extend_index(
-        &mut self,
-        base: Offset,
-        fresh: Vec<IndexEntry>,
-        created: bool,
-        closed: bool,
-    ) -> Vec<(u32, Vec<u8>)> {
-        if created {
-            self.index = IndexChange::Replace(Vec::new());
-            self.index_entries = 0;
-            self.index_open.clear();
-        }
-        let first_block = self.index_entries / BLOCK_ENTRIES;
-        self.index_entries += fresh.len();
-        self.index_open.extend_from_slice(&fresh);
-        let blocks = index_blocks(base, first_block, &self.index_open, closed);
-        self.index_open = unblocked(&self.index_open).to_vec();
-        match &mut self.index {
-            IndexChange::Append(entries) | IndexChange::Replace(entries) => entries.extend(fresh),
-        }
-        blocks
-    }
-}
-
-/// The entries after the last full block.
-fn unblocked(entries: &[IndexEntry]) -> &[IndexEntry] {
-    &entries[entries.len() / BLOCK_ENTRIES * BLOCK_ENTRIES..]
 }
 
 struct Planner<'a> {
@@ -312,9 +272,7 @@ impl Planner<'_> {
             known: true,
         });
         progress.active = None;
-        progress.index = IndexChange::Replace(Vec::new());
-        progress.index_entries = 0;
-        progress.index_open.clear();
+        progress.index = IndexPlan::default();
     }
 
     /// Writes the whole blocks of the segment that stays open.
@@ -358,8 +316,10 @@ impl Planner<'_> {
         if create || fresh || std::mem::take(&mut active.map_stale) {
             self.progress.maps.insert(active.base_offset, segment_map(&active, None));
         }
-        let index_blocks =
-            self.progress.extend_index(active.base_offset, new_index, create, closed);
+        if create {
+            self.progress.index = IndexPlan::default();
+        }
+        let index = self.progress.index.extend(active.base_offset, new_index, closed);
         self.segments.push(SegmentWrite {
             base_offset: active.base_offset,
             create,
@@ -367,7 +327,7 @@ impl Planner<'_> {
             to,
             batches: needed,
             skip,
-            index_blocks,
+            index,
             closed,
         });
         active
@@ -400,21 +360,4 @@ fn segment_map(active: &ActiveSegment, closed: Option<ClosedFacts>) -> SegmentMa
         closed,
         bare: active.bare.clone(),
     }
-}
-
-/// Of the entries from block `first` on: the full blocks, and at the close the last one.
-fn index_blocks(
-    base: Offset,
-    first: usize,
-    open: &[IndexEntry],
-    closed: bool,
-) -> Vec<(u32, Vec<u8>)> {
-    let blocks = open.chunks(BLOCK_ENTRIES).enumerate();
-    blocks
-        .filter(|(_, entries)| closed || entries.len() == BLOCK_ENTRIES)
-        .map(|(at, entries)| {
-            let number = (first + at) as u32;
-            (number, encode_block(base, number, entries))
-        })
-        .collect()
 }

@@ -59,10 +59,8 @@ pub(super) async fn write_partition(
         partition.state.borrow_mut().retire(first_left);
         partition.close_lost_room();
     }
-    if partition.load_active_index().await.is_err() {
-        // Readers report segments that cannot be read; the round continues without an index.
-        partition.state.borrow_mut().active_index = Some(Vec::new());
-    }
+    partition.load_active_index().await;
+    partition.fill_index_gap_later();
     let since = partition.syncs.now();
     let mut progress = Progress::new(&partition.state.borrow());
     let (mut bytes, mut files, mut holes) = (0, BTreeMap::new(), BTreeMap::new());
@@ -183,9 +181,11 @@ async fn write_segment(
     }
     // The first handle gets the errors of all writes since it was opened.
     written.entry((base, FileKind::Segment)).or_insert(file);
-    if !segment.index_blocks.is_empty() {
-        let file = write_index(partition, segment).await?;
-        written.entry((base, FileKind::Index)).or_insert(file);
+    if let Some(index) = &segment.index {
+        let file = write_index(partition, segment, &index.blocks).await?;
+        if index.is_synced {
+            written.entry((base, FileKind::Index)).or_insert(file);
+        }
     }
     Ok(bytes)
 }
@@ -341,10 +341,11 @@ fn lost(partition: &PartitionInner, batch: &CommittedBatch, what: String) -> Flu
     }
 }
 
-/// Writes index blocks. The file is created when the first one is full.
+/// Writes index blocks. The file is created with the first one.
 async fn write_index(
     partition: &PartitionInner,
     segment: &SegmentWrite,
+    blocks: &[(u32, Vec<u8>)],
 ) -> Result<File, FlushError> {
     let context = &partition.context;
     let name = file_name(segment.base_offset, FileKind::Index);
@@ -357,7 +358,7 @@ async fn write_index(
         opened => opened?,
     };
     let mut end = 0;
-    for (number, block) in &segment.index_blocks {
+    for (number, block) in blocks {
         let position = u64::from(*number) * INDEX_BLOCK_BYTES as u64;
         assert_eq!(block.len(), INDEX_BLOCK_BYTES, "an index has whole blocks");
         let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);

@@ -425,9 +425,7 @@ impl PartitionInner {
 
 /// After a start, positions are unknown until the index of the active segment is loaded.
 async fn find_end(partition: Rc<PartitionInner>) {
-    if let Err(error) = partition.load_active_index().await {
-        tracing::debug!(%error, "cannot load the index for staged batches");
-    }
+    partition.load_active_index().await;
     partition.making_room.set(false);
 }
 

@@ -2,28 +2,30 @@
 //! segments when they are first needed after a restart.
 
 use std::io;
+use std::rc::Rc;
 
 use bytes::Bytes;
+use rt::AnyMutation;
 use wal::Index;
 
-use super::{BatchStart, Damage, ReadError, SegmentWalk};
+use super::{start_of, BatchStart, Damage, ReadError, SegmentWalk};
 use crate::partition::PartitionInner;
-use crate::segment::index::{
-    encode_index, IndexBlock, IndexCursor, IndexEntry, BLOCK_ENTRIES, INDEX_BLOCK_BYTES,
-};
+use crate::segment::active_index::ActiveIndex;
+use crate::segment::index::{encode_index, IndexCursor, IndexEntry};
 use crate::segment::map::ClosedFacts;
 use crate::state::SegmentPart;
 use crate::store::files::{file_name, FileKind};
-use crate::types::Offset;
+use crate::types::{Offset, Position};
 
-/// How far a rebuilding scan reads ahead.
+/// How far a scan reads ahead at most.
 const SCAN_BYTES: u64 = 1 << 20;
-/// If a longer part of the active segment has no index entries, it is scanned.
-const GAP_BYTES_MAX: u64 = 8 << 20;
+/// A scan reads only the headers of batches of this size, at one short read each. For shorter ones,
+/// the additional reads would take longer than the bytes that they save.
+const SKIPPED_BYTES: u64 = 64 << 10;
 
 /// Rebuilds the index of a segment from its batch headers, up to the first damage. It replaces the
 /// old one, unless the segment is damaged and the old one is `usable`, because that one has entries
-/// after the damage.
+/// after the damage. The caller must hold `index_scan`.
 pub(super) async fn rebuild_index(
     inner: &PartitionInner,
     part: SegmentPart,
@@ -31,9 +33,7 @@ pub(super) async fn rebuild_index(
 ) -> Result<Vec<IndexEntry>, ReadError> {
     inner.context.count(|stats| stats.index_rebuilds += 1);
     inner.rebuilt.borrow_mut().insert(part.base_offset);
-    let start = BatchStart::first(part.base_offset);
-    let cursor = IndexCursor::new(part.base_offset);
-    let (entries, whole) = scan_entries(inner, part, start, cursor).await?;
+    let (entries, whole) = scan_entries(inner, part, None).await?;
     if usable && !whole {
         return Ok(entries);
     }
@@ -48,73 +48,113 @@ pub(super) async fn rebuild_index(
         files.keep_index(&inner.identity, part.base_offset, file.into());
         inner.context.shrink();
     } else {
-        let mut state = inner.state.borrow_mut();
-        let same = state.active.as_ref().is_some_and(|a| a.base_offset == part.base_offset);
-        if same && state.active_part() == Some(part) {
-            state.active_index = Some(entries.clone());
-        }
+        let (_, end) = match inner.active_end() {
+            Some((now, end)) if now == part => end,
+            _ => return Ok(entries),
+        };
+        inner.state.borrow_mut().active_index = Some(ActiveIndex::rebuilt(entries.clone(), &end));
     }
     Ok(entries)
 }
 
-/// Index entries for the batches from `start` on, and whether the end was reached. Damage ends the
-/// scan without an error, because every batch is verified again when it is read.
+/// Index entries for the batches after an entry, or for all, and whether the end was reached. Damage
+/// ends the scan without an error, because every batch is verified again when it is read.
 async fn scan_entries(
     inner: &PartitionInner,
     part: SegmentPart,
-    start: BatchStart,
-    mut cursor: IndexCursor,
+    from: Option<IndexEntry>,
 ) -> Result<(Vec<IndexEntry>, bool), ReadError> {
     let interval = inner.config.borrow().index_interval_bytes;
-    let mut walk = SegmentWalk::new(inner, part, start);
+    let skips = !inner.context.shard.is_mutated(AnyMutation::ScanActiveSegment);
+    let mut cursor = from.map_or(IndexCursor::new(part.base_offset), IndexCursor::at);
+    let mut walk = SegmentWalk::new(inner, part, start_of(part, from));
     let mut entries = Vec::new();
-    loop {
+    // The read-ahead doubles for as long as the batches are short.
+    let mut short_bytes = 0;
+    while !inner.removed.get() {
         let at = walk.at();
-        let head = match walk.head(SCAN_BYTES).await {
+        let head = match walk.head(short_bytes.min(SCAN_BYTES)).await {
             Ok(Some(head)) => head,
             Ok(None) => return Ok((entries, true)),
             Err(ReadError::Damaged { .. }) => return Ok((entries, false)),
             Err(error) => return Err(error),
         };
         entries.extend(cursor.batch(at.offset, at.position, head.max_timestamp, interval));
+        let length = u64::from(head.length);
+        short_bytes = if skips && length >= SKIPPED_BYTES { 0 } else { short_bytes + length };
         walk.pass(&head);
     }
+    Err(ReadError::Removed)
 }
 
 impl PartitionInner {
-    /// Reads the index of the active segment, once after a restart. Blocks after the sealed
-    /// position belong to a round without a checkpoint, and will be written again.
-    pub async fn load_active_index(&self) -> Result<(), ReadError> {
-        let part = {
-            let state = self.state.borrow();
-            match state.active_part() {
-                Some(part) if state.active_index.is_none() => part,
-                _ => return Ok(()),
-            }
-        };
-        let bytes = match self.read_file(part.base_offset, FileKind::Index).await {
-            Ok(bytes) => bytes,
-            Err(error) => {
-                if error.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!(
-                        "an index is unreadable and will be rebuilt from its segment: {error}"
-                    );
-                }
-                Bytes::new()
-            }
-        };
-        let mut entries = stored_entries(&bytes, part);
-        let reached = entries.last().map_or(0, |entry| entry.position.0);
-        if part.end.0 - reached.min(part.end.0) > GAP_BYTES_MAX {
-            self.context.count(|stats| stats.index_rebuilds += 1);
-            let start = BatchStart::first(part.base_offset);
-            let cursor = IndexCursor::new(part.base_offset);
-            (entries, _) = scan_entries(self, part, start, cursor).await?;
+    /// Reads the index file of the active segment, once after a restart. It reads no batch.
+    pub async fn load_active_index(&self) {
+        let is_loaded = || self.state.borrow().active_index.is_some();
+        if is_loaded() {
+            return;
         }
-        let mut state = self.state.borrow_mut();
-        let same = state.active.as_ref().is_some_and(|a| a.base_offset == part.base_offset);
-        if same && state.active_index.is_none() {
-            state.active_index = Some(entries);
+        let _turn = self.index_load.acquire(1).await;
+        let Some((part, end)) = self.active_end().filter(|_| !is_loaded()) else { return };
+        let file = self.read_file(part.base_offset, FileKind::Index).await;
+        let file = file.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(
+                    "an index is unreadable and will be rebuilt from its segment: {error}"
+                );
+            }
+            Bytes::new()
+        });
+        let interval = self.config.borrow().index_interval_bytes;
+        let mut index = ActiveIndex::load(&file, part.base_offset, end, interval);
+        if self.context.shard.is_mutated(AnyMutation::ScanActiveSegment) {
+            let (entries, _) = scan_entries(self, part, None).await.unwrap_or_default();
+            index = ActiveIndex::rebuilt(entries, &end.1);
+        }
+        // If the segment was given up meanwhile, the next one has an index already.
+        self.state.borrow_mut().active_index.get_or_insert(index);
+    }
+
+    /// The sealed part of the active segment, the position of its last batch, and the entry that
+    /// the next one would have.
+    fn active_end(&self) -> Option<(SegmentPart, (Position, IndexEntry))> {
+        let state = self.state.borrow();
+        let (active, part) = state.active.as_ref().zip(state.active_part())?;
+        let last = active.last.map_or(Position(0), |last| last.position);
+        Some((part, (last, active.cursor.entry(part.next_offset, part.end))))
+    }
+
+    /// Has the gap in the index of the active segment filled in the background, if there is one.
+    pub fn fill_index_gap_later(self: &Rc<Self>) {
+        let gap = self.state.borrow().active_index.as_ref().and_then(ActiveIndex::gap);
+        if gap.is_none() || self.fills_gap.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        let fill = async move {
+            let _turn = this.context.background_scan.acquire(1).await;
+            let _reading = this.readers.acquire(1).await;
+            if let Err(error) = this.fill_index_gap().await {
+                tracing::debug!(%error, "the next round tries again to complete an index");
+            }
+            this.fills_gap.set(false);
+        };
+        self.context.shard.spawn(fill).detach();
+    }
+
+    /// Scans the gap in the index of the active segment, or waits for the task that does.
+    pub async fn fill_index_gap(&self) -> Result<(), ReadError> {
+        let _turn = self.index_scan.acquire(1).await;
+        let found = {
+            let state = self.state.borrow();
+            state.active_part().zip(state.active_index.as_ref().and_then(ActiveIndex::gap))
+        };
+        let Some((part, gap)) = found else { return Ok(()) };
+        self.context.count(|stats| stats.index_rebuilds += 1);
+        let part = SegmentPart { next_offset: gap.end.offset, end: gap.end.position, ..part };
+        let (entries, _) = scan_entries(self, part, gap.start).await?;
+        if let Some(index) = &mut self.state.borrow_mut().active_index {
+            index.fill(gap, entries);
         }
         Ok(())
     }
@@ -161,18 +201,4 @@ impl PartitionInner {
             found = Some((base, map.ok()?.0.first_index));
         }
     }
-}
-
-/// The entries of the valid full blocks at the start of an index file, below the sealed position.
-fn stored_entries(bytes: &[u8], part: SegmentPart) -> Vec<IndexEntry> {
-    let mut entries: Vec<IndexEntry> = Vec::new();
-    for (number, bytes) in bytes.chunks(INDEX_BLOCK_BYTES).enumerate() {
-        let Ok(block) = IndexBlock::verify(bytes, part.base_offset, number as u32) else { break };
-        let last = block.entry(block.entry_count() - 1);
-        if block.entry_count() != BLOCK_ENTRIES || last.position >= part.end {
-            break;
-        }
-        entries.extend(block.iter());
-    }
-    entries
 }

@@ -100,8 +100,8 @@ impl PartitionLog {
         let mut best: Option<(i64, Offset)> = None;
         for part in parts {
             let (mut time, mut base) = self.inner.newest_timestamp(part).await?;
-            if part.base_offset < log_start {
-                // That batch may be below the log start.
+            if base < log_start {
+                // That batch does not count, unless it reaches above the log start.
                 let Some(found) = self.inner.newest_above(part, log_start).await? else { continue };
                 (time, base) = found;
             }

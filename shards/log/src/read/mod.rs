@@ -27,7 +27,7 @@ use super::types::{Local, Offset, Position};
 use crate::read::index_rebuild::rebuild_index;
 use crate::read::segment_identity::ForeignSegment;
 use crate::segment::batch::BatchFault;
-use crate::segment::index::{find, search_stored, Seek, Sought};
+use crate::segment::index::{find, search_stored, Below, Seek, Sought};
 
 pub(crate) use walk::SegmentWalk;
 use walk::READ_MIN_BYTES;
@@ -190,7 +190,7 @@ impl PartitionLog {
                 .files
                 .index(identity, part.base_offset)
                 .and_then(|index| search_stored(&index, part.base_offset, seek).ok()),
-            false => state.active_index.as_deref().map(|index| find(index, seek)),
+            false => state.active_index.as_ref().and_then(|index| index.find(seek).ok()),
         };
         entry.is_some_and(|entry| {
             let start = start_of(part, entry).position.0;
@@ -328,54 +328,92 @@ impl PartitionInner {
         seek: Seek,
         start: BatchStart,
     ) -> Result<Option<BatchStart>, ReadError> {
-        if self.rebuilt.borrow().contains(&part.base_offset) {
-            return Ok(None);
-        }
-        let fresh = rebuild_index(self, part, true).await?;
-        Ok(Some(start_of(part, find(&fresh, seek))).filter(|found| *found != start))
+        let turn = self.index_scan.acquire(1).await;
+        let found = if self.rebuilt.borrow().contains(&part.base_offset) {
+            // Another reader may have rebuilt it since this one has looked.
+            drop(turn);
+            self.locate(part, seek).await?.0
+        } else {
+            start_of(part, find(&rebuild_index(self, part, true).await?, seek))
+        };
+        Ok(Some(found).filter(|found| *found != start))
     }
 
     /// A batch boundary at or before the requested offset, and whether it comes from an index.
     /// Every read of a segment begins here; the first one checks whether it is the right segment.
     pub async fn locate(
         &self,
-        part: SegmentPart,
+        mut part: SegmentPart,
         seek: impl Sought,
     ) -> Result<(BatchStart, bool), ReadError> {
+        let seek = Below(seek, part.end);
         if !part.closed {
-            return self.locate_active(part, seek).await;
+            if let Some(found) = self.locate_active(part, seek).await? {
+                return Ok(found);
+            }
+            // A round has closed the segment in the meantime, or has given it up.
+            let now = self.state.borrow().segment_at(part.base_offset);
+            match now.filter(|now| now.closed && now.base_offset == part.base_offset) {
+                Some(closed) => part = closed,
+                None => return Ok((start_of(part, None), false)),
+            }
         }
         self.check_origin(part).await?;
-        if let Some(index) = self.context.index(&self.identity, part.base_offset).await {
-            // Rebuilt and still without entries: the segment has a single batch.
-            let is_rebuilt = self.rebuilt.borrow().contains(&part.base_offset);
-            if index.is_empty() && (is_rebuilt || part.end.0 <= READ_MIN_BYTES) {
-                return Ok((start_of(part, None), false));
+        if let Some(found) = self.locate_stored(part, seek).await {
+            return Ok(found);
+        }
+        // The first reader rebuilds the index for all who wait here.
+        let _turn = self.index_scan.acquire(1).await;
+        if self.rebuilt.borrow().contains(&part.base_offset) {
+            if let Some(found) = self.locate_stored(part, seek).await {
+                return Ok(found);
             }
-            if let Ok(entry) = search_stored(&index, part.base_offset, seek) {
-                let entry = entry.filter(|entry| entry.position < part.end);
-                return Ok((start_of(part, entry), entry.is_some()));
-            }
-        } else if part.end.0 <= INDEX_NEEDED_BYTES {
-            return Ok((start_of(part, None), false));
         }
         let fresh = rebuild_index(self, part, false).await?;
         Ok((start_of(part, find(&fresh, seek)), false))
     }
 
+    /// `None` if the index of this closed segment must be rebuilt.
+    async fn locate_stored(
+        &self,
+        part: SegmentPart,
+        seek: impl Sought,
+    ) -> Option<(BatchStart, bool)> {
+        let mut index = self.context.files.index(&self.identity, part.base_offset);
+        if index.is_none() {
+            let _turn = self.index_load.acquire(1).await;
+            index = self.context.index(&self.identity, part.base_offset).await;
+        }
+        let first = (start_of(part, None), false);
+        let Some(index) = index else { return (part.end.0 <= INDEX_NEEDED_BYTES).then_some(first) };
+        // Rebuilt and still without entries: the segment has a single batch.
+        let is_rebuilt = self.rebuilt.borrow().contains(&part.base_offset);
+        if index.is_empty() && (is_rebuilt || part.end.0 <= READ_MIN_BYTES) {
+            return Some(first);
+        }
+        let entry = search_stored(&index, part.base_offset, seek).ok()?;
+        Some((start_of(part, entry), entry.is_some()))
+    }
+
+    /// `None` if the segment is not the active one any more.
     async fn locate_active(
         &self,
         part: SegmentPart,
         seek: impl Sought,
-    ) -> Result<(BatchStart, bool), ReadError> {
-        self.load_active_index().await?;
-        let state = self.state.borrow();
-        // A round may have closed the segment in the meantime. Reading can always begin at the
-        // first batch.
-        let same = state.active.as_ref().is_some_and(|a| a.base_offset == part.base_offset);
-        let entries = state.active_index.as_deref().filter(|_| same).unwrap_or_default();
-        let entry = find(entries, seek).filter(|entry| entry.position < part.end);
-        Ok((start_of(part, entry), entry.is_some()))
+    ) -> Result<Option<(BatchStart, bool)>, ReadError> {
+        self.load_active_index().await;
+        let look_up = || {
+            let state = self.state.borrow();
+            state.active.as_ref().filter(|active| active.base_offset == part.base_offset)?;
+            Some(state.active_index.as_ref()?.find(seek))
+        };
+        let mut found = look_up();
+        if matches!(found, Some(Err(_))) {
+            self.fill_index_gap().await?;
+            found = look_up();
+        }
+        let entry = found.map(|found| found.unwrap_or_else(|gap| gap.start));
+        Ok(entry.map(|entry| (start_of(part, entry), entry.is_some())))
     }
 
     pub fn damaged(

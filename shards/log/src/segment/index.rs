@@ -2,8 +2,8 @@
 //! 4.
 //!
 //! It is a cache, which can always be rebuilt from the segment. If a reader finds another batch
-//! than the index says, the segment is right. Blocks of 4096 bytes, each with its own checksum and
-//! written once. Pure; any shard.
+//! than the index says, the segment is right. Blocks of 4096 bytes, each with its own checksum.
+//! Pure; any shard.
 
 use wal::{FieldError, Fields};
 
@@ -18,7 +18,7 @@ pub const INDEX_VERSION: u16 = 1;
 pub const INDEX_BLOCK_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 32;
 const ENTRY_BYTES: usize = 24;
-/// Entries of a full block; only the last block of a closed segment has fewer.
+/// Entries of a full block; only the last block of a file has fewer.
 pub const BLOCK_ENTRIES: usize = (INDEX_BLOCK_BYTES - HEADER_BYTES) / ENTRY_BYTES;
 
 const _: () = assert!(HEADER_BYTES + BLOCK_ENTRIES * ENTRY_BYTES <= INDEX_BLOCK_BYTES);
@@ -36,6 +36,15 @@ pub struct IndexEntry {
     pub ordinal: u32,
 }
 
+impl IndexEntry {
+    pub(crate) fn precedes(&self, later: &IndexEntry) -> bool {
+        self.offset < later.offset
+            && self.position < later.position
+            && self.ordinal < later.ordinal
+            && self.max_timestamp_before <= later.max_timestamp_before
+    }
+}
+
 /// The index file of a closed segment.
 pub(crate) fn encode_index(base: Offset, entries: &[IndexEntry]) -> Vec<u8> {
     let blocks = (0..).zip(entries.chunks(BLOCK_ENTRIES));
@@ -45,13 +54,7 @@ pub(crate) fn encode_index(base: Offset, entries: &[IndexEntry]) -> Vec<u8> {
 /// Encodes a block of at most `BLOCK_ENTRIES` entries.
 pub fn encode_block(base: Offset, number: u32, entries: &[IndexEntry]) -> Vec<u8> {
     assert!(entries.len() <= BLOCK_ENTRIES);
-    let follow = |pair: &[IndexEntry]| {
-        pair[0].offset < pair[1].offset
-            && pair[0].position < pair[1].position
-            && pair[0].ordinal < pair[1].ordinal
-            && pair[0].max_timestamp_before <= pair[1].max_timestamp_before
-    };
-    assert!(entries.windows(2).all(follow), "index entries follow one another");
+    assert!(entries.is_sorted_by(IndexEntry::precedes), "index entries follow one another");
     let mut out = Vec::with_capacity(INDEX_BLOCK_BYTES);
     out.extend_from_slice(&INDEX_MAGIC.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
@@ -161,6 +164,16 @@ impl Sought for Position {
     }
 }
 
+/// Accepts no entry at or after a position.
+#[derive(Clone, Copy)]
+pub(crate) struct Below<S>(pub S, pub Position);
+
+impl<S: Sought> Sought for Below<S> {
+    fn accepts(self, entry: &IndexEntry) -> bool {
+        entry.position < self.1 && self.0.accepts(entry)
+    }
+}
+
 impl Sought for Seek {
     fn accepts(self, entry: &IndexEntry) -> bool {
         match self {
@@ -235,6 +248,22 @@ impl IndexCursor {
         }
     }
 
+    /// Before the batch of an entry. The offset of the largest timestamp is unknown.
+    pub(crate) fn at(entry: IndexEntry) -> Self {
+        IndexCursor {
+            last_position: entry.position,
+            batches: entry.ordinal,
+            max_timestamp: entry.max_timestamp_before,
+            max_timestamp_offset: entry.offset,
+        }
+    }
+
+    /// The entry that the next batch would have.
+    pub(crate) fn entry(&self, offset: Offset, position: Position) -> IndexEntry {
+        let (max_timestamp_before, ordinal) = (self.max_timestamp, self.batches);
+        IndexEntry { offset, position, max_timestamp_before, ordinal }
+    }
+
     /// The next batch was sealed at `position`; the entry that it gets, if any.
     pub fn batch(
         &mut self,
@@ -244,12 +273,7 @@ impl IndexCursor {
         interval_bytes: u64,
     ) -> Option<IndexEntry> {
         let due = position.0 - self.last_position.0 > interval_bytes;
-        let entry = due.then_some(IndexEntry {
-            offset,
-            position,
-            max_timestamp_before: self.max_timestamp,
-            ordinal: self.batches,
-        });
+        let entry = due.then(|| self.entry(offset, position));
         if due {
             self.last_position = position;
         }
