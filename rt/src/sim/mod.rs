@@ -540,6 +540,12 @@ impl Disk<'_> {
         );
     }
 
+    /// Creates a directory and its parents durably. False if that fails.
+    #[doc(hidden)]
+    pub fn create_dir(&self, path: impl AsRef<Path>) -> bool {
+        self.with(|volume| volume.disk.create_dir_all(path.as_ref()).is_ok())
+    }
+
     /// Writes a file durably and replaces an existing one. False if its folder does not exist.
     pub fn write_file(&self, path: impl AsRef<Path>, bytes: &[u8]) -> bool {
         let path = path.as_ref();

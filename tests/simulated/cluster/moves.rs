@@ -1,5 +1,6 @@
 //! Replicas are moved from node to node, also while nodes fail.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rt::sim::{CrashKind, DiskFaults};
@@ -178,4 +179,45 @@ fn a_partition_that_shrinks_loses_its_dead_replica_first() {
             assert_eq!(client.produce(1, "spread", 0, "more").await, (0, 3));
         });
     }
+}
+
+/// The node stops before it has deleted the files, but after a snapshot of its metadata has the removal.
+#[test]
+fn the_files_of_a_moved_replica_are_reported_until_its_leader_confirms_the_records() {
+    let cluster = Cluster::new(1, 3);
+    cluster.await_starts(1);
+    cluster.ask(async |client| {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+        client.assign(1, "spread", 0, &[1]).await;
+        client.moved(1, &[1]).await;
+        assert_eq!(client.produce(1, "spread", 0, &".".repeat(9_000)).await, (0, 0));
+    });
+    cluster.world.run_for(Duration::from_secs(10));
+    let disk = cluster.disk(1);
+    let segments = || {
+        let is_segment = |file: &PathBuf| file.extension().is_some_and(|it| it == "log");
+        Vec::from_iter(disk.files().into_iter().filter(is_segment))
+    };
+    let [segment] = &segments()[..] else { panic!("{:?}", segments()) };
+    let bytes = disk.read_file(segment).unwrap();
+    cluster.ask(async |client| {
+        client.assign(1, "spread", 0, &[2]).await;
+        client.moved(1, &[2]).await;
+        // That many changes make a snapshot due.
+        assert_eq!(client.create(1, "other", 520, 1).await, 0);
+        client.delete(1, "other").await;
+    });
+    cluster.world.run_for(Duration::from_secs(3));
+    [1, 2].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
+    assert!(disk.create_dir(segment.parent().unwrap()) && disk.write_file(segment, &bytes));
+    cluster.revive(1);
+    let health = cluster.ask(async |client| client.shows(1, "/health", "leftover_replica").await);
+    assert!(health.contains(segment.parent().unwrap().to_str().unwrap()), "{health}");
+    assert_eq!(segments(), [segment.clone()]);
+    cluster.revive(2);
+    assert!(cluster.world.run_until(|_| segments().is_empty(), Duration::from_secs(20)));
+    cluster.world.run_for(Duration::from_secs(1));
+    let health = cluster.ask(async |client| client.request(1, "GET", "/health").await);
+    assert!(!health.contains("leftover_replica"), "{health}");
 }

@@ -26,6 +26,8 @@ pub(super) struct Findings {
     /// The partitions led here whose writes keep failing, with the reason.
     pub failing: BTreeMap<GroupId, String>,
     unreadable: BTreeSet<GroupId>,
+    /// The directories of former replicas that are kept, each with the reason.
+    leftovers: Vec<String>,
     /// The partitions led here that reject new producers.
     blocked: BTreeSet<GroupId>,
     lacks_bucket: bool,
@@ -93,6 +95,7 @@ async fn check_shard(broker: Broker) -> Findings {
     if broker.shard().id() == META_SHARD {
         found.problems.extend(super::identity_problems(&broker));
     }
+    found.leftovers = table.inner.leftovers.borrow().clone();
     found.faults = table.faults(&broker.image());
     for some in table.partitions().chunks(PARTITIONS_AT_ONCE) {
         for partition in some {
@@ -125,6 +128,7 @@ impl Findings {
         other.problems.retain(|problem| !self.problems.contains(problem));
         self.problems.extend(other.problems);
         self.faults.extend(other.faults);
+        self.leftovers.extend(other.leftovers);
         self.failing.extend(other.failing);
         self.unreadable.extend(other.unreadable);
         self.blocked.extend(other.blocked);
@@ -144,6 +148,11 @@ impl Findings {
             texts.push(format!("on node {own}, {more} more partitions are damaged"));
         }
         texts.into_iter().for_each(|text| self.report(broker, Kind::ReplicaDamaged, text));
+        if let Some(first) = self.leftovers.first() {
+            let count = counted(self.leftovers.len(), "former replica");
+            let text = format!("node {own} keeps the files of {count}, for example in {first}");
+            self.report(broker, Kind::LeftoverReplica, text);
+        }
     }
 
     fn report_requests(&mut self, broker: &Broker) {

@@ -76,6 +76,9 @@ kinds! {
     ReplicaDamaged = "replica_damaged", Critical, Node,
         "Check the disk, and bring back any data directory that is offline. The cluster \
          re-replicates a damaged replica from intact ones. Only if there are none, stop node {node} and run `chronik-server repair`.";
+    LeftoverReplica = "leftover_replica", Warning, Node,
+        "Start the nodes that have the partition, and let them catch up. If the directory still stays, \
+         check that the partition has the records that you need, and delete the directory.";
     NoOauthKeys = "no_oauth_keys", Critical, Node,
         "The log of node {node} says why the keys cannot be fetched.";
     CertificateExpired = "certificate_expired", Critical, Node,

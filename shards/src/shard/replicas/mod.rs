@@ -4,6 +4,7 @@ pub(crate) mod compaction;
 pub(crate) mod follower_reads;
 pub mod import;
 pub(crate) mod keeping;
+mod leftovers;
 pub mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;

@@ -54,11 +54,13 @@ pub(crate) struct Inner {
     pub(super) strangers: Cell<bool>,
     /// Whether the data directories may have files that `set_aside.rs` must look at.
     pub(super) has_set_aside: Cell<bool>,
+    /// The directories of former replicas that `leftovers.rs` keeps, each with the reason.
+    pub(crate) leftovers: RefCell<Vec<String>>,
     /// Notified by a partition that must be taken offline.
     pub(super) alarm: Notify,
     pub(crate) elections: Elections,
-    /// Deleted replicas, by the version of the first image without them. Their tombstones are
-    /// needed until the checkpoint of `__meta` includes that version.
+    /// Removed replicas whose files are gone, by the version of an image without them. Their
+    /// tombstones are needed until the checkpoint of `__meta` includes that version.
     pub(super) buried: RefCell<Vec<(Owner, u64)>>,
 }
 
@@ -80,6 +82,7 @@ impl PartitionTable {
             diverged: RefCell::default(),
             strangers: Cell::new(false),
             has_set_aside: Cell::new(true),
+            leftovers: RefCell::default(),
             alarm: Notify::new(),
             elections: Elections::new(),
             buried: RefCell::default(),

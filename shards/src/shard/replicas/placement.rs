@@ -19,11 +19,12 @@ use std::sync::Arc;
 use log::{PartitionIdentity, PartitionLog};
 use metadata::{Image, NodeId, Topic, TopicChange, META_GROUP};
 use raft::driver::Opened;
-use rt::Mutation;
+use rt::{AnyMutation, Mutation};
 use wal::{
     shard_of, FrameNumber, GroupId, Owner, RecordRef, RecoveredReplica, ReplicaId, Term, Wal,
 };
 
+use super::leftovers;
 use super::partition_table::PartitionTable;
 use super::set_aside::{self, Reason};
 use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
@@ -134,9 +135,10 @@ impl Broker {
         self.call_all(forget).await;
     }
 
-    /// Removes files of deleted topics that remain after a crash, if the metadata knows all
-    /// replicas in the logs of all shards. To be called only between two images, because a topic
-    /// that is created in the meantime would be treated as deleted.
+    /// Removes files of deleted topics that remain after a crash, and starts the search for those
+    /// of former replicas, if the metadata knows all replicas in the logs of all shards. To be called
+    /// only between two images, because a topic that is created in the meantime would be treated as
+    /// deleted.
     async fn sweep(&self) {
         let strangers =
             self.call_all(|broker| async move { broker.partition_table().has_strangers() });
@@ -152,6 +154,10 @@ impl Broker {
                 tracing::warn!("cannot remove files of deleted topics: {error}");
             }
         }
+        let search = |broker: Broker| async move {
+            broker.shard().spawn(leftovers::follow(broker.clone())).detach();
+        };
+        self.call_all(search).await;
     }
 
     /// Opens the partitions that `image` adds to this shard, uses the image, and closes the
@@ -343,27 +349,7 @@ impl PartitionTable {
             });
             // This fails only if the log has failed, and then the process ends.
             let Ok(frame) = self.bury(broker, identity.owner) else { continue };
-            let (of, version) = (broker.clone(), broker.image().version());
-            // The files are deleted once the tombstone is durable. Nothing waits for that.
-            let files = async move {
-                if of.wal().wait_durable(frame).await.is_err() {
-                    return;
-                }
-                match remove_replica(&of, &identity, log, reason).await {
-                    Ok(()) => of
-                        .partition_table()
-                        .inner
-                        .buried
-                        .borrow_mut()
-                        .push((identity.owner, version)),
-                    // The next start removes them, and then the tombstone.
-                    Err(error) => tracing::warn!(
-                        "cannot remove the files of a deleted partition: \
-                                                  {error}"
-                    ),
-                }
-            };
-            broker.shard().spawn(files).detach();
+            remove_files(broker, identity, log, reason, (frame, broker.image().version()));
         }
         // Only now, because the coordinators compare offsets with the topics of the current image.
         for (group, _) in &change.led {
@@ -674,37 +660,34 @@ impl PartitionTable {
                 self.inner.strangers.set(true);
                 continue;
             }
+            // The files of deleted topics are removed as a whole.
+            let files = image.partition_by_group(owner.group).map(|found| {
+                PartitionIdentity::new(*found.topic.id.0.as_bytes(), found.number, owner)
+            });
+            let forgets = broker.shard().is_mutated(AnyMutation::ForgetMovedReplica);
+            let files = files.filter(|_| !(forgets && replica.tombstone));
             let is_gone = known.has_given_replica(owner.replica) && !names(known, owner);
+            let is_set_aside =
+                files.is_some_and(|it| Reason::of(broker, image, &it, false).is_some());
             // A further data directory may have been offline when the files were removed.
-            if replica.tombstone && is_gone && broker.options().has_one_data_dir() {
-                // The checkpoint of `__meta` does not contain it any more.
+            if replica.tombstone && is_gone && !is_set_aside && broker.options().has_one_data_dir()
+            {
+                // The checkpoint of `__meta` does not contain it any more. If its removal was
+                // interrupted, `leftovers.rs` finds the files.
                 broker.wal().forget(owner);
                 continue;
             }
             // This fails only if the log has failed, and then the process ends.
-            if replica.tombstone || self.bury(broker, owner).is_ok() {
+            if !replica.tombstone && self.bury(broker, owner).is_err() {
+                continue;
+            }
+            let Some(identity) = files else {
                 self.inner.buried.borrow_mut().push((owner, image.version()));
-            }
-            // The files of deleted topics are removed as a whole.
-            if let Some(found) = image.partition_by_group(owner.group) {
-                let identity =
-                    PartitionIdentity::new(*found.topic.id.0.as_bytes(), found.number, owner);
-                self.remove_files(broker, identity, Reason::of(broker, image, &identity, true));
-            }
+                continue;
+            };
+            let reason = Reason::of(broker, image, &identity, true);
+            remove_files(broker, identity, None, reason, (broker.wal().newest(), image.version()));
         }
-    }
-
-    /// Removes the files of a replica that was never opened, once its tombstone is durable.
-    fn remove_files(&self, broker: &Broker, identity: PartitionIdentity, reason: Option<Reason>) {
-        let (of, frame) = (broker.clone(), broker.wal().newest());
-        let files = async move {
-            if of.wal().wait_durable(frame).await.is_ok() {
-                if let Err(error) = remove_replica(&of, &identity, None, reason).await {
-                    tracing::warn!("cannot remove the files of a replica that was moved: {error}");
-                }
-            }
-        };
-        broker.shard().spawn(files).detach();
     }
 
     /// The checkpoint of `__meta` includes the image with this version. So replicas that were
@@ -718,6 +701,33 @@ impl PartitionTable {
             !done
         });
     }
+}
+
+/// Removes the files of a replica in the background, once the frame of its tombstone is durable. The
+/// tombstone stays until they are gone, so that a restart continues. `version` is that of an image
+/// without the replica.
+fn remove_files(
+    broker: &Broker,
+    identity: PartitionIdentity,
+    log: Option<PartitionLog>,
+    reason: Option<Reason>,
+    (frame, version): (FrameNumber, u64),
+) {
+    let of = broker.clone();
+    let files = async move {
+        if of.wal().wait_durable(frame).await.is_err() {
+            return;
+        }
+        match remove_replica(&of, &identity, log, reason).await {
+            Ok(()) => {
+                of.partition_table().inner.buried.borrow_mut().push((identity.owner, version))
+            }
+            Err(error) => tracing::warn!(
+                "cannot remove the files of a former replica; the next start tries again: {error}"
+            ),
+        }
+    };
+    broker.shard().spawn(files).detach();
 }
 
 /// Removes the files of a replica whose tombstone is durable. With a `reason`, they are set aside.
