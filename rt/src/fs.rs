@@ -144,7 +144,7 @@ impl Dir {
             pending: self.pending.clone(),
             direct: options.direct,
             device: match &inner {
-                FileInner::Uring(file) => file.status().map_or(0, |status| status.st_dev),
+                FileInner::Uring(file) => file.device(),
                 FileInner::Sim(file) => file.device(),
             },
             inner,

@@ -4,13 +4,17 @@
 //! clock, and a process that was paused does not blame its disk.
 
 use std::cell::{Cell, RefCell};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::Notify;
 
 /// Removing large files takes seconds on a healthy disk, so these samples are not counted.
 const REMOVAL_GRACE_SAMPLES: u64 = 100;
+
+/// After this many samples, work that serves several disks goes on without this one. A shorter time
+/// would take a busy disk for a hanging one.
+const HANGING_SAMPLES: u64 = 30;
 
 /// A handle to the operations of one shard; see [`crate::Shard::pending_io`].
 #[derive(Clone, Default)]
@@ -42,6 +46,15 @@ impl PendingIo {
         let operations = self.0.operations.borrow();
         let oldest = operations.iter().min_by_key(|operation| operation.since_sample)?;
         Some((oldest.path.clone(), sample.saturating_sub(oldest.since_sample)))
+    }
+
+    /// Whether an operation in this directory, or below it, has been in flight for many samples.
+    #[doc(hidden)]
+    pub fn hangs_below(&self, directory: &Path) -> bool {
+        self.0.operations.borrow().iter().any(|operation| {
+            operation.since_sample + HANGING_SAMPLES <= self.0.samples.get()
+                && operation.path.starts_with(directory)
+        })
     }
 
     /// Resolves when an operation is in flight, or has been since this call.

@@ -4,7 +4,7 @@
 //! seconds. Every closure runs under `catch_unwind`, so a panic becomes an error for the caller.
 //! The broker aborts before that, in its panic hook.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
@@ -14,6 +14,8 @@ use crate::linux::cpus;
 use crate::thread_channel;
 
 type Job = Box<dyn FnOnce() + Send>;
+/// Runs at the start of every thread.
+type Begin = Arc<dyn Fn() + Send + Sync>;
 
 /// A pool shared by the shards of a node.
 #[derive(Clone)]
@@ -21,12 +23,37 @@ pub(crate) struct Pool {
     shared: Arc<Shared>,
 }
 
+/// A pool for each disk, so that a hanging one takes no threads from the others.
+pub(crate) struct PerDisk {
+    threads_max: usize,
+    begin: Begin,
+    /// By device number.
+    pools: Mutex<BTreeMap<u64, Pool>>,
+}
+
+impl PerDisk {
+    /// The threads may use all CPUs that this thread may use now.
+    pub(crate) fn new(threads_max: usize) -> PerDisk {
+        PerDisk { threads_max, begin: unbind(), pools: Mutex::default() }
+    }
+
+    pub(crate) fn of(&self, device: u64) -> Pool {
+        let mut pools = self.pools.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let new = || Pool::new(self.threads_max, Arc::clone(&self.begin));
+        pools.entry(device).or_insert_with(new).clone()
+    }
+}
+
+fn unbind() -> Begin {
+    let everywhere = cpus::allowed();
+    Arc::new(move || cpus::allow(&everywhere))
+}
+
 struct Shared {
     state: Mutex<State>,
     work: Condvar,
     threads_max: usize,
-    /// Runs at the start of every thread.
-    begin: Box<dyn Fn() + Send + Sync>,
+    begin: Begin,
 }
 
 #[derive(Default)]
@@ -39,7 +66,7 @@ struct State {
 impl Pool {
     const IDLE: Duration = Duration::from_secs(10);
 
-    pub(crate) fn new(threads_max: usize, begin: Box<dyn Fn() + Send + Sync>) -> Pool {
+    fn new(threads_max: usize, begin: Begin) -> Pool {
         let (state, work) = (Mutex::default(), Condvar::new());
         Pool { shared: Arc::new(Shared { state, work, threads_max, begin }) }
     }
@@ -47,8 +74,7 @@ impl Pool {
     /// A pool whose threads may use all CPUs that this thread may use now, even if a shard that is
     /// bound to one CPU starts them.
     pub(crate) fn unbound(threads_max: usize) -> Pool {
-        let everywhere = cpus::allowed();
-        Pool::new(threads_max, Box::new(move || cpus::allow(&everywhere)))
+        Pool::new(threads_max, unbind())
     }
 
     /// The same, but its threads run only on CPUs that have nothing else to do.
@@ -58,7 +84,7 @@ impl Pool {
             cpus::allow(&everywhere);
             cpus::run_last();
         };
-        Pool::new(threads_max, Box::new(begin))
+        Pool::new(threads_max, Arc::new(begin))
     }
 
     /// Starts `work` at once. The future resolves to its result.
@@ -173,7 +199,7 @@ mod tests {
     fn a_few_threads_complete_many_jobs() {
         let begun = Arc::new(Mutex::new(0));
         let count = Arc::clone(&begun);
-        let pool = Pool::new(3, Box::new(move || *count.lock().expect("lock") += 1));
+        let pool = Pool::new(3, Arc::new(move || *count.lock().expect("lock") += 1));
         let (sender, receiver) = std::sync::mpsc::channel();
         for i in 0..100 {
             let sender = sender.clone();
@@ -191,7 +217,7 @@ mod tests {
 
     #[test]
     fn what_nobody_waits_for_any_more_is_left_out() {
-        let pool = Pool::new(1, Box::new(|| {}));
+        let pool = Pool::new(1, Arc::new(|| {}));
         let (open, gate) = std::sync::mpsc::channel();
         drop(pool.run(move || gate.recv()));
         let (sender, receiver) = std::sync::mpsc::channel();

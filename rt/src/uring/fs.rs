@@ -1,12 +1,12 @@
 //! Files and directories on io_uring.
 //!
 //! Files are opened, read, written and synced through the shard's own ring. All other operations on
-//! files and directories run on a plain thread with the standard library.
+//! files and directories run on a plain thread of their disk, with the standard library.
 
 use std::ffi::CString;
 use std::fs;
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -14,11 +14,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::operations::FileHold;
+use super::disk_threads::{Descriptor, DiskThreads};
 use super::Host;
 use crate::buf::BLOCK_BYTES;
 use crate::linux::file_call::FILE_MODE;
 use crate::local::oneshot::Receiver;
+use crate::pool::{PerDisk, Pool};
 use crate::shard::Backend;
 use crate::{Buf, DirEntry, FileOptions, Shard, Space};
 
@@ -32,36 +33,66 @@ fn host(shard: &Shard) -> &Host {
     }
 }
 
+fn disks(shard: &Shard) -> &DiskThreads {
+    &host(shard).node.disks
+}
+
+async fn run<T: Send + 'static>(
+    threads: &Pool,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    threads.run(work).await.map_err(io::Error::other)?
+}
+
 #[derive(Clone)]
 pub(crate) struct Dir {
     shard: Shard,
     path: Rc<PathBuf>,
+    device: u64,
 }
 
 impl Dir {
-    fn new(shard: &Shard, path: &Path) -> Dir {
-        Dir { shard: shard.clone(), path: Rc::new(path.to_owned()) }
-    }
-
     pub(crate) async fn io<T: Send + 'static>(
         &self,
         path: &Path,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.on(&disks(&self.shard).calls, path, work).await
+    }
+
+    async fn on<T: Send + 'static>(
+        &self,
+        threads: &PerDisk,
+        path: &Path,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let path = path.to_owned();
-        host(&self.shard).io(move || work(&path)).await
+        run(&threads.of(self.device), move || work(&path)).await
     }
 
     pub(crate) async fn open(shard: &Shard, path: &Path) -> io::Result<Dir> {
-        let dir = Dir::new(shard, path);
-        dir.io(path, |path| fs::read_dir(path).map(drop)).await?;
-        Ok(dir)
+        Dir::find(shard, &disks(shard).lookups, path, |path| fs::read_dir(path).map(drop)).await
     }
 
     pub(crate) async fn create(shard: &Shard, path: &Path) -> io::Result<Dir> {
-        let dir = Dir::new(shard, path);
-        dir.io(path, create_dir).await?;
-        Ok(dir)
+        Dir::find(shard, &disks(shard).calls, path, create_dir).await
+    }
+
+    /// Calls `prepare`, and then finds out which disk has the directory.
+    async fn find(
+        shard: &Shard,
+        threads: &PerDisk,
+        path: &Path,
+        prepare: fn(&Path) -> io::Result<()>,
+    ) -> io::Result<Dir> {
+        let device = disks(shard).guess(path);
+        let guessed = Dir { shard: shard.clone(), path: Rc::new(path.to_owned()), device };
+        let find = move |path: &Path| prepare(path).and_then(|()| fs::metadata(path));
+        let device = guessed.on(threads, path, find).await?.dev();
+        if device != guessed.device {
+            disks(shard).note(path, device);
+        }
+        Ok(Dir { device, ..guessed })
     }
 
     pub(crate) async fn file(
@@ -90,12 +121,13 @@ impl Dir {
             opened => opened.map(|fd| (fd, options.direct)),
         };
         let (fd, direct) = opened?;
-        Ok(File { shard: self.shard.clone(), fd: Rc::new(fd), direct })
+        let fd = Rc::new(Descriptor::new(fd, disks(&self.shard)));
+        Ok(File { shard: self.shard.clone(), fd, direct })
     }
 
     async fn open_fd(&self, path: &Path, flags: i32) -> io::Result<OwnedFd> {
         let path = CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
-        match host(&self.shard).ring().open(path, flags).await {
+        match host(&self.shard).ring().open(self.device, path, flags).await {
             Ok(opened) => opened,
             // The shard has ended during the operation. Its outcome is unknown, so this never
             // resolves.
@@ -109,7 +141,7 @@ impl Dir {
 
     pub(crate) async fn create_subdir(&self, path: &Path) -> io::Result<Dir> {
         self.io(path, |path| fs::DirBuilder::new().mode(DIR_MODE).create(path)).await?;
-        Ok(Dir::new(&self.shard, path))
+        Ok(Dir { path: Rc::new(path.to_owned()), ..self.clone() })
     }
 
     pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -165,11 +197,11 @@ impl Dir {
     }
 
     pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.io(path, |path| path.try_exists()).await
+        self.on(&disks(&self.shard).lookups, path, |path| path.try_exists()).await
     }
 
     pub(crate) async fn space(&self) -> io::Result<Space> {
-        self.io(&self.path, space).await
+        self.on(&disks(&self.shard).measurements, &self.path, space).await
     }
 
     pub(crate) async fn map(&self, path: &Path) -> io::Result<memmap2::Mmap> {
@@ -251,6 +283,17 @@ fn map(path: &Path) -> io::Result<memmap2::Mmap> {
     map.make_read_only()
 }
 
+pub(super) fn status(fd: RawFd) -> io::Result<libc::stat> {
+    // SAFETY: all-zero is a valid value of this plain structure.
+    let mut stat: libc::stat = unsafe { std::mem::zeroed() };
+    // SAFETY: the caller keeps the descriptor open, and `stat` is valid for writes. The inode is in
+    // memory while the file is open, so this does not block.
+    if unsafe { libc::fstat(fd, &mut stat) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(stat)
+}
+
 fn allocate(fd: RawFd, mode: libc::c_int, len: u64) -> io::Result<()> {
     let len = libc::off_t::try_from(len).map_err(io::Error::other)?;
     loop {
@@ -268,18 +311,18 @@ fn allocate(fd: RawFd, mode: libc::c_int, len: u64) -> io::Result<()> {
 #[derive(Clone)]
 pub(crate) struct File {
     shard: Shard,
-    fd: Rc<OwnedFd>,
+    fd: Rc<Descriptor>,
     /// Positions, lengths and memory are multiples of a block.
     direct: bool,
 }
 
 impl File {
-    fn fd(&self) -> RawFd {
-        self.fd.as_raw_fd()
+    pub(crate) fn device(&self) -> u64 {
+        self.fd.device
     }
 
-    fn hold(&self) -> FileHold {
-        Rc::clone(&self.fd) as FileHold
+    fn hold(&self) -> Rc<Descriptor> {
+        Rc::clone(&self.fd)
     }
 
     pub(crate) fn write_at(&self, buf: Buf, position: u64) -> Receiver<io::Result<Buf>> {
@@ -344,29 +387,22 @@ impl File {
         Ok(self.status()?.st_nlink > 0)
     }
 
-    pub(crate) fn status(&self) -> io::Result<libc::stat> {
-        // SAFETY: all-zero is a valid value of this plain structure.
-        let mut stat: libc::stat = unsafe { std::mem::zeroed() };
-        // SAFETY: the descriptor is open and `stat` is valid for writes. The inode is in memory
-        // while the file is open, so this does not block.
-        if unsafe { libc::fstat(self.fd(), &mut stat) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(stat)
+    fn status(&self) -> io::Result<libc::stat> {
+        status(self.fd.as_raw_fd())
     }
 
     pub(crate) async fn set_len(&self, len: u64) -> io::Result<()> {
-        let copy = self.fd.as_fd().try_clone_to_owned()?;
-        host(&self.shard).io(move || fs::File::from(copy).set_len(len)).await
+        let copy = self.fd.fd().try_clone()?;
+        run(&self.fd.threads, move || fs::File::from(copy).set_len(len)).await
     }
 
     pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
-        let copy = self.fd.as_fd().try_clone_to_owned()?;
-        host(&self.shard).io(move || allocate(copy.as_raw_fd(), 0, len)).await
+        let copy = self.fd.fd().try_clone()?;
+        run(&self.fd.threads, move || allocate(copy.as_raw_fd(), 0, len)).await
     }
 
     pub(crate) async fn reserve(&self) -> io::Result<()> {
-        let copy = self.fd.as_fd().try_clone_to_owned()?;
+        let copy = self.fd.fd().try_clone()?;
         let status = self.status()?;
         let len = status.st_size as u64;
         let is_sparse = status.st_blocks as u64 * 512 < len;
@@ -380,6 +416,6 @@ impl File {
                 Ok(())
             }
         };
-        host(&self.shard).io(reserve).await
+        run(&self.fd.threads, reserve).await
     }
 }

@@ -76,17 +76,6 @@ impl Host {
         self.node.idle.run(work)
     }
 
-    /// Blocking work with an I/O result.
-    pub(super) async fn io<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        match self.blocking(work).await {
-            Ok(result) => result,
-            Err(error) => Err(io::Error::other(error)),
-        }
-    }
-
     pub(crate) async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(address, port)]);

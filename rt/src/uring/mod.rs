@@ -8,6 +8,7 @@
 mod bell;
 pub(crate) mod datagrams;
 mod deferred;
+mod disk_threads;
 mod executor;
 pub(crate) mod fs;
 mod glommio_executor;
@@ -97,7 +98,8 @@ pub enum LaunchError {
 /// The state that the shards of this process share.
 pub(crate) struct Node {
     pub(crate) pool: Pool,
-    /// For host names: a resolver that does not answer must not delay work on files.
+    disks: disk_threads::DiskThreads,
+    /// For host names: a resolver that does not answer must not delay other work.
     pub(crate) names: Pool,
     /// For work that must not take CPU time from any other thread.
     pub(crate) idle: Pool,
@@ -219,6 +221,7 @@ fn prepare(
     let size = queues::Size::within(limits::raise_locked_memory(), count);
     let node = Arc::new(Node {
         pool: Pool::unbound(POOL_THREADS_MAX),
+        disks: disk_threads::DiskThreads::new(),
         names: Pool::unbound(NAMES_THREADS_MAX),
         idle: Pool::idle(count.into()),
         stop: AtomicBool::new(false),
@@ -251,7 +254,7 @@ fn prepare(
 
 /// The backends in the order in which they are tried.
 const PREFERENCE: [IoBackend; 2] = [IoBackend::IoUring, IoBackend::Epoll];
-/// The maximum number of threads for blocking work of all shards.
+/// The maximum number of threads for blocking work of all shards, other than calls on disks.
 const POOL_THREADS_MAX: usize = 16;
 /// The maximum number of host names that are resolved at the same time.
 const NAMES_THREADS_MAX: usize = 8;

@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use io_uring::{opcode, squeue, types};
 
 use super::deferred::Deferred;
+use super::disk_threads::Descriptor;
 use super::interest::Interest;
 use crate::buf::BLOCK_BYTES;
 use crate::linux::file_call::{FileCall, FILE_MODE};
@@ -27,14 +28,14 @@ pub(super) const RECEIVE_MAX_BYTES: usize = 256 << 10;
 /// The most bytes of one read or write system call.
 const TRANSFER_MAX_BYTES: usize = 1 << 30;
 
-/// Keeps a file open while an operation uses it.
+/// Keeps a socket or an event open while an operation uses it.
 pub(super) type FileHold = Rc<dyn AsRawFd>;
 
 pub(super) enum Op {
-    Open { path: CString, flags: i32, sender: Sender<io::Result<OwnedFd>> },
-    Write { file: FileHold, buf: Buf, position: u64, done: usize, sender: WriteSender },
-    Read { file: FileHold, buf: Buf, position: u64, most: usize, sender: ReadSender },
-    Sync { file: FileHold, sender: Sender<io::Result<()>> },
+    Open { device: u64, path: CString, flags: i32, sender: Sender<io::Result<OwnedFd>> },
+    Write { file: Rc<Descriptor>, buf: Buf, position: u64, done: usize, sender: WriteSender },
+    Read { file: Rc<Descriptor>, buf: Buf, position: u64, most: usize, sender: ReadSender },
+    Sync { file: Rc<Descriptor>, sender: Sender<io::Result<()>> },
     Receive { socket: FileHold, buffer: BytesMut, sender: Sender<Received> },
     Send(Rc<Deferred>),
     Poll(Rc<Interest>),
@@ -81,6 +82,17 @@ impl Ops {
 }
 
 impl Op {
+    /// The disk of an operation on a file; `None` for one on a socket.
+    pub(super) fn device(&self) -> Option<u64> {
+        match self {
+            Op::Open { device, .. } => Some(*device),
+            Op::Write { file, .. } | Op::Read { file, .. } | Op::Sync { file, .. } => {
+                Some(file.device)
+            }
+            Op::Receive { .. } | Op::Send(_) | Op::Poll(_) => None,
+        }
+    }
+
     /// The next system call of an operation on a file; `None` for one on a socket.
     pub(super) fn file_call(&mut self) -> Option<FileCall> {
         Some(match self {

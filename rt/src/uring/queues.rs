@@ -16,6 +16,10 @@ use crate::linux::Completion;
 
 /// `IORING_ENTER_GETEVENTS`, which the crate does not export.
 const ENTER_GETEVENTS: u32 = 1;
+/// The most kernel threads that make a shard's syncs and other blocking calls. All disks share them,
+/// and the kernel's own limit is four for each CPU, which one hanging disk would take. This is more
+/// than a shard has in flight on a disk. A thread starts only while all others are blocked.
+const WORKERS_MAX: u32 = 1024;
 
 /// The lengths of the two queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +69,10 @@ impl Queues {
         let queues = Queues { uring, queued: RefCell::default(), fd, is_recent };
         // A seccomp profile may allow the creation of a ring, but not its use.
         queues.enter(None)?;
+        if let Some(uring) = &*queues.uring.borrow() {
+            // Before Linux 5.15, the kernel's limit stays.
+            let _ = uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0]);
+        }
         Ok(queues)
     }
 

@@ -30,6 +30,7 @@ use io_uring::{opcode, squeue, types};
 
 use super::bell::Bell;
 use super::deferred::Deferred;
+use super::disk_threads::Descriptor;
 use super::interest::Interest;
 use super::operations::{finish, outcome, FileHold, Op, Ops, Received};
 use super::queues::{Queues, Size};
@@ -124,16 +125,21 @@ impl Ring {
     // Operations.
 
     /// Opens a file; `flags` are those of `open(2)`.
-    pub(super) fn open(&self, path: CString, flags: i32) -> Receiver<io::Result<OwnedFd>> {
+    pub(super) fn open(
+        &self,
+        device: u64,
+        path: CString,
+        flags: i32,
+    ) -> Receiver<io::Result<OwnedFd>> {
         let (sender, receiver) = oneshot();
-        self.begin(Op::Open { path, flags: flags | libc::O_CLOEXEC, sender });
+        self.begin(Op::Open { device, path, flags: flags | libc::O_CLOEXEC, sender });
         receiver
     }
 
     /// Writes the whole buffer and returns it.
     pub(super) fn write(
         &self,
-        file: FileHold,
+        file: Rc<Descriptor>,
         buf: Buf,
         position: u64,
     ) -> Receiver<io::Result<Buf>> {
@@ -150,7 +156,7 @@ impl Ring {
     /// the buffer.
     pub(super) fn read(
         &self,
-        file: FileHold,
+        file: Rc<Descriptor>,
         buf: Buf,
         position: u64,
         most: usize,
@@ -161,7 +167,7 @@ impl Ring {
         receiver
     }
 
-    pub(super) fn sync(&self, file: FileHold) -> Receiver<io::Result<()>> {
+    pub(super) fn sync(&self, file: Rc<Descriptor>) -> Receiver<io::Result<()>> {
         let (sender, receiver) = oneshot();
         self.begin(Op::Sync { file, sender });
         receiver
@@ -251,11 +257,12 @@ impl Ring {
                 key
             }
             Way::Epoll(epoll) => {
-                let call = op.file_call().expect("sockets only report their readiness to epoll");
+                let on_file = op.device().zip(op.file_call());
+                let (device, call) = on_file.expect("sockets only report their readiness to epoll");
                 let key = self.ops.borrow_mut().insert(op);
                 // SAFETY: `ops` keeps the operation until its completion, and its path and buffer
                 // are on the heap. A shard ends only when no call on a file is in flight.
-                unsafe { epoll.files.start(key, call) };
+                unsafe { epoll.files.start(key, device, call) };
                 key
             }
         }
