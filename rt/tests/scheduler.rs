@@ -255,6 +255,48 @@ fn long_frames_saturate_a_disk_although_none_waits_for_another() {
     }
 }
 
+/// A flush has found 1 MB/s, and commits take 0.4 MB/s. Nothing is flushed after that.
+#[test]
+fn a_disk_that_has_become_faster_is_not_saturated() {
+    // Commits that are short of bandwidth show it at once. Others leave it to time.
+    for (took_ms, seconds) in [(1, 3), (30, 300)] {
+        chronik_rt::sim::run(1, move |shard| async move {
+            let dir = shard.create_dir("/data").await.unwrap();
+            let file = dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap();
+            let disk = Disk::of(&shard, &file);
+            let flush = disk.turn(Work::flush(1.0), 100_000).await;
+            shard.sleep(Duration::from_millis(100)).await;
+            drop(flush);
+            let mut commits = Commits::new(disk.clone());
+            for (took_ms, seconds, is_saturated) in [(40, 3, true), (took_ms, seconds, false)] {
+                let took = Duration::from_millis(took_ms);
+                for _ in 0..10 * seconds {
+                    shard.sleep(Duration::from_millis(100)).await;
+                    let commit = Commit { bytes: 40_000, took, has_next: false, debt: 0.0 };
+                    commits.done(shard.now(), commit);
+                }
+                assert_eq!(disk.is_saturated(), is_saturated, "{took:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn the_maintenance_of_several_shards_overlaps_only_at_a_high_debt() {
+    chronik_rt::sim::run(1, |shard| async move {
+        let dir = shard.create_dir("/data").await.unwrap();
+        let file = dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap();
+        let disk = Disk::of(&shard, &file);
+        for (debt, overlaps) in [(0.5, false), (1.0, true)] {
+            disk.note_staged(1);
+            let work = Work::maintenance(debt);
+            let _first = disk.turn(work, disk.step_bytes(work)).await;
+            let second = disk.turn(work, disk.step_bytes(work));
+            assert_eq!(shard.timeout(Duration::from_millis(50), second).await.is_ok(), overlaps);
+        }
+    });
+}
+
 #[test]
 fn urgent_flushes_do_not_starve_maintenance_and_a_stuck_operation_stops_nobody() {
     chronik_rt::sim::run(1, |shard| async move {

@@ -97,7 +97,7 @@ impl Commits {
         let committed_bytes = self.disk.stats(Class::Commit).bytes;
         let rate = (committed_bytes - self.sample.committed_bytes) as f64 / seconds;
         let by_bandwidth =
-            meter.bytes_per_second().map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
+            meter.bytes_per_second(now).map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
         let by_time = self.sample.back_to_back.as_secs_f64() / seconds / BACK_TO_BACK;
         let by_length = self.sample.long_frames.as_secs_f64() / seconds / LONG_FRAMES;
         let limit = if meter.is_saturated(now) { HYSTERESIS } else { 1.0 };

@@ -20,6 +20,11 @@ const LATE_BESIDE_BACKGROUND: u64 = 3;
 const LATE_BESIDE_READS: u64 = 8;
 /// For this long after an operation, clients count as using the disk.
 const ACTIVE: Duration = Duration::from_millis(200);
+/// The bandwidth is forgotten if no flush has measured it for this long. A shard that keeps its WAL
+/// files then flushes again, which costs its producers latency for one round.
+const BANDWIDTH_LIFETIME: Duration = Duration::from_secs(300);
+/// A commit refutes a measurement if it is faster by this factor. A lower one would react to noise.
+const REFUTING: u64 = 2;
 
 /// Times are in nanoseconds.
 pub(crate) struct Meter {
@@ -27,6 +32,7 @@ pub(crate) struct Meter {
     usual: AtomicU64,
     /// The rate of the fastest recent flushes; 0 before the first.
     bytes_per_second: AtomicU64,
+    bandwidth_until: AtomicU64,
     step_bytes: AtomicU64,
     read_window_bytes: AtomicU64,
     /// [`Use`] of each queued class.
@@ -45,6 +51,7 @@ impl Default for Meter {
         Meter {
             usual: zero(),
             bytes_per_second: zero(),
+            bandwidth_until: zero(),
             step_bytes: (2 * STEP_MIN_BYTES).into(),
             read_window_bytes: READ_WINDOW_MIN_BYTES.into(),
             uses: Default::default(),
@@ -61,11 +68,20 @@ impl Meter {
     pub fn note_commit(&self, now: Instant, bytes: u64, took: Duration) {
         self.note_staged(now, bytes);
         let took = took.as_nanos() as u64;
+        // A saturated disk gets no flushes, so only its commits can show that it has become faster.
+        let rate = bytes.saturating_mul(1_000_000_000).checked_div(took).unwrap_or(0);
+        if self.bytes_per_second(now).is_some_and(|known| rate / REFUTING > known) {
+            self.bytes_per_second.store(rate, Relaxed);
+        }
         let usual = self.usual.load(Relaxed);
         // A write that has just ended may still be in the device's cache, which this commit flushes.
         let overlaps = |class: &Class| {
             self.use_of(*class).until.as_nanos() > now.as_nanos().saturating_sub(took + usual)
         };
+        // On a busy disk no commit runs alone, but other work can only have delayed this one.
+        if took < usual / REFUTING {
+            self.usual.store(usual - usual / 33, Relaxed);
+        }
         let step = self.step_bytes.load(Relaxed);
         let background = [Class::Flush, Class::Maintenance].into_iter().filter(overlaps);
         match background.map(|class| self.use_of(class).bytes).max() {
@@ -101,9 +117,10 @@ impl Meter {
     }
 
     /// A write of a flush. Commits may have delayed it, so only fast ones raise the estimate.
-    pub fn note_write(&self, bytes: u64, took: Duration) {
+    pub fn note_write(&self, now: Instant, bytes: u64, took: Duration) {
         if bytes >= STEP_MIN_BYTES && !took.is_zero() {
-            let before = self.bytes_per_second.load(Relaxed);
+            let before = self.bytes_per_second(now).unwrap_or(0);
+            self.bandwidth_until.store((now + BANDWIDTH_LIFETIME).as_nanos(), Relaxed);
             let rate = (bytes as f64 / took.as_secs_f64()) as u64;
             self.bytes_per_second.store(rate.max(before - before / 256), Relaxed);
         }
@@ -139,8 +156,9 @@ impl Meter {
         now.as_nanos() < self.saturated_until.load(Relaxed)
     }
 
-    pub fn bytes_per_second(&self) -> Option<u64> {
-        Some(self.bytes_per_second.load(Relaxed)).filter(|rate| *rate > 0)
+    pub fn bytes_per_second(&self, now: Instant) -> Option<u64> {
+        let is_current = now.as_nanos() < self.bandwidth_until.load(Relaxed);
+        Some(self.bytes_per_second.load(Relaxed)).filter(|rate| is_current && *rate > 0)
     }
 
     pub fn commit_stats(&self, now: Instant) -> ClassStats {

@@ -228,7 +228,7 @@ impl Drop for Turn<'_> {
         let mut queue = lock(&self.disk.device.queue);
         let ended = queue.leave(self.class, self.ticket, now);
         if let Some((bytes, took)) = ended.filter(|_| self.class == Class::Flush) {
-            self.disk.device.meter.note_write(bytes, took);
+            self.disk.device.meter.note_write(now, bytes, took);
         }
         self.disk.publish(queue, self.class, self.ticket);
     }
