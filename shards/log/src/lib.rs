@@ -8,6 +8,7 @@
 //! over `rt` (`read`, `index_rebuild`, `lookup`, `segment_flush`; `repair` for a stopped broker). Everything belongs to one shard.
 //! Nothing here uses Kafka's protocol, or Raft beyond index and term.
 
+mod by_disk;
 mod checkpoint;
 mod codec;
 mod compaction;
@@ -66,6 +67,8 @@ pub use segment::index::{
 };
 pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
+#[doc(hidden)]
+pub use store::debt::{Account, Ledger, Owed};
 pub use store::slabs::CacheBudget;
 pub use store::spans::KeptStats;
 pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};

@@ -22,6 +22,7 @@ use super::state_file;
 use super::syncs::is_full;
 use super::types::{Local, Offset, PartitionIdentity};
 use crate::flush::segment_flush::ProducerChanges;
+use crate::store::debt::late_debt;
 
 /// How much of the batches before the entries is read at once by default.
 pub const PIECE_BYTES: u64 = 512 << 10;
@@ -218,7 +219,7 @@ impl PartitionLog {
         limits: CopyLimits,
     ) -> Result<(), ReadError> {
         let context = &self.inner.context;
-        let mut space = Space::new(context, limits.free_bytes_min);
+        let mut space = Space::new(&self.inner, limits.free_bytes_min);
         if beginning.old_bytes > 0 && space.usable_bytes().await < beginning.old_bytes {
             return Err(no_room(beginning));
         }
@@ -229,7 +230,7 @@ impl PartitionLog {
         let (mut batch, mut pace) = (source.next().await?, Pace::new(context, limits.bytes_per_s));
         while batch.is_some() {
             context.files.make_dir(&log.identity).await?;
-            let mut writer = SegmentWriter::new(log, pace.debt());
+            let mut writer = SegmentWriter::new(log, late_debt(pace.lateness()));
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
                 self.check_present()?;
                 if !space.take(fitting.bytes.len() as u64).await {

@@ -113,12 +113,7 @@ impl Quota {
             if self.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
         let throttle_ms = self.add(amount as f64).min(max_ms);
         if throttle_ms > 0 {
-            let now = self.broker.shard().now();
-            let until = now + Duration::from_millis(throttle_ms as u64);
-            // Throttles that overlap count once.
-            let from = context.muted_until.get().unwrap_or(now).max(now);
-            context.count(|usage| usage.throttled += until.saturating_since(from));
-            context.muted_until.update(|before| before.max(Some(until)));
+            mute(&self.broker, context, Duration::from_millis(throttle_ms as u64));
         }
         throttle_ms
     }
@@ -149,6 +144,16 @@ impl Quota {
         self.broker.network().stats.throttles.update(|count| count + u64::from(throttle_ms > 0));
         throttle_ms
     }
+}
+
+/// Keeps a connection from starting requests for this time.
+pub(crate) fn mute(broker: &Broker, context: &ConnectionContext, time: Duration) {
+    let now = broker.shard().now();
+    let until = now + time;
+    // Throttles that overlap count once.
+    let from = context.muted_until.get().unwrap_or(now).max(now);
+    context.count(|usage| usage.throttled += until.saturating_since(from));
+    context.muted_until.update(|before| before.max(Some(until)));
 }
 
 fn awaits_login(broker: &Broker, context: &ConnectionContext) -> bool {

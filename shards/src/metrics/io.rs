@@ -1,10 +1,12 @@
 //! Metrics of a shard's disk, network and processor usage.
 
+use log::Account;
 use net::ErrorCode;
 use rt::disk::{Class, Disk};
 use wal::Pressure;
 
 use crate::metrics::{Kind, Labels, Samples};
+use crate::shard::broker::absolute;
 use crate::shard::disks::slow::directory_of;
 use crate::shard::Broker;
 
@@ -14,6 +16,7 @@ pub fn io(broker: &Broker, samples: &mut Samples) {
     segments(broker, samples, labels);
     if broker.shard().id().0 == 0 {
         disks(broker, samples);
+        backlogs(broker, samples);
     }
     connections(broker, samples, labels);
     requests(broker, samples);
@@ -151,6 +154,23 @@ fn disks(broker: &Broker, samples: &mut Samples) {
                 "How far a class of work is behind, from 0 to 1. Above 0.5, it delays producers.";
             samples.gauge("chronik_io_debt", help, labels, stats.debt);
         }
+    }
+}
+
+fn backlogs(broker: &Broker, samples: &mut Samples) {
+    let ledgers = broker.partition_table().storage().context().ledgers();
+    for (data, ledger) in broker.data_folders().zip(ledgers) {
+        let directory = absolute(data.path());
+        for (work, account) in [("compaction", Account::Compaction), ("freeing", Account::Freeing)]
+        {
+            let labels = &Labels::of(&[("directory", &directory), ("work", work)]);
+            let help = "Bytes that compaction has yet to process, or that deleted files have yet to free, by kind of work.";
+            samples.gauge("chronik_io_backlog_bytes", help, labels, ledger.balance(account) as f64);
+        }
+        let labels = &Labels::of(&[("directory", &directory)]);
+        let help = "Bytes that are due for compaction, but wait for a transaction, a replica, the backup or a repair.";
+        let bytes = ledger.balance(Account::Blocked) as f64;
+        samples.gauge("chronik_compaction_blocked_bytes", help, labels, bytes);
     }
 }
 

@@ -14,6 +14,7 @@ const BATCH_MAX_BYTES: u64 = 1 << 31;
 const EMPTY_PRODUCE_LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 use crate::config::ConnectionRefusal;
+use crate::shard::disks::backlog::Backlog;
 use crate::shard::health::{Cache, Failures};
 
 /// Totals since the start.
@@ -34,6 +35,7 @@ pub struct Stats {
     empty_produce_logged_at: Cell<Option<Instant>>,
     pub(crate) failures: Failures,
     pub(super) health: Cache,
+    pub(crate) backlog: Backlog,
 }
 
 impl Default for Stats {
@@ -54,6 +56,7 @@ impl Default for Stats {
             empty_produce_logged_at: Cell::default(),
             failures: Failures::default(),
             health: Cache::default(),
+            backlog: Backlog::default(),
         }
     }
 }

@@ -3,6 +3,8 @@
 //! Each test has one compacted partition with a replica on every node. `exactly_once.rs` has the
 //! tests with random faults.
 
+mod backlog;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;

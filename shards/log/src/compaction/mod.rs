@@ -7,7 +7,7 @@
 //!
 //! Each replica compacts its own log. A copy does not hold Raft entries any more, so the start of
 //! the entries moves past it, and a replica that lacks such entries gets a snapshot (`successor`).
-//! The caller runs one pass at a time for each shard.
+//! The caller runs one pass at a time for each replica.
 
 mod filter;
 mod key_map;
@@ -17,15 +17,18 @@ mod swap;
 mod writer;
 
 use std::io;
+use std::sync::Arc;
 
 use net::batch::Batch;
 use net::rewrite::is_filler;
+use rt::disk::Work;
 use wal::Index;
 
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::read::{BatchStart, ReadError, SegmentWalk};
 use crate::segment::map::ClosedFacts;
 use crate::state::SegmentPart;
+use crate::store::debt::Ledger;
 use crate::store::reclaim;
 use crate::types::Offset;
 use filter::{Filter, Horizons};
@@ -90,6 +93,28 @@ impl PartitionLog {
         self.inner.state.borrow().compacted
     }
 
+    /// The bytes of the dirty segments that make a pass due, and those that would if the last stable
+    /// offset or a move to another disk did not block them. It reads nothing, so it is an estimate.
+    #[doc(hidden)]
+    pub fn compaction_backlog(&self, config: &CompactionConfig, stable: Offset) -> [u64; 2] {
+        let (state, now_ms) = (self.inner.state.borrow(), self.inner.context.shard.wall_ms());
+        let is_moving = self.inner.compacting.available() == 0;
+        let (mut clean, mut ready, mut blocked) = (0, 0, 0);
+        for segment in state.closed.iter().filter(|it| it.next_offset > state.log_start) {
+            let newest_ms = segment.facts.map(|it| it.times(segment.base_offset).latest_ms());
+            let is_old = newest_ms.is_some_and(|ms| now_ms.saturating_sub(ms) >= config.min_lag_ms);
+            *match segment.next_offset {
+                end if end <= state.compacted.clean => &mut clean,
+                _ if config.min_lag_ms > 0 && !is_old => break,
+                end if end <= stable && !is_moving => &mut ready,
+                _ => &mut blocked,
+            } += segment.length;
+        }
+        let is_due = |dirty: u64| dirty as f64 > config.dirty_ratio * (clean + dirty) as f64;
+        let due = |dirty| if is_due(dirty) { dirty } else { 0 };
+        [due(ready), due(ready + blocked).saturating_sub(due(ready))]
+    }
+
     /// Whether a pass would be due if no other replica held it back. `stable` is the last stable offset.
     pub async fn wants_compaction(
         &self,
@@ -134,7 +159,8 @@ impl PartitionLog {
             log: &self.inner,
             filter,
             pace,
-            space: Space::new(context, limits.free_bytes_min),
+            space: Space::new(&self.inner, limits.free_bytes_min),
+            ledger: context.files.ledger(self.identity()),
         }
         .run(&sources, dirty)
         .await;
@@ -223,6 +249,7 @@ struct Pass<'a> {
     filter: Filter,
     pace: Pace<'a>,
     space: Space<'a>,
+    ledger: &'a Arc<Ledger>,
 }
 
 impl Pass<'_> {
@@ -235,7 +262,7 @@ impl Pass<'_> {
             (neighbours, rest) = rest.split_at(self.mergeable(rest));
             let (facts, mut segment) = (neighbours[neighbours.len() - 1].1, None);
             if !self.is_unchanged(neighbours).await? {
-                let mut writer = SegmentWriter::new(self.log, self.pace.debt());
+                let mut writer = SegmentWriter::new(self.log, self.debt());
                 let copied = self.copy(neighbours, &mut writer).await;
                 segment = Some(writer.finish(copied, facts.closed_ms).await?);
             }
@@ -252,7 +279,7 @@ impl Pass<'_> {
                     swap(self.log, segment, next).await?;
                     // Only now, because a power cut could have brought a shortened file back.
                     for file in replaced {
-                        reclaim::shorten(&self.log.context.shard, &file).await;
+                        reclaim::shorten(&self.log.context.shard, self.ledger, &file).await;
                     }
                 }
                 // Only the horizons differ. If a restart forgets that, the next pass is early.
@@ -260,6 +287,10 @@ impl Pass<'_> {
             }
         }
         Ok(())
+    }
+
+    fn debt(&self) -> f64 {
+        self.ledger.compaction_debt(self.pace.lateness())
     }
 
     /// Opens some of the files that a swap will replace, so that it does not free them at once.
@@ -281,7 +312,7 @@ impl Pass<'_> {
             return Ok(false);
         }
         let (mut walk, unfinished) =
-            (self.log.walk(*part, self.pace.debt()).await?, self.filter.unfinished());
+            (self.log.walk(*part, self.debt()).await?, self.filter.unfinished());
         while let Some(batch) = self.next(&mut walk).await? {
             let is_same = match self.filter.apply(&batch) {
                 Some(kept) => kept.bytes == batch.bytes,
@@ -297,7 +328,7 @@ impl Pass<'_> {
 
     async fn map_keys(&mut self, dirty: &[Source]) -> Result<(), ReadError> {
         for (part, _) in dirty {
-            let mut walk = self.log.walk(*part, self.pace.debt()).await?;
+            let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
                 if !self.filter.map(&batch) {
                     return Ok(());
@@ -323,7 +354,7 @@ impl Pass<'_> {
         writer: &mut SegmentWriter<'_>,
     ) -> Result<(), ReadError> {
         for (part, _) in sources {
-            let mut walk = self.log.walk(*part, self.pace.debt()).await?;
+            let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
                 let Some(kept) = self.filter.apply(&batch) else {
                     writer.skip(&batch.header).await?;
@@ -334,6 +365,7 @@ impl Pass<'_> {
                     let text = "the disk has no room for the copy of a segment; free some space";
                     return Err(io::Error::new(io::ErrorKind::StorageFull, text).into());
                 }
+                writer.work = Work::maintenance(self.debt());
                 writer.append(&kept).await?;
                 self.log.context.count(|stats| stats.compaction_written_bytes += bytes);
                 self.pace.after(bytes).await;
@@ -346,9 +378,11 @@ impl Pass<'_> {
         if self.log.removed.get() || self.log.context.closing.get() {
             return Err(ReadError::Removed);
         }
+        walk.work = Work::maintenance(self.debt());
         let Some(head) = walk.head(READ_BYTES).await? else { return Ok(None) };
         let mut bytes = walk.batch_and_more(&head, READ_BYTES).await?;
         self.log.context.count(|stats| stats.compaction_read_bytes += u64::from(head.length));
+        self.ledger.note_compaction_read(head.length.into());
         self.pace.after(head.length.into()).await;
         Ok(Some(Batch::split_from(&mut bytes).expect("the walk has verified it")))
     }

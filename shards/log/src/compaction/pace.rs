@@ -1,4 +1,4 @@
-//! Keeps the operator's limit for copies of segments, and gives their debt.
+//! Keeps the operator's limit for copies of segments, and says how late they are.
 //!
 //! The copies that run at the same time share that limit. Belongs to one shard.
 
@@ -11,7 +11,7 @@ use crate::context::LogContext;
 
 /// The work between two chances for requests to run.
 const STEP_BYTES: u64 = 64 << 10;
-/// A copy begins with about a sixth of the disk's time beside producers, and has all of it after this long.
+/// A copy that has run for this long is late, even if nothing waits behind it.
 const LATE_AFTER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Pace<'a> {
@@ -30,9 +30,8 @@ impl Pace<'_> {
         Pace { context, bytes_per_s, began: now, since: now, bytes: 0 }
     }
 
-    pub fn debt(&self) -> f64 {
-        let lateness = (self.context.shard.now() - self.began).div_duration_f64(LATE_AFTER);
-        0.25 + 0.25 * lateness.min(1.0)
+    pub fn lateness(&self) -> f64 {
+        (self.context.shard.now() - self.began).div_duration_f64(LATE_AFTER)
     }
 
     /// Counts bytes that were read or written.

@@ -3,26 +3,27 @@
 //! Others write to the same disk, so the free space is checked again after every few megabytes. It
 //! reserves nothing. Belongs to one shard.
 
-use crate::context::LogContext;
+use crate::partition::PartitionInner;
 
 /// The free space is checked whenever this much was written.
 const STEP_BYTES: u64 = 8 << 20;
 
 pub(crate) struct Space<'a> {
-    context: &'a LogContext,
+    log: &'a PartitionInner,
     free_bytes_min: u64,
     /// How many bytes may be written before the free space is checked again.
     allowance: u64,
 }
 
 impl Space<'_> {
-    pub fn new(context: &LogContext, free_bytes_min: u64) -> Space<'_> {
-        Space { context, free_bytes_min, allowance: 0 }
+    pub fn new(log: &PartitionInner, free_bytes_min: u64) -> Space<'_> {
+        Space { log, free_bytes_min, allowance: 0 }
     }
 
     /// How many bytes may be written now.
     pub async fn usable_bytes(&self) -> u64 {
-        self.context.files.available_bytes().await.saturating_sub(self.free_bytes_min)
+        let PartitionInner { context, identity, .. } = self.log;
+        context.files.available_bytes_for(identity).await.saturating_sub(self.free_bytes_min)
     }
 
     /// Counts bytes that are to be written. False if the disk has no room for them.

@@ -25,7 +25,7 @@ use crate::types::{LastBatch, Offset, Position};
 /// Takes batches in order. It must end with [`SegmentWriter::finish`], also after an error.
 pub(crate) struct SegmentWriter<'a> {
     log: &'a PartitionInner,
-    work: Work,
+    pub work: Work,
     /// Created by the first write.
     file: Option<File>,
     /// The bytes after `written`.

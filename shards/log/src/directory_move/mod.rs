@@ -112,7 +112,7 @@ impl PartitionLog {
         let Ok(_alone) = context.shard.timeout(QUIESCE_TIMEOUT, quiesce).await else {
             return Ok(false);
         };
-        let _folders = context.files.folders_turn.acquire(1).await;
+        let _folders = context.files.folder_locks.acquire(&[*self.identity()]).await;
         self.check_wanted(disk)?;
         let identity = self.identity();
         let home = context.files.disks.find(identity).await?.ok_or(io::ErrorKind::NotFound)?;

@@ -31,7 +31,7 @@ pub(crate) struct SegmentWalk<'a> {
     bytes: Bytes,
     origin: Origin,
     is_cached: bool,
-    work: Work,
+    pub work: Work,
     /// False after a read ahead has failed.
     reads_ahead: bool,
 }

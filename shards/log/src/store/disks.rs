@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::types::PartitionIdentity;
 struct Turn(Arc<AtomicUsize>);
 
 pub(crate) struct Disks {
+    shard: Shard,
     /// The folder `topics` of each data folder.
     pub roots: Vec<Dir>,
     /// The folders of topics that are known to exist, by topic and disk.
@@ -44,6 +46,7 @@ impl Disks {
     pub fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
         assert!(!roots.is_empty(), "a node has a data directory");
         Disks {
+            shard: shard.clone(),
             roots,
             topics: RefCell::default(),
             moved: RefCell::default(),
@@ -60,10 +63,19 @@ impl Disks {
 
     async fn available(&self) -> Vec<u64> {
         let mut all = Vec::with_capacity(self.roots.len());
-        for root in &self.roots {
-            all.push(root.space().await.map_or(0, |space| space.available_bytes));
+        for disk in 0..self.count() {
+            all.push(self.available_on(disk).await);
         }
         all
+    }
+
+    pub async fn available_on(&self, disk: usize) -> u64 {
+        self.roots[disk].space().await.map_or(0, |space| space.available_bytes)
+    }
+
+    /// Whether an operation of this shard has been waiting for the disk for seconds.
+    pub fn hangs(&self, disk: usize) -> bool {
+        self.shard.pending_io().hangs_below(self.roots[disk].path())
     }
 
     /// The partition's folder, if it has one. An error if two disks have folders of this replica.
@@ -102,7 +114,11 @@ impl Disks {
     }
 
     pub fn holding(&self, dir: &Dir) -> Option<usize> {
-        self.roots.iter().position(|root| dir.path().starts_with(root.path()))
+        self.holding_path(dir.path())
+    }
+
+    pub fn holding_path(&self, path: &Path) -> Option<usize> {
+        self.roots.iter().position(|root| path.starts_with(root.path()))
     }
 
     pub fn count(&self) -> usize {
@@ -141,6 +157,9 @@ impl Disks {
         // A replica that was assigned before the node was cordoned still needs a disk.
         let is_open = |disk: &usize| !cordoned.contains(disk) || cordoned.len() >= self.count();
         let open = (0..self.count()).filter(is_open);
+        // All new partitions of the shard would wait behind one that gets a hanging disk.
+        let all_hang = open.clone().all(|disk| self.hangs(disk));
+        let open = open.filter(|disk| all_hang || !self.hangs(*disk));
         let most = open.clone().map(|disk| available[disk]).max().unwrap_or(0);
         let roomy: Vec<usize> = open.filter(|at| available[*at] >= most / 2).collect();
         roomy[self.turn.0.fetch_add(1, Ordering::Relaxed) % roomy.len()]

@@ -9,12 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rt::{AnyMutation, Dir, DirEntry, File, FileOptions, Mapped, Semaphore, Shard};
 use wal::{Owner, ReplicaId};
 
 use super::cache::Cache;
+use super::debt::Ledger;
 use super::disks::{Disks, Home};
+use super::folder_locks::FolderLocks;
 use super::holes::Holes;
 use super::reader::{ReadLimits, SegmentReader};
 use super::reclaim::Reclaim;
@@ -195,7 +198,9 @@ pub(crate) struct Files {
     pub(super) shard: Shard,
     pub disks: Disks,
     pub cache: Cache,
-    limits: Rc<ReadLimits>,
+    /// For each disk.
+    limits: Vec<Rc<ReadLimits>>,
+    pub ledgers: Vec<Arc<Ledger>>,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
     pub(super) folders: RefCell<BTreeMap<FolderKey, Folder>>,
@@ -205,7 +210,9 @@ pub(crate) struct Files {
     pub usage: Rc<Usage>,
     pub reclaim: Reclaim,
     /// Held while folders are made or removed.
-    pub folders_turn: Semaphore,
+    pub folder_locks: FolderLocks,
+    /// One removal at a time on each disk, which leaves its threads to other work.
+    removals: Vec<Semaphore>,
     /// The requested moves to other data directories.
     pub moves: RefCell<BTreeMap<Owner, DirectoryMove>>,
     opened: Cell<u64>,
@@ -219,19 +226,22 @@ impl Files {
         index_bytes_max: u64,
         budget: CacheBudget,
     ) -> Self {
+        let disks = roots.len();
         Files {
             shard: shard.clone(),
             disks: Disks::new(shard, roots),
             cache: Cache::new(shard, budget),
-            limits: Rc::new(ReadLimits::new(shard)),
+            limits: (0..disks).map(|_| Rc::new(ReadLimits::new(shard))).collect(),
+            ledgers: Ledger::of_node(shard, disks),
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
             folders: RefCell::default(),
             listed: RefCell::default(),
             holes: RefCell::default(),
             usage: Rc::default(),
-            reclaim: Reclaim::default(),
-            folders_turn: Semaphore::new(1),
+            reclaim: Reclaim::new(disks),
+            folder_locks: FolderLocks::default(),
+            removals: (0..disks).map(|_| Semaphore::new(1)).collect(),
             moves: RefCell::default(),
             opened: Cell::new(0),
         }
@@ -260,6 +270,19 @@ impl Files {
     /// The free space of the fullest disk; none if it is unknown.
     pub async fn available_bytes(&self) -> u64 {
         self.disks.available_bytes().await
+    }
+
+    /// The free space of the replica's disk, or of the fullest if it has none yet.
+    pub async fn available_bytes_for(&self, identity: &PartitionIdentity) -> u64 {
+        match self.disk(identity) {
+            Some(disk) => self.disks.available_on(disk).await,
+            None => self.available_bytes().await,
+        }
+    }
+
+    /// The ledger of the replica's disk, or of the first if it has none yet.
+    pub fn ledger(&self, identity: &PartitionIdentity) -> &Arc<Ledger> {
+        &self.ledgers[self.disk(identity).unwrap_or(0)]
     }
 
     /// The replica's folder; `NotFound` if it has none yet.
@@ -310,7 +333,7 @@ impl Files {
         if unnamed.is_empty() {
             return Ok(());
         }
-        let _turn = self.folders_turn.acquire(1).await;
+        let _turn = self.folder_locks.acquire(&unnamed).await;
         let (mut topics, mut made) = (BTreeMap::new(), Vec::with_capacity(unnamed.len()));
         let mut partitions = Vec::with_capacity(unnamed.len());
         for identity in unnamed {
@@ -380,7 +403,7 @@ impl Files {
 
     /// Removes the replica's folders of earlier generations.
     pub async fn remove_older(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folders_turn.acquire(1).await;
+        let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&FolderKey::older(identity));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
         for folder in partition.list().await? {
@@ -405,7 +428,8 @@ impl Files {
 
     /// For bytes that are in no hole.
     pub fn reader_of(&self, file: File) -> SegmentReader {
-        SegmentReader::new(&self.limits, file)
+        let disk = self.disks.holding_path(file.path()).unwrap_or(0);
+        SegmentReader::new(&self.limits[disk], file)
     }
 
     /// A segment file, opened for direct writes.
@@ -509,7 +533,7 @@ impl Files {
 
     /// Removes the folder of a generation that no checkpoint names.
     pub async fn remove_generation(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folders_turn.acquire(1).await;
+        let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&(FolderKey::new(identity)..=FolderKey::new(identity)));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
         existing(partition.remove_subdir_all(&identity.replica_folder()).await).map(drop)
@@ -539,13 +563,14 @@ impl Files {
     /// Removes all folders of the replica, and the partition's if no other replica has one in it:
     /// one that returns to this node may be there before its predecessor is gone.
     pub async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let _turn = self.folders_turn.acquire(1).await;
+        let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&FolderKey::range(identity));
         self.moves.borrow_mut().remove(&identity.owner);
         self.disks.remove_move_leftovers(identity).await?;
         let home = self.disks.find(identity).await;
         self.forget_topic(identity);
-        let Some(Home { topic, partition, .. }) = home? else { return Ok(()) };
+        let Some(Home { disk, topic, partition }) = home? else { return Ok(()) };
+        let _alone = self.removals[disk].acquire(1).await;
         let folders = partition.list().await?.into_iter();
         let (own, others): (Vec<_>, Vec<_>) =
             folders.partition(|folder| identity.generation_of(&folder.name).is_some());

@@ -6,8 +6,10 @@
 //! only `types`. `tests/layering.rs` checks both rules. Belongs to one shard.
 
 pub(crate) mod cache;
+pub(crate) mod debt;
 pub(crate) mod disks;
 pub(crate) mod files;
+mod folder_locks;
 pub(crate) mod holes;
 pub(crate) mod reader;
 pub(crate) mod rebuild;

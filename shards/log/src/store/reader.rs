@@ -17,10 +17,10 @@ use crate::types::Offset;
 
 /// Extents with at most this gap between them share a read.
 const GAP_MAX_BYTES: u64 = BLOCK_BYTES as u64;
-/// The kept files and tables that the readers of a shard have open at once.
+/// The kept files and tables that the readers of a shard have open at once on a disk.
 const OPEN_MAX: u64 = 8;
 
-/// What the readers of a shard share.
+/// What the readers of a shard share on one disk.
 pub(super) struct ReadLimits {
     shard: Shard,
     open: Semaphore,

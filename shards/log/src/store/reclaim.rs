@@ -6,30 +6,30 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::sync::Arc;
 
 use rt::disk::{Disk, Work};
 use rt::{Dir, File, FileOptions, Permit, Semaphore, Shard};
 
+use super::debt::{Account, Ledger, FREEING_SPEEDUP};
 use super::files::{existing, Files};
 use crate::types::PartitionIdentity;
 
-/// The number of files that are kept open for this. Retention frees further ones at once.
+/// The number of files that are kept open for this on each disk. Retention frees further ones at once.
 pub(crate) const FILES_MAX: u64 = 8;
 const LARGE_BYTES: u64 = 2 << 20;
-/// Discarding takes a disk far less time than writing.
-const STEPS_AT_ONCE: u64 = 4;
-const WORK: Work = Work::maintenance(0.25);
 /// Without commits the steps need no pauses. They stay short, because a producer may return.
-const IDLE_WORK: Work = Work::maintenance(0.6);
+const IDLE_DEBT: f64 = 0.6;
 
 pub(crate) struct Reclaim {
-    open: Semaphore,
+    open: Vec<Semaphore>,
     pub wal_dir: RefCell<Option<Dir>>,
 }
 
-impl Default for Reclaim {
-    fn default() -> Reclaim {
-        Reclaim { open: Semaphore::new(FILES_MAX), wal_dir: RefCell::default() }
+impl Reclaim {
+    pub fn new(disks: usize) -> Reclaim {
+        let open = (0..disks).map(|_| Semaphore::new(FILES_MAX)).collect();
+        Reclaim { open, wal_dir: RefCell::default() }
     }
 }
 
@@ -41,27 +41,29 @@ impl Files {
 
     /// Removes a name, which may be missing. It does not wait until the file's space is free.
     pub(super) async fn unlink(&self, dir: &Dir, name: &str) -> io::Result<()> {
-        let permit = self.reclaim.open.try_acquire(1).filter(|_| self.has_commits());
+        let disk = self.disks.holding(dir).unwrap_or(0);
+        let permit = self.reclaim.open[disk].try_acquire(1).filter(|_| self.has_commits());
         self.unlink_with(dir, name, permit).await
     }
 
     /// Removes the large files of a replica that is gone for good, as fast as they can be freed.
     pub async fn free_large_files(&self, identity: &PartitionIdentity) -> io::Result<()> {
-        let is_known = self.disk(identity).is_some();
-        if !is_known || !self.has_commits() {
-            return Ok(());
-        }
-        let mut dirs = vec![self.dir(identity).await?];
+        let Some(disk) = self.disk(identity).filter(|_| self.has_commits()) else { return Ok(()) };
+        let (mut dirs, mut large) = (vec![self.dir(identity).await?], Vec::new());
         self.forget_replica(identity);
         while let Some(dir) = dirs.pop() {
             for entry in existing(dir.list().await)?.unwrap_or_default() {
                 if entry.is_dir {
                     dirs.push(dir.open_subdir(&entry.name).await?);
                 } else if entry.len >= LARGE_BYTES {
-                    let permit = self.reclaim.open.acquire(1).await;
-                    self.unlink_with(&dir, &entry.name, Some(permit)).await?;
+                    let owed = self.ledgers[disk].owe(Account::Freeing, entry.len);
+                    large.push((dir.clone(), entry.name, owed));
                 }
             }
+        }
+        for (dir, name, _owed) in large {
+            let permit = self.reclaim.open[disk].acquire(1).await;
+            self.unlink_with(&dir, &name, Some(permit)).await?;
         }
         Ok(())
     }
@@ -74,7 +76,8 @@ impl Files {
         }
         existing(dir.unlink(name).await)?;
         let Some((file, permit)) = held else { return Ok(()) };
-        if file.size().await? < LARGE_BYTES || file.is_named().await? {
+        let size = file.size().await?;
+        if size < LARGE_BYTES || file.is_named().await? {
             return Ok(());
         }
         // A power cut must not bring a shortened file back. For a kept file, that includes its name
@@ -88,15 +91,16 @@ impl Files {
                 wal_dir.sync().await?;
             }
         }
-        let is_needed =
-            dir.space().await.is_ok_and(|space| space.available_bytes < space.total_bytes / 8);
+        let ledger = Arc::clone(&self.ledgers[self.disks.holding(dir).unwrap_or(0)]);
+        let is_needed = ledger.room_bytes() < size
+            || dir.space().await.is_ok_and(|space| space.available_bytes < space.total_bytes / 8);
         if is_safe && is_needed {
-            // Closing the file frees it too, but blocks the shard meanwhile.
+            // Closing the file frees it too, but nothing could wait for that.
             let _ = file.set_len(0).await;
         } else if is_safe {
             let shard = self.shard.clone();
             let free = async move {
-                shorten(&shard, &file).await;
+                shorten(&shard, &ledger, &file).await;
                 drop(permit);
             };
             self.shard.spawn(free).detach();
@@ -106,17 +110,20 @@ impl Files {
 }
 
 /// Frees a file if it has no name. Its removal must be durable.
-pub(crate) async fn shorten(shard: &Shard, file: &File) {
+pub(crate) async fn shorten(shard: &Shard, ledger: &Arc<Ledger>, file: &File) {
     let disk = Disk::of(shard, file);
     let steps = async {
         // An operator may have made a hard link, for example as a backup.
         let mut length = if file.is_named().await? { 0 } else { file.size().await? };
-        // Closing the file would free the rest on the shard's own thread.
+        let mut owed = ledger.owe(Account::Freeing, length);
         while length > 0 {
-            let work = if disk.has_commits() { WORK } else { IDLE_WORK };
-            let _turn = disk.turn(work, 0).await;
-            length = length.saturating_sub(STEPS_AT_ONCE * disk.step_bytes(WORK) as u64);
+            let debt = ledger.freeing_debt();
+            let least = if disk.has_commits() { 0.0 } else { IDLE_DEBT };
+            let _turn = disk.turn(Work::maintenance(debt.max(least)), 0).await;
+            let step_bytes = disk.step_bytes(Work::maintenance(debt)) as u64;
+            length = length.saturating_sub(FREEING_SPEEDUP * step_bytes);
             file.set_len(length).await?;
+            owed.set(length);
         }
         io::Result::Ok(())
     };

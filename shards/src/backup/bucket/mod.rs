@@ -52,8 +52,8 @@ pub(crate) struct Bucket {
     sweeps: RefCell<BTreeMap<GroupId, sealing::Sweep>>,
     /// The point at which the last sweep of a partition has ended here, unless it was compacted since.
     swept: RefCell<BTreeMap<GroupId, u64>>,
-    /// The partition on which a pass of compaction runs.
-    compacting: Cell<Option<GroupId>>,
+    /// The number of passes of compaction that run, and the partitions that they may be on.
+    compacting: RefCell<(usize, BTreeSet<GroupId>)>,
     upload_at: upload_rate::UploadAt,
     /// The size at which an object is closed. It follows the speed of the link.
     object_bytes: Cell<u64>,
@@ -85,7 +85,7 @@ impl Bucket {
             unsealed: RefCell::default(),
             sweeps: RefCell::default(),
             swept: RefCell::default(),
-            compacting: Cell::new(None),
+            compacting: RefCell::default(),
             upload_at: upload_rate::UploadAt::of(shard),
             progress: RefCell::default(),
             setback: RefCell::default(),
@@ -125,7 +125,12 @@ impl Archive for Bucket {
     }
 
     fn end_compaction(&self) {
-        self.compacting.set(None);
+        let (passes, groups) = &mut *self.compacting.borrow_mut();
+        *passes -= 1;
+        // A pass on a hanging disk may outlast later ones, and this call does not say which has ended.
+        if *passes == 0 {
+            groups.clear();
+        }
     }
 }
 

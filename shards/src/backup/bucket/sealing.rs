@@ -149,7 +149,7 @@ impl Upload<'_> {
         let is_compacted =
             (config.cleanup.compact || is_awaited) && job.log.remote_start().is_none();
         let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);
-        if !is_compacted || !has_all || self.bucket.compacting.get() == Some(job.group) {
+        if !is_compacted || !has_all || self.bucket.compacting.borrow().1.contains(&job.group) {
             return None;
         }
         let (local, is_late) = (
@@ -309,7 +309,9 @@ impl Bucket {
         if self.sweeps.borrow().contains_key(&group) {
             return None;
         }
-        self.compacting.set(Some(group));
+        let (passes, groups) = &mut *self.compacting.borrow_mut();
+        *passes += 1;
+        groups.insert(group);
         self.swept.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.
         let is_stale = |began: Instant| began + self.patience() < broker.shard().now();

@@ -8,9 +8,11 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
 
+use log::PartitionIdentity;
 use metadata::NodeId;
 use rt::{Mutation, ShardId};
 use wal::{HeldBack, Pressure};
@@ -36,6 +38,8 @@ const PERIOD_SAMPLES: u32 = 15;
 const MUCH_SLOWER_CLASSES: u8 = 3;
 /// Operations of this class have been pending for more than three seconds.
 const HANGING_CLASS: u8 = 6;
+/// How often work that waits for a disk checks whether that hangs.
+const HANGING_CHECK: Duration = Duration::from_secs(1);
 
 /// The slow disks of the cluster, as one shard knows them.
 #[derive(Default)]
@@ -167,6 +171,30 @@ fn producers_wait(broker: &Broker) -> bool {
     broker.wal().stats().in_flight.max(logs.staged_in_flight()) >= Some(SAMPLE_INTERVAL)
         || broker.wal().pressure() == Pressure::Refusing
         || logs.held_back() != HeldBack::Nobody
+}
+
+/// Runs one replica's part of a task that visits all, so that a hanging disk does not stop it for the
+/// other disks. Returns `None` if the replica's disk hangs. Work that has begun then continues by itself.
+pub(crate) async fn unless_hanging<T: 'static>(
+    broker: &Broker,
+    identity: &PartitionIdentity,
+    work: impl Future<Output = T> + 'static,
+) -> Option<T> {
+    let (context, mut work) = (broker.partition_table().storage().context(), Box::pin(work));
+    if context.ledgers().len() == 1 {
+        return Some(work.await);
+    }
+    let hangs = || context.disk_hangs(context.known_disk(identity));
+    if hangs() {
+        return None;
+    }
+    while !hangs() {
+        if let Ok(output) = broker.shard().timeout(HANGING_CHECK, &mut work).await {
+            return Some(output);
+        }
+    }
+    broker.shard().spawn(work).detach();
+    None
 }
 
 pub(crate) fn directory_of(broker: &Broker, file: &Path) -> String {

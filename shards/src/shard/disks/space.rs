@@ -5,10 +5,11 @@
 //! accepted must be committed: retention could free nothing while they wait. Reads and deletions always continue.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::time::Duration;
 
 use raft::AcceptsRecords;
-use rt::{Instant, Mutation};
+use rt::{Instant, Mutation, Task};
 use wal::{GroupId, ReplicaId};
 
 use super::room::Room;
@@ -36,8 +37,9 @@ enum Space {
 pub(crate) async fn watch(broker: Broker) {
     let (reserve, mut known) = (broker.options().disk_reserve_bytes, Space::Enough);
     let mut sum_at = broker.shard().now();
+    let mut gauges = Vec::from_iter(broker.data_folders().map(|_| Gauge::default()));
     loop {
-        let by_directory = match spaces(&broker).await {
+        let by_directory = match spaces(&broker, &mut gauges).await {
             Ok(all) => all,
             Err(error) => {
                 disk_failure::stop_if_further_directory_is_gone(
@@ -49,6 +51,10 @@ pub(crate) async fn watch(broker: Broker) {
                 continue;
             }
         };
+        let ledgers = broker.partition_table().storage().context().ledgers();
+        for (ledger, space) in ledgers.iter().zip(&by_directory) {
+            ledger.note_room(space.available_bytes.saturating_sub(reserve));
+        }
         let available = by_directory.iter().map(|it| it.available_bytes).min().unwrap_or(0);
         let space = match available {
             _ if available < reserve / 2 => Space::BelowHalfOfReserve,
@@ -74,10 +80,29 @@ pub(crate) async fn watch(broker: Broker) {
     }
 }
 
-async fn spaces(broker: &Broker) -> std::io::Result<Vec<rt::Space>> {
-    let mut all = Vec::new();
-    for data in broker.data_folders() {
-        all.push(data.space().await?);
+/// The last known space of a data directory, and a measurement that has not ended in time.
+#[derive(Default)]
+struct Gauge {
+    known: Option<rt::Space>,
+    pending: Option<Task<io::Result<rt::Space>>>,
+}
+
+/// A disk that does not respond keeps its last result, so that the others are still watched.
+async fn spaces(broker: &Broker, gauges: &mut [Gauge]) -> io::Result<Vec<rt::Space>> {
+    let (shard, mut all) = (broker.shard(), Vec::new());
+    for (data, Gauge { known, pending }) in broker.data_folders().cloned().zip(gauges) {
+        let patience = if pending.is_some() { CHECK_MIN } else { CHECK_MAX };
+        let measure = || shard.spawn(async move { data.space().await });
+        let mut task = pending.take().unwrap_or_else(measure);
+        let space = match (shard.timeout(patience, &mut task).await, *known) {
+            (Ok(measured), _) => measured?,
+            (Err(_), None) => task.await?,
+            (Err(_), Some(known)) => {
+                *pending = Some(task);
+                known
+            }
+        };
+        all.push(*known.insert(space));
     }
     Ok(all)
 }

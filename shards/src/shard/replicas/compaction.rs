@@ -1,5 +1,5 @@
 //! The task that compacts the replicas of a shard, one after the other. `shards/log/src/compaction`
-//! does the work; this decides how far it may go.
+//! does the work; this decides how far it may go. It goes on without a pass whose disk hangs.
 //!
 //! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
@@ -22,26 +22,35 @@ use replication::Place;
 use wal::{Fields, GroupId, Index, Owner, ReplicaId};
 
 use crate::partition::{Partition, PartitionRef};
+use crate::shard::disks::backlog;
+use crate::shard::disks::slow::unless_hanging;
 use crate::shard::feature::{Archive, CompactionBounds};
 use crate::shard::Broker;
 
 pub(crate) const PROGRESS: u16 = 8;
 
-/// The pause is taken in steps of this length at most, so that a change of it has a prompt effect.
+/// The pause is taken in steps of this length at most, so that a change of it, or a lack of
+/// space, has a prompt effect.
 const PAUSE_STEP: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
-    let shard = broker.shard();
+    let (shard, backlog) = (broker.shard(), &broker.stats().backlog);
+    shard.spawn(backlog::survey(broker.clone())).detach();
     loop {
         let since = shard.now();
         let due = || since + broker.config().cleaner_backoff.max(PAUSE_MIN);
         while shard.now() < due() {
             shard.sleep_until(due().min(shard.now() + PAUSE_STEP)).await;
+            if backlog.is_pressing.get() {
+                break;
+            }
         }
+        backlog.is_compacting.set(true);
         while compact_all(&broker).await {}
+        backlog.is_compacting.set(false);
     }
 }
 
@@ -57,7 +66,10 @@ async fn compact_all(broker: &Broker) -> bool {
         }
         let identity = partition.borrow().identity().clone();
         let (topic, number) = (identity.topic, identity.partition);
-        match compact(broker, &partition).await {
+        let files = *partition.borrow().log().identity();
+        let attempt = attempt(broker.clone(), partition.clone());
+        let Some(outcome) = unless_hanging(broker, &files, attempt).await else { continue };
+        match outcome {
             Ok(Outcome { has_run, waits_for }) => {
                 has_worked |= has_run;
                 waiting.extend(waits_for.map(|node| (topic, number, node)));
@@ -93,6 +105,20 @@ struct Outcome {
     waits_for: Option<NodeId>,
 }
 
+/// Compacts a replica, unless a pass that was left behind on a hanging disk still does.
+async fn attempt(broker: Broker, partition: PartitionRef) -> Result<Outcome, ReadError> {
+    let (backlog, group) = (&broker.stats().backlog, partition.borrow().identity().owner.group);
+    if !backlog.running.borrow_mut().insert(group) {
+        return Ok(Outcome::default());
+    }
+    let outcome = compact(&broker, &partition).await;
+    backlog.running.borrow_mut().remove(&group);
+    if outcome.is_err() {
+        backlog.refused.borrow_mut().insert(group);
+    }
+    outcome
+}
+
 async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, ReadError> {
     let (log, config) = (partition.borrow().log().clone(), partition.borrow().config().compaction);
     let group = log.identity().owner.group;
@@ -101,10 +127,14 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         log.remove_leftovers().await?;
     }
     let stable = Offset(partition.borrow().last_stable_offset());
+    let refused = &broker.stats().backlog.refused;
     if !log.wants_compaction(&config, stable).await? {
+        refused.borrow_mut().remove(&group);
         return Ok(Outcome::default());
     }
     let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
+    // This holds until the pass begins, which is when it asks for the transactions.
+    refused.borrow_mut().insert(group);
     let of_node = [broker.config().cleaner_key_map_bytes, broker.config().cleaner_bytes_per_s];
     let ([key_map_bytes, bytes_per_s], _loan) = broker.inner.budgets.of_compaction(of_node);
     let Some(pass) = Pass::begin(broker, &partition.borrow()) else {
@@ -120,7 +150,10 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         // Half of the reserve, since compaction is what frees a disk that is full of compacted topics.
         free_bytes_min: broker.options().disk_reserve_bytes / 2,
     };
-    let transactions = || partition.borrow().producers().for_compaction();
+    let transactions = || {
+        refused.borrow_mut().remove(&group);
+        partition.borrow().producers().for_compaction()
+    };
     let has_run = log.compact(&config, &limits, &transactions).await?;
     let is_done = has_run && log.compacted().without_horizon == Compacted::NEVER.without_horizon;
     Ok(Outcome { has_run, waits_for: others.behind.filter(|_| !is_done) })

@@ -1,0 +1,101 @@
+//! Slows down the producers of partitions whose compaction cannot keep up.
+//!
+//! The shard of a partition sets its rate (`backlog`), and the shard of a connection charges it. As
+//! under a quota, a batch is accepted and answered at once, and its connection is muted afterwards.
+//! So a slowed producer holds no memory. Only Produce requests are charged, and never markers, offset
+//! commits or replication. One per shard; the rates are shared.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rt::{Instant, Shard};
+use wal::GroupId;
+
+/// A producer may be ahead of its rate by this much, so that one within it is never muted.
+const BURST: Duration = Duration::from_secs(1);
+/// Five requests in flight, each muted for this long, still meet the clients' default timeout of 30 s.
+const MUTED_MAX: Duration = Duration::from_secs(5);
+/// A partition is reported for this long after a producer was muted, so that the report is steady.
+const REPORTED_FOR: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Default)]
+pub(crate) struct Slowing {
+    shared: OnceCell<Arc<Shared>>,
+    /// The partitions of this shard that have a rate.
+    own: RefCell<Vec<GroupId>>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// Spares the lock while no partition has a rate.
+    has_rates: AtomicBool,
+    rates: Mutex<Rates>,
+}
+
+#[derive(Debug, Default)]
+struct Rates {
+    /// The bytes a second, and until when the bytes so far use them up.
+    by_group: BTreeMap<GroupId, (f64, Instant)>,
+    muted_at: BTreeMap<GroupId, Instant>,
+}
+
+impl Slowing {
+    /// Replaces the rates of this shard's partitions, in bytes a second.
+    pub fn limit(&self, shard: &Shard, own: BTreeMap<GroupId, f64>) {
+        let before = self.own.replace(own.keys().copied().collect());
+        if before.is_empty() && own.is_empty() {
+            return;
+        }
+        let mut rates = self.rates(shard);
+        for group in before.iter().filter(|group| !own.contains_key(group)) {
+            rates.by_group.remove(group).expect("only this shard removes its rates");
+        }
+        for (group, rate) in own {
+            rates.by_group.entry(group).or_insert((rate, shard.now())).0 = rate;
+        }
+        rates.muted_at.retain(|_, at| shard.now() < *at + REPORTED_FOR);
+        self.shared(shard).has_rates.store(!rates.by_group.is_empty(), Relaxed);
+    }
+
+    /// Charges the batches of a request, each with its size. Returns for how long to mute the connection.
+    pub fn charge(
+        &self,
+        shard: &Shard,
+        batches: impl Iterator<Item = (GroupId, usize)>,
+    ) -> Duration {
+        if !self.shared(shard).has_rates.load(Relaxed) {
+            return Duration::ZERO;
+        }
+        let (mut rates, now, mut longest) = (self.rates(shard), shard.now(), Duration::ZERO);
+        for (group, bytes) in batches {
+            let Some((rate, used_until)) = rates.by_group.get_mut(&group) else { continue };
+            let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1.0));
+            let ahead = (used_until.saturating_since(now) + cost).min(BURST + MUTED_MAX);
+            *used_until = now + ahead;
+            if ahead > BURST {
+                rates.muted_at.insert(group, now);
+                longest = longest.max(ahead - BURST);
+            }
+        }
+        longest
+    }
+
+    /// The partitions of the whole node whose producers were slowed down a moment ago.
+    pub fn slowed(&self, shard: &Shard) -> Vec<GroupId> {
+        let mut rates = self.rates(shard);
+        rates.muted_at.retain(|_, at| shard.now() < *at + REPORTED_FOR);
+        rates.muted_at.keys().copied().collect()
+    }
+
+    fn rates(&self, shard: &Shard) -> MutexGuard<'_, Rates> {
+        self.shared(shard).rates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn shared(&self, shard: &Shard) -> &Shared {
+        self.shared.get_or_init(|| shard.common(Arc::<Shared>::default))
+    }
+}

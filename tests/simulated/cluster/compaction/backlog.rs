@@ -1,0 +1,180 @@
+//! Compaction that falls behind on a single node: it is too slow, blocked, or on a hanging disk.
+//!
+//! Each record replaces the one before it, so a compacted partition takes hardly any space.
+
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+use rt::sim::DiskState;
+use rt::AnyMutation;
+use shards::config::Options;
+
+use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::ground::{options, Cluster};
+
+const SECOND_DISK: &str = "/disk2";
+const VALUE_BYTES: usize = 50_000;
+/// So a producer writes 500 KB a second, unless it is throttled.
+const INTERVAL: Duration = Duration::from_millis(100);
+const ROOM_BYTES: u64 = 10 << 20;
+
+/// The topic `table` is compacted, and `spread` is not.
+fn node(partitions: usize, cleaner_rate: &'static str, tune: fn(&mut Options)) -> Cluster {
+    let cluster = Cluster::with_options(1, &[Duration::from_secs(1)], move |node, nodes| {
+        let mut options = Options { cluster: None, ..options(node, nodes) };
+        for (name, value) in [
+            ("log.cleaner.backoff.ms", "1000"),
+            ("log.cleaner.io.max.bytes.per.second", cleaner_rate),
+            ("log.retention.check.interval.ms", "1000"),
+            ("log.segment.bytes", "1048576"),
+            ("offsets.topic.replication.factor", "1"),
+            ("transaction.state.log.num.partitions", "1"),
+        ] {
+            options.settings = options.settings.with(name, value).unwrap();
+        }
+        tune(&mut options);
+        options
+    });
+    cluster.world.disk_at(cluster.node(1), SECOND_DISK);
+    cluster.await_starts(1);
+    cluster.ask(async move |client| {
+        assert_eq!(client.create(1, "table", partitions, 1).await, 0);
+        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+        client.set(1, "table", "cleanup.policy", "compact").await;
+        client.transaction_coordinator("job").await;
+    });
+    cluster.world.run_for(Duration::from_secs(5));
+    cluster
+}
+
+fn leave_little_room(cluster: &Cluster) {
+    let space = cluster.disk(1).space();
+    cluster.disk(1).set_capacity(space.total_bytes - space.available_bytes + ROOM_BYTES);
+}
+
+/// Returns the error code and the throttle time.
+async fn write(client: &ClusterClient, topic: &str, partition: usize, bytes: usize) -> (i16, i32) {
+    let value = vec![b'v'; bytes];
+    let batch = BatchBuilder::new().record(client.shard.wall_ms(), Some(b"key"), Some(&value));
+    let request = produce_request(topic, partition, batch.build().unwrap().bytes);
+    let answer = client.call(1, &request, 9).await;
+    (answer.responses[0].partition_responses[0].error_code, answer.throttle_time_ms)
+}
+
+/// Writes to a partition of `table`, beside a bystander. Returns whether it was throttled, or the first error.
+fn produce_for(cluster: &Cluster, partition: usize, seconds: u64) -> Result<bool, i16> {
+    cluster.ask(async move |client| {
+        let (until, mut is_throttled) = (client.shard.now() + Duration::from_secs(seconds), false);
+        while client.shard.now() < until {
+            let (code, throttle_ms) = write(&client, "table", partition, VALUE_BYTES).await;
+            if code != 0 {
+                return Err(code);
+            }
+            assert_eq!(write(&client, "spread", 0, 1).await.1, 0, "the bystander is throttled");
+            is_throttled |= throttle_ms > 0;
+            client.shard.sleep(INTERVAL.max(Duration::from_millis(throttle_ms as u64))).await;
+        }
+        Ok(is_throttled)
+    })
+}
+
+fn page(cluster: &Cluster, path: &'static str) -> String {
+    cluster.ask(async move |client| client.request(1, "GET", path).await)
+}
+
+fn metric(cluster: &Cluster, name: &str) -> f64 {
+    let text = page(cluster, "/metrics");
+    let series = text.lines().filter(|line| line.starts_with(name));
+    series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+}
+
+/// The partition's shard may read 400 KB a second, and reads each byte twice.
+fn with_slow_cleaner() -> Cluster {
+    node(1, "800000", |_| {})
+}
+
+#[test]
+fn producers_are_slowed_down_before_the_disk_is_full() {
+    let cluster = with_slow_cleaner();
+    leave_little_room(&cluster);
+    assert_eq!(produce_for(&cluster, 0, 8), Ok(false), "the disk is not nearly full yet");
+    assert_eq!(produce_for(&cluster, 0, 50), Ok(true));
+    assert!(metric(&cluster, "chronik_io_backlog_bytes") > 1e6);
+    assert!(page(&cluster, "/health").contains("slows down the producers of 1 partition"));
+
+    cluster.world.run_for(Duration::from_secs(60));
+    assert_eq!(metric(&cluster, "chronik_io_backlog_bytes"), 0.0);
+    assert!(!page(&cluster, "/health").contains("slows down"));
+}
+
+#[test]
+fn the_disk_fills_if_the_backlog_is_ignored() {
+    let cluster = with_slow_cleaner();
+    cluster.world.mutate(AnyMutation::CompactionIgnoresBacklog);
+    leave_little_room(&cluster);
+    assert_eq!(produce_for(&cluster, 0, 50), Err(56));
+}
+
+#[test]
+fn a_backlog_on_a_large_disk_raises_the_debt_but_slows_nobody_down() {
+    let cluster = with_slow_cleaner();
+    assert_eq!(produce_for(&cluster, 0, 20), Ok(false));
+    let text = page(&cluster, "/metrics");
+    let debt =
+        text.lines().find(|it| it.starts_with("chronik_io_debt") && it.contains("maintenance"));
+    let debt: f64 = debt.unwrap().rsplit(' ').next().unwrap().parse().unwrap();
+    assert!(debt > 0.3, "{debt}");
+}
+
+#[test]
+fn compaction_behind_an_open_transaction_is_reported_and_slows_nobody_down() {
+    let cluster = with_slow_cleaner();
+    cluster.ask(async |client| {
+        let init = requests::init_producer(Some("job"), 600_000);
+        let mut answer = client.call(1, &init, 5).await;
+        while answer.error_code != 0 {
+            client.shard.sleep(INTERVAL).await;
+            answer = client.call(1, &init, 5).await;
+        }
+        let batch = BatchBuilder::new().producer(answer.producer_id.0, answer.producer_epoch, 0);
+        let batch = batch.transactional().record(client.shard.wall_ms(), Some(b"key"), Some(b"v"));
+        let request = produce_request("table", 0, batch.build().unwrap().bytes)
+            .with_transactional_id(Some(requests::text("job")));
+        assert_eq!(requests::produced(&client.call(1, &request, 12).await).0, 0);
+    });
+    leave_little_room(&cluster);
+    assert_eq!(produce_for(&cluster, 0, 16), Ok(false));
+    assert!(metric(&cluster, "chronik_compaction_blocked_bytes") > 5e6);
+    assert_eq!(metric(&cluster, "chronik_io_backlog_bytes"), 0.0);
+    assert!(page(&cluster, "/health").contains("compaction is blocked in 1 partition"));
+}
+
+/// Each shard has partitions on both disks, and a pass is running on the second when that hangs.
+#[test]
+fn a_hanging_disk_stops_no_compaction_on_another() {
+    let cluster = node(4, "800000", |options| {
+        options.more_data_dirs = vec![SECOND_DISK.into()];
+        options.partitions_per_shard = 100;
+    });
+    let second = cluster.world.disk_at(cluster.node(1), SECOND_DISK);
+    for partition in 0..4 {
+        produce_for(&cluster, partition, 1).unwrap();
+    }
+    cluster.world.run_for(Duration::from_secs(10));
+    let files = second.files();
+    let is_on_second = |partition: &usize| {
+        let folder = std::ffi::OsString::from(partition.to_string());
+        files
+            .iter()
+            .any(|path| path.ancestors().nth(2).and_then(|it| it.file_name()) == Some(&folder))
+    };
+    let (hanging, healthy): (Vec<_>, Vec<_>) = (1..4).partition(is_on_second);
+    produce_for(&cluster, hanging[0], 4).unwrap();
+    assert!(metric(&cluster, "chronik_compaction_read_bytes_total") > 0.0);
+    second.set_state(DiskState::WritesHang);
+    cluster.world.run_for(Duration::from_secs(10));
+    assert_eq!(metric(&cluster, "chronik_compaction_passes_total"), 0.0);
+    produce_for(&cluster, healthy[0], 4).unwrap();
+    cluster.world.run_for(Duration::from_secs(20));
+    assert!(metric(&cluster, "chronik_compaction_passes_total") > 0.0);
+}
