@@ -130,6 +130,10 @@ impl PartitionLog {
             return Ok(known);
         }
         let _turn = context.decompression.acquire(1).await;
+        // Concurrent searches read a span once.
+        if let Some(known) = self.known_span(from) {
+            return Ok(known);
+        }
         let ReadAnswer { batches, bytes, next_offset: end, .. } =
             self.batches(offsets, SPAN_BYTES).await?;
         if batches.is_empty() {
