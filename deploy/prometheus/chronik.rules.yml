@@ -235,6 +235,15 @@ groups:
           summary: "Node {{ $labels.node }} of {{ $labels.job }} runs without one of its disks."
           action: Run "chronik-server cluster status", which names the directory. Repair or replace its disk, and restart the node.
 
+      - alert: ChronikProducersSlowed
+        expr: max by (job, node) (chronik_health_problems{kind="producers_slowed"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} throttles producers, because compaction cannot keep up."
+          action: Raise or remove log.cleaner.io.max.bytes.per.second, use a larger or faster disk, or reassign compacted partitions.
+
       - alert: ChronikDiskFillsUp
         expr: |
           chronik_disk_available_bytes < 0.3 * chronik_disk_size_bytes

@@ -125,6 +125,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikLeadersUnstable, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFull, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDataDirectoryOffline, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikProducersSlowed, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFillsUp, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskHangs, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskSlow, exp_alerts: []}
@@ -480,6 +481,20 @@ tests:
             exp_annotations:
               summary: 'node1:9092 refuses records because its disk is full.'
               action: 'Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.'
+
+  - name: compaction cannot keep up
+    interval: 1m
+    input_series:
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="producers_slowed",severity="warning",node="1"}', values: '0x5 1x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ChronikProducersSlowed, exp_alerts: []}
+      - eval_time: 13m
+        alertname: ChronikProducersSlowed
+        exp_alerts:
+          - exp_labels: {job: chronik, node: '1', severity: warning}
+            exp_annotations:
+              summary: 'Node 1 of chronik throttles producers, because compaction cannot keep up.'
+              action: 'Raise or remove log.cleaner.io.max.bytes.per.second, use a larger or faster disk, or reassign compacted partitions.'
 
   - name: a data directory is offline
     interval: 1m

@@ -30,6 +30,8 @@ pub(super) struct Findings {
     leftovers: Vec<String>,
     /// The partitions led here that reject new producers.
     blocked: BTreeSet<GroupId>,
+    /// The replicas whose compaction has been blocked for too long.
+    uncompacted: BTreeSet<GroupId>,
     lacks_bucket: bool,
 }
 
@@ -58,6 +60,7 @@ pub(super) async fn check(broker: &Broker) -> Findings {
         all.report(broker, Kind::DirectoryOffline, text);
     }
     all.report_faults(broker);
+    all.report_compaction(broker);
     all.report_requests(broker);
     all.report_security(broker);
     all.report_limits(broker);
@@ -96,6 +99,7 @@ async fn check_shard(broker: Broker) -> Findings {
         found.problems.extend(super::identity_problems(&broker));
     }
     found.leftovers = table.inner.leftovers.borrow().clone();
+    found.uncompacted.extend(broker.stats().backlog.blocked.borrow().iter());
     found.faults = table.faults(&broker.image());
     for some in table.partitions().chunks(PARTITIONS_AT_ONCE) {
         for partition in some {
@@ -132,6 +136,7 @@ impl Findings {
         self.failing.extend(other.failing);
         self.unreadable.extend(other.unreadable);
         self.blocked.extend(other.blocked);
+        self.uncompacted.extend(other.uncompacted);
         self.lacks_bucket |= other.lacks_bucket;
     }
 
@@ -152,6 +157,22 @@ impl Findings {
             let count = counted(self.leftovers.len(), "former replica");
             let text = format!("node {own} keeps the files of {count}, for example in {first}");
             self.report(broker, Kind::LeftoverReplica, text);
+        }
+    }
+
+    fn report_compaction(&mut self, broker: &Broker) {
+        let own = broker.node_id();
+        if let Some(which) = example(broker, self.uncompacted.iter()) {
+            let text = format!("on node {own}, compaction is blocked in {which}");
+            self.report(broker, Kind::CompactionBlocked, text);
+        }
+        let slowed = broker.stats().backlog.slowing.slowed(broker.shard());
+        if let Some(which) = example(broker, slowed.iter()) {
+            let text = format!(
+                "compaction cannot keep up and the disk would soon be full, so node {own} slows down \
+                 the producers of {which}"
+            );
+            self.report(broker, Kind::ProducersSlowed, text);
         }
     }
 

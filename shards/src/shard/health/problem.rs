@@ -69,6 +69,12 @@ kinds! {
     DiskFull = "disk_full", Critical, Node,
         "Enlarge the disk, remove other programs' files from it, or reassign partitions to other \
          nodes. If none of that is possible, shorten the retention of large topics.";
+    CompactionBlocked = "compaction_blocked", Warning, Node,
+        "Look for an old transaction with `chronik-server transaction list`, and have its producer end \
+         it, or abort it. Otherwise the log of node {node} names the error, or the replica that lags.";
+    ProducersSlowed = "producers_slowed", Warning, Node,
+        "Raise or remove `log.cleaner.io.max.bytes.per.second`, give node {node} a larger or faster \
+         disk, or reassign compacted partitions to other nodes.";
     DirectoryOffline = "directory_offline", Warning, Node,
         "Repair and mount the disk, or create the empty file `replace` in the directory of a new \
          disk. Remove the directory from `offline_data_dirs` if it is there, and restart node \

@@ -174,6 +174,7 @@ impl InFlight {
         for ((topic, data), checked) in batches(body).zip(&mut checked) {
             has_failure |= track_failures(broker, topic, data, checked);
         }
+        request.throttle_time_ms = request.throttle_time_ms.max(self.slow_down(&checked));
         // Nothing in the request precedes the first batch, so all its waits are its own.
         if let Some(Checked::For(_, PartitionRequest::Append(append))) = checked.first_mut() {
             append.timed_since = broker.network().phases.sample(Timed::Produce, read_at);
@@ -215,6 +216,21 @@ impl InFlight {
         self.requests.push_back(request);
         checked.shrink_to(KEPT_ITEMS);
         self.checked = checked;
+    }
+
+    /// Mutes the connection if it writes faster than compaction allows. Returns `throttle_time_ms`.
+    fn slow_down(&self, checked: &[Checked]) -> i32 {
+        let appends = checked.iter().filter_map(|it| match it {
+            Checked::For(group, PartitionRequest::Append(append)) => {
+                Some((*group, append.batch.bytes.len()))
+            }
+            _ => None,
+        });
+        let time = self.broker.stats().backlog.slowing.charge(self.broker.shard(), appends);
+        if !time.is_zero() {
+            quotas::mute(&self.broker, &self.context, time);
+        }
+        time.as_millis() as i32
     }
 
     /// Waits for this shard first, so that the others need not wake it.
