@@ -85,8 +85,8 @@ pub struct LogContext {
     pub(super) caching: Semaphore,
     /// Segment writes in flight to each disk.
     writes: Vec<Semaphore>,
-    /// The bytes of staged batches that are being written.
-    pub(super) staging: Semaphore,
+    /// The bytes of staged batches that are being written to each disk.
+    staging: Vec<Semaphore>,
     /// When each of those writes began, oldest first.
     pub(super) staged_since: RefCell<VecDeque<Instant>>,
     /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
@@ -152,6 +152,8 @@ impl LogContext {
         let writes = (0..files.disks.count())
             .map(|_| Semaphore::new(options.writes_in_flight.max(1)))
             .collect();
+        let staging =
+            (0..files.disks.count()).map(|_| Semaphore::new(STAGED_IN_FLIGHT_BYTES)).collect();
         Rc::new(LogContext {
             shard,
             files,
@@ -167,7 +169,7 @@ impl LogContext {
             keeping: Cell::default(),
             caching: Semaphore::new(1),
             writes,
-            staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
+            staging,
             staged_since: RefCell::default(),
             decompression: Semaphore::new(1),
             background_scan: Semaphore::new(1),
@@ -250,7 +252,11 @@ impl LogContext {
     }
 
     pub(super) fn writes(&self, identity: &PartitionIdentity) -> &Semaphore {
-        &self.writes[self.files.disk(identity).unwrap_or(0)]
+        &self.writes[self.known_disk(identity)]
+    }
+
+    pub(super) fn staging(&self, identity: &PartitionIdentity) -> &Semaphore {
+        &self.staging[self.known_disk(identity)]
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut LogStats)) {

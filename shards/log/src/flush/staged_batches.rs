@@ -407,7 +407,7 @@ impl PartitionInner {
 
     async fn try_staged(&self, staging: &StagingFile, position: u64, buf: Buf) -> io::Result<Buf> {
         let bytes = (buf.len() as u64).min(STAGED_IN_FLIGHT_BYTES);
-        let _share = self.context.staging.acquire(bytes).await;
+        let _share = self.context.staging(&self.identity).acquire(bytes).await;
         let since = self.syncs.now();
         rt::disk::Disk::of(&self.context.shard, &staging.file).note_staged(buf.len() as u64);
         let buf = staging.file.write_at(buf, position).await?;
@@ -464,7 +464,8 @@ async fn try_room(
         return Ok(());
     }
     remove_strays(partition).await?;
-    if partition.context.files.available_bytes().await < more + LEFT_ON_DISK_BYTES {
+    let available_bytes = partition.context.files.available_bytes_for(&partition.identity).await;
+    if available_bytes < more + LEFT_ON_DISK_BYTES {
         return Ok(());
     }
     let file = match partition.file_of_room(segment) {
