@@ -21,12 +21,30 @@ pub struct Allowances {
 impl Allowances {
     pub fn of(shard: &rt::Shard) -> Allowances {
         shard.common(|| Allowances {
-            partitions: Allowance::named("partitions_max"),
-            metadata: Allowance::named("metadata_max_bytes"),
-            groups: Allowance::named("groups_max_bytes"),
-            transactions: Allowance::named("transactions_max_bytes"),
-            producers: Allowance::named("producers_max"),
-            aborted: Allowance::named("aborted_transactions_max"),
+            partitions: Allowance::named(
+                "partitions_max",
+                "delete unused topics with `chronik-server topic delete`",
+            ),
+            metadata: Allowance::named(
+                "metadata_max_bytes",
+                "run `chronik-server topic delete`, `acl delete`, `user delete` or `quota delete`",
+            ),
+            groups: Allowance::named(
+                "groups_max_bytes",
+                "delete unused groups with `chronik-server group delete`",
+            ),
+            transactions: Allowance::named(
+                "transactions_max_bytes",
+                "lower transactional_id_expiration_ms; `chronik-server transaction list` shows the ids",
+            ),
+            producers: Allowance::named(
+                "producers_max",
+                "let applications reuse their producers; idle ones expire after ten minutes",
+            ),
+            aborted: Allowance::named(
+                "aborted_transactions_max",
+                "delete old records of transactional topics with `chronik-server topic trim`",
+            ),
         })
     }
 
@@ -42,6 +60,8 @@ pub struct Allowance(Arc<Counts>);
 #[derive(Debug)]
 struct Counts {
     setting: &'static str,
+    /// What an operator can do instead of raising the setting.
+    remedy: &'static str,
     max: AtomicU64,
     used: AtomicU64,
     refusals: AtomicU64,
@@ -57,14 +77,14 @@ pub enum Claimant {
 
 impl Default for Allowance {
     fn default() -> Allowance {
-        Allowance::named("")
+        Allowance::named("", "")
     }
 }
 
 impl Allowance {
-    fn named(setting: &'static str) -> Allowance {
+    fn named(setting: &'static str, remedy: &'static str) -> Allowance {
         let (max, used, refusals) = (u64::MAX.into(), 0.into(), 0.into());
-        Allowance(Arc::new(Counts { setting, max, used, refusals }))
+        Allowance(Arc::new(Counts { setting, remedy, max, used, refusals }))
     }
 
     /// The name of the setting that gives the limit.
@@ -88,18 +108,36 @@ impl Allowance {
         self.0.refusals.load(Relaxed)
     }
 
+    /// Whether finished state should give way.
+    #[doc(hidden)]
+    pub fn is_crowded(&self) -> bool {
+        self.excess() > 0
+    }
+
+    /// What is used beyond nine tenths of the limit. The last tenth takes new work while room is made for it.
+    #[doc(hidden)]
+    pub fn excess(&self) -> u64 {
+        self.used().saturating_sub(self.max() / 10 * 9)
+    }
+
+    /// Whether this much more may be kept.
+    #[doc(hidden)]
+    pub fn has_room(&self, more: usize, claimant: Claimant) -> bool {
+        let reserve = if claimant == Claimant::Known { self.max() / 4 } else { 0 };
+        more == 0 || self.used().saturating_add(more as u64) <= self.max().saturating_add(reserve)
+    }
+
     /// Whether this much more may be kept. A refusal is counted, and logged more and more rarely.
     pub fn admits(&self, more: usize, claimant: Claimant) -> bool {
-        let (max, setting) = (self.max(), self.setting());
-        let reserve = if claimant == Claimant::Known { max / 4 } else { 0 };
-        if more == 0 || self.used().saturating_add(more as u64) <= max.saturating_add(reserve) {
+        if self.has_room(more, claimant) {
             return true;
         }
+        let (max, setting, remedy) = (self.max(), self.setting(), self.0.remedy);
         let count = self.0.refusals.fetch_add(1, Relaxed) + 1;
         if count.is_power_of_two() || count.is_multiple_of(100_000) {
             tracing::warn!(
                 "a client is refused because of {setting} = {max} ({count} times since the start): \
-                 raise the setting, or remove what is not needed"
+                 raise the setting, or {remedy}"
             );
         }
         false

@@ -119,12 +119,20 @@ pub enum SubmitError {
     TooLarge,
     /// A client wants more than the node that it has asked allows.
     #[error(
-        "this would exceed {setting} = {max}; raise that setting, or remove what is not needed"
+        "this would exceed {setting} = {max}; raise that setting, or make room with {}",
+        deleting_commands(setting)
     )]
     OverLimit { setting: &'static str, max: u64 },
     /// This node cannot process metadata changes at the moment; clients try again.
     #[error("the metadata log is not available: {0}")]
     Unavailable(String),
+}
+
+fn deleting_commands(setting: &str) -> &'static str {
+    match setting {
+        "partitions_max" => "`chronik-server topic delete`",
+        _ => "`chronik-server topic delete`, `acl delete`, `user delete` or `quota delete`",
+    }
 }
 
 /// The controller adds replicas to an internal topic until it has as many as its setting says.
