@@ -8,18 +8,32 @@
 //! A producer may have sent nothing because there was no leader, and the time of this host may be
 //! wrong by years. So no producer expires until a new leader has had time to hear from all active
 //! ones ([`GRACE`]).
+//!
+//! A producer whose transaction has ended has nothing left to retry. When the node is about to
+//! refuse new producers, such producers give way much sooner ([`FINISHED_MS`]).
 
 use std::time::Duration;
 
-use rt::Instant;
+use net::allowances::Allowance;
+use rt::{AnyMutation, Instant};
 use wal::{Index, Term};
 
 use super::control::Control;
+use super::producers::Expiry;
 use super::{AppendError, Leadership, Partition};
 
 /// No producer expires before its leader has been the leader for this time. By default, clients
 /// give up a batch after two minutes.
-const GRACE: Duration = Duration::from_secs(600);
+pub(super) const GRACE: Duration = Duration::from_secs(600);
+/// How long a producer stays at least after its marker. A copy of a batch that the network delays for longer
+/// may enter the next transaction of a client without KIP-890. A node takes at most `producers_max` new
+/// producers in this time.
+const FINISHED_MS: i64 = 10_000;
+
+/// Whether 95% of `producers_max` are used, although idle producers expire sooner from 90% on.
+pub(crate) fn is_nearly_full(producers: &Allowance) -> bool {
+    producers.excess() > producers.max() / 20
+}
 
 /// The leader's clock in one term.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +57,7 @@ impl Partition {
         wall_ms: i64,
         expiration_ms: i64,
     ) -> Result<(), AppendError> {
+        self.forget_decisions(now);
         let Leadership::Leader { term } = self.leadership else { return Ok(()) };
         let clock = match self.clock {
             Some(clock) if clock.term == term => clock,
@@ -59,9 +74,12 @@ impl Partition {
         let led_ms = i64::try_from(led.as_millis()).unwrap_or(i64::MAX);
         let now_ms = clock.since_ms.saturating_add(led_ms);
         let is_new = led < GRACE && led_ms < expiration_ms;
-        let Some(expiry) = self.producers.expiry_due(now_ms, expiration_ms, is_new) else {
-            return Ok(());
-        };
+        let due = self.producers.expiry_due(now_ms, expiration_ms, is_new);
+        let gives_way = is_nearly_full(self.producers_share.allowance())
+            && !self.groups.shard().is_mutated(AnyMutation::KeepEndedIds);
+        let finished = gives_way.then(|| self.producers.finished_up_to(wall_ms - FINISHED_MS));
+        let Some(up_to) = due.map(|due| due.up_to).max(finished.flatten()) else { return Ok(()) };
+        let expiry = Expiry { leader_ms: now_ms, up_to };
         let proposed = self.propose_control(Control::Expiry(expiry))?;
         self.clock = Some(LeaderClock { proposed, ..clock });
         Ok(())

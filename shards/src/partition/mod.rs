@@ -49,6 +49,7 @@ use wal::{Index, Owner, Term};
 
 pub(crate) use self::unreadable::Verification;
 pub use append::{AppendError, Appended, Full};
+pub(crate) use expiry::is_nearly_full;
 pub(crate) use remote::Remote;
 pub use traffic::Traffic;
 pub use transactions::Ticket;

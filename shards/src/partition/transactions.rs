@@ -12,14 +12,17 @@ use coordinators::transactions::Producer;
 use log::AbortedTransaction;
 use net::allowances::Claimant;
 use net::builder::BatchBuilder;
-use rt::Mutation;
+use rt::{Instant, Mutation};
 use wal::{Index, Term};
 
+use super::expiry::GRACE;
 use super::producers::{BatchInfo, Kind};
 use super::{AppendError, Partition, Wait};
 
 /// For how many producers without state a leader remembers that they must begin with sequence 0.
 const FROM_ZERO_MAX: usize = 1024;
+/// So many entries of `Admissions::decided` take the memory of one producer, about 1 KiB.
+const DECISIONS_PER_PRODUCER: usize = 16;
 
 /// The end of the log before the coordinator was asked.
 #[derive(Clone, Copy, Debug)]
@@ -36,8 +39,11 @@ pub(super) struct Admissions {
     admitted: BTreeMap<i64, i16>,
     /// The epoch in which the first batch of a producer must have sequence 0.
     from_zero: BTreeMap<i64, i16>,
-    /// The coordinator epoch and serial number of the last marker.
-    decided: BTreeMap<i64, (i32, u64)>,
+    /// The coordinator epoch and serial number of the last marker, and its time. An entry outlasts a
+    /// producer that gives way early, since a late repetition would end that producer's next transaction.
+    decided: BTreeMap<i64, ((i32, u64), Instant)>,
+    /// When `decided` may be searched again for entries to forget.
+    search_due: Option<Instant>,
     /// How many markers a mirror has not written. Each voids all tickets.
     omitted: u64,
 }
@@ -71,8 +77,20 @@ impl Partition {
 
     /// To be called when the producer states have changed.
     pub(super) fn count_producers(&mut self) {
-        self.producers_share.set(self.producers.len());
+        let forgotten = self.admissions.decided.len().saturating_sub(self.producers.len());
+        self.producers_share.set(self.producers.len() + forgotten / DECISIONS_PER_PRODUCER);
         self.aborted_share.set(self.producers.aborted_count());
+    }
+
+    /// Frees the last decisions of forgotten producers, once no repetition is expected any more.
+    pub(super) fn forget_decisions(&mut self, now: Instant) {
+        let Admissions { decided, search_due, .. } = &mut self.admissions;
+        if decided.len() > self.producers.len() && *search_due <= Some(now) {
+            // Ten searches for each entry, against keeping it a tenth longer.
+            *search_due = Some(now + GRACE / 10);
+            decided.retain(|id, (_, at)| now < *at + GRACE || self.producers.status(*id).is_some());
+        }
+        self.count_producers();
     }
 
     /// Whether the node has room for what this batch begins. Coordinators have their own limits.
@@ -177,9 +195,8 @@ impl Partition {
             _ => {}
         }
         // Before KIP-890 the next transaction has the same epoch, and a late repetition would end it.
-        if serial > 0
-            && self.admissions.decided.get(&producer.id) >= Some(&(coordinator_epoch, serial))
-        {
+        let last = self.admissions.decided.get(&producer.id).map(|(decision, _)| *decision);
+        if serial > 0 && last >= Some((coordinator_epoch, serial)) {
             return Ok(false);
         }
         let batch =
@@ -189,10 +206,8 @@ impl Partition {
         let Admissions { admitted, from_zero, decided, .. } = &mut self.admissions;
         admitted.remove(&producer.id);
         from_zero.remove(&producer.id);
-        decided.extend((serial > 0).then_some((producer.id, (coordinator_epoch, serial))));
-        if decided.len() > 2 * self.producers.len() {
-            decided.retain(|id, _| self.producers.status(*id).is_some());
-        }
+        let now = self.groups.shard().now();
+        decided.extend((serial > 0).then_some((producer.id, ((coordinator_epoch, serial), now))));
         Ok(true)
     }
 

@@ -9,7 +9,7 @@ use log::repair::Uncommitted;
 use log::{AbortedTransaction, Transactions};
 use wal::Index;
 
-use super::{BatchInfo, Kind, Producer, ProducerStates, Status};
+use super::{BatchInfo, Committed, Kind, Producer, ProducerStates, Status};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct AbortedList {
@@ -55,6 +55,19 @@ impl ProducerStates {
     /// Whether new producers must be refused, because an open transaction keeps too many old ones.
     pub fn is_full(&self) -> bool {
         self.len() >= 2 * self.producers_max && !self.open.is_empty()
+    }
+
+    /// The last entry of the longest-idle producers whose transactions ended by `ended_ms`, among the
+    /// older half. Any other producer keeps all later ones, so that one index says which are forgotten.
+    pub(crate) fn finished_up_to(&self, ended_ms: i64) -> Option<Index> {
+        let is_finished = |id: &i64| {
+            let Producer { committed, uncommitted } = &self.producers[id];
+            let Committed { status, window } = committed.as_ref().expect("listed");
+            let ends_with_marker = window.back().is_none_or(|batch| batch.index < status.index);
+            uncommitted.is_empty() && ends_with_marker && status.timestamp <= ended_ms
+        };
+        let older = self.by_last_use.iter().take(self.by_last_use.len() / 2);
+        older.take_while(|(_, id)| is_finished(id)).last().map(|(index, _)| *index)
     }
 
     /// The first offset of the oldest transaction without a committed marker.

@@ -6,7 +6,7 @@ use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
 
 use crate::config::retention_config;
 use crate::partition::control::Control;
-use crate::partition::{PartitionRef, Remote};
+use crate::partition::{is_nearly_full, PartitionRef, Remote};
 use crate::shard::disks::{moves, slow, space};
 use crate::shard::{Broker, META_SHARD};
 
@@ -163,10 +163,15 @@ async fn producers(broker: Broker) {
     loop {
         let check_ms = broker.config().producer_id_expiration_ms / PRODUCERS_CHECKS;
         let check_ms = check_ms.clamp(PRODUCERS_CHECK_MIN_MS, PRODUCERS_CHECK_MAX_MS);
-        shard.sleep(Duration::from_millis(check_ms as u64)).await;
-        let (allowance, usual_ms) =
-            (&broker.allowances().producers, broker.config().producer_id_expiration_ms);
-        let is_crowded = allowance.used() >= allowance.max() / 10 * 9;
+        let allowance = &broker.allowances().producers;
+        for _ in 0..check_ms / PRODUCERS_CHECK_MIN_MS {
+            shard.sleep(Duration::from_millis(PRODUCERS_CHECK_MIN_MS as u64)).await;
+            if is_nearly_full(allowance) {
+                break;
+            }
+        }
+        let (is_crowded, usual_ms) =
+            (allowance.is_crowded(), broker.config().producer_id_expiration_ms);
         let expiration_ms = if is_crowded { usual_ms.min(CROWDED_EXPIRATION_MS) } else { usual_ms };
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             let (now, wall_ms) = (shard.now(), shard.wall_ms());

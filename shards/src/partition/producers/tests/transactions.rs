@@ -20,6 +20,26 @@ fn aborted(states: &ProducerStates) -> Vec<(i64, i64, i64)> {
 }
 
 #[test]
+fn only_the_older_half_of_the_producers_gives_way_and_only_after_their_markers() {
+    for (second, finished) in [(COMMIT, 3), (Kind::Plain, 1), (Kind::Transactional, 1)] {
+        let mut states = states();
+        let mut last = Vec::new();
+        for (id, kind) in (1..).zip([ABORT, second, COMMIT, COMMIT, COMMIT, COMMIT]) {
+            if kind != Kind::Plain {
+                write(&mut states, id, 0, Kind::Transactional);
+            }
+            last.push(write(&mut states, id, 0, kind));
+        }
+        states.committed(states.last_index);
+        assert_eq!(states.finished_up_to(-1), None, "they have ended too recently");
+        let up_to = states.finished_up_to(0).unwrap();
+        assert_eq!(up_to, last[finished - 1]);
+        states.expired(states.last_index.next(), Expiry { leader_ms: 0, up_to });
+        assert_eq!((states.len(), aborted(&states).len()), (6 - finished, 1));
+    }
+}
+
+#[test]
 fn a_transaction_whose_marker_is_truncated_is_open_again() {
     for (lost, kept, expected) in [(ABORT, COMMIT, vec![]), (COMMIT, ABORT, vec![(1, 6, 7)])] {
         let mut states = states();
