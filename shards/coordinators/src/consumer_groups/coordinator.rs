@@ -112,6 +112,8 @@ pub struct Coordinator {
     pub(super) allowance: Allowance,
     /// The groups whose memory must be counted again, and whether their members may have changed.
     pub(super) touched: BTreeMap<Rc<str>, bool>,
+    /// The groups without members and offsets, when they were last counted.
+    pub(super) deserted: BTreeSet<Rc<str>>,
     pub(super) readers: Readers,
     pub(super) history: History,
     pub(super) new_uuid: UuidSource,
@@ -151,6 +153,7 @@ impl Coordinator {
             batch_max_bytes: usize::MAX,
             allowance: Allowance::default(),
             touched: BTreeMap::new(),
+            deserted: BTreeSet::new(),
             readers: Readers::default(),
             history: History::default(),
         }

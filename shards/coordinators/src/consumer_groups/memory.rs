@@ -8,7 +8,7 @@ use super::coordinator::Coordinator;
 use super::group::{Group, Member};
 use super::readers::ANY_TOPIC;
 use super::records::OffsetValue;
-use super::types::{Commit, GroupError, Join, Sync};
+use super::types::{Commit, GroupError, Join, Now, Sync};
 
 const GROUP_BYTES: usize = 640;
 /// A map takes room for eleven entries at once.
@@ -23,6 +23,8 @@ pub(super) const ITEM_BYTES: usize = 96;
 const PENDING_MEMBER_BYTES: usize = 1280;
 /// Each record of a commit repeats the name of its group.
 const NAME_COPIES_MAX_BYTES: usize = 16 << 20;
+/// The most groups that give way in one event, which adds at most one. More would delay its response.
+const GIVE_WAY_STEP_GROUPS: usize = 256;
 
 /// The parts of a group's memory that are not looked at after every event.
 #[derive(Debug, Default)]
@@ -90,7 +92,12 @@ impl Coordinator {
         while let Some((id, have_members_changed)) = self.touched.pop_first() {
             let Some(group) = self.groups.get_mut(&id) else {
                 self.readers.set(ANY_TOPIC, &id, false);
+                self.deserted.remove(&id);
                 continue;
+            };
+            match group.is_deserted() {
+                true => self.deserted.insert(id.clone()),
+                false => self.deserted.remove(&id),
             };
             if group.share_group.is_some() {
                 self.readers.set(ANY_TOPIC, &id, true);
@@ -103,6 +110,21 @@ impl Coordinator {
             let parts = first + windows + group.sizes.offsets + group.sizes.members;
             let bytes = GROUP_BYTES + id.len() + parts;
             group.share.get_or_insert_with(|| self.allowance.share(0)).set(bytes);
+        }
+    }
+
+    /// Near the limit, removes groups without members and offsets before their next retention check.
+    pub(super) fn give_way(&mut self, now: Now) {
+        self.count();
+        for _ in 0..GIVE_WAY_STEP_GROUPS {
+            if !self.allowance.is_crowded() {
+                return;
+            }
+            let Some(id) = self.deserted.pop_first() else { return };
+            if let Some(mut turn) = self.turn(&id, now).filter(|it| it.group.is_deserted()) {
+                turn.delete();
+                self.groups.remove(&id);
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::local::{oneshot, Notify};
-use rt::{Instant, Shard};
+use rt::{AnyMutation, Instant, Shard};
 
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
 use crate::consumer_groups::readers::ANY_TOPIC;
@@ -226,6 +226,9 @@ impl PartitionGroups {
     fn settle(&self) {
         if self.journal.has_ended() {
             return;
+        }
+        if !self.shard.is_mutated(AnyMutation::KeepEndedIds) {
+            self.coordinator.borrow_mut().give_way(Now::on(&self.shard));
         }
         let output = self.coordinator.borrow_mut().take_output();
         let encoded = self.coordinator.borrow_mut().take_encoded();
