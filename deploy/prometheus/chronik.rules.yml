@@ -391,14 +391,26 @@ groups:
           summary: "{{ $labels.instance }} has no keys of the OAuth issuer, and refuses all tokens."
           action: The log of {{ $labels.instance }} says why they cannot be fetched.
 
+      # Transactional ids stay at 90% for as long as old ones give way.
       - alert: ChronikLimitNear
-        expr: chronik_kept / chronik_kept_max > 0.8
+        expr: |
+          chronik_kept{limit!="transactions_max_bytes"} / chronik_kept_max > 0.8
+          or chronik_kept / chronik_kept_max > 0.95
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "What clients keep on {{ $labels.instance }} is above 80% of {{ $labels.limit }}."
           action: Look for a client that keeps inventing names or ids, or raise {{ $labels.limit }}.
+
+      - alert: ChronikTransactionalIdsExpireYoung
+        expr: increase(chronik_transactional_ids_expired_young_total[10m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Transactional ids on {{ $labels.instance }} expire less than an hour after their last use."
+          action: The log of {{ $labels.instance }} names such an id. Raise transactions_max_bytes, or let that application take new ids less often.
 
       - alert: ChronikConsumerBehind
         expr: |

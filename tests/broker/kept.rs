@@ -177,6 +177,66 @@ fn transactional_ids_and_aborted_transactions_have_limits() {
     assert_eq!(init(&mut wire, &long(0)).error_code, 0);
 }
 
+/// A checkpoint of Flink's sink: a new id whose only transaction leaves a marker in partition 0.
+fn checkpoint(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
+    let producer = init(wire, id);
+    assert_eq!(producer.error_code, 0, "{id}");
+    let add = requests::add_partitions((id, producer.producer_id, 0), "orders", &[0]);
+    let code = patiently(|| {
+        let response = wire.request(3, &add);
+        response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+    });
+    assert_eq!((code, commit_again(wire, id, &producer)), (0, 0), "{id}");
+    producer
+}
+
+fn commit_again(wire: &mut Wire, id: &str, producer: &InitProducerIdResponse) -> i16 {
+    let end = requests::end_transaction((id, producer.producer_id, 0), true);
+    patiently(|| wire.request(3, &end).error_code)
+}
+
+#[test]
+fn old_ids_of_a_job_give_way_and_stay_expired_after_a_restart() {
+    const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
+    let (mut broker, mut wire) =
+        start(&["--transactions-max-bytes", "1MiB", "--transaction-state-log-num-partitions", "4"]);
+    // About 160 of these fill the limit.
+    let id = |number: usize| format!("{}-{number}", "s".repeat(3000));
+    let other = checkpoint(&mut wire, "other-0");
+    let all = Vec::from_iter((0..200).map(|it| checkpoint(&mut wire, &id(it))));
+    let young = value(&scrape(&broker), "chronik_transactional_ids_expired_young_total", &[]);
+    assert!(young > Some(30.0), "{young:?}");
+    broker.kill();
+    broker.restart();
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(commit_again(&mut wire, &id(0), &all[0]), INVALID_PRODUCER_ID_MAPPING);
+    assert_eq!(commit_again(&mut wire, &id(100), &all[100]), 0);
+    assert_eq!(commit_again(&mut wire, "other-0", &other), 0);
+}
+
+#[test]
+fn producers_of_ended_transactions_give_way() {
+    let (broker, mut wire) =
+        start(&["--producers-max", "20", "--transaction-state-log-num-partitions", "4"]);
+    for number in 0..25 {
+        checkpoint(&mut wire, &format!("sink-{number}"));
+    }
+    assert!(kept(&broker, "producers_max") <= 20.0);
+}
+
+#[test]
+fn groups_without_members_and_offsets_give_way() {
+    let (_broker, mut wire) = start(&["--groups-max-bytes", "1MiB"]);
+    commit_to(&mut wire, "first", "orders", 0);
+    for group in (0..100).map(long) {
+        assert_eq!(subscribe(&mut wire, &group, "orders"), 0);
+        let leave = requests::subscribe(&group, "member", "orders").with_member_epoch(-1);
+        assert_eq!(wire.request(1, &leave).error_code, 0);
+    }
+    let fetch = requests::offset_fetch("first", "orders", 0, 7);
+    assert_eq!(requests::committed(&wire.request(7, &fetch), 7), (0, 0));
+}
+
 #[test]
 fn producers_have_a_limit_over_all_partitions() {
     let (broker, mut wire) = start(&["--producers-max", "20"]);

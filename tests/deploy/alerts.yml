@@ -44,6 +44,9 @@ tests:
       - {series: 'chronik_oauth_keys{job="chronik",instance="node1:9092"}', values: '2x130'}
       - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="producers_max"}', values: '700x130'}
       - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="producers_max"}', values: '1000x130'}
+      - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="transactions_max_bytes"}', values: '900x130'}
+      - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="transactions_max_bytes"}', values: '1000x130'}
+      - {series: 'chronik_transactional_ids_expired_young_total{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'chronik_consumer_lag_omitted_series{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '3x130'}
       - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '1+12x130'}
@@ -136,6 +139,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikTransactionHangs, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikTransactionalIdsExpireYoung, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
@@ -757,6 +761,29 @@ tests:
             exp_annotations:
               summary: 'What clients keep on node1:9092 is above 80% of producers_max.'
               action: 'Look for a client that keeps inventing names or ids, or raise producers_max.'
+
+  - name: transactional ids expire young, once and then steadily, and at last cannot give way
+    interval: 1m
+    input_series:
+      - {series: 'chronik_transactional_ids_expired_young_total{job="chronik",instance="node1:9092"}', values: '0x5 50x25 50+100x30'}
+      - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="transactions_max_bytes"}', values: '90x40 99x20'}
+      - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="transactions_max_bytes"}', values: '100x61'}
+    alert_rule_test:
+      - {eval_time: 22m, alertname: ChronikTransactionalIdsExpireYoung, exp_alerts: []}
+      - eval_time: 55m
+        alertname: ChronikTransactionalIdsExpireYoung
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
+            exp_annotations:
+              summary: 'Transactional ids on node1:9092 expire less than an hour after their last use.'
+              action: 'The log of node1:9092 names such an id. Raise transactions_max_bytes, or let that application take new ids less often.'
+      - eval_time: 55m
+        alertname: ChronikLimitNear
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, limit: transactions_max_bytes, severity: warning}
+            exp_annotations:
+              summary: 'What clients keep on node1:9092 is above 80% of transactions_max_bytes.'
+              action: 'Look for a client that keeps inventing names or ids, or raise transactions_max_bytes.'
 
   - name: the backup has stopped, and a restart of one node does not hide that
     interval: 1m

@@ -14,6 +14,8 @@ use crate::Console;
 
 /// Clients have used this share of a limit, as in the alert ChronikLimitNear.
 const NEAR: f64 = 0.8;
+/// The same for transactional ids, which stay at 90% for as long as old ones give way.
+const NEAR_FOR_IDS: f64 = 0.95;
 
 #[derive(Clone, prost::Message)]
 pub struct Report {
@@ -88,7 +90,11 @@ impl Question for AboutNode {
         let space = space.ok().and_then(|space| space.ok());
         let transactions = if self.with_transactions { transactions(broker).await } else { None };
         let allowances = broker.allowances().all().into_iter();
-        let near = allowances.filter(|it| it.used() as f64 > NEAR * it.max() as f64);
+        let of_ids = broker.allowances().transactions.setting();
+        let near = allowances.filter(|it| {
+            let share = if it.setting() == of_ids { NEAR_FOR_IDS } else { NEAR };
+            it.used() as f64 > share * it.max() as f64
+        });
         Ok(Report {
             version: shards::Release::own().version,
             disk_size_bytes: space.as_ref().map(|it| it.total_bytes),

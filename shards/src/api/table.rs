@@ -91,7 +91,7 @@ async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -
         Ok(response) => return Answer::Message(response),
         Err(body) => body,
     };
-    let body = match answer_of_transactions(&broker, version, body).await {
+    let body = match answer_of_transactions(&broker, context, version, body).await {
         Ok(response) => return Answer::Message(response),
         Err(body) => body,
     };
@@ -149,6 +149,7 @@ pub async fn answer_of_groups<G: Groups>(
 /// Handles a request for transactions; returns the body if it is another one.
 async fn answer_of_transactions(
     broker: &Broker,
+    context: &ConnectionContext,
     version: i16,
     body: RequestKind,
 ) -> Result<ResponseKind, RequestKind> {
@@ -156,9 +157,9 @@ async fn answer_of_transactions(
     use RequestKind as Q;
     use ResponseKind as R;
     Ok(match body {
-        Q::InitProducerId(q) => {
-            R::InitProducerId(init_producer_id::handle(broker, version, q).await)
-        }
+        Q::InitProducerId(q) => R::InitProducerId(
+            init_producer_id::handle_as(broker, context.principal(), version, q).await,
+        ),
         Q::AddPartitionsToTxn(q) => {
             R::AddPartitionsToTxn(add_partitions_to_txn::handle(broker, version, q).await)
         }

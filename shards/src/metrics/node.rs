@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use coordinators::transactions::Expired;
 use net::allowances::Allowance;
 use rt::{IoBackend, ProcessUsage, Space};
 
@@ -48,6 +49,7 @@ pub struct Node {
     issuer_keys: Option<usize>,
     /// With how much of each is used.
     allowances: Vec<(Allowance, u64)>,
+    expired_ids: Expired,
 }
 
 impl Node {
@@ -60,6 +62,7 @@ impl Node {
             certificate_expires_s: security.certificate_expires_s(),
             issuer_keys: security.issuer_keys(),
             allowances: allowances(broker),
+            expired_ids: broker.transactions().expired(),
             reachable,
             voters: voters.into_iter().map(|node| broker.nodes().is_alive(node)).collect(),
             stands_by: broker.image().stands_by(broker.node_id()),
@@ -121,20 +124,7 @@ impl Node {
             let help = "Available bytes in the data directory with the least free space.";
             gauge("chronik_disk_available_bytes", help, space.available_bytes as f64);
         }
-        for (allowance, used) in &self.allowances {
-            let labels = &Labels::of(&[("limit", allowance.setting())]);
-            let help = "Usage of a limit on broker state, in the unit of the setting in the limit \
-                        label.";
-            samples.gauge("chronik_kept", help, labels, *used as f64);
-            samples.gauge(
-                "chronik_kept_max",
-                "Configured limit on broker state: the value of the setting in the limit label.",
-                labels,
-                allowance.max() as f64,
-            );
-            let help = "Client operations rejected by a limit on broker state, by setting.";
-            samples.counter("chronik_kept_refusals_total", help, labels, allowance.refusals());
-        }
+        self.add_limits_to(samples);
         let version = Labels::of(&[("version", env!("CARGO_PKG_VERSION"))]);
         samples.gauge("chronik_build_info", "Broker version, as a label; always 1.", &version, 1.0);
         let mode = match self.acknowledge {
@@ -153,6 +143,28 @@ impl Node {
         if let Some(usage) = &self.usage {
             process(samples, usage);
         }
+    }
+
+    fn add_limits_to(&self, samples: &mut Samples) {
+        for (allowance, used) in &self.allowances {
+            let labels = &Labels::of(&[("limit", allowance.setting())]);
+            let help = "Usage of a limit on broker state, in the unit of the setting in the limit \
+                        label.";
+            samples.gauge("chronik_kept", help, labels, *used as f64);
+            samples.gauge(
+                "chronik_kept_max",
+                "Configured limit on broker state: the value of the setting in the limit label.",
+                labels,
+                allowance.max() as f64,
+            );
+            let help = "Client operations rejected by a limit on broker state, by setting.";
+            samples.counter("chronik_kept_refusals_total", help, labels, allowance.refusals());
+        }
+        let (none, Expired { early, young }) = (&Labels::none(), self.expired_ids);
+        let help = "Idle transactional ids that expired early because of transactions_max_bytes.";
+        samples.counter("chronik_transactional_ids_expired_early_total", help, none, early);
+        let help = "Transactional ids that expired early, less than an hour after their last use.";
+        samples.counter("chronik_transactional_ids_expired_young_total", help, none, young);
     }
 }
 

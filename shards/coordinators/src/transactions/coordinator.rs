@@ -1,8 +1,8 @@
 //! The transactional ids of one partition of `__transaction_state`: a synchronous state machine.
 //!
-//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`. After each one the owner
-//! takes `records` for the log, and `decided` to write markers once these records are committed. State
-//! changes before its record is in the log, so every answer must wait for that too.
+//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `give_way`. After
+//! each one the owner takes `records` for the log, and `decided` to write markers once these records are
+//! committed. State changes before its record is in the log, so every answer must wait for that too.
 //!
 //! An event that lacks a new producer id changes nothing and fails with `Unavailable`. The owner then
 //! sets `spare_id` and repeats it.
@@ -14,6 +14,7 @@ use net::allowances::{Allowance, Claimant, Share};
 use net::builder::Marker;
 use rt::Instant;
 
+use super::idle::{IdleIds, NodeIds, User};
 use super::{records, Producer, State, TopicPartition, Transaction, TransactionError};
 use crate::journal::{max_bytes, RawRecord};
 use crate::Now;
@@ -33,13 +34,17 @@ pub(super) struct Coordinator {
     pub decided: Vec<String>,
     /// The memory of `transactions`.
     kept: Share,
+    idle: IdleIds,
 }
 
 impl Coordinator {
     /// Continues from the last record of each id.
-    pub fn restore(now: Now, transactions: BTreeMap<String, Transaction>) -> Coordinator {
+    pub fn restore(now: Now, transactions: BTreeMap<String, (Transaction, User)>) -> Coordinator {
         let mut coordinator = Coordinator::default();
-        transactions.into_iter().for_each(|(id, found)| coordinator.apply(now, &id, found));
+        for (id, (found, user)) in transactions {
+            coordinator.idle.set_user(&id, user);
+            coordinator.apply(now, &id, found);
+        }
         coordinator
     }
 
@@ -48,12 +53,26 @@ impl Coordinator {
         self.kept = allowance.share(self.kept.amount());
     }
 
+    /// Lets its idle ids give way with those of the node's other coordinators from now on.
+    pub fn give_way_in(&mut self, node: NodeIds) {
+        let idle = self.transactions.iter().filter(|(_, known)| known.state.is_idle());
+        self.idle.join(node, idle.map(|(id, known)| (id.as_str(), known.updated_ms)));
+    }
+
+    /// Stops counting on this node. Tasks keep a coordinator for a while after it has ended, and ids
+    /// that its successor counts a second time would make others expire.
+    pub fn retire(&mut self) {
+        self.count_in(&Allowance::default());
+        self.idle.leave();
+    }
+
     fn check_room(&self, bytes: usize, claimant: Claimant) -> Result<(), TransactionError> {
-        self.kept
-            .allowance()
-            .admits(bytes, claimant)
-            .then_some(())
-            .ok_or(TransactionError::NodeIsFull)
+        let allowance = self.kept.allowance();
+        if !allowance.has_room(bytes, claimant) && self.idle.make_room() {
+            // All clients retry after this error, whereas a refusal ends their producer.
+            return Err(TransactionError::Loading);
+        }
+        allowance.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
     }
 
     pub fn transactions(&self) -> &BTreeMap<String, Transaction> {
@@ -65,7 +84,7 @@ impl Coordinator {
     pub fn init(
         &mut self,
         now: Now,
-        id: &str,
+        (id, user): (&str, User),
         timeout_ms: i32,
         expected: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
@@ -107,6 +126,7 @@ impl Coordinator {
             next_id: None,
             allows_retry: expected.is_some(),
         };
+        self.idle.set_user(id, user);
         self.store(now, id, empty);
         Ok(producer)
     }
@@ -127,7 +147,7 @@ impl Coordinator {
             (next.state, next.started_ms, next.allows_retry) = (State::Ongoing, now.wall_ms, false);
         }
         next.partitions.extend(partitions.iter().cloned());
-        if max_bytes(&records::encode(id, Some(&next))) > batch_max_bytes {
+        if max_bytes(&self.record(id, &next)) > batch_max_bytes {
             return Err(TransactionError::TooLarge);
         }
         let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
@@ -244,15 +264,31 @@ impl Coordinator {
 
     /// Forgets the ids that have had no transaction for this long.
     pub fn expire(&mut self, now: Now, expiration_ms: i64) {
-        self.transactions.retain(|id, known| {
-            let is_idle = known.state != State::Ongoing && !known.state.is_ending();
-            let expires = is_idle && now.wall_ms.saturating_sub(known.updated_ms) >= expiration_ms;
-            if expires {
-                self.records.push(records::encode(id, None));
-                self.kept.set(self.kept.amount() - known.kept_bytes(id));
-            }
-            !expires
+        let expired = self.transactions.iter().filter(|(_, known)| {
+            known.state.is_idle() && now.wall_ms.saturating_sub(known.updated_ms) >= expiration_ms
         });
+        for id in Vec::from_iter(expired.map(|(id, _)| id.clone())) {
+            self.forget(&id);
+        }
+    }
+
+    /// Forgets some idle ids if the node is near its limit. Returns whether more are waiting.
+    pub fn give_way(&mut self, now: Now) -> bool {
+        let (due, has_more) = self.idle.choose();
+        for id in due {
+            let used_ms = self.forget(&id).updated_ms;
+            self.idle.count_expiry(&id, now.wall_ms.saturating_sub(used_ms).max(0));
+        }
+        has_more
+    }
+
+    fn forget(&mut self, id: &str) -> Transaction {
+        let known = self.transactions.remove(id).expect("it is known");
+        assert!(known.state.is_idle(), "an open or prepared transaction never expires");
+        self.records.push(records::encode(id, None));
+        self.kept.set(self.kept.amount() - known.kept_bytes(id));
+        self.idle.remove(id);
+        known
     }
 
     /// While markers are written, the id and epoch may be about to change, so nothing is compared with them.
@@ -297,8 +333,13 @@ impl Coordinator {
 
     fn store(&mut self, now: Now, id: &str, mut next: Transaction) {
         next.updated_ms = now.wall_ms;
-        self.records.push(records::encode(id, Some(&next)));
+        self.records.push(self.record(id, &next));
+        self.idle.used(id, now.wall_ms, next.state.is_idle());
         self.apply(now, id, next);
+    }
+
+    fn record(&self, id: &str, transaction: &Transaction) -> RawRecord {
+        records::encode_with_user(id, Some(transaction), self.idle.user(id))
     }
 
     fn apply(&mut self, now: Now, id: &str, next: Transaction) {
@@ -318,9 +359,9 @@ impl Coordinator {
     }
 }
 
-/// The name is also among the deadlines.
-fn id_bytes(id: &str) -> usize {
-    320 + 2 * id.len()
+/// With its entries among the idle ids, which have the name a second time.
+pub(super) fn id_bytes(id: &str) -> usize {
+    512 + 2 * id.len()
 }
 
 fn partition_bytes((topic, _): &TopicPartition) -> usize {
@@ -357,19 +398,20 @@ mod tests {
     use super::*;
 
     const NOW: Now = Now { mono: Instant::ZERO, wall_ms: 0 };
+    const T: (&str, User) = ("t", User::ANONYMOUS);
     const LAST: Producer = Producer { id: 1, epoch: EPOCH_MAX };
     const NEXT: Producer = Producer { id: 2, epoch: 0 };
 
     fn at_the_last_epoch() -> Coordinator {
         let mut coordinator = Coordinator { spare_id: Some(1), ..Coordinator::default() };
-        while coordinator.init(NOW, "t", 1000, None).unwrap() != LAST {}
+        while coordinator.init(NOW, T, 1000, None).unwrap() != LAST {}
         coordinator
     }
 
     /// The coordinator after a fail-over, once it has written the missing markers.
     fn successor(before: &Coordinator) -> Coordinator {
         let (key, value) = before.records.last().unwrap();
-        let (id, found) = records::decode(key, value.as_deref()).unwrap();
+        let (id, found) = records::decode_with_user(key, value.as_deref()).unwrap();
         let mut next = Coordinator::restore(NOW, [(id, found.unwrap())].into());
         assert_eq!(next.transactions, before.transactions);
         if next.decided.pop().is_some() {
@@ -400,13 +442,13 @@ mod tests {
         assert!(first.decided.is_empty(), "only the wall clock has moved");
         first.time_out(Now { mono: NOW.mono + Duration::from_secs(1), ..NOW }).unwrap();
         assert_eq!(successor(&first).end(NOW, ("t", LAST), Marker::Abort, true), Ok(NEXT));
-        assert_eq!(successor(&first).init(NOW, "t", 1000, Some(LAST)), Ok(NEXT));
+        assert_eq!(successor(&first).init(NOW, T, 1000, Some(LAST)), Ok(NEXT));
     }
 
     #[test]
     fn an_abort_of_an_ended_transaction_changes_nothing() {
         let mut coordinator = Coordinator { spare_id: Some(1), ..Coordinator::default() };
-        let producer = coordinator.init(NOW, "t", 1000, None).unwrap();
+        let producer = coordinator.init(NOW, T, 1000, None).unwrap();
         coordinator.add(NOW, ("t", producer), &[], 1000).unwrap();
         coordinator.end(NOW, ("t", producer), Marker::Commit, false).unwrap();
         assert_eq!(coordinator.abort(NOW, "t", Some(0)), Err(TransactionError::InvalidState));

@@ -4,9 +4,11 @@
 //! A transactional id belongs to one partition of `__transaction_state`. Its leader records which
 //! partitions a transaction writes to, and then the decision. Once the decision is committed, it
 //! writes a *marker* to each of these partitions, and so does every later leader until all have one.
-//! `coordinator` holds the rules, [`records`] the bytes of the topic, and [`runtime`] the I/O.
+//! `coordinator` holds the rules, [`records`] the bytes of the topic, and [`runtime`] the I/O. `idle`
+//! chooses the ids that expire early.
 
 mod coordinator;
+mod idle;
 mod pause;
 pub mod records;
 pub mod runtime;
@@ -14,6 +16,9 @@ pub mod runtime;
 use std::collections::BTreeSet;
 
 use thiserror::Error;
+
+#[doc(hidden)]
+pub use idle::Expired;
 
 /// The topic that keeps transactional ids.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -52,6 +57,11 @@ impl State {
     /// Kafka's name.
     pub fn name(self) -> String {
         format!("{self:?}")
+    }
+
+    /// Whether no transaction is open or prepared.
+    fn is_idle(self) -> bool {
+        self != State::Ongoing && !self.is_ending()
     }
 
     /// Whether the transaction is decided and some markers are missing.

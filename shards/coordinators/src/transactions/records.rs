@@ -3,6 +3,7 @@
 //!
 //! Unlike Kafka 4.1, the value has all that a retry after a fail-over needs (KAFKA-20310). Pure.
 
+use super::idle::User;
 use super::{Producer, State, Transaction};
 use crate::journal::RawRecord;
 use crate::wire::{by_topic, exactly, Reader, RecordError, Writer};
@@ -13,16 +14,26 @@ const FORMER_ID_TAG: u32 = 0;
 const NEXT_ID_TAG: u32 = 1;
 /// Has no bytes. Specific to this broker; Kafka numbers its tags from 0.
 const ALLOWS_RETRY_TAG: u32 = 10_000;
+/// Absent for the anonymous user. Older releases skip it.
+const USER_TAG: u32 = 10_001;
 
 /// The record of a transactional id.
 pub fn encode(id: &str, transaction: Option<&Transaction>) -> RawRecord {
+    encode_with_user(id, transaction, User::ANONYMOUS)
+}
+
+pub(super) fn encode_with_user(
+    id: &str,
+    transaction: Option<&Transaction>,
+    user: User,
+) -> RawRecord {
     let mut key = Writer::new();
     key.i16(KEY);
     key.string(id);
-    (key.finish(), transaction.map(encode_value))
+    (key.finish(), transaction.map(|it| encode_value(it, user)))
 }
 
-fn encode_value(value: &Transaction) -> bytes::Bytes {
+fn encode_value(value: &Transaction, user: User) -> bytes::Bytes {
     let mut out = Writer::new();
     out.i16(VALUE_VERSION);
     out.i64(value.producer.id);
@@ -42,10 +53,12 @@ fn encode_value(value: &Transaction) -> bytes::Bytes {
     out.i64(value.started_ms);
     let (former, next) =
         (value.former_id.map(i64::to_be_bytes), value.next_id.map(i64::to_be_bytes));
+    let user = (user != User::ANONYMOUS).then_some(user.0.to_be_bytes());
     let tagged = [
         former.as_ref().map(|id| (FORMER_ID_TAG, &id[..])),
         next.as_ref().map(|id| (NEXT_ID_TAG, &id[..])),
         value.allows_retry.then_some((ALLOWS_RETRY_TAG, &[][..])),
+        user.as_ref().map(|user| (USER_TAG, &user[..])),
     ];
     out.tagged(&tagged.into_iter().flatten().collect::<Vec<_>>());
     out.finish()
@@ -56,6 +69,13 @@ pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(String, Option<Transaction>), RecordError> {
+    decode_with_user(key, value).map(|(id, found)| (id, found.map(|(transaction, _)| transaction)))
+}
+
+pub(super) fn decode_with_user(
+    key: &[u8],
+    value: Option<&[u8]>,
+) -> Result<(String, Option<(Transaction, User)>), RecordError> {
     let mut reader = Reader::new(key);
     match reader.i16("key version")? {
         KEY => Ok((reader.string("transactional id")?, value.map(decode_value).transpose()?)),
@@ -63,7 +83,7 @@ pub fn decode(
     }
 }
 
-fn decode_value(bytes: &[u8]) -> Result<Transaction, RecordError> {
+fn decode_value(bytes: &[u8]) -> Result<(Transaction, User), RecordError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16("value version")?;
     if version != VALUE_VERSION {
@@ -89,6 +109,7 @@ fn decode_value(bytes: &[u8]) -> Result<Transaction, RecordError> {
         next_id: None,
         allows_retry: false,
     };
+    let mut user = User::ANONYMOUS;
     reader.tagged(|tag, bytes| {
         match tag {
             FORMER_ID_TAG => {
@@ -96,10 +117,11 @@ fn decode_value(bytes: &[u8]) -> Result<Transaction, RecordError> {
             }
             NEXT_ID_TAG => value.next_id = Some(i64::from_be_bytes(exactly(bytes, "next id")?)),
             ALLOWS_RETRY_TAG => value.allows_retry = true,
+            USER_TAG => user = User(u64::from_be_bytes(exactly(bytes, "user")?)),
             _ => {}
         }
         Ok(())
     })?;
     reader.finish()?;
-    Ok(value)
+    Ok((value, user))
 }

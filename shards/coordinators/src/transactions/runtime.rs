@@ -12,9 +12,10 @@ use std::time::Duration;
 use net::allowances::Allowances;
 use net::builder::Marker;
 use net::LocalFuture;
-use rt::{Instant, Mutation, Notify, Shard};
+use rt::{AnyMutation, Instant, Mutation, Notify, Shard};
 
 use super::coordinator::Coordinator;
+use super::idle::{Expired, NodeIds, User};
 use super::pause::Pause;
 use super::{
     records, Producer, State, TopicPartition, Transaction, TransactionError, TRANSACTIONS_TOPIC,
@@ -200,10 +201,28 @@ impl Transactions {
         timeout_ms: i32,
         expected: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
-        let running = self.led.wait_for(partition).await?;
+        self.init_as(partition, (id, "User:ANONYMOUS"), timeout_ms, expected).await
+    }
+
+    /// As [`Transactions::init`], with the principal for which the id counts.
+    #[doc(hidden)]
+    pub async fn init_as(
+        &self,
+        partition: i32,
+        (id, principal): (&str, &str),
+        timeout_ms: i32,
+        expected: Option<Producer>,
+    ) -> Result<Producer, TransactionError> {
+        let (running, user) = (self.led.wait_for(partition).await?, User::named(principal));
         running
-            .request(id, |coordinator, now| coordinator.init(now, id, timeout_ms, expected))
+            .request(id, |coordinator, now| coordinator.init(now, (id, user), timeout_ms, expected))
             .await
+    }
+
+    /// Of the whole node.
+    #[doc(hidden)]
+    pub fn expired(&self) -> Expired {
+        NodeIds::of(&self.shard).expired()
     }
 
     /// AddPartitionsToTxn, AddOffsetsToTxn, and the first write to a partition.
@@ -278,7 +297,7 @@ impl Transactions {
 async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, String> {
     let mut transactions = BTreeMap::new();
     let reading = read_all(shard, log, |batch, record| {
-        match records::decode(record.key.unwrap_or_default(), record.value) {
+        match records::decode_with_user(record.key.unwrap_or_default(), record.value) {
             _ if batch.header.is_control() => {}
             Ok((id, Some(found))) => drop(transactions.insert(id, found)),
             Ok((id, None)) => drop(transactions.remove(&id)),
@@ -290,6 +309,9 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, St
     reading.await?;
     let mut coordinator = Coordinator::restore(Now::on(shard), transactions);
     coordinator.count_in(&Allowances::of(shard).transactions);
+    if !shard.is_mutated(AnyMutation::KeepEndedIds) {
+        coordinator.give_way_in(NodeIds::of(shard));
+    }
     Ok(coordinator)
 }
 
@@ -318,6 +340,7 @@ impl Running for PartitionTransactions {
 
     fn end(&self) {
         self.journal.end();
+        self.coordinator.borrow_mut().retire();
     }
 }
 
@@ -367,12 +390,20 @@ impl PartitionTransactions {
             }
             let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));
             let has_written = self.settle();
+            self.give_way();
             if !matches!(outcome, Err(TransactionError::Unavailable)) {
                 return (outcome, has_written);
             }
             let Some(id) = self.cluster.producer_id().await else { return (outcome, has_written) };
             self.coordinator.borrow_mut().spare_id = Some(id);
         }
+    }
+
+    /// Expires some ids if the node is near its limit. Returns whether more are waiting.
+    fn give_way(self: &Rc<Self>) -> bool {
+        let has_more = self.coordinator.borrow_mut().give_way(Now::on(&self.shard));
+        self.settle();
+        has_more
     }
 
     /// Carries out the actions of an event. Returns whether there were records.
@@ -452,6 +483,9 @@ impl PartitionTransactions {
         while !self.journal.has_ended() {
             // After an error the next check tries again.
             let _ = self.event(false, Coordinator::time_out).await;
+            while self.give_way() {
+                self.shard.yield_now().await;
+            }
             let (now, log) = (Now::on(&self.shard), self.journal.log());
             if now.mono >= expiry_due && log.has_room() && log.trusts_clock() {
                 expiry_due = now.mono + config.expiry_check;

@@ -16,7 +16,17 @@ pub async fn handle(
     version: i16,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let outcome = init(broker, version, request).await;
+    handle_as(broker, "User:ANONYMOUS", version, request).await
+}
+
+/// The transactional id counts for this principal when ids must give way.
+pub(crate) async fn handle_as(
+    broker: &Broker,
+    principal: &str,
+    version: i16,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let outcome = init(broker, principal, version, request).await;
     let Producer { id, epoch } = outcome.unwrap_or(Producer { id: -1, epoch: -1 });
     InitProducerIdResponse::default()
         .with_error_code(outcome.err().map_or(0, ErrorCode::code))
@@ -26,6 +36,7 @@ pub async fn handle(
 
 async fn init(
     broker: &Broker,
+    principal: &str,
     version: i16,
     request: InitProducerIdRequest,
 ) -> Result<Producer, ErrorCode> {
@@ -42,6 +53,7 @@ async fn init(
     if !id.is_empty() && !(1..=broker.config().transaction_max_timeout_ms).contains(&timeout_ms) {
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
+    let principal = principal.to_owned();
     let init = async move |broker: Broker, home, id: String| {
         // The reserve beyond `producers_max` is for the ids that exist.
         let producers = &broker.allowances().producers;
@@ -52,7 +64,7 @@ async fn init(
         {
             return Err(TransactionError::Unavailable);
         }
-        broker.transactions().init(home, &id, timeout_ms, expected).await
+        broker.transactions().init_as(home, (&id, &principal), timeout_ms, expected).await
     };
     on_coordinator(broker, id, init).await.map_err(|error| code(error, version >= 4))
 }
