@@ -61,7 +61,14 @@ async fn retention(broker: Broker) {
         let mut reaches_bucket = true;
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             for partition in some {
-                expire_records(&broker, partition, trusted, &mut reaches_bucket).await;
+                let files = *partition.borrow().log().identity();
+                let (own, partition) = (broker.clone(), partition.clone());
+                let expiry = async move {
+                    expire_records(&own, &partition, trusted, &mut reaches_bucket).await;
+                    reaches_bucket
+                };
+                let ended = slow::unless_hanging(&broker, &files, expiry).await;
+                reaches_bucket = ended.unwrap_or(reaches_bucket);
             }
             broker.shard().yield_now().await;
         }
