@@ -21,11 +21,12 @@ use crate::types::{FileSequence, Location};
 /// A longer record costs at most three times its size without the cache. A higher limit would
 /// split more reads in two, and a lower one would read more blocks repeatedly.
 const SHORT_BYTES: u64 = BLOCK_BYTES / 2;
-/// The cache takes this fraction of the log's budget, within the bounds below. A reader whose
-/// records are spread over more than that reads some blocks again, never more than without a cache.
-const BUDGET_DIVISOR: u64 = 32;
-const MIN_BYTES: u64 = 2 << 20;
-const MAX_BYTES: u64 = 32 << 20;
+/// The cache takes this fraction of the log's budget, within the bounds below. The minimum holds
+/// the unflushed entries of about 2,000 slow partitions. A reader whose records are spread over more
+/// than the cache reads blocks again, but never more than without it.
+const BUDGET_DIVISOR: u64 = 16;
+const MIN_BYTES: u64 = 16 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 /// Reads come in bursts, so the memory is freed after this time without any.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
 
