@@ -131,24 +131,6 @@ impl FileHeader {
         Some(FileHeader { sequence, salt, file_bytes, base: None, before: None, ..*self })
     }
 
-    /// The header of a file, as far as it follows from the intact frame with which `block` begins.
-    /// The file's size is unknown, and so is its identity.
-    pub(crate) fn of_frame(position: u64, block: &[u8]) -> Option<FileHeader> {
-        let frame = FrameHeader::peek(block).filter(|frame| frame.position == position)?;
-        // Any header has a salt that fits, so a second checksum must confirm it.
-        let salt = fitting_salt(block);
-        let (record, seal) = (&block[FRAME_HEADER_BYTES..], RecordSeal::new(salt, frame.number));
-        RecordHeader::read(record, seal, position + FRAME_HEADER_BYTES as u64)?;
-        Some(FileHeader {
-            identity: Identity { node: [0; 16], shard: rt::ShardId(0), generation: 0 },
-            sequence: frame.file,
-            salt,
-            file_bytes: u32::MAX.into(),
-            base: None,
-            before: None,
-        })
-    }
-
     fn decode_one(block: &[u8]) -> Result<FileHeader, HeaderError> {
         if block.len() < FILE_HEADER_BYTES || &block[0..8] != FILE_MAGIC {
             return Err(HeaderError::Unreadable);
@@ -279,24 +261,10 @@ impl FrameHeader {
     }
 }
 
-fn frame_crc(header: &[u8], salt: u64) -> u32 {
+pub(crate) fn frame_crc(header: &[u8], salt: u64) -> u32 {
     let crc = rt::crc32c_append(0, &salt.to_le_bytes());
     let crc = rt::crc32c_append(crc, &header[0..4]);
     rt::crc32c_append(crc, &header[8..FRAME_HEADER_BYTES])
-}
-
-/// A salt with which a frame header has the checksum that it states. Every checksum of a file begins
-/// with the salt, so this one gives the same results as the true one.
-fn fitting_salt(header: &[u8]) -> u64 {
-    const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
-    // A CRC is linear: a salt of 32 bits changes it by that salt, shifted through the register once
-    // for each bit of the message. The shifts are undone here.
-    let message_bytes = size_of::<u64>() + FRAME_HEADER_BYTES - size_of::<u32>();
-    let unshift = |register: u32, _| match register >> 31 {
-        1 => ((register ^ CRC32C_POLYNOMIAL) << 1) | 1,
-        _ => register << 1,
-    };
-    (0..8 * message_bytes).fold(u32_at(header, 4) ^ frame_crc(header, 0), unshift).into()
 }
 
 /// Binds record headers to their frame: part of their checksum, so that a record header can be

@@ -8,9 +8,12 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::format::{blocks, FileHeader, FrameHeader, Laxness, RecordKind, BLOCK_BYTES};
+use crate::format::{
+    blocks, frame_crc, u32_at, FileHeader, FrameHeader, Laxness, RecordHeader, RecordKind,
+    RecordSeal, BLOCK_BYTES, FRAME_HEADER_BYTES,
+};
 use crate::salvage::{Salvage, Salvaged};
-use crate::types::{Owner, ReplicaId};
+use crate::types::{Identity, Owner, ReplicaId};
 
 const READ_BYTES: u64 = 1 << 20;
 /// The descriptor of an entry and the header of a batch fit into this.
@@ -119,8 +122,40 @@ async fn header(
         }
         let positions = (start..).step_by(BLOCK_BYTES as usize);
         let mut blocks = positions.zip(bytes.chunks(BLOCK_BYTES as usize));
-        header = blocks.find_map(|(at, block)| FileHeader::of_frame(at, block));
+        header = blocks.find_map(|(at, block)| header_of_frame(at, block));
         start += READ_BYTES;
     }
     Ok(header)
+}
+
+/// The header of a file, as far as it follows from the intact frame with which `block` begins.
+/// The file's size is unknown, and so is its identity.
+fn header_of_frame(position: u64, block: &[u8]) -> Option<FileHeader> {
+    let frame = FrameHeader::peek(block).filter(|frame| frame.position == position)?;
+    // Any header has a salt that fits, so a second checksum must confirm it.
+    let salt = fitting_salt(block);
+    let (record, seal) = (&block[FRAME_HEADER_BYTES..], RecordSeal::new(salt, frame.number));
+    RecordHeader::read(record, seal, position + FRAME_HEADER_BYTES as u64)?;
+    Some(FileHeader {
+        identity: Identity { node: [0; 16], shard: rt::ShardId(0), generation: 0 },
+        sequence: frame.file,
+        salt,
+        file_bytes: u32::MAX.into(),
+        base: None,
+        before: None,
+    })
+}
+
+/// A salt with which a frame header has the checksum that it states. Every checksum of a file begins
+/// with the salt, so this one gives the same results as the true one.
+fn fitting_salt(header: &[u8]) -> u64 {
+    const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
+    // A CRC is linear: a salt of 32 bits changes it by that salt, shifted through the register once
+    // for each bit of the message. The shifts are undone here.
+    let message_bytes = size_of::<u64>() + FRAME_HEADER_BYTES - size_of::<u32>();
+    let unshift = |register: u32, _| match register >> 31 {
+        1 => ((register ^ CRC32C_POLYNOMIAL) << 1) | 1,
+        _ => register << 1,
+    };
+    (0..8 * message_bytes).fold(u32_at(header, 4) ^ frame_crc(header, 0), unshift).into()
 }
