@@ -12,8 +12,9 @@ from queues import varint
 MIB = 1 << 20
 
 
-def crc32c(data: bytes) -> int:
-    crc = 0xFFFFFFFF
+def crc32c(data: bytes, before: int = 0) -> int:
+    """`before` is the checksum of the bytes that precede these."""
+    crc = before ^ 0xFFFFFFFF
     for byte in data:
         crc ^= byte
         for _ in range(8):
