@@ -7,7 +7,8 @@ use std::path::Path;
 
 use shards::metadata::{enabled_between, FORMAT_LEVEL};
 
-use super::{releases, unpack, BEFORE_LEVELS, FIRST, WITH_HOLES, WITH_LEVELS, WITH_LINKS};
+use super::{releases, unpack, BEFORE_LEVELS, FIRST};
+use super::{WITH_GRANTS, WITH_HOLES, WITH_LEVELS, WITH_LINKS};
 
 pub struct Release {
     pub commit: &'static str,
@@ -19,7 +20,7 @@ pub struct Release {
 }
 
 /// The releases that have clusters, oldest first.
-const RELEASES: [Release; 4] = [
+const RELEASES: [Release; 5] = [
     Release {
         commit: BEFORE_LEVELS,
         name: "0.1.0 (December)",
@@ -34,6 +35,7 @@ const RELEASES: [Release; 4] = [
     },
     Release { commit: WITH_LINKS, name: "0.3.0", level: 8, condition: "" },
     Release { commit: WITH_HOLES, name: "0.4.0", level: 9, condition: "" },
+    Release { commit: WITH_GRANTS, name: "0.5.0", level: 10, condition: "" },
 ];
 
 /// The pages that describe each level, from level 1 on.

@@ -7,6 +7,7 @@ mod api;
 mod contents;
 mod healing;
 mod history;
+mod level_10;
 mod level_9;
 mod levels;
 mod links;
@@ -45,6 +46,8 @@ const WITH_LEVELS: &str = "71c90a5";
 const WITH_LINKS: &str = "7519e5a";
 /// The first release with holes in segments, spare replicas, write caching and the notes of links.
 const WITH_HOLES: &str = "37d7be3";
+/// The first release with grants to stop, maintenance mode, the balancer and cordons.
+const WITH_GRANTS: &str = "0025e03";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
 
 /// The endings that are opened. A killed node has both segments and a WAL to recover.
@@ -67,6 +70,11 @@ fn has_holes(release: &str) -> bool {
     has_links(release) && release != WITH_LINKS
 }
 
+/// Whether this is [`WITH_GRANTS`] or a later release.
+fn has_grants(release: &str) -> bool {
+    has_holes(release) && release != WITH_HOLES
+}
+
 fn folder_of(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(release)
 }
@@ -75,7 +83,7 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES]
+    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES, WITH_GRANTS]
         .iter()
         .all(|known| names.iter().any(|name| name == known)));
     names

@@ -33,6 +33,10 @@ quota list
 broker config list
 cluster status
 cluster upgrade --dry-run
+cluster allow-stop 1 --dry-run
+cluster resume 1
+cluster balancer
+cluster clients
 backup status
 backup points
 backup reclaim

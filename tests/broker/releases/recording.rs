@@ -9,7 +9,8 @@ use super::links::Source;
 use super::nodes::Nodes;
 use super::setup::Setup;
 use super::{contents, files_below, folder_of, has_levels, has_links, healing, offline};
-use super::{has_holes, level_9, mirrors, surface, tiered, workload, ENDINGS, FIRST};
+use super::{has_grants, has_holes, level_10, level_9};
+use super::{mirrors, surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::{eventually, output, running, Broker};
 
@@ -35,6 +36,9 @@ fn record() {
     for ending in ENDINGS {
         if has_holes(&release) && lacks(&format!("level-9-{ending}")) {
             level_9::record(&release, &program, ending);
+        }
+        if has_grants(&release) && lacks(&format!("level-10-{ending}")) {
+            level_10::record(&release, &program, ending);
         }
     }
 }

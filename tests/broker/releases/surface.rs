@@ -12,7 +12,7 @@ use super::links::{self, Source};
 use super::nodes::Nodes;
 use super::setup::Setup;
 use super::{has_links, open_node, outputs, recorded, releases, schemas, tiered};
-use super::{BEFORE_LEVELS, WITH_HOLES};
+use super::{BEFORE_LEVELS, WITH_GRANTS};
 use crate::support::http::{get, request};
 use crate::support::{command_of, output, ports, running};
 
@@ -23,7 +23,7 @@ fn no_name_of_a_release_is_gone() {
     let program = Path::new(env!("CARGO_BIN_EXE_chronik-server"));
     // Both parts wait for seconds: one for a link, and the other for a port.
     let mut today = std::thread::scope(|scope| {
-        let tiered = scope.spawn(|| of_tiered_archive(WITH_HOLES, program));
+        let tiered = scope.spawn(|| of_tiered_archive(WITH_GRANTS, program));
         let broker = open_node(&Setup::of(BEFORE_LEVELS), "node-stopped");
         let lines = &of_program(program, broker.port()) | &of_node(broker.port());
         &lines | &tiered.join().unwrap()
@@ -177,7 +177,9 @@ pub fn fields(value: &Value, above: &str, lines: &mut Lines) {
         .into_iter()
         .flatten()
         .for_each(|element| fields(element, &format!("{above}[]"), lines));
-    for (name, value) in value.as_object().into_iter().flatten() {
+    // A key that is a path is data, and differs in each run.
+    let members = value.as_object().into_iter().flatten();
+    for (name, value) in members.filter(|(name, _)| !name.starts_with('/')) {
         lines.insert(format!("{above}.{name}"));
         fields(value, &format!("{above}.{name}"), lines);
     }
