@@ -123,20 +123,29 @@ need_go() {
 # Fetches Apache Kafka's tools and client library from Maven Central, once.
 KAFKA_VERSION=${KAFKA_VERSION:-4.1.1}
 kafka_lib=$cache/kafka-$KAFKA_VERSION
-fetch_kafka() {
+fetch_kafka() { fetch_pom "$here/pom.xml" "$kafka_lib" "-Dkafka.version=$KAFKA_VERSION"; }
+
+# fetch_jars NAME: what NAME/pom.xml lists, into the directory of that name in the cache.
+fetch_jars() {
+    # The jars of other versions must not stay on the class path.
+    cmp -s "$here/$1/pom.xml" "$cache/$1/.complete" || rm -rf "${cache:?}/$1"
+    fetch_pom "$here/$1/pom.xml" "$cache/$1"
+}
+
+fetch_pom() { # fetch_pom POM DIRECTORY [MAVEN_OPTION…]
     need java default-jre-headless
     need mvn maven
     # The mark is a copy of pom.xml, so that a folder from an older list gets the new jars.
-    cmp -s "$here/pom.xml" "$kafka_lib/.complete" && return 0
-    echo "fetching Apache Kafka $KAFKA_VERSION from Maven Central into $kafka_lib"
+    cmp -s "$1" "$2/.complete" && return 0
+    echo "fetching the jars of $1 from Maven Central into $2"
     # -U: what could not be found before is looked for again.
-    if ! tries mvn -q -B -U -f "$here/pom.xml" dependency:copy-dependencies -DoutputDirectory="$kafka_lib" \
-        -DincludeScope=runtime -Dkafka.version=$KAFKA_VERSION >"$out" 2>&1; then
+    if ! tries mvn -q -B -U -f "$1" dependency:copy-dependencies -DoutputDirectory="$2" \
+        -DincludeScope=runtime "${@:3}" >"$out" 2>&1; then
         tail -30 "$out"
-        echo "error: Maven could not fetch Apache Kafka's tools"
+        echo "error: Maven could not fetch the jars of $1"
         exit 1
     fi
-    cp "$here/pom.xml" "$kafka_lib/.complete"
+    cp "$1" "$2/.complete"
 }
 
 summary() {
