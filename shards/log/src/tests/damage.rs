@@ -134,7 +134,7 @@ fn a_bad_sector_is_damage_of_its_batches_only() {
     });
 }
 
-/// All index files have bad sectors. That of the closed segment is rebuilt once.
+/// All index files have bad sectors. Those of the closed and the active segment are each rebuilt once.
 #[test]
 fn an_unreadable_index_is_rebuilt_once() {
     let spoil = |world: &World, node, folder: &str| {
@@ -145,7 +145,7 @@ fn an_unreadable_index_is_rebuilt_once() {
     tampered_in(config, 600, 6_000, spoil, |bench, partition| async move {
         for from in [500, 501, 0, 1_190] {
             partition.check_from(Offset(from), 4_000).await.expect("readable");
-            assert_eq!(bench.context.stats().index_rebuilds, 1);
+            assert_eq!(bench.context.stats().index_rebuilds, 2);
         }
     });
 }
