@@ -78,7 +78,7 @@ class Soak:
         done = {worker.name: worker.done - count for worker, count in zip(self.workers, before)}
         print(
             f"round {number + 1} of {self.rounds}: {time.monotonic() - began:.0f} s, node {node} {'killed' if is_killed else 'stopped'},",
-            f"longest wait of the bystander {self.bystander.take_longest():.1f} s; steps:",
+            f"the bystander waited up to {self.bystander.take_longest()}; steps:",
             ", ".join(f"{name} {count}" for name, count in done.items()),
             flush=True,
         )

@@ -19,6 +19,7 @@ VALUE_BYTES = 50_000
 # Each record is read again after so many steps, which include a restart. Retention keeps half as many again.
 REREAD_STEPS = 180
 RETENTION_BYTES = 7 * MIB
+NO_WAIT = (0.0, "nothing")
 
 
 class Bystander(Worker):
@@ -33,9 +34,9 @@ class Bystander(Worker):
         groups = (f"bystander-{number}" for number in range(1000))
         self.group = next(it for it in groups if self.client.retry(functools.partial(self.client.coordinator, it, GROUP)) == WITNESS)
         self.acknowledged: collections.deque[tuple[Partition, int, int]] = collections.deque()
-        # What it waits for, since when, and the last error of that request.
-        self.waiting: tuple[str, float, str] | None = None
-        self.longest_seconds = 0.0
+        # Since when it waits, and for what.
+        self.waiting: tuple[float, str] | None = None
+        self.longest = NO_WAIT
 
     def step(self, number: int) -> bool:
         client, partition = self.client, (TOPIC, number % 2)
@@ -59,20 +60,20 @@ class Bystander(Worker):
         began = time.monotonic()
 
         def note(error: Exception) -> None:
-            self.waiting = (what, began, str(error))
+            self.waiting = (began, f"{what} (last error: {error})")
 
-        self.waiting = (what, began, "none")
+        self.waiting = (began, what)
         result = self.client.retry(request, note)
         self.check()
+        self.longest = max(self.longest, (time.monotonic() - began, self.waiting[1]))
         self.waiting = None
-        self.longest_seconds = max(self.longest_seconds, time.monotonic() - began)
         return result
 
-    def take_longest(self) -> float:
-        longest, self.longest_seconds = self.longest_seconds, 0.0
-        return longest
+    def take_longest(self) -> str:
+        (seconds, what), self.longest = self.longest, NO_WAIT
+        return f"{seconds:.1f} s for {what}"
 
     def check(self) -> None:
         super().check()
-        if (waiting := self.waiting) and time.monotonic() - waiting[1] > STALL_SECONDS:
-            raise Failure(f"the bystander has waited more than {STALL_SECONDS} s for {waiting[0]} (last error: {waiting[2]})")
+        if (waiting := self.waiting) and time.monotonic() - waiting[0] > STALL_SECONDS:
+            raise Failure(f"the bystander has waited more than {STALL_SECONDS} s for {waiting[1]}")
