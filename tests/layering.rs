@@ -372,6 +372,7 @@ const STORAGE_TIMERS: &[(&str, &[&str])] = &[
     ("shards/src/shard/replicas/scan.rs", &["FIRST_PAUSE", "(took * PAUSE_FACTOR)"]),
     // Periodic checks and timeouts.
     ("shards/log/src/directory_move/mod.rs", &["QUIESCE_TIMEOUT"]),
+    ("shards/log/src/flush/lanes.rs", &["HANGS_AFTER"]),
     ("shards/src/shard/replicas/leftovers.rs", &["INTERVAL"]),
     ("shards/src/shard/replicas/partition_table.rs", &["pause"]),
     ("shards/src/shard/replicas/proof.rs", &["broker.options().replication.election_timeout"]),

@@ -144,6 +144,11 @@ impl FrameReader {
         (&self.buffer[..LENGTH_BYTES]).get_u32() as usize > LARGE_FRAME_BYTES - LENGTH_BYTES
     }
 
+    /// Sets whether the next frames count for a slow producer.
+    pub(crate) fn set_slow(&mut self, is_slow: bool) {
+        self.charge.set_slow(is_slow);
+    }
+
     /// Keeps only the bytes that have arrived, and lets the next read be short. For a long wait.
     pub(crate) fn shrink(&mut self) {
         self.buffer = BytesMut::from(&self.buffer[..]);
@@ -151,6 +156,8 @@ impl FrameReader {
         // As in `wait_for_frame`, the smallest buffers are not counted.
         let is_small = self.buffer.len() <= READ_MIN_BYTES + LOOK_AHEAD_BYTES;
         self.charge.set(if is_small { 0 } else { self.buffer.len() });
+        // Otherwise slow producers could wait for each other's buffers.
+        self.set_slow(false);
     }
 
     /// The bytes that were read and do not belong to a frame yet.
@@ -318,6 +325,10 @@ impl FrameReader {
             match self.expected {
                 Expected::Request => self.buffer.reserve(wanted + LOOK_AHEAD_BYTES),
                 Expected::Login | Expected::BareToken => self.grow_for_login(),
+            }
+            // A buffer that has doubled would take much of the next frame, which may have to wait.
+            if whole > LARGE_FRAME_BYTES && self.buffer.capacity() > whole + READ_MIN_BYTES {
+                drop(self.buffer.split_off(whole + LOOK_AHEAD_BYTES));
             }
         }
         self.charge.set(have + wanted);

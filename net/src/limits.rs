@@ -253,6 +253,8 @@ struct Shared {
     used: Cell<usize>,
     /// The part of `used` that requests have.
     of_requests: Cell<usize>,
+    /// The part of those that slow producers have.
+    of_slow: Cell<usize>,
     /// Counts what is used beyond `max_bytes`.
     pool: OnceCell<Pool>,
     overdrawn: Cell<bool>,
@@ -295,6 +297,7 @@ impl MemoryBudget {
                 max_bytes,
                 used,
                 of_requests: Cell::new(0),
+                of_slow: Cell::new(0),
                 pool: OnceCell::new(),
                 overdrawn,
                 freed,
@@ -316,12 +319,11 @@ impl MemoryBudget {
         self.used_bytes() >= self.shared.max_bytes && self.shared.free_bytes() == 0
     }
 
-    /// Whether requests have left only the part of the budget that slow producers must not take.
+    /// Whether slow producers have all of the budget that they may take.
     pub(crate) fn is_crowded(&self) -> bool {
-        let Shared { max_bytes, of_requests, pool, .. } = &*self.shared;
-        let all_bytes = max_bytes + pool.get().map_or(0, Pool::size);
-        of_requests.get() >= max_bytes - max_bytes / PROMPT_SHARE
-            && self.shared.free_bytes() <= all_bytes / PROMPT_SHARE
+        let Shared { max_bytes, of_slow, pool, .. } = &*self.shared;
+        of_slow.get() >= max_bytes - max_bytes / PROMPT_SHARE
+            && pool.get().is_none_or(|pool| pool.free() <= pool.size() / PROMPT_SHARE)
     }
 
     /// Resolves when a charge shrinks while the budget is crowded or short.
@@ -343,12 +345,18 @@ impl MemoryBudget {
     /// Counts bytes that are already in memory, even if the budget is used up.
     pub fn charge(&self, bytes: usize) -> Charge {
         self.shared.set_used(self.shared.used.get() + bytes);
-        Charge { budget: self.clone(), bytes, overdraft: false, is_request: false }
+        Charge { budget: self.clone(), bytes, overdraft: false, is_request: false, is_slow: false }
     }
 
     /// An empty charge for the requests of a connection.
     pub(crate) fn charge_for_requests(&self) -> Charge {
-        Charge { budget: self.clone(), bytes: 0, overdraft: false, is_request: true }
+        Charge {
+            budget: self.clone(),
+            bytes: 0,
+            overdraft: false,
+            is_request: true,
+            is_slow: false,
+        }
     }
 
     /// Waits until there is room, then charges the bytes that a fetch may read now: `wanted`, but
@@ -402,6 +410,7 @@ pub struct Charge {
     bytes: usize,
     overdraft: bool,
     is_request: bool,
+    is_slow: bool,
 }
 
 impl Charge {
@@ -427,10 +436,21 @@ impl Charge {
         if self.is_request {
             shared.of_requests.update(|all| all - self.bytes + bytes);
         }
+        if self.is_slow {
+            shared.of_slow.update(|all| all - self.bytes + bytes);
+        }
         let less = bytes < self.bytes;
         self.bytes = bytes;
         if is_awaited && less {
             shared.freed.notify_all();
+        }
+    }
+
+    /// Sets whether the bytes belong to a slow producer.
+    pub(crate) fn set_slow(&mut self, is_slow: bool) {
+        if std::mem::replace(&mut self.is_slow, is_slow) != is_slow {
+            let of_slow = &self.budget.shared.of_slow;
+            of_slow.update(|all| if is_slow { all + self.bytes } else { all - self.bytes });
         }
     }
 
@@ -439,24 +459,17 @@ impl Charge {
         assert!(bytes <= self.bytes, "a charge cannot be split into a larger part");
         self.bytes -= bytes;
         let overdraft = std::mem::take(&mut self.overdraft);
-        Charge { budget: self.budget.clone(), bytes, overdraft, is_request: self.is_request }
+        Charge { budget: self.budget.clone(), bytes, overdraft, ..*self }
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
+        self.set(0);
         if self.overdraft {
+            // Another request may have it now, even if the budget is still used up.
             self.budget.shared.overdrawn.set(false);
-        }
-        let is_awaited = self.budget.shared.may_have_waiters();
-        let shared = &self.budget.shared;
-        shared.set_used(shared.used.get() - self.bytes);
-        if self.is_request {
-            shared.of_requests.update(|all| all - self.bytes);
-        }
-        // Notified even if the budget is still used up, because the overdraft may be free now.
-        if is_awaited && (self.bytes > 0 || self.overdraft) {
-            shared.freed.notify_all();
+            self.budget.shared.freed.notify_all();
         }
     }
 }

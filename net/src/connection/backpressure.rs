@@ -42,6 +42,7 @@ impl Connection {
             frames.shrink();
             Box::pin(self.give_way(frames)).await;
         }
+        frames.set_slow(self.is_slow.get());
         Ok(())
     }
 
@@ -68,9 +69,9 @@ impl Connection {
             && !self.shard.is_mutated(AnyMutation::UnboundedBacklog)
     }
 
-    /// The time limit keeps other producers from starving this one.
+    /// A client that gives up cannot be noticed behind its unread request, so the wait has a limit.
     async fn give_way(&self, frames: &FrameReader) {
-        let until = self.shard.now() + self.network.limits.stall_when_short;
+        let until = self.shard.now() + self.network.limits.linger;
         while self.must_give_way(frames) && self.shard.now() < until {
             // The writing half has this polled again after each response.
             let over = poll_fn(|_| match self.must_give_way(frames) {

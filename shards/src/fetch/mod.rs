@@ -214,8 +214,7 @@ async fn read_partition(
     if found.diverging.is_some() || item.ask.fetch_offset >= up_to {
         return found;
     }
-    let log = partition.borrow().log().clone();
-    let from = Offset(item.ask.fetch_offset);
+    let (log, from) = (partition.borrow().log().clone(), Offset(item.ask.fetch_offset));
     let is_in_reach = match reach {
         Reach::Tail => log.is_in_memory(from),
         Reach::Cache => log.is_cached(from, max_bytes as u64),
@@ -226,17 +225,8 @@ async fn read_partition(
     }
     let request =
         ReadRequest { from, up_to: Offset(up_to), max_bytes: max_bytes as u64, at_least_one };
-    let read = match reach {
-        Reach::Disk if !log.is_cached(from, request.max_bytes) => {
-            // All disks share the memory for such reads, so none waits for a disk that hangs.
-            match rt::either(log.disk_hangs(), read_records(&log, request)).await {
-                Either::Left(()) => {
-                    return FetchedPartition::failed(item.slot, ErrorCode::KafkaStorageError)
-                }
-                Either::Right(read) => read,
-            }
-        }
-        _ => read_records(&log, request).await,
+    let Some(read) = read_unless_hanging(&log, request, reach).await else {
+        return FetchedPartition::failed(item.slot, ErrorCode::KafkaStorageError);
     };
     // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
     if request.from < log.log_start() && (read.is_err() || item.read_committed) {
@@ -265,6 +255,22 @@ async fn read_partition(
         }
     }
     found
+}
+
+/// All disks share the memory for reads of segments, so none of those waits for a disk that hangs.
+async fn read_unless_hanging(
+    log: &PartitionLog,
+    request: ReadRequest,
+    reach: Reach,
+) -> Option<Result<ReadAnswer, ReadError>> {
+    let reading = read_records(log, request);
+    if !matches!(reach, Reach::Disk) {
+        return Some(reading.await);
+    }
+    match rt::either(reading, log.disk_hangs()).await {
+        Either::Left(read) => Some(read),
+        Either::Right(()) => None,
+    }
 }
 
 /// Reads the log. A batch that compaction has emptied does not count as the one batch that must be returned: some

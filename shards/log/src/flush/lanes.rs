@@ -139,12 +139,16 @@ impl LogContext {
 }
 
 impl PartitionLog {
-    /// Resolves when an operation has been waiting for its disk for seconds.
+    /// Resolves when an operation has been waiting for its disk for seconds. It always takes a moment, in which a
+    /// disk that only takes no writes can complete a read.
     #[doc(hidden)]
     pub async fn disk_hangs(&self) {
         let PartitionInner { context, identity, .. } = &*self.inner;
-        while !context.disk_hangs(context.known_disk(identity)) {
-            context.shard.sleep(HANGS_AFTER / 4).await;
+        loop {
+            context.shard.sleep(HANGS_AFTER / 10).await;
+            if context.disk_hangs(context.known_disk(identity)) {
+                return;
+            }
         }
     }
 
