@@ -118,12 +118,15 @@ fn the_disk_fills_if_the_backlog_is_ignored() {
 #[test]
 fn a_backlog_on_a_large_disk_raises_the_debt_but_slows_nobody_down() {
     let cluster = with_slow_cleaner();
-    assert_eq!(produce_for(&cluster, 0, 20), Ok(false));
-    let text = page(&cluster, "/metrics");
-    let debt =
-        text.lines().find(|it| it.starts_with("chronik_io_debt") && it.contains("maintenance"));
-    let debt: f64 = debt.unwrap().rsplit(' ').next().unwrap().parse().unwrap();
-    assert!(debt > 0.3, "{debt}");
+    let debt_after_a_second = |_| {
+        assert_eq!(produce_for(&cluster, 0, 1), Ok(false));
+        let text = page(&cluster, "/metrics");
+        let mut debts = text.lines().filter(|it| it.starts_with("chronik_io_debt"));
+        let debt = debts.find(|it| it.contains("maintenance")).unwrap();
+        debt.rsplit(' ').next().unwrap().parse::<f64>().unwrap()
+    };
+    let debts = Vec::from_iter((0..20).map(debt_after_a_second));
+    assert!(debts.contains(&0.5), "{debts:?}");
 }
 
 #[test]
@@ -149,32 +152,34 @@ fn compaction_behind_an_open_transaction_is_reported_and_slows_nobody_down() {
     assert!(page(&cluster, "/health").contains("compaction is blocked in 1 partition"));
 }
 
-/// Each shard has partitions on both disks, and a pass is running on the second when that hangs.
+/// One shard has all partitions, and a pass is running on the second disk when that hangs.
 #[test]
 fn a_hanging_disk_stops_no_compaction_on_another() {
-    let cluster = node(4, "800000", |options| {
+    const PASSES: &str = "chronik_compaction_passes_total";
+    let cluster = node(6, "400000", |options| {
         options.more_data_dirs = vec![SECOND_DISK.into()];
         options.partitions_per_shard = 100;
     });
     let second = cluster.world.disk_at(cluster.node(1), SECOND_DISK);
-    for partition in 0..4 {
-        produce_for(&cluster, partition, 1).unwrap();
+    for partition in 0..6 {
+        cluster.ask(async move |client| write(&client, "table", partition, VALUE_BYTES).await);
     }
     cluster.world.run_for(Duration::from_secs(10));
-    let files = second.files();
     let is_on_second = |partition: &usize| {
-        let folder = std::ffi::OsString::from(partition.to_string());
-        files
-            .iter()
-            .any(|path| path.ancestors().nth(2).and_then(|it| it.file_name()) == Some(&folder))
+        let segments =
+            second.files().into_iter().filter(|it| it.extension() == Some("log".as_ref()));
+        let mut folders = segments.filter_map(|it| Some(it.parent()?.parent()?.to_owned()));
+        folders.any(|it| it.ends_with(partition.to_string()))
     };
-    let (hanging, healthy): (Vec<_>, Vec<_>) = (1..4).partition(is_on_second);
-    produce_for(&cluster, hanging[0], 4).unwrap();
+    let hanging = (1..6).find(is_on_second).unwrap();
+    let healthy = (hanging..6).find(|it| !is_on_second(it)).unwrap();
+    for partition in [hanging, healthy] {
+        produce_for(&cluster, partition, 4).unwrap();
+    }
+    cluster.world.run_for(Duration::from_secs(2));
     assert!(metric(&cluster, "chronik_compaction_read_bytes_total") > 0.0);
+    assert_eq!(metric(&cluster, PASSES), 0.0);
     second.set_state(DiskState::WritesHang);
-    cluster.world.run_for(Duration::from_secs(10));
-    assert_eq!(metric(&cluster, "chronik_compaction_passes_total"), 0.0);
-    produce_for(&cluster, healthy[0], 4).unwrap();
-    cluster.world.run_for(Duration::from_secs(20));
-    assert!(metric(&cluster, "chronik_compaction_passes_total") > 0.0);
+    cluster.world.run_for(Duration::from_secs(40));
+    assert_eq!(metric(&cluster, PASSES), 1.0);
 }
