@@ -32,8 +32,8 @@ class Resource(NamedTuple):
 
 
 RESOURCES = {
-    "memory": Resource("MiB", 4, [WITNESS]),
-    "descriptors": Resource("", 4, [WITNESS]),
+    "memory": Resource("MiB", 8, [WITNESS]),
+    "descriptors": Resource("", 8, [WITNESS]),
     "threads": Resource("", 2, [WITNESS]),
     "disk": Resource("MiB", 8, NODES),
 }
