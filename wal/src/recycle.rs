@@ -96,6 +96,10 @@ pub(crate) fn go_on_with_what_lives(core: &Core) {
     let oldest = state.oldest().map(|file| file.header.sequence);
     let compacting = oldest.is_some_and(|oldest| oldest <= state.compact_up_to);
     if !state.refusing || compacting {
+        // More was asked than even an empty log takes at once, so no recycling would end the refusal.
+        if oldest == Some(state.gather.file()) && !state.disk_full {
+            state.refusing = false;
+        }
         return;
     }
     state.compact_up_to = state.gather.file();

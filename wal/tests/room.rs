@@ -253,3 +253,19 @@ fn data_is_taken_again_after_any_fault() {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     });
 }
+
+#[test]
+fn an_empty_log_does_not_stay_full_after_it_was_asked_for_too_much() {
+    rt::sim::run(1, |shard| async move {
+        let dir = shard.create_dir("/data/wal").await.expect("a folder");
+        let identity = Identity { node: [7; 16], shard: ShardId(0), generation: 1 };
+        let options = WalOptions::for_shards(64 << 20, 1);
+        let (wal, _) = Wal::open(&shard, dir, options, identity).await.expect("a log");
+        assert!(!wal.has_room_to_follow(options.budget_bytes));
+        assert_eq!(wal.pressure(), Pressure::Refusing);
+        // The first call begins to recycle all files.
+        wal.nothing_to_flush();
+        wal.nothing_to_flush();
+        assert_ne!(wal.pressure(), Pressure::Refusing);
+    });
+}
