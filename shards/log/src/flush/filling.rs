@@ -62,6 +62,8 @@ impl LogContext {
             match log.fill(&holes, newest, debt).await {
                 Ok(is_done) => has_filled |= is_done,
                 Err(_) if log.written(holes.base) == 0 => {}
+                // Compaction has replaced the segment, so the read has met another file.
+                Err(_) if !self.files.are_current(&log.identity, &holes) => {}
                 Err(error) => {
                     tracing::warn!("records stay in kept WAL files for now: {error}");
                     if is_full(&error) {
