@@ -13,7 +13,8 @@
 #                                                           each search, and random histories of 3, 5 and 7 nodes
 # FIRST may be `fresh`, which is a random seed. With several values of FIRST, SEEDS seeds run from each.
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
-# Prints what fails with the command that replays it, and seeds per second; for one broker also what the seeds went through.
+# Prints what fails with the command that replays it, and seeds per second; for one broker also what the seeds went through,
+# and for the operator the simulated hours.
 # Fails if a test fails, if a program aborts, or if a pattern of the table below matches no test.
 # CHRONIK_THREADS limits the cores; CHRONIK_PROFILE=dev uses the build of `cargo test`. With CHRONIK_ROUND_TRIP_MS,
 # all brokers of a cluster are so far apart.
@@ -85,7 +86,7 @@ run_row() {
     [ "$1" != chronik-simulated ] || profile=simulation
     profile=${CHRONIK_PROFILE:-$profile}
     # These change what a seed does.
-    variables=$(env | grep -E '^CHRONIK_(ROUND_TRIP_MS|DAMAGE|POINTS|REPAIRS)=' | tr '\n' ' ')
+    variables=$(env | grep -E '^CHRONIK_(ROUND_TRIP_MS|DAMAGE|POINTS|REPAIRS|KINDS|TROUBLES)=' | tr '\n' ' ')
     tests/select.sh "$1" "--profile=$profile" "${@:2}" --nocapture "--test-threads=$CHRONIK_THREADS" 2>&1 |
         sed -uE "s/replay with: (.* cargo test)( -p [^ ]+)?/replay with: $variables\1 --workspace --profile=$profile/" |
         tee "$log" |
@@ -116,12 +117,14 @@ for first in "${firsts[@]:-}"; do
 done
 awk -v failed=$failed '
     / seeds(, [0-9]+ failed)?$/ && /^ +[0-9]/ { seeds += $1 }
+    /^ +[0-9]+ simulated seconds$/ { simulated += $1 }
     /^test result: / { tests += $4 + $6; seconds += $NF }
     / states, / { sub(/ states, .*/, ""); sub(/.* /, ""); states += $0 }
     END {
         if (states) printf "%d states%s", states, failed ? ":" : ", no violation"
         else if (seeds) printf "%d seeds, %.2f seeds/s", seeds, seeds / (seconds + 0.001)
         else printf "%d tests", tests
+        if (simulated) printf ", %.1f simulated hours", simulated / 3600
         print failed ? " FAILED" : ""
     }' "$log.all"
 exit $failed

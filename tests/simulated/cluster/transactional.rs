@@ -234,7 +234,14 @@ pub struct Producer {
 
 impl Producer {
     pub async fn start(client: &ClusterClient, name: &str, bumps: bool) -> Producer {
-        let mut producer = Producer {
+        let mut producer = Producer::new(client, name, bumps);
+        producer.init().await.unwrap();
+        producer
+    }
+
+    /// It needs [`Producer::init`] first.
+    pub fn new(client: &ClusterClient, name: &str, bumps: bool) -> Producer {
+        Producer {
             client: client.clone(),
             name: name.to_owned(),
             id: ProducerId(-1),
@@ -243,9 +250,7 @@ impl Producer {
             copies: false,
             written: Vec::new(),
             strays: Cell::new(0),
-        };
-        producer.init().await.unwrap();
-        producer
+        }
     }
 
     /// Gets a new epoch. A producer that has one says which it expects (KIP-360).

@@ -6,7 +6,9 @@
 //! `service.rs` checks writes and health while the faults last. `drills.rs` checks automatic actions.
 //! There must never be a second cluster. When the faults have ended, every replica must be in sync and have every acknowledged
 //! record, and the workers of a share group must have finished each one. Each task of a
-//! streams group must have one owner.
+//! streams group must have one owner. Finally, `returned.rs` checks that nothing is still held.
+//!
+//! Some seeds check progress instead, with the run of `bystander.rs`.
 
 mod accidents;
 mod actions;
@@ -14,6 +16,7 @@ mod advice;
 mod balancer;
 mod bucket;
 mod bucket_events;
+mod bystander;
 mod commands;
 mod corruption;
 mod deletions;
@@ -24,8 +27,12 @@ mod intruders;
 mod kinds;
 mod migration;
 mod mutations;
+mod neighbours;
+mod returned;
 mod service;
+mod space;
 mod stops;
+mod work;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +44,7 @@ use rt::sim::Bucket;
 use rt::Mutation;
 use shards::config::Options;
 
+use self::bystander::Trouble;
 use self::deletions::Ledger;
 use self::kinds::{draw, Kind};
 use crate::cluster::clients::{self, TOPIC};
@@ -57,6 +65,8 @@ const SECOND_DISK: &str = "/second";
 /// One in so many seeds has the full load all the time, and a network that splits writes. Such a
 /// seed costs several times as much as the others.
 const HEAVY_EVERY: u64 = 11;
+/// One in so many seeds after the first heavy one has a bystander.
+const BYSTANDER_EVERY: u64 = 3;
 const LINES_SHOWN_MAX: usize = 150;
 
 /// How the cluster is founded.
@@ -290,6 +300,12 @@ impl Operator {
         self.stage
             .audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
         self.check_bucket()?;
+        // A mutation must be revealed by its own violation.
+        if let Some(view) = self.view().filter(|_| self.mutation.is_none()) {
+            let mut members = self.healthy();
+            members.retain(|node| view.members.contains(node));
+            returned::check(&self.stage.cluster, &members, &[])?;
+        }
         Ok((events, promotions))
     }
 
@@ -328,21 +344,26 @@ impl Operator {
         self.pick(&self.nodes()).expect("a majority lives")
     }
 
-    /// Adds a step to the log of the brokers, for a run that fails.
     fn note(&self, step: impl std::fmt::Display) {
-        let time = self.stage.cluster.world.now() - rt::Instant::ZERO;
-        tracing::warn!("== {:.1} s: {step}", time.as_secs_f64());
+        note(&self.stage.cluster, step);
     }
 }
 
+/// Adds a step to the log of the brokers, for a run that fails.
+fn note(cluster: &Cluster, step: impl std::fmt::Display) {
+    let time = cluster.world.now() - rt::Instant::ZERO;
+    tracing::warn!("== {:.1} s: {step}", time.as_secs_f64());
+}
+
 /// What [`run`] counts.
-const COUNTS: [&str; 7] = [
+const COUNTS: [&str; 8] = [
     "actions and faults",
     "corruptions",
     "of them in kept WAL files",
     "losses",
     "checked deletions",
     "promotions",
+    "runs with a bystander",
     "simulated seconds",
 ];
 
@@ -351,9 +372,8 @@ fn run(
     nodes: usize,
     kinds: Vec<Kind>,
     mutation: Option<Mutation>,
-) -> Result<[u64; 7], String> {
-    let lines = Lines::default();
-    let outcome = heard(&lines, || {
+) -> Result<[u64; 8], String> {
+    with_log(|| {
         let mut operator = Operator::new(seed, nodes, kinds, mutation);
         let ((events, promotions), ledger) = (operator.run()?, operator.ledger.borrow());
         let time = operator.stage.cluster.world.now() - rt::Instant::ZERO;
@@ -364,10 +384,21 @@ fn run(
             ledger.losses,
             ledger.deletions.get(),
             promotions,
+            0,
             time.as_secs(),
         ])
-    });
-    outcome.map_err(|what: String| {
+    })
+}
+
+fn run_bystander(seed: u64, troubles: &[Trouble]) -> Result<[u64; 8], String> {
+    let time = with_log(|| bystander::run(seed, troubles, None))?;
+    Ok([0, 0, 0, 0, 0, 0, 1, time.as_secs()])
+}
+
+/// Adds the steps and the brokers' warnings to a violation.
+fn with_log<T>(body: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    let lines = Lines::default();
+    heard(&lines, body).map_err(|what: String| {
         let mut seen = BTreeSet::new();
         let lines = lines.take().into_iter().filter(|line| seen.insert(line.clone()));
         let shown: Vec<_> = lines.take(LINES_SHOWN_MAX).map(|it| format!("{it:.400}")).collect();
@@ -379,14 +410,26 @@ fn run(
 fn a_cluster_survives_its_operator() {
     let named = |name| Mutation::ALL.into_iter().find(|it| format!("{it:?}") == name);
     let mutation = std::env::var("CHRONIK_MUTATION").ok().map(|it| named(it).expect("a mutation"));
+    let is_directed = mutation.is_some() || std::env::var("CHRONIK_KINDS").is_ok();
     let runs = for_seeds(HEAVY_EVERY, |seed| {
         let nodes = [1, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7][draw(seed, 0, 12) as usize];
-        run(seed, nodes, kinds::of_seed(seed), mutation)
-            .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
+        match seed >= HEAVY_EVERY && seed % BYSTANDER_EVERY == 0 && !is_directed {
+            true => run_bystander(seed, &Trouble::of_seed(seed)),
+            false => run(seed, nodes, kinds::of_seed(seed), mutation),
+        }
+        .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
     for (place, name) in COUNTS.iter().enumerate() {
         println!("{:>12} {name}", runs.iter().map(|run| run[place]).sum::<u64>());
     }
+}
+
+#[test]
+fn a_bystander_is_served_beside_its_neighbours() {
+    for_seeds(3, |seed| {
+        run_bystander(seed, &Trouble::of_seed(seed))
+            .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
+    });
 }
 
 /// In this seed, the bucket is unmounted while a slow disk delays the first move of the local start.

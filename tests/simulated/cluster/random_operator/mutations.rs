@@ -1,13 +1,20 @@
 //! Deliberate bugs that the operator must find on three nodes, with only a few kinds of events.
 
 use rt::sim::assert_revealed;
-use rt::Mutation;
+use rt::{AnyMutation, Mutation};
 
+use super::bystander::{self, Trouble};
 use super::kinds::Kind;
 use super::{run, HEAVY_EVERY};
 
 fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
     assert_revealed(mutation, 150, signs, |seed| violation(seed, mutation, kinds));
+}
+
+fn reveal_beside_bystander(mutation: AnyMutation, trouble: Trouble, sign: &str) {
+    assert_revealed(mutation, 24, &[sign], |seed| {
+        bystander::run(seed, &[trouble], Some(mutation)).map(drop)
+    });
 }
 
 /// Only the first line, because the log after it may contain any word.
@@ -100,4 +107,46 @@ fn mutation_restore_hides_loss() {
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_failure_discards_uploads() {
     reveal(Mutation::FailureDiscardsUploads, &[Kind::Bucket, Kind::StoreTrouble], &["BACKLOG"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_throttled_reads_ahead() {
+    reveal_beside_bystander(AnyMutation::ThrottledReadsAhead, Trouble::Throttled, "STALLED");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_unbounded_backlog() {
+    reveal_beside_bystander(AnyMutation::UnboundedBacklog, Trouble::HangingFollower, "STALLED");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_compaction_ignores_backlog() {
+    reveal_beside_bystander(AnyMutation::CompactionIgnoresBacklog, Trouble::Changelog, "OVERGROWN");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_forget_moved_replica() {
+    reveal_beside_bystander(AnyMutation::ForgetMovedReplica, Trouble::MovedReplica, "HELD");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_scan_active_segment() {
+    reveal_beside_bystander(AnyMutation::ScanActiveSegment, Trouble::Restart, "WASTED");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_reread_wal_blocks() {
+    reveal_beside_bystander(AnyMutation::RereadWalBlocks, Trouble::CatchUp, "WASTED");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_keep_ended_ids() {
+    reveal_beside_bystander(AnyMutation::KeepEndedIds, Trouble::Jobs, "REFUSED");
 }
