@@ -54,7 +54,6 @@ const FAILED_WAKE: u64 = 1 << 62;
 const UNTRACKED: u64 = 1 << 61;
 
 /// How operations reach the kernel.
-#[expect(clippy::large_enum_variant, reason = "a shard has one, and uses it in every turn")]
 enum Way {
     Uring(Queues),
     Epoll(Epoll),
