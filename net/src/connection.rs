@@ -143,8 +143,8 @@ struct Connection {
     bulk: Cell<Option<(Rc<()>, usize)>>,
     /// Whether a request has ever arrived before the response to the previous one was sent.
     pipelines: Cell<bool>,
-    /// Whether the last Produce request took long, or was refused for lack of room.
-    is_slow: Cell<bool>,
+    /// Since when all Produce requests have taken long, or were refused for lack of room.
+    slow_since: Cell<Option<rt::Instant>>,
 }
 
 impl Idleness for Connection {
@@ -202,7 +202,7 @@ impl Connection {
             spare,
             bulk: Cell::default(),
             pipelines: Cell::default(),
-            is_slow: Cell::default(),
+            slow_since: Cell::default(),
             receive_time: Cell::default(),
         }
     }
@@ -477,7 +477,8 @@ impl Connection {
             Some(response) => State::Done(Box::new(Answer::Message(*response))),
             None => self.begin(request, started).await,
         };
-        let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
+        let entry =
+            Entry { api, version, correlation_id, size_bytes, started, state, charge, loan: None };
         self.pipeline.borrow_mut().started(entry);
         self.count_commits(api.key);
         Ok(())
@@ -589,11 +590,12 @@ impl Connection {
     /// connection.
     async fn write_answers(&self) {
         let (mut responses, mut written) = (Responses::default(), Vec::new());
+        let mut timer = self.shard.sleep_until(rt::Instant::ZERO);
         while let Some(mut entry) = self.next_entry().await {
             if entry.api.key == ApiKey::Produce {
                 self.stream.socket().defer_short_writes();
             }
-            self.respond(&mut entry, &mut responses).await;
+            self.respond(&mut entry, &mut responses, &mut timer).await;
             written.push(entry);
             while responses.bytes() < self.network.limits.write_together_max_bytes {
                 let Some(mut entry) = self.take_unless_stopped() else { break };
@@ -655,10 +657,10 @@ impl Connection {
 
     /// Waits for the answer. If the client is gone, a Fetch is dropped, and all other requests run
     /// to their end.
-    async fn respond(&self, entry: &mut Entry, responses: &mut Responses) {
+    async fn respond(&self, entry: &mut Entry, responses: &mut Responses, timer: &mut rt::Sleep) {
         let is_fetch = entry.api.is_fetch();
         let is_overdraft = entry.charge.is_overdraft();
-        // A large JoinGroup or Fetch may wait for long. Produce requests give way by themselves.
+        // A large JoinGroup or Fetch may wait for long. Produce requests share one timer instead.
         let bytes = entry.charge.bytes();
         let may_linger = entry.api.key != ApiKey::Produce && bytes > LINGERING_MIN_BYTES;
         let held = (may_linger && !is_overdraft).then(|| entry.charge.split(bytes));
@@ -667,7 +669,13 @@ impl Connection {
                 entry.state = State::Taken;
                 Poll::Ready(())
             }
-            _ => self.poll_response(entry, responses, context),
+            _ => {
+                let polled = self.poll_response(entry, responses, context);
+                if polled.is_pending() && entry.api.key == ApiKey::Produce {
+                    self.poll_lingering(entry, timer, context);
+                }
+                polled
+            }
         });
         if held.is_some() {
             return Box::pin(self.network.hold_briefly(&self.shard, bytes, || drop(held), added))

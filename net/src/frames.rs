@@ -81,6 +81,8 @@ pub(crate) struct FrameReader {
     charge: Charge,
     /// The size of the last frame. The next one is expected to be similar.
     last_frame_bytes: usize,
+    /// Whether the next wait for a frame reserves only a small buffer, whatever the last frame's size.
+    is_shrunk: bool,
     /// How long the rest of the last frame took after its first bytes.
     pub(crate) receive_time: Duration,
     /// When the wait for the next frame began. None if it was in the buffer already.
@@ -115,6 +117,7 @@ impl FrameReader {
             buffer: BytesMut::new(),
             charge: network.memory.charge_for_requests(),
             last_frame_bytes: 0,
+            is_shrunk: false,
             receive_time: Duration::ZERO,
             waited_since: Some(shard.now()),
             expected: Expected::Request,
@@ -152,7 +155,7 @@ impl FrameReader {
     /// Keeps only the bytes that have arrived, and lets the next read be short. For a long wait.
     pub(crate) fn shrink(&mut self) {
         self.buffer = BytesMut::from(&self.buffer[..]);
-        self.last_frame_bytes = 0;
+        self.is_shrunk = true;
         // As in `wait_for_frame`, the smallest buffers are not counted.
         let is_small = self.buffer.len() <= READ_MIN_BYTES + LOOK_AHEAD_BYTES;
         self.charge.set(if is_small { 0 } else { self.buffer.len() });
@@ -231,6 +234,7 @@ impl FrameReader {
         self.waited_since = Some(since);
         let mut reserve = match self.network.memory.has_plenty(ready) {
             _ if self.expected != Expected::Request => IDLE_BUFFER_BYTES,
+            _ if std::mem::take(&mut self.is_shrunk) => READ_MIN_BYTES,
             true => ready,
             false => READ_MIN_BYTES,
         };

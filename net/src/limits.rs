@@ -326,6 +326,12 @@ impl MemoryBudget {
             && pool.get().is_none_or(|pool| pool.free() <= pool.size() / PROMPT_SHARE)
     }
 
+    /// Whether some producers must wait for memory.
+    #[doc(hidden)]
+    pub fn is_wanted(&self) -> bool {
+        self.is_short() || self.is_crowded()
+    }
+
     /// Resolves when a charge shrinks while the budget is crowded or short.
     pub(crate) async fn freed(&self) {
         self.shared.freed.notified().await;

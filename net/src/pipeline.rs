@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use kafka_protocol::messages::ApiKey;
 
 use crate::limits::{Charge, Limits};
+use crate::pool::Loan;
 use crate::registry::Api;
 use crate::service::{Answer, LocalFuture};
 
@@ -32,6 +33,8 @@ pub(crate) struct Entry {
     pub state: State,
     /// Its bytes count until the answer is ready, and its overdraft until that is written.
     pub charge: Charge,
+    /// What it has of the pool for lingering requests, in place of that charge.
+    pub loan: Option<Loan>,
 }
 
 pub(crate) enum State {
@@ -112,6 +115,11 @@ impl Pipeline {
         self.queue.push_front(entry);
     }
 
+    /// The requests in flight that are not taken.
+    pub(crate) fn queued(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.queue.iter_mut()
+    }
+
     /// Event: the answer of a taken request is written, or was dropped.
     pub(crate) fn finished(&mut self, size_bytes: usize) {
         self.in_flight -= 1;
@@ -148,6 +156,7 @@ mod tests {
             started: rt::Instant::ZERO,
             state: State::Taken,
             charge: MemoryBudget::new(1).charge(size_bytes),
+            loan: None,
         }
     }
 

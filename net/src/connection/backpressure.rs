@@ -1,10 +1,12 @@
 //! Makes a connection wait before it reads its next request, where the wait holds no request memory.
 //!
 //! A connection waits for the end of a throttle, and while the memory that is left is reserved for
-//! producers whose batches do not wait long. Its request stays in the socket meanwhile.
+//! producers whose batches do not wait long. Its request stays in the socket meanwhile. Produce requests
+//! that have been read, and can neither end nor fail, leave the shard's budget when others need it.
 
-use std::future::poll_fn;
-use std::task::Poll;
+use std::future::{poll_fn, Future};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
@@ -17,6 +19,10 @@ use crate::pipeline::Entry;
 /// A producer counts as slow after a response that took this long. With less, a busy disk would keep
 /// all producers from the reserve; with more, those of a lagging partition would use it.
 const SLOW_RESPONSE: Duration = Duration::from_secs(1);
+/// Produce requests linger after this time. By then a stalled partition has refused what it can, and
+/// appends nothing, so it cannot fill the freed memory with batches of the same kind.
+const LINGER_AFTER: Duration = Duration::from_millis(3500);
+const LINGER_CHECK: Duration = Duration::from_millis(250);
 
 impl Connection {
     /// Waits until the next frame has begun to arrive, and may be read.
@@ -42,7 +48,7 @@ impl Connection {
             frames.shrink();
             Box::pin(self.give_way(frames)).await;
         }
-        frames.set_slow(self.is_slow.get());
+        frames.set_slow(self.slow_since.get().is_some());
         Ok(())
     }
 
@@ -63,15 +69,18 @@ impl Connection {
 
     /// One small request always passes, because it may be a heartbeat.
     fn must_give_way(&self, frames: &FrameReader) -> bool {
-        self.is_slow.get()
+        self.slow_since.get().is_some()
             && self.network.memory.is_crowded()
             && (frames.next_is_large() || !self.is_idle())
             && !self.shard.is_mutated(AnyMutation::UnboundedBacklog)
     }
 
-    /// A client that gives up cannot be noticed behind its unread request, so the wait has a limit.
+    /// A producer waits at most as long as it has been slow, so one late response costs it little. The
+    /// second limit is for a client that gives up, which cannot be noticed behind its unread request.
     async fn give_way(&self, frames: &FrameReader) {
-        let until = self.shard.now() + self.network.limits.linger;
+        let now = self.shard.now();
+        let slow_for = now.saturating_since(self.slow_since.get().unwrap_or(now));
+        let until = now + slow_for.min(self.network.limits.linger);
         while self.must_give_way(frames) && self.shard.now() < until {
             // The writing half has this polled again after each response.
             let over = poll_fn(|_| match self.must_give_way(frames) {
@@ -83,11 +92,39 @@ impl Connection {
         }
     }
 
+    /// Called while the oldest request is a Produce that waits. One timer serves all requests.
+    pub(super) fn poll_lingering(
+        &self,
+        oldest: &mut Entry,
+        timer: &mut rt::Sleep,
+        context: &mut Context<'_>,
+    ) {
+        let network = &self.network;
+        while Pin::new(&mut *timer).poll(context).is_ready() {
+            let now = self.shard.now();
+            timer.reset(now + LINGER_CHECK);
+            if now < oldest.started + LINGER_AFTER
+                || self.shard.is_mutated(AnyMutation::UnboundedBacklog)
+            {
+                continue;
+            }
+            let mut pipeline = self.pipeline.borrow_mut();
+            let all = [&mut *oldest].into_iter().chain(pipeline.queued());
+            for entry in all.filter(|it| it.loan.is_none() && network.memory.is_wanted()) {
+                entry.loan = network.lingering.overdraw(entry.charge.bytes());
+                if entry.loan.is_some() {
+                    entry.charge = network.memory.charge(0);
+                }
+            }
+        }
+    }
+
     /// Event: responses were written, of which this is the oldest.
     pub(super) fn note_pace(&self, oldest: &Entry, now: rt::Instant) {
         if oldest.api.key == ApiKey::Produce {
             let is_late = now.saturating_since(oldest.started) >= SLOW_RESPONSE;
-            self.is_slow.set(self.context.was_refused.take() || is_late);
+            let is_slow = self.context.was_refused.take() || is_late;
+            self.slow_since.update(|since| since.or(Some(oldest.started)).filter(|_| is_slow));
         }
     }
 }

@@ -51,7 +51,16 @@ impl Connection {
         };
         let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
         let started = self.shard.now();
-        let entry = Entry { api, version: 0, correlation_id, size_bytes, started, state, charge };
+        let entry = Entry {
+            api,
+            version: 0,
+            correlation_id,
+            size_bytes,
+            started,
+            state,
+            charge,
+            loan: None,
+        };
         self.pipeline.borrow_mut().started(entry);
         Ok(())
     }
@@ -89,7 +98,8 @@ impl Connection {
             registry::api(api_key).ok_or(Ended::BadBody)?,
             State::Running(self.service.call_streams(request, body)),
         );
-        let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
+        let entry =
+            Entry { api, version, correlation_id, size_bytes, started, state, charge, loan: None };
         self.pipeline.borrow_mut().started(entry);
         Ok(())
     }

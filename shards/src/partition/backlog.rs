@@ -147,6 +147,9 @@ impl Backlog {
         if partition.refuses_latecomer(batch) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
+        if self.must_commit_first(&partition) {
+            return Err(AppendError::Full(Full::Group));
+        }
         partition.append_of_client(batch).inspect(|_| sent.into_iter().for_each(Sent::appended))
     }
 

@@ -14,3 +14,4 @@ mod produce;
 mod scaling;
 mod secured;
 mod talk;
+mod waiting_clients;

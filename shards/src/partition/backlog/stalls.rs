@@ -50,6 +50,14 @@ impl Backlog {
         stall.is_some_and(|stall| stall.last_seen.saturating_since(stall.since) >= STALL)
     }
 
+    /// Whether a new batch must wait in the queue, from which it can still be refused.
+    pub(super) fn must_commit_first(&self, partition: &Partition) -> bool {
+        self.shared.stalls.borrow().contains_key(&partition.identity.owner.group)
+            && partition.check_open().is_ok()
+            && partition.next_offset > partition.high_watermark()
+            && self.is_stalled(partition, partition.groups.shard().now())
+    }
+
     fn present_stall(&self, partition: &Partition, now: Instant) -> Option<Stall> {
         let stall = *self.shared.stalls.borrow().get(&partition.identity.owner.group)?;
         (stall.progress == self.progress(partition) && stall.is_recent(now)).then_some(stall)

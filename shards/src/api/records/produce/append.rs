@@ -214,7 +214,7 @@ fn partition_for_append(
     let message = if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
         "fewer replicas are in sync than min.insync.replicas asks for"
     } else if terms.origin.cannot_wait_for(broker, &partition) {
-        "the partition commits nothing, and request_memory_bytes is used up"
+        "the partition commits nothing, and others need request_memory_bytes"
     } else {
         return Ok(partition);
     };
@@ -314,6 +314,7 @@ async fn finish(
             Err(error) => return not_admitted(&partition, error, what.terms.version),
         }
     };
+    patience.appended(what.end.is_some());
     if stopwatch.is_running() && !what.is_cached {
         // The outcome comes first if the followers' disks are faster than this one.
         let persisted = partition.borrow_mut().wait_for_persist(appended.index);

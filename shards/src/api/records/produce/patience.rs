@@ -2,7 +2,8 @@
 //!
 //! A batch holds memory on the shard of its connection until it has its response. Backpressure is
 //! enough while its partition commits, however slowly. But a stalled partition returns nothing, so its
-//! batches fail with a retriable error while that memory is used up. Runs on the partition's shard.
+//! batches fail with a retriable error while that memory is used up, unless a retry would duplicate
+//! them. Runs on the partition's shard.
 
 use std::future::Future;
 use std::time::Duration;
@@ -20,22 +21,22 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy)]
 pub(super) struct Origin {
     shard: ShardId,
-    was_short: bool,
+    was_wanted: bool,
 }
 
 impl Origin {
     pub fn here(broker: &Broker) -> Origin {
-        Origin { shard: broker.shard().id(), was_short: is_short(broker) }
+        Origin { shard: broker.shard().id(), was_wanted: is_wanted(broker) }
     }
 
     /// Whether a new batch would only add to those that must give way.
     pub fn cannot_wait_for(self, broker: &Broker, partition: &PartitionRef) -> bool {
-        self.was_short && broker.backlog().is_stalled(&partition.borrow(), broker.shard().now())
+        self.was_wanted && broker.backlog().is_stalled(&partition.borrow(), broker.shard().now())
     }
 }
 
-fn is_short(broker: &Broker) -> bool {
-    broker.network().memory.is_short() && !broker.shard().is_mutated(AnyMutation::UnboundedBacklog)
+fn is_wanted(broker: &Broker) -> bool {
+    broker.network().memory.is_wanted() && !broker.shard().is_mutated(AnyMutation::UnboundedBacklog)
 }
 
 /// What a batch waits for.
@@ -52,6 +53,8 @@ pub(super) struct Patience<'a> {
     origin: ShardId,
     since: Instant,
     next_check: Instant,
+    /// Cleared when a batch without idempotence is in the log.
+    may_give_way: bool,
     /// Once it is set, no wait takes any time.
     pub gives_way: bool,
 }
@@ -59,7 +62,19 @@ pub(super) struct Patience<'a> {
 impl Patience<'_> {
     pub fn new(broker: &Broker, origin: Origin, since: Instant) -> Patience<'_> {
         let next_check = since + CHECK_INTERVAL;
-        Patience { broker, origin: origin.shard, since, next_check, gives_way: false }
+        Patience {
+            broker,
+            origin: origin.shard,
+            since,
+            next_check,
+            may_give_way: true,
+            gives_way: false,
+        }
+    }
+
+    /// Event: the batch is in the log. It may have got there just after it was to give way.
+    pub fn appended(&mut self, is_idempotent: bool) {
+        (self.may_give_way, self.gives_way) = (is_idempotent, false);
     }
 
     /// The result of a wait. None at `until`, or when the batch gives way.
@@ -89,8 +104,8 @@ impl Patience<'_> {
             }
             Cause::Other => now >= self.since + STALL,
         };
-        let ask = |origin: Broker| async move { is_short(&origin) };
-        self.gives_way = is_stalled && broker.call(self.origin, ask).await;
+        let ask = |origin: Broker| async move { is_wanted(&origin) };
+        self.gives_way = is_stalled && self.may_give_way && broker.call(self.origin, ask).await;
         if !self.gives_way {
             self.next_check = now + CHECK_INTERVAL;
         }
