@@ -86,7 +86,8 @@ pub fn start_with(
 async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Broker, StartError> {
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
-    let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication));
+    let wal_bytes = options.wal_budget_bytes / u64::from(shard.count());
+    let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication, wal_bytes));
     let capacity = RINGS_MESSAGES / usize::from(shard.count());
     let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), capacity));
     let (router, port) = Router::join(&shard, &mesh);
@@ -193,13 +194,17 @@ fn start_node_tasks(broker: &Broker) {
     }
 }
 
-fn groups_options(options: &ReplicationOptions) -> GroupsOptions {
+/// `wal_bytes` is the budget of the shard's write-ahead log.
+fn groups_options(options: &ReplicationOptions, wal_bytes: u64) -> GroupsOptions {
     let usual = DriverOptions::default();
     let tick = options.heartbeat_interval / usual.heartbeat_ticks as u32;
     let election_ticks = options.election_timeout.as_millis().div_ceil(tick.as_millis().max(1));
     let driver = DriverOptions {
         election_ticks: election_ticks as usize,
         rest_ticks: REST_TICKS,
+        // The log cannot recycle uncommitted entries, so groups without a majority could fill it.
+        uncommitted_max_bytes: usual.uncommitted_max_bytes.min(wal_bytes / 4),
+        shard_uncommitted_max_bytes: usual.shard_uncommitted_max_bytes.min(wal_bytes / 2),
         crc_from_bytes: Some(net::batch::CRC_START),
         messages_in_flight_max: options.timings.messages_in_flight_max,
         catch_up_window_bytes: options.timings.catch_up_window_bytes,
