@@ -54,6 +54,7 @@ pub(super) enum Trouble {
 }
 
 impl Trouble {
+    /// The drills that count reads precede those that leave holes to fill.
     pub const ALL: [Trouble; 12] = [
         Trouble::Throttled,
         Trouble::SlowReaders,
@@ -62,11 +63,11 @@ impl Trouble {
         Trouble::Jobs,
         Trouble::ShortRetention,
         Trouble::PassingTopics,
+        Trouble::Restart,
+        Trouble::CatchUp,
         Trouble::Changelog,
         Trouble::RecoveredDisk,
         Trouble::MovedReplica,
-        Trouble::Restart,
-        Trouble::CatchUp,
     ];
 
     /// About a third of all, or those that `CHRONIK_TROUBLES` names.
