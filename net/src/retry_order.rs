@@ -89,6 +89,11 @@ impl RetryOrder {
         });
     }
 
+    /// Whether the client has not learnt of a refusal yet.
+    pub(crate) fn has_untold(&self) -> bool {
+        self.if_open(|all| all.values().any(|it| it.told_at.is_none())).unwrap_or(false)
+    }
+
     /// Event: the next request begins to arrive, after a wait that began at `waited_since`. A client
     /// that has never pipelined its requests has nothing in flight.
     pub(crate) fn next_arrives(

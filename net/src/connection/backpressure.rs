@@ -39,6 +39,13 @@ impl Connection {
         let waited_since = frames.waited_since.take();
         self.pipelines.update(|before| before || waited_since.is_none() || !self.is_idle());
         let order = self.context.retry_order();
+        // Until the client learns of a refusal, all that it sends to that partition would be refused.
+        let will_respond = || !self.is_idle() && self.pipeline.borrow().stopped.is_none();
+        let is_told = |_: &mut Context<'_>| match order.has_untold() && will_respond() {
+            true => Poll::Pending,
+            false => Poll::Ready(()),
+        };
+        poll_fn(is_told).await;
         order.next_arrives(waited_since, self.pipelines.get(), || self.shard.now());
         if is_muted() {
             frames.shrink();
