@@ -32,8 +32,9 @@ pub(super) async fn rebuild_index(
     usable: bool,
 ) -> Result<Vec<IndexEntry>, ReadError> {
     inner.context.count(|stats| stats.index_rebuilds += 1);
-    inner.rebuilt.borrow_mut().insert(part.base_offset);
     let (entries, whole) = scan_entries(inner, part, None).await?;
+    // Not before the scan, or other readers would take an empty index for the rebuilt one.
+    inner.rebuilt.borrow_mut().insert(part.base_offset);
     if usable && !whole {
         return Ok(entries);
     }
