@@ -448,7 +448,6 @@ impl Connection {
             self.count_request(client_id.as_deref(), frame_bytes);
         }
         if self.context.muted_until.get().is_some() {
-            // The request before this one has caused a throttle while this one was being read.
             Box::pin(self.stay_muted()).await?;
         }
         if api.is_fetch() {

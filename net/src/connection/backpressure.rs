@@ -59,7 +59,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for the end of a throttle, which may be far away, unless the client leaves.
+    /// Waits for the end of a throttle, which may be far away, unless the client leaves. A request waits here
+    /// only if the one before it has caused the throttle while it was being read.
     pub(super) async fn stay_muted(&self) -> Result<(), Ended> {
         let Some(until) = self.context.muted_until.take() else { return Ok(()) };
         let gone = async {
@@ -115,6 +116,8 @@ impl Connection {
             {
                 continue;
             }
+            // Even if the pool is full, others must get the overdraft. Splitting moves it.
+            drop(oldest.charge.split(0));
             let mut pipeline = self.pipeline.borrow_mut();
             let all = [&mut *oldest].into_iter().chain(pipeline.queued());
             for entry in all.filter(|it| it.loan.is_none() && network.memory.is_wanted()) {
