@@ -18,7 +18,8 @@ pub(crate) const STOPPED_LISTED_FOR: Duration = Duration::from_secs(1);
 /// A node that drains repeats its notice, so one that expires cannot outlast a restart.
 const DRAINING_EXPIRES_AFTER: Duration = Duration::from_secs(2);
 /// A node that returns right after it has drained is listed unless it refuses a connection by then.
-const RETURN_DOUBTED_FOR: Duration = Duration::from_millis(20);
+/// That covers three attempts, because the first ones can reach a listener that is closing.
+const RETURN_DOUBTED_FOR: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub struct Departures {
