@@ -180,7 +180,8 @@ fn a_running_node_replaces_corrupt_metadata() {
     cluster.stop(3);
     cluster.world.set_shards(cluster.node(3), 1);
     cluster.revive(3);
-    cluster.world.run_for(3 * SECOND);
+    // Until the log drops the blocks that the start has read, it would copy the intact entry from them.
+    cluster.world.run_for(15 * SECOND);
     flip(&cluster, 3, "/data/wal");
     cluster.client(|client| async move {
         let leader = client.leaders(1, "spread").await[0];
