@@ -46,6 +46,9 @@ async fn write(shard: &Shard, wal: &Wal) {
         }
         wal.wait_durable(wal.newest()).await.expect("the disk is well");
     }
+    // Recycling must be over. If only the last frame said that a file is gone, its loss would make that
+    // file count as missing, which fences more replicas than were hit.
+    shard.sleep(Duration::from_millis(100)).await;
     wal.append(RecordRef::Tombstone { owner: owner(2) }).expect("room");
 }
 
