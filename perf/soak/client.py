@@ -107,7 +107,8 @@ class Client(threading.local):
         except OSError:
             own.close()
             if node == self.node:
-                self.node = node % len(PORTS) + 1
+                # Never the third node: a hanging disk may stop all of it, and a request here has no timeout.
+                self.node = 2 if node == 1 else 1
             raise
         self.sockets[node] = own
 
