@@ -112,7 +112,7 @@ impl Neighbourhood {
         let memory_bytes = self.request_memory_bytes;
         self.add_client(async move |client| {
             let fetch = fetch_request(ARCHIVE, 0, 0);
-            let consumers = (0..2 * memory_bytes >> 20).map(|number| {
+            let consumers = (0..(2 * memory_bytes) >> 20).map(|number| {
                 sip(&client, &fetch, 11, if number % 2 == 0 { SECOND / 2 } else { STAY })
             });
             rt::join_all(consumers).await;
