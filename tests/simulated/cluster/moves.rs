@@ -214,7 +214,7 @@ fn the_files_of_a_moved_replica_are_reported_until_its_leader_confirms_the_recor
     cluster.revive(1);
     let health = cluster.ask(async |client| client.shows(1, "/health", "leftover_replica").await);
     assert!(health.contains(segment.parent().unwrap().to_str().unwrap()), "{health}");
-    assert_eq!(segments(), std::slice::from_ref(&segment));
+    assert_eq!(segments(), std::slice::from_ref(segment));
     cluster.revive(2);
     assert!(cluster.world.run_until(|_| segments().is_empty(), Duration::from_secs(20)));
     cluster.world.run_for(Duration::from_secs(1));
