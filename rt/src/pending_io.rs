@@ -12,8 +12,8 @@ use crate::Notify;
 /// Removing large files takes seconds on a healthy disk, so these samples are not counted.
 const REMOVAL_GRACE_SAMPLES: u64 = 100;
 
-/// After this many samples, work that serves several disks goes on without this one. A shorter time
-/// would take a busy disk for a hanging one.
+/// A disk counts as hanging when an operation has been in flight for this many samples. Tasks that
+/// serve several disks then skip it. With a lower value, they would also skip a disk that is only busy.
 const HANGING_SAMPLES: u64 = 30;
 
 /// A handle to the operations of one shard; see [`crate::Shard::pending_io`].

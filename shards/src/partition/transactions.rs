@@ -21,7 +21,7 @@ use super::{AppendError, Partition, Wait};
 
 /// For how many producers without state a leader remembers that they must begin with sequence 0.
 const FROM_ZERO_MAX: usize = 1024;
-/// So many entries of `Admissions::decided` take the memory of one producer, about 1 KiB.
+/// The number of entries in `Admissions::decided` that use as much memory as one producer, about 1 KiB.
 const DECISIONS_PER_PRODUCER: usize = 16;
 
 /// The end of the log before the coordinator was asked.

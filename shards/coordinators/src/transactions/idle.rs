@@ -25,8 +25,8 @@ mod tests;
 const SERIES_KEEPS: usize = 100;
 /// A family or a user keeps this many, since all writers of a job share them.
 const FAMILY_KEEPS: usize = 1000;
-/// Under a small limit they keep one id for so many bytes, but as many as a series. So it takes more than
-/// 200 of them to fill the default limit with ids that cannot give way.
+/// Under a small limit, a family or a user keeps one id per this many bytes of the limit, but at least
+/// [`SERIES_KEEPS`]. More than 200 families are needed to fill the default limit with ids that cannot expire early.
 const LIMIT_BYTES_PER_KEPT_ID: u64 = 128 << 10;
 /// The most ids that are chosen, and that are expired, before other tasks run.
 const STEP_IDS: usize = 256;

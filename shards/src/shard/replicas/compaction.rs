@@ -1,5 +1,5 @@
 //! The task that compacts the replicas of a shard, one after the other. `shards/log/src/compaction`
-//! does the work; this decides how far it may go. It goes on without a pass whose disk hangs.
+//! does the work; this decides how far it may go. If a replica's disk hangs, the task continues with the next replica.
 //!
 //! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts

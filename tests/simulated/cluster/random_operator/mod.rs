@@ -65,7 +65,7 @@ const SECOND_DISK: &str = "/second";
 /// One in so many seeds has the full load all the time, and a network that splits writes. Such a
 /// seed costs several times as much as the others.
 const HEAVY_EVERY: u64 = 11;
-/// One in so many seeds after the first heavy one has a bystander.
+/// From seed `HEAVY_EVERY` on, each seed that is a multiple of this number runs with a bystander.
 const BYSTANDER_EVERY: u64 = 3;
 const LINES_SHOWN_MAX: usize = 150;
 
