@@ -237,6 +237,13 @@ impl Stage {
         self.cluster.world.set_wall_clock(self.cluster.node(self.any_node()), offset_ms);
     }
 
+    /// Sets all clocks to the same time, and none of them back.
+    pub fn align_clocks(&self) {
+        for node in 1..=self.nodes {
+            self.cluster.world.set_wall_clock(self.cluster.node(node), HOUR_MS as i64);
+        }
+    }
+
     /// Ends all faults but stopped nodes and false clocks.
     pub fn heal(&self) {
         let world = &self.cluster.world;

@@ -304,6 +304,8 @@ impl Operator {
         if let Some(view) = self.view().filter(|_| self.mutation.is_none()) {
             let mut members = self.healthy();
             members.retain(|node| view.members.contains(node));
+            // A node whose clock is ahead compacts nothing, and rightly reports that.
+            self.stage.align_clocks();
             returned::check(&self.stage.cluster, &members, &[])?;
         }
         Ok((events, promotions))
