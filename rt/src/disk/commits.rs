@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::{Class, Disk};
+use crate::shard::Backend;
 use crate::Instant;
 
 /// The longest pause after a frame, as a multiple of the time of its write and in absolute terms.
@@ -59,6 +60,9 @@ struct Sample {
 
 impl Commits {
     pub fn new(disk: Disk) -> Commits {
+        if let Backend::Uring(host) = &disk.shard.0.backend {
+            host.note_wal_device(disk.device.number);
+        }
         let (turn, pause_until, asked, followed, sample) = Default::default();
         Commits { disk, turn, pause_until, asked, followed, sample }
     }

@@ -79,6 +79,7 @@ pub struct ClassStats {
 pub(crate) struct Device {
     /// The first file that was used on it.
     path: PathBuf,
+    number: u64,
     pub(crate) meter: Meter,
     pub(crate) frame_rate: FrameRate,
     queue: Mutex<Queue>,
@@ -108,7 +109,8 @@ impl Disk {
     pub fn of(shard: &Shard, file: &File) -> Disk {
         let new = || {
             let (meter, frame_rate, queue) = Default::default();
-            Arc::new(Device { path: file.path().to_owned(), meter, frame_rate, queue })
+            let (path, number) = (file.path().to_owned(), file.device());
+            Arc::new(Device { path, number, meter, frame_rate, queue })
         };
         let shared = || Arc::clone(lock(&devices(shard)).entry(file.device()).or_insert_with(new));
         let device =

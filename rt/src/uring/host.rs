@@ -36,6 +36,10 @@ impl Host {
         self.ring.backend()
     }
 
+    pub(crate) fn note_wal_device(&self, device: u64) {
+        self.ring.wal_device.set(Some(device));
+    }
+
     /// How often the shard's loop has checked for completions.
     pub(crate) fn turns(&self) -> u64 {
         self.turns.get()

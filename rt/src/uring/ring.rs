@@ -64,6 +64,8 @@ pub(crate) struct Ring {
     ops: RefCell<Ops>,
     /// The number of operations on files that are not complete.
     busy: Cell<u64>,
+    /// The disk of the shard's WAL, once it has one.
+    pub(super) wal_device: Cell<Option<u64>>,
     /// All shards that this ring has woken so far.
     bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
     /// Indexes into `bells`.
@@ -96,6 +98,7 @@ impl Ring {
             way,
             ops: RefCell::default(),
             busy: Cell::new(0),
+            wal_device: Cell::new(None),
             bells: RefCell::default(),
             unsubmitted_wakes: RefCell::default(),
             unsubmitted_sends: RefCell::default(),
@@ -270,7 +273,13 @@ impl Ring {
     fn register(&self, mut op: Op) -> (u64, squeue::Entry) {
         // The entry's pointers stay valid when the operation moves, because paths and buffers are
         // on the heap.
-        let entry = op.entry();
+        let mut entry = op.entry();
+        // The kernel begins a read or write on the calling thread, and ext4 may wait there for its
+        // journal, to update the file's times. So those of other disks begin on a kernel worker. The
+        // WAL's disk is spared that thread switch: while it hangs, the shard can commit nothing anyway.
+        if op.device().zip(self.wal_device.get()).is_some_and(|(device, wal)| device != wal) {
+            entry = entry.flags(squeue::Flags::ASYNC);
+        }
         let key = self.ops.borrow_mut().insert(op);
         (key, entry.user_data(key))
     }
