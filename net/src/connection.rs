@@ -32,7 +32,7 @@ use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
-mod backpressure;
+pub(crate) mod backpressure;
 mod sending;
 mod unregistered;
 

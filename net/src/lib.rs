@@ -46,6 +46,8 @@ pub mod wire;
 
 pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};
 pub use compat::{scan, software, unfold};
+#[doc(hidden)]
+pub use connection::backpressure::PRODUCE_LINGERS_AFTER;
 pub use connection::{serve_connection, serve_moved, serve_on_listener};
 pub use error::ErrorCode;
 pub use http::http_client;

@@ -21,7 +21,8 @@ use crate::pipeline::Entry;
 const SLOW_RESPONSE: Duration = Duration::from_secs(1);
 /// Produce requests linger after this time. By then a stalled partition has refused what it can, and
 /// appends nothing, so it cannot fill the freed memory with batches of the same kind.
-const LINGER_AFTER: Duration = Duration::from_millis(3500);
+#[doc(hidden)]
+pub const PRODUCE_LINGERS_AFTER: Duration = Duration::from_millis(3500);
 const LINGER_CHECK: Duration = Duration::from_millis(250);
 
 impl Connection {
@@ -111,7 +112,7 @@ impl Connection {
         while Pin::new(&mut *timer).poll(context).is_ready() {
             let now = self.shard.now();
             timer.reset(now + LINGER_CHECK);
-            if now < oldest.started + LINGER_AFTER
+            if now < oldest.started + PRODUCE_LINGERS_AFTER
                 || self.shard.is_mutated(AnyMutation::UnboundedBacklog)
             {
                 continue;

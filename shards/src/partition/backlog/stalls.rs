@@ -15,6 +15,7 @@ use crate::partition::Partition;
 /// The time without a commit after which a partition is stalled. With less, a hiccup of a busy disk
 /// would give producers errors; with more, others would wait longer for request memory.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
+const _: () = assert!(STALL.as_millis() < net::PRODUCE_LINGERS_AFTER.as_millis());
 
 pub(super) type Stalls = BTreeMap<GroupId, Stall>;
 
