@@ -83,6 +83,10 @@ impl Driver {
 
     pub(super) fn count_read(&mut self, group: GroupId, bytes: u64) {
         self.read_behind_bytes += bytes;
+        self.charge_budgets(group, bytes);
+    }
+
+    pub(crate) fn charge_budgets(&mut self, group: GroupId, bytes: u64) {
         if !self.hurried.contains(&group) {
             for budget in self.budgets.values_mut().filter(|it| it.groups.contains(&group)) {
                 budget.bytes = budget.bytes.saturating_sub_unsigned(bytes);
@@ -91,7 +95,7 @@ impl Driver {
     }
 
     /// What the budgets of a group let it read.
-    fn allowed_bytes(&self, group: GroupId) -> u64 {
+    pub(crate) fn allowed_bytes(&self, group: GroupId) -> u64 {
         let budgets = self.budgets.values().filter(|it| it.groups.contains(&group));
         let least = budgets.map(|it| it.bytes).min().filter(|_| !self.hurried.contains(&group));
         least.map_or(u64::MAX, |bytes| bytes.max(0).unsigned_abs())

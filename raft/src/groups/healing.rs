@@ -53,4 +53,16 @@ impl Groups {
         self.inner.driver.borrow_mut().raise_read_budget(key, bytes);
         self.wake();
     }
+
+    /// What the budgets of a group let it read now; `u64::MAX` without a limit.
+    #[doc(hidden)]
+    pub fn read_budget(&self, group: GroupId) -> u64 {
+        self.inner.driver.borrow().allowed_bytes(group)
+    }
+
+    /// Counts bytes that a follower has got beside the entries, as part of a snapshot.
+    #[doc(hidden)]
+    pub fn charge_read_budgets(&self, group: GroupId, bytes: u64) {
+        self.inner.driver.borrow_mut().charge_budgets(group, bytes);
+    }
 }
