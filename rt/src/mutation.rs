@@ -175,4 +175,8 @@ pub enum AnyMutation {
     RereadWalBlocks,
     /// Transactional ids that have ended stay until their expiry, even at the limit.
     KeepEndedIds,
+    /// A node counts as down as soon as it does not respond, which releases a waiting stop.
+    BriefSilenceCountsAsDown,
+    /// A reassignment changes the voters of a partition whatever grants there are.
+    MoveIgnoresGrant,
 }

@@ -118,6 +118,12 @@ pub trait Admin {
         true
     }
 
+    /// Whether new partitions use a broker only if there are too few others.
+    #[doc(hidden)]
+    fn is_avoided(&self, node: NodeId) -> bool {
+        !self.has_room(node)
+    }
+
     /// Whether Metadata lists a registered broker. It does for a while after the broker has gone.
     fn is_listed(&self, node: NodeId) -> bool {
         self.is_alive(node)

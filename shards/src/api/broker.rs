@@ -158,6 +158,10 @@ impl Admin for Broker {
         self.nodes().has_room(node, crate::shard::disks::room::Margin::Preferred)
     }
 
+    fn is_avoided(&self, node: NodeId) -> bool {
+        !self.view_of(node).suits_new_partitions()
+    }
+
     fn is_listed(&self, node: NodeId) -> bool {
         self.is_alive(node) || self.nodes().departures().is_shown(node, self.shard().now())
     }

@@ -7,3 +7,4 @@ pub(crate) mod membership;
 pub(crate) mod placement;
 #[doc(hidden)]
 pub mod stops;
+pub(crate) mod throttle;

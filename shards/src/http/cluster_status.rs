@@ -11,9 +11,10 @@ use super::documents::{
 };
 use crate::api::Admin;
 use crate::cluster::balancer;
-use crate::cluster::membership::survival::{self, Links, RackLoss};
+use crate::cluster::membership::survival::{self, RackLoss};
 use crate::config::leader_racks;
 use crate::shard::health::Health;
+use crate::shard::nodes::links::Links;
 use crate::shard::nodes::{distances, raft_address};
 use crate::shard::Broker;
 
@@ -100,7 +101,7 @@ fn not_joined(broker: &Broker, image: &Image) -> Vec<NodeStatus> {
 pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
     let balancer = broker.shard().spawn(balancer::status(broker.clone()));
     let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
-    let links = Links::ask(broker).await;
+    let links = survival::links(broker).await;
     let health = Health::of(broker).await;
     let problems = health.with_peers(broker).await;
     let image = broker.image();

@@ -189,6 +189,9 @@ documents! {
         #[serde(flatten)]
         leaders: Transfers,
         replicas: Vec<Verbatim<Reassignment>>,
+        /// The topics of the plan that the balancer would leave alone.
+        #[doc(hidden)]
+        excluded_from_balancer: crate::cluster::balancer::ExcludedTopics,
     }
 
     /// `POST /admin/rebalance` with `action=cancel`.

@@ -4,7 +4,8 @@ use metadata::{AddressedPartition, NodeId, Partition};
 
 use super::documents::Leaving;
 use crate::api::Admin;
-use crate::cluster::membership::draining::{able, partitions_on};
+use crate::cluster::membership::draining::partitions_on;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::Broker;
 
 /// Reasons that are shown.
@@ -13,7 +14,7 @@ const REASONS_MAX: usize = 5;
 impl Leaving {
     pub(super) fn of(broker: &Broker, node: NodeId) -> Leaving {
         let image = broker.image();
-        let able = able(broker, &image);
+        let able = broker.nodes_that(NodeView::may_receive);
         let mut blocked_by = Vec::new();
         for partition in partitions_on(&image, node) {
             let reason = obstacle(broker, &able, partition, node);

@@ -75,11 +75,7 @@ impl Move {
             _ if !broker.nodes().is_alive(node) => {
                 Some(format!("node {node}, which cannot be reached: start it"))
             }
-            _ if broker.nodes().is_full(node)
-                || node == broker.node_id() && broker.is_disk_full() =>
-            {
-                Some(format!("space on the disk of node {node}"))
-            }
+            _ if broker.nodes().is_full(node) => Some(format!("space on the disk of node {node}")),
             Some(report) if !report.trouble.is_empty() => {
                 Some(format!("node {node}: {}", report.trouble))
             }

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use metadata::{
-    Assignment, Command, GroupId, Image, NodeId, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
+    Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
 };
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
@@ -21,17 +21,20 @@ use serde_json::json;
 use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
 use crate::api::Admin;
+use crate::cluster::balancer::ExcludedTopics;
 use crate::cluster::membership::budget::Moves;
-use crate::cluster::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
-use crate::cluster::placement::balance::{self, Wish};
+use crate::cluster::membership::{pace, standing_by, MOVED_PARTITIONS_MAX};
+use crate::cluster::placement::planner::{self, Facts, Goal, Load, Pace};
 use crate::cluster::placement::Budget;
 use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
+use crate::shard::nodes::view::{NodeView, Reason};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Asked {
-    wish: Wish,
+    all_nodes: bool,
+    replicas: Option<usize>,
     rate: Option<u64>,
     is_dry: bool,
     cancels: bool,
@@ -51,30 +54,34 @@ pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 
 async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError> {
     let image = broker.image();
-    let waiting: Vec<NodeId> = image
-        .standing_by()
-        .filter(|node| broker.nodes().is_alive(*node) && !image.balancing().cordoned.contains(node))
-        .collect();
-    let able = [draining::able(broker, &image), waiting.clone()].concat();
+    // A rebalance is what activates a standby.
+    let able = broker.nodes_that(|view| view.with(Reason::Standby, false).may_receive());
+    let waiting = Vec::from_iter(image.standing_by().filter(|node| able.contains(node)));
     // A cordoned node may have its replicas already.
-    let nodes = draining::working(broker, &image).len() + waiting.len();
-    if let Some(replicas) = asked.wish.replicas.filter(|replicas| *replicas > nodes) {
+    let nodes = broker.nodes_that(NodeView::may_store).len() + waiting.len();
+    if let Some(replicas) = asked.replicas.filter(|replicas| *replicas > nodes) {
         let text = format!("{replicas} replicas need as many nodes that run and have space, and there are {nodes}\n");
         return Ok(HttpAnswer::text(409, text));
     }
     if asked.rate.is_some() {
         image.require_level(HEALING_LEVEL, "a rate for moves")?;
     }
-    let (sizes, budget) = measure(broker, &image).await;
-    let moves = match balance::plan(&image, &sizes, &able, asked.wish, budget) {
-        Ok(moves) => moves,
+    let (loads, budget) = measure(broker, &image).await;
+    let settings = &broker.options().settings;
+    let facts = Facts { image: &image, settings, loads: &loads, able: &able, budget };
+    let goals = Goal::of_rebalance(asked.all_nodes, asked.replicas);
+    let moves: Moves = match planner::plan(facts, &goals, Pace::AtOnce) {
+        Ok(planned) => planned.moves.into_iter().map(|it| (it.group, it.to)).collect(),
         Err(error) => {
             let hint = if able.len() < nodes { " (cordoned nodes do not count)" } else { "" };
             return Ok(HttpAnswer::text(409, format!("{error}{hint}\n")));
         }
     };
     let replicas =
-        moves.iter().filter_map(|it| Some(describe(&image, &sizes, it)?.into())).collect();
+        moves.iter().filter_map(|it| Some(describe(&image, &loads, it)?.into())).collect();
+    let moved = moves.iter().filter_map(|(group, _)| image.partition_by_group(*group));
+    let topics = BTreeMap::from_iter(moved.map(|it| (&it.topic.name, &**it.topic)));
+    let excluded_from_balancer = ExcludedTopics::among(&image, topics.into_values());
     let mut leaders = Transfers::default();
     if !asked.is_dry {
         leaders = leader_requests::return_leaders(broker).await;
@@ -87,18 +94,18 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
             broker.submit(Command::LimitMoves { bytes_per_second }).await?;
         }
         submit(broker, &moves).await?;
-        if asked.wish.replicas > Some(SHOWN_REPLICAS) {
+        if asked.replicas > Some(SHOWN_REPLICAS) {
             while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
                 broker.submit(command).await?;
             }
         }
     }
     let status = if leaders.failed.is_empty() { 200 } else { 503 };
-    Ok(json(status, &json!(Rebalance { leaders, replicas })))
+    Ok(json(status, &json!(Rebalance { leaders, replicas, excluded_from_balancer })))
 }
 
 /// The bytes of the partitions that have a leader, and the room for them. Older releases tell neither.
-async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, u64>, Budget) {
+async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, Load>, Budget) {
     let groups: Vec<GroupId> =
         image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();
     let survey = Survey::of(broker, image, &groups).await;
@@ -107,12 +114,13 @@ async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, u64>, Bud
         None => broker.leadership(group).leader.filter(|_| survey.is_refused).map(|_| (group, 0)),
     };
     let budget = Budget::of(broker, &survey, &groups);
-    (groups.into_iter().filter_map(size).collect(), budget)
+    let load = |(group, bytes)| (group, Load { bytes, ..Load::default() });
+    (groups.into_iter().filter_map(size).map(load).collect(), budget)
 }
 
 fn describe(
     image: &Image,
-    sizes: &BTreeMap<GroupId, u64>,
+    loads: &BTreeMap<GroupId, Load>,
     (group, to): &(GroupId, Assignment),
 ) -> Option<Reassignment> {
     let found = image.partition_by_group(*group)?;
@@ -122,7 +130,7 @@ fn describe(
         partition: found.number,
         from: found.partition.replicas.iter().map(|replica| replica.node.0).collect(),
         to: to.iter().map(|node| node.0).collect(),
-        bytes: copies * sizes.get(group)?,
+        bytes: copies * loads.get(group)?.bytes,
     })
 }
 
@@ -153,11 +161,11 @@ fn parse(request: &HttpRequest) -> Result<Asked, String> {
     let mut asked = Asked::default();
     for (name, value) in parameters::of(request)? {
         match name.as_str() {
-            "replicas" => asked.wish.all_nodes = parameters::flag(&name, &value)?,
+            "replicas" => asked.all_nodes = parameters::flag(&name, &value)?,
             "replication_factor" => {
                 let count =
                     Some(parameters::number(&name, &value)? as usize).filter(|count| *count > 0);
-                asked.wish.replicas = Some(count.ok_or("`replication_factor` is at least 1")?);
+                asked.replicas = Some(count.ok_or("`replication_factor` is at least 1")?);
             }
             "rate" => {
                 asked.rate = Some(

@@ -25,6 +25,7 @@ use crate::cluster::membership::{
     dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
 use crate::cluster::stops;
+use crate::cluster::throttle;
 use crate::config::{Options, ReplicationOptions};
 use crate::metrics::monitoring::Monitoring;
 use crate::node::node_requests::{tell_leaders, NodeRequests};
@@ -40,7 +41,7 @@ use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
 use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
-use crate::shard::replicas::{scan, synced, throttles};
+use crate::shard::replicas::{scan, synced};
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, Broker, META_SHARD};
 
@@ -160,11 +161,12 @@ fn start_shard_tasks(broker: &Broker) {
     shard.spawn(leaderships::follow(broker.clone())).detach();
     shard.spawn(failover::sweep(broker.clone())).detach();
     shard.spawn(in_sync::follow(broker.clone())).detach();
-    shard.spawn(reassignments::follow(broker.clone())).detach();
+    let limits = std::rc::Rc::default();
+    shard.spawn(throttle::follow(broker.clone(), std::rc::Rc::clone(&limits))).detach();
+    shard.spawn(reassignments::follow(broker.clone(), limits)).detach();
     shard.spawn(pulse::watch(broker.clone())).detach();
     shard.spawn(follower_reads::run(broker.clone())).detach();
     shard.spawn(log_starts::follow(broker.clone())).detach();
-    shard.spawn(throttles::follow(broker.clone())).detach();
     shard.spawn(failed_reads::follow(broker.clone())).detach();
     shard.spawn(refill::follow(broker.clone())).detach();
 }

@@ -22,6 +22,10 @@ fn operators_and_hooks_take_turns() {
     let port = cluster.port(1);
     succeeds(port, "topic create t --partitions 3 --replication-factor 2");
     assert!(succeeds(port, "topic describe t").contains("SPARE-IN-SYNC"));
+    succeeds(port, "topic alter t --config auto.balance=false");
+    eventually("the balancer lists it", || {
+        command(port, "cluster balancer").1.contains("  t has auto.balance=false")
+    });
     eventually("node 3 is in maintenance", || {
         command(port, "cluster allow-stop 3 --maintenance").0
     });
@@ -40,6 +44,12 @@ fn operators_and_hooks_take_turns() {
     let waits = |broker: &Broker| hook(broker).body.contains("wait for node 3");
     eventually("the hook of node 2 waits", || waits(cluster.node(2)));
     cluster.node(1).signal(Signal::STOP);
+    eventually("a stalled node is not down", || {
+        let said = command(cluster.port(2), "cluster allow-stop 1 --dry-run").1;
+        assert!(!said.contains("may stop"), "{said}");
+        said.contains("node 1 cannot be reached")
+    });
+    assert!(succeeds(cluster.port(2), "cluster allow-stop 3").contains("node 3 is down"));
     eventually("a stall does not release it", || {
         hook(cluster.node(2)).body.contains("lost the quorum")
     });

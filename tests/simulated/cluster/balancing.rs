@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use net::builder::BatchBuilder;
 use net::ErrorCode;
 use rt::sim::CrashKind;
 
@@ -31,6 +32,7 @@ fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
         client.shard.sleep(15 * SECOND).await;
         let plan = client.post(2, "/cluster/balancer/dry-run").await;
         assert!(plan.contains(r#""state":"limited""#), "{plan}");
+        assert!(plan.contains("for example spread, which was placed by hand"), "{plan}");
         client.set(2, TOPIC, "auto.balance", "true").await;
         let plan = client.post(2, "/cluster/balancer/dry-run").await;
         assert_eq!(plan.matches(r#""kind":"replica""#).count(), 3, "{plan}");
@@ -98,6 +100,50 @@ fn a_slow_move_holds_up_neither_a_restart_nor_a_repair() {
     });
     cluster.crash(4, CrashKind::Kill);
     cluster.ask(async |client| client.await_replicas_off(1, 4).await);
+}
+
+#[test]
+fn the_copy_of_a_single_compacted_replica_is_throttled_and_waits_for_no_dead_target() {
+    let cluster = cluster(1, 4);
+    cluster.ask(async |client| {
+        let create = requests::create_topics([requests::placed_topic("table", 8, &[1])], 30_000);
+        assert_eq!(client.call(1, &create, 7).await.topics[0].error_code, 0);
+        for (key, value) in
+            [("cleanup.policy", "compact"), ("segment.ms", "1000"), ("auto.balance", "true")]
+        {
+            client.set(1, "table", key, value).await;
+        }
+        client.set(1, TOPIC, "auto.balance", "false").await;
+        client.leaders(1, "table").await;
+        for (key, partition) in (0..81u8).flat_map(|key| (0..8).map(move |it| (key / 2, it))) {
+            if key == 40 {
+                client.shard.sleep(2 * SECOND).await;
+            }
+            let batch = BatchBuilder::new().record(
+                client.shard.wall_ms(),
+                Some(&[key]),
+                Some(&[0; 15_000]),
+            );
+            assert_eq!(client.produce_batch(1, "table", partition, batch).await.0, 0);
+        }
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "5000").await, 0);
+        client.shard.sleep(40 * SECOND).await;
+        assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
+        client.shows(1, "/cluster/balancer", r#""kind":"replica""#).await;
+    });
+    cluster.world.run_for(30 * SECOND);
+    let target = cluster.ask(async |client| {
+        let partitions = client.partitions(1, "table").await.into_iter();
+        let copied = Vec::from_iter(partitions.filter(|it| it.replica_nodes != [1]));
+        assert!(matches!(&copied[..], [one] if one.replica_nodes.len() == 2), "{copied:?}");
+        copied[0].replica_nodes.iter().find(|node| node.0 != 1).unwrap().0
+    });
+    let response =
+        cluster.ask(async |client| client.request(1, "GET", "/cluster/allow-stop").await);
+    assert!(response.contains(" 200 ") && response.contains("during any stop"), "{response}");
+    cluster.crash(target as usize, CrashKind::Kill);
+    cluster.world.run_for(25 * SECOND);
+    cluster.ask(async move |client| assert_eq!(replicas_on(&client, "table", target).await, 0));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::CrashKind;
+use rt::sim::{CrashKind, DiskState};
 
 use crate::cluster::ground::{options, Cluster};
 use crate::cluster::write;
@@ -92,6 +92,10 @@ fn only_the_node_that_is_cut_off_may_stop_unless_an_operator_insists() {
     cluster.world.run_for(10 * SECOND);
     expect(&cluster, 1, "allow-stop?node=2", 409, "wait for node 3");
     expect(&cluster, 3, "allow-stop?node=2", 409, "no controller");
+    expect(&cluster, 3, "allow-stop?node=1", 409, "no controller");
+    cluster.world.run_for(25 * SECOND);
+    // A node without a quorum judges nobody by silence.
+    expect(&cluster, 3, "allow-stop?node=2", 409, "no controller");
     expect(&cluster, 1, "allow-stop?node=3&maintenance=true", 200, r#""expires_in_ms":null"#);
     expect(&cluster, 1, "allow-stop?node=2&force=true", 200, "wait for node 3");
     for (node, query, status) in
@@ -102,6 +106,87 @@ fn only_the_node_that_is_cut_off_may_stop_unless_an_operator_insists() {
         });
         assert!(response.contains(status), "{response}");
     }
+}
+
+/// Five nodes, and partition 0 of `spread` on nodes 1, 2 and 3. The other partitions are not on node 3.
+fn with_one_partition_on_node_3() -> Cluster {
+    let cluster = cluster(1, 5);
+    cluster.ask(async |client| {
+        for partition in 0..6 {
+            let nodes = if partition == 0 { [1, 2, 3] } else { [1, 4, 5] };
+            client.assign(1, "spread", partition, &nodes).await;
+        }
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+    });
+    cluster.world.run_for(8 * SECOND);
+    cluster
+}
+
+#[test]
+fn a_stall_releases_no_stop_and_a_node_that_is_down_needs_no_quorum() {
+    let cluster = with_one_partition_on_node_3();
+    cluster.crash(3, CrashKind::Kill);
+    for stalled in [2, 1] {
+        cluster.world.pause(cluster.node(stalled));
+        cluster.world.run_for(8 * SECOND);
+        expect(&cluster, 4, "allow-stop?node=2", 409, "node 3, which is down");
+        cluster.world.resume(cluster.node(stalled));
+        cluster.world.run_for(8 * SECOND);
+    }
+    [1, 2].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
+    cluster.world.run_for(3 * SECOND);
+    expect(&cluster, 4, "allow-stop?node=3", 200, "node 3 is down");
+    expect(&cluster, 4, "allow-stop?node=5", 409, "no controller");
+}
+
+#[test]
+fn a_leader_may_not_stop_while_its_followers_do_not_reach_each_other() {
+    let cluster = with_one_partition_on_node_3();
+    cluster.block(2, 3);
+    cluster.block(3, 2);
+    cluster.world.run_for(15 * SECOND);
+    expect(&cluster, 1, "allow-stop?node=1", 409, "nodes 2 and 3 to reach each other");
+    expect(&cluster, 1, "allow-stop?node=2", 200, "600000");
+}
+
+#[test]
+fn a_move_keeps_the_voter_that_a_grant_makes_necessary() {
+    let cluster = with_one_partition_on_node_3();
+    cluster.crash(3, CrashKind::Kill);
+    cluster.world.run_for(8 * SECOND);
+    expect(&cluster, 1, "allow-stop?node=4", 200, "600000");
+    cluster.ask(async |client| client.assign(1, "spread", 0, &[1, 4, 3]).await);
+    cluster.world.run_for(10 * SECOND);
+    cluster.stop(4);
+    cluster.ask(async |client| assert_eq!(client.produce_bytes(1, 0, 10).await, 0));
+    cluster.revive(4);
+    cluster.ask(async |client| client.shows(1, "/cluster/moves", r#""partitions":0"#).await);
+}
+
+#[test]
+fn a_disk_that_hangs_unnoticed_is_found_by_the_grant_which_is_then_withdrawn() {
+    let cluster = cluster(1, 3);
+    let controller = cluster.ask(async |client| client.metadata(1).await.controller_id.0 as usize);
+    let hanging = controller % 3 + 1;
+    cluster.disk(hanging).set_state(DiskState::WritesHang);
+    expect(&cluster, controller, "allow-stop", 409, &format!("wait for node {hanging}"));
+    cluster.world.run_for(10 * SECOND);
+    expect(&cluster, controller, "allow-stop", 409, "which has a disk that hangs");
+    expect(&cluster, controller, &format!("allow-stop?node={hanging}"), 200, "600000");
+}
+
+#[test]
+fn a_full_disk_holds_up_a_stop_only_while_the_others_take_writes() {
+    let cluster = cluster(1, 3);
+    let fill = |node| {
+        let space = cluster.disk(node).space();
+        cluster.disk(node).set_capacity(space.total_bytes - space.available_bytes + (300 << 10));
+        cluster.world.run_for(5 * SECOND);
+    };
+    fill(3);
+    expect(&cluster, 1, "allow-stop", 409, "node 3, which has a full disk");
+    [1, 2].into_iter().for_each(fill);
+    expect(&cluster, 1, "allow-stop", 200, "600000");
 }
 
 #[test]

@@ -4,13 +4,15 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::json;
-use shards::balancer::{BalancerMove, BalancerStatus};
+use shards::balancer::{BalancerMove, BalancerStatus, ExcludedTopics};
 use shards::http::documents::Verbatim;
 
 use crate::cli::client::http;
 use crate::cli::output::{list, plain, Table};
 use crate::cli::report::Format;
 use crate::failure::Failure;
+
+const NAMED_MAX: usize = 50;
 
 pub fn command() -> Command {
     let help = "Measure for a few seconds and show the next moves, at most 200, even if the balancer is off";
@@ -37,10 +39,22 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         }
         text += &format!("\n{table}");
     }
+    if status.excluded.count > 0 {
+        text += "\nthe balancer leaves these topics alone; `topic alter TOPIC --config auto.balance=true` includes one:\n";
+        text += &excluded(&status.excluded);
+    }
     Format::of(matches).show(&text, &json!(status));
     Ok(())
 }
 
+/// One line for each of the first topics. The JSON output has more of them.
+pub(super) fn excluded(ExcludedTopics { count, topics }: &ExcludedTopics) -> String {
+    let named = &topics[..topics.len().min(NAMED_MAX)];
+    let lines = named.iter().map(|it| format!("  {} {}\n", plain(&it.topic), plain(&it.reason)));
+    let more = (*count > named.len()).then(|| format!("  and {} more\n", count - named.len()));
+    lines.chain(more).collect()
+}
+
 pub(super) fn summary(title: &str, status: &BalancerStatus) -> String {
-    format!("{title}: {} ({})\n", plain(&status.state), plain(&status.reason))
+    format!("{title}: {} ({})\n", status.state, plain(&status.reason))
 }

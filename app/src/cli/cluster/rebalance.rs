@@ -11,8 +11,8 @@ use rt::Shard;
 use serde_json::json;
 use shards::http::documents::{Cancellation, Reassignment, Rebalance, Verbatim};
 
-use super::leaders;
 use super::progress::{self, Moves};
+use super::{balancer, leaders};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::output::{list, plain, Table};
@@ -107,6 +107,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
                 "moved": answer.leaders.moved,
                 "failed": answer.leaders.failed,
                 "replicas": replicas,
+                "excluded_from_balancer": answer.excluded_from_balancer,
                 "cancelled": cancelled,
                 "dry_run": is_dry,
                 "finished": is_finished,
@@ -119,7 +120,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             return Ok(());
         }
         if is_dry {
-            show(&format!("{}nothing has been changed\n{more}", plan(replicas, usize::MAX)), false);
+            show(&format!("{}nothing has been changed\n{more}", plan(&answer, usize::MAX)), false);
             return Ok(());
         }
         let (text, failure) = begun(&answer);
@@ -164,19 +165,22 @@ async fn check_factor(
 }
 
 /// What the broker has done and begun, and the failure if a leader has not moved.
-fn begun(Rebalance { leaders, replicas, .. }: &Rebalance) -> (String, Option<Failure>) {
+fn begun(response @ Rebalance { leaders, replicas, .. }: &Rebalance) -> (String, Option<Failure>) {
     let (mut text, failure) = leaders::describe(leaders);
     if !replicas.is_empty() {
         if leaders.moved.is_empty() {
             text.clear();
         }
-        text += &plan(replicas, NAMED_MAX);
+        text += &plan(response, NAMED_MAX);
         text += "the moves go on if this command is interrupted; `--cancel` takes them back\n";
     }
     (text, failure)
 }
 
-fn plan(replicas: &[Verbatim<Reassignment>], named_max: usize) -> String {
+fn plan(
+    Rebalance { replicas, excluded_from_balancer, .. }: &Rebalance,
+    named_max: usize,
+) -> String {
     if replicas.is_empty() {
         return "no replica needs to move\n".to_owned();
     }
@@ -188,8 +192,12 @@ fn plan(replicas: &[Verbatim<Reassignment>], named_max: usize) -> String {
     let more = replicas.len().checked_sub(named_max).filter(|more| *more > 0);
     let more = more.map(|more| format!("and {more} more\n")).unwrap_or_default();
     let bytes = progress::bytes(replicas.iter().map(|it| it.bytes).sum());
+    let excluded = match balancer::excluded(excluded_from_balancer) {
+        lines if lines.is_empty() => lines,
+        lines => format!("this also moves topics that the balancer leaves alone:\n{lines}\n"),
+    };
     format!(
-        "the replicas of {} partitions change, and {bytes} are copied:\n\n{table}{more}\n",
+        "the replicas of {} partitions change, and {bytes} are copied:\n\n{table}{more}\n{excluded}",
         replicas.len()
     )
 }

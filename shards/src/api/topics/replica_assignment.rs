@@ -11,8 +11,7 @@ use crate::cluster::placement::{Placer, TooFewBrokers};
 
 /// The placer for one request, with this node's view of the others.
 pub(crate) fn placer<'a>(image: &'a Image, admin: &impl Admin) -> Placer<'a> {
-    let is_avoided = |node| !admin.has_room(node) || image.stops().maintenance.contains(&node);
-    Placer::new(image, admin.shards(), &|node| admin.is_alive(node), &is_avoided)
+    Placer::new(image, admin.shards(), &|node| admin.is_alive(node), &|node| admin.is_avoided(node))
 }
 
 impl From<TooFewBrokers> for Refusal {

@@ -1,9 +1,9 @@
 //! The balancer: with `auto.balance.enable`, the controller evens out replicas and leaders in steps.
 //!
-//! `obstacles` says when it must wait, `meter` measures the partitions, `placement/automatic.rs`
-//! plans, and the leaders carry the moves out as ordinary reassignments, under `throttle`. A step
+//! `obstacles` says when it must wait, `meter` measures the partitions, `placement/planner`
+//! plans, and the leaders carry the moves out as ordinary reassignments, under `cluster/throttle`. A step
 //! begins only when no reassignment is running. All that the next controller needs is in the
-//! metadata. On shard 0, except for the throttle and the requests of operators.
+//! metadata. On shard 0, except for the requests of operators.
 //!
 //! ```text
 //! call 64  response: the controller's BalancerStatus as JSON
@@ -11,27 +11,29 @@
 
 mod meter;
 mod obstacles;
-pub(crate) mod throttle;
+mod status;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
 use metadata::balancing::{BalanceStep, PlannedMove};
-use metadata::{Image, LogCommand, META_GROUP};
+use metadata::{LogCommand, BALANCING_LEVEL, META_GROUP};
 use rt::{Instant, Semaphore};
-use serde::{Deserialize, Serialize};
 
 use super::membership::decides;
-use super::placement::automatic::Plan;
-pub use super::placement::automatic::BENCH_PREFIX;
+pub use super::placement::planner::BENCH_PREFIX;
+use super::placement::planner::{self, Facts, Goal, Pace, Planned};
 use super::placement::Budget;
+use super::throttle::settings::balancer_rate;
 use crate::config::balancing::ENABLE;
 use crate::config::broker::parsed;
 use crate::shard::disks::cordons;
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::{Broker, META_SHARD};
 use meter::Meter;
+pub use status::{BalancerMove, BalancerState, BalancerStatus, ExcludedTopic, ExcludedTopics};
 
 const STATUS: u16 = 64;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,56 +49,6 @@ const STEP_MOVES_MAX: usize = 64;
 const STEP_SECONDS: u64 = 20;
 const DRY_RUN_MEASURES_FOR: Duration = Duration::from_secs(3);
 const DRY_RUN_MOVES_MAX: usize = 200;
-
-/// `GET /cluster/balancer`, and the result of a dry run.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct BalancerStatus {
-    /// `off`, `waiting`, `moving`, `balanced`, or `limited` if no allowed move would help.
-    pub state: String,
-    pub reason: String,
-    /// Those that are running, or those of a dry run.
-    pub moves: Vec<BalancerMove>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct BalancerMove {
-    pub topic: String,
-    pub partition: i32,
-    /// `replica` or `leader`.
-    pub kind: String,
-    pub from: Vec<i32>,
-    pub to: Vec<i32>,
-    pub reason: String,
-}
-
-impl BalancerStatus {
-    fn new(state: &str, reason: impl Into<String>) -> BalancerStatus {
-        BalancerStatus { state: state.into(), reason: reason.into(), moves: Vec::new() }
-    }
-
-    fn waiting(reason: impl Into<String>) -> BalancerStatus {
-        BalancerStatus::new("waiting", reason)
-    }
-
-    fn with<'a>(
-        self,
-        image: &Image,
-        moves: impl Iterator<Item = &'a PlannedMove>,
-    ) -> BalancerStatus {
-        let describe = |planned: &PlannedMove| {
-            let found = image.partition_by_group(planned.group)?;
-            Some(BalancerMove {
-                topic: found.topic.name.to_string(),
-                partition: found.number,
-                kind: if planned.target().is_some() { "replica" } else { "leader" }.into(),
-                from: planned.from.iter().map(|node| node.0).collect(),
-                to: planned.to.iter().map(|node| node.0).collect(),
-                reason: planned.reason.clone(),
-            })
-        };
-        BalancerStatus { moves: moves.filter_map(describe).collect(), ..self }
-    }
-}
 
 pub(crate) struct Balancer {
     /// None unless this node is the controller, and balances.
@@ -140,7 +92,10 @@ pub async fn status(broker: Broker) -> BalancerStatus {
     }
     let status =
         status.unwrap_or_else(|| match is_enabled(broker) && broker.nodes().network().is_some() {
-            true => BalancerStatus::waiting("no controller responds, or it runs an older release"),
+            true if broker.image().format_level() < BALANCING_LEVEL => {
+                BalancerStatus::waiting(format!("it needs format level {BALANCING_LEVEL}"))
+            }
+            true => BalancerStatus::waiting("no controller responds"),
             false => own_status(broker),
         });
     let image = broker.image();
@@ -152,9 +107,9 @@ pub(crate) async fn dry_run(broker: &Broker) -> BalancerStatus {
     let running = broker.call(META_SHARD, async |broker| {
         let _only = Balancer::of(&broker).dry_run.acquire(1).await;
         if let Some(obstacle) = obstacles::thorough(&broker).await {
-            return BalancerStatus::waiting(obstacle);
+            return BalancerStatus::waiting(obstacle).with(&broker.image(), [].iter());
         }
-        let mut meter = Meter::default();
+        let mut meter = Meter::brief();
         meter.measure(&broker).await;
         broker.shard().sleep(DRY_RUN_MEASURES_FOR).await;
         let (status, moves) = plan(&broker, &mut meter, DRY_RUN_MOVES_MAX, u64::MAX).await;
@@ -169,9 +124,11 @@ fn is_enabled(broker: &Broker) -> bool {
 
 fn own_status(broker: &Broker) -> BalancerStatus {
     match Balancer::of(broker).status.borrow().clone() {
-        _ if !is_enabled(broker) => BalancerStatus::new("off", format!("{ENABLE} is false")),
+        _ if !is_enabled(broker) => {
+            BalancerStatus::new(BalancerState::Off, format!("{ENABLE} is false"))
+        }
         _ if broker.nodes().network().is_none() => {
-            BalancerStatus::new("balanced", "this is the only node")
+            BalancerStatus::new(BalancerState::Balanced, "this is the only node")
         }
         status => status.unwrap_or_else(|| BalancerStatus::waiting("it is starting")),
     }
@@ -190,7 +147,7 @@ async fn follow(broker: Broker) {
     let balancer = Balancer::of(&broker);
     loop {
         let now = broker.shard().now();
-        let mut run = Run { meter: Meter::default(), calm_since: now, step_at: now };
+        let mut run = Run { meter: Meter::new(), calm_since: now, step_at: now };
         while is_enabled(&broker) && decides(&broker) {
             if let Some(status) = run.advance(&broker).await {
                 balancer.status.replace(Some(status));
@@ -213,7 +170,7 @@ impl Run {
         if let Some(running) = image.balancing().running(&image).next() {
             // The new leaders need a moment to report their in-sync replicas.
             self.step_at = self.step_at.max(now + 3 * CHECK_INTERVAL);
-            return Some(BalancerStatus::new("moving", &running.reason));
+            return Some(BalancerStatus::new(BalancerState::Moving, &running.reason));
         }
         if now < self.step_at {
             return None;
@@ -221,7 +178,7 @@ impl Run {
         self.step_at = now + STEP_INTERVAL;
         let partitions = image.tally().leads.values().sum::<usize>();
         let moves_max = (partitions / 10).clamp(STEP_MOVES_MIN, STEP_MOVES_MAX);
-        let bytes_max = throttle::rate(broker, &image).saturating_mul(STEP_SECONDS);
+        let bytes_max = balancer_rate(broker, &image).saturating_mul(STEP_SECONDS);
         let (status, moves) = plan(broker, &mut self.meter, moves_max, bytes_max).await;
         // This comes last, so that it is as fresh as it can be when the moves begin.
         if let Some(obstacle) = obstacles::thorough(broker).await {
@@ -271,29 +228,25 @@ async fn plan(
     let Some(loads) = meter.measure(broker).await else {
         return (BalancerStatus::waiting("a leader has not reported its partitions"), Vec::new());
     };
-    let image = broker.image();
+    let (image, settings) = (broker.image(), broker.options().settings.clone());
+    let able = broker.nodes_that(NodeView::may_receive);
     let room = |node| Some((node, broker.nodes().room_of(node)?));
     let budget = Budget {
         rooms: image.brokers().filter_map(|node| room(node.id)).collect(),
         ..Budget::default()
     };
-    let now_ms = broker.shard().wall_ms();
+    let pace = Pace::Step { moves_max, bytes_max, now_ms: broker.shard().wall_ms() };
     let planning = broker.shard().blocking(move || {
-        let mut plan = Plan::new(&image, &loads, budget, now_ms);
-        let mut moves = Vec::new();
-        let mut bytes = 0;
-        while moves.len() < moves_max && bytes < bytes_max {
-            let Some(planned) = plan.next() else { break };
-            bytes += planned.target().map_or(0, |_| loads[&planned.group].bytes);
-            moves.push(planned);
-        }
-        let status = match (moves.first(), plan.imbalance()) {
-            (Some(first), _) => BalancerStatus::new("moving", &first.reason),
-            (None, Some(imbalance)) => BalancerStatus::new(
-                "limited",
-                format!("{imbalance}, but no allowed move improves that"),
-            ),
-            (None, None) => BalancerStatus::new("balanced", "each node is near its share"),
+        let facts =
+            Facts { image: &image, settings: &settings, loads: &loads, able: &able, budget };
+        let Planned { moves, imbalance } =
+            planner::plan(facts, &Goal::OF_BALANCER, pace).expect("these goals add no replicas");
+        let status = match (moves.first(), imbalance) {
+            (Some(first), _) => BalancerStatus::new(BalancerState::Moving, &first.reason),
+            (None, Some(imbalance)) => BalancerStatus::limited(&image, &imbalance),
+            (None, None) => {
+                BalancerStatus::new(BalancerState::Balanced, "each node is near its share")
+            }
         };
         (status, moves)
     });

@@ -19,27 +19,12 @@ const FAULTS: [Kind; 3] =
 /// What this node knows without asking others or visiting partitions.
 pub(super) fn quick(broker: &Broker) -> Option<String> {
     let image = broker.image();
-    let nodes = broker.nodes();
     if image.format_level() < BALANCING_LEVEL {
         return Some(format!("it needs format level {BALANCING_LEVEL}: upgrade all nodes, and run `chronik-server cluster upgrade`"));
     }
     for node in image.brokers().map(|node| node.id).filter(|node| !image.stands_by(*node)) {
-        let states = [
-            (!nodes.is_alive(node), "is down"),
-            (
-                broker.is_draining(node) || image.stops().grants.contains_key(&node),
-                "is being restarted",
-            ),
-            (broker.leads_last(node), "is in maintenance mode, or has a new address"),
-            (image.is_leaving(node), "is being decommissioned"),
-            (!nodes.has_sound_disks(node), "has a full or slow disk"),
-            (
-                nodes.rooms().is_backing_off(node, broker.shard().now()),
-                "has run out of room for a copy",
-            ),
-        ];
-        if let Some((_, state)) = states.into_iter().find(|(applies, _)| *applies) {
-            return Some(format!("node {node} {state}"));
+        if let Err(reason) = broker.view_of(node).is_settled() {
+            return Some(format!("node {node} {reason}"));
         }
     }
     if image.restore().is_some() {
@@ -56,8 +41,14 @@ pub(super) async fn thorough(broker: &Broker) -> Option<String> {
     let image = broker.image();
     let nodes = Vec::from_iter(image.staying().map(|node| node.id));
     let releases = broker.releases(nodes.clone(), RELEASE_TIMEOUT).await;
-    if let Some(node) = nodes.iter().find(|node| releases.get(node) != Some(&Release::own())) {
-        return Some(format!("node {node} runs another release, or does not respond"));
+    for node in nodes {
+        match releases.get(&node) {
+            None => return Some(format!("node {node} has not reported its release")),
+            Some(release) if *release != Release::own() => {
+                return Some(format!("node {node} runs another release"));
+            }
+            Some(_) => {}
+        }
     }
     let mut problems = Health::of(broker).await.with_peers(broker).await.into_iter();
     let fault = problems.find(|problem| {

@@ -14,6 +14,7 @@ use wal::GroupId;
 
 use super::revival::{self, Stalled};
 use crate::shard::leaders::leader_moves::LeaderMove;
+use crate::shard::nodes::view::{NodeView, Reason, Service};
 use crate::shard::replicas::source;
 use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::replicas::{proof::Copies, set_aside};
@@ -137,9 +138,11 @@ fn has_copies(broker: &Broker, copies: &Copies, group: GroupId, report: &Report)
     if broker.shard().broken(Mutation::RefillWithoutCopies) {
         return copies.latest.has_majority(group, Some(own));
     }
-    // A replica that still runs keeps the partition writable while another one's disk is full.
+    // A replica that still runs keeps the partition writable while another one cannot write, or stops.
     let is_offline = report.condition == Condition::Offline;
     let others = copies.holders(group).filter(|(node, _)| *node != own);
-    let others = others.filter(|(node, _)| is_offline || !broker.nodes().is_full(*node));
+    let stays =
+        |view: NodeView| view.counts_for(Service::Writes).is_ok() && !view.has(Reason::Grant);
+    let others = others.filter(|(node, _)| is_offline || stays(broker.view_of(*node)));
     copies.is_majority(group, others.count())
 }

@@ -16,7 +16,7 @@ use crate::shard::replicas::source;
 use crate::shard::Broker;
 
 /// For so long a member must have been silent before the cluster gives it up by itself.
-pub const SILENCE: Duration = Duration::from_secs(30);
+pub const SILENCE: Duration = crate::shard::nodes::view::DOWN_AFTER;
 /// Partitions that a refusal describes; the others are counted.
 const NAMED_MAX: usize = 20;
 /// Replicas that verify their records at the same time to unblock a decommission.

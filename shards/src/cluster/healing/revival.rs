@@ -11,9 +11,8 @@ use std::time::Duration;
 use metadata::{Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL};
 use wal::{GroupId, Term};
 
-use crate::cluster::membership::draining;
 use crate::cluster::placement::{Budget, Spread};
-use crate::shard::disks::room::Margin;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::replicas::survey::Survey;
 pub use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
@@ -144,10 +143,10 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
-        let able = draining::working(broker, &image);
+        let able = broker.nodes_that(NodeView::may_store);
         let tight = able.iter().filter(|node| {
-            !broker.nodes().has_room(**node, Margin::Preferred)
-                || image.balancing().cordoned.contains(node)
+            let view = broker.view_of(**node);
+            !view.suits_new_partitions() || view.may_receive().is_err()
         });
         let mut spread = Spread::of(&image, Budget::avoiding(tight.copied()));
         let revival = |it: &Stalled| {

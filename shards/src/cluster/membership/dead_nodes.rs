@@ -12,7 +12,7 @@ use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use net::text::counted;
 
 use super::budget;
-use super::draining::{able, partitions_on};
+use super::draining::partitions_on;
 use crate::cluster::placement::{Budget, Racks, Spread};
 use crate::config::dead_nodes::delay;
 use crate::shard::controller::submission;
@@ -62,6 +62,10 @@ pub(crate) async fn follow(broker: Broker) {
             cut_off_at = now;
         }
         let Some(delay) = delay(&broker.options().settings, &image) else { continue };
+        if super::decides(&broker) {
+            cancel_balancing(&broker, delay).await;
+        }
+        let (image, now) = (broker.image(), broker.shard().now());
         let Some(view) = View::of(&broker, &image, down) else { continue };
         // Finding that nothing can move takes a look at all partitions.
         let state = Some((image.version(), view.down.clone(), view.able.clone()));
@@ -79,6 +83,22 @@ pub(crate) async fn follow(broker: Broker) {
         if absence >= delay && has_settled && has_majority && super::decides(&broker) {
             reassign(&broker, node).await;
         }
+    }
+}
+
+/// Takes back the balancer's moves to nodes that have been silent for the delay. Another target would
+/// get a copy that nobody needs now, and without the throttle.
+async fn cancel_balancing(broker: &Broker, delay: Duration) {
+    let (image, now) = (broker.image(), broker.shard().now());
+    let is_dead = |node| broker.nodes().silent_for(node, now) >= delay.max(INTERVAL);
+    let stuck = image.balancing().running(&image).filter(|it| it.target().is_some_and(is_dead));
+    let moves = Vec::from_iter(stuck.map(|planned| (planned.group, Assignment::new())));
+    let count = counted(moves.len(), "reassignment");
+    if !moves.is_empty() && submission::reassign(broker, moves).await.is_ok() {
+        tracing::warn!(
+            "cancelling {count} of the balancer: the target has been unreachable for longer than \
+             dead.node.reassignment.delay.ms"
+        );
     }
 }
 
@@ -148,8 +168,7 @@ impl<'a> View<'a> {
     /// None if no node with replicas is down.
     fn of(broker: &Broker, image: &'a Image, down: Vec<NodeId>) -> Option<View<'a>> {
         down.iter().find(|node| has_replicas(image, **node))?;
-        let mut able = able(broker, image);
-        able.retain(|node| broker.nodes().has_sound_disks(*node));
+        let able = broker.nodes_that(|view| view.may_receive().and(view.can_lead()));
         Some(View { image, racks: Racks::of(image), down, able })
     }
 
@@ -159,7 +178,7 @@ impl<'a> View<'a> {
         self.down.iter().copied().filter(|node| {
             let could_move = |it: &Partition| {
                 let wanted = it.wanted_nodes();
-                wanted.len() > 2
+                (wanted.len() > 2 || it.moving.is_some() && self.needs_move(it, *node))
                     && wanted.contains(node)
                     && self.able.iter().any(|it| !wanted.contains(it))
             };
@@ -207,12 +226,11 @@ impl<'a> View<'a> {
             partition.replicas.iter().copied().partition(|it| partition.is_new(*it));
         let copies = old.iter().filter(|it| !self.down.contains(&it.node)).count();
         // A running reassignment may be an operator's. It changes only if it waits for this node, and
-        // the partition is short of copies meanwhile, or it is the balancer's.
+        // the partition is short of copies meanwhile, or a decommission waits for it.
         let may_change = partition.moving.as_ref().is_none_or(|moving| {
             let is_target = moving.to.contains(&node) && new.iter().any(|it| it.node == node);
             is_target
-                && (copies < moving.to.len()
-                    || self.image.balancing().is_moving(self.image, partition.group))
+                && (copies < moving.to.len() || old.iter().any(|it| self.image.is_leaving(it.node)))
         });
         may_change && 2 * copies > old.len() && self.image.ruler(partition.group).is_none()
     }
@@ -291,6 +309,20 @@ mod tests {
         assert_eq!(stuck(&[1, 2]), Some(Obstacle::NoMajority(1)));
         assert_eq!(stuck(&[1, 2, 3]), None);
         assert_eq!(stuck(&[1, 2, 3, 4]), Some(Obstacle::NoTarget(1)));
+    }
+
+    #[test]
+    fn a_decommission_does_not_wait_for_a_dead_target() {
+        let mut state = state("---", &[&[1]]);
+        let group = state.image().topic("t").unwrap().partitions[0].group;
+        state
+            .apply(Command::Drain { node: NodeId(1), step: metadata::DrainStep::Begin }, 0)
+            .unwrap();
+        state.apply(Command::MoveReplicas { partitions: vec![(group, nodes(&[2]))] }, 0).unwrap();
+        let (image, down, able) = (state.image(), nodes(&[2]), nodes(&[3]));
+        let view = View { image: &image, racks: Racks::of(&image), down, able };
+        assert_eq!(view.missed().next(), Some(NodeId(2)));
+        assert_eq!(view.plan(NodeId(2), Budget::default()), [(group, nodes(&[3]))]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::budget;
 use crate::cluster::placement::{Budget, Spread};
 use crate::config::spare_replicas::is_spare_of;
 use crate::shard::controller::submission;
+use crate::shard::nodes::view::NodeView;
 pub use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
 
@@ -72,7 +73,7 @@ async fn drain(broker: &Broker, node: NodeId) {
             let image = broker.image();
             let is_gone = image.is_leaving(node) || is_retired(&image, node);
             let may_move = |group| is_gone && !needs_dead_node(broker, &image, group, node);
-            replacements(&image, node, &able(broker, &image), budget, &may_move)
+            replacements(&image, node, &broker.nodes_that(NodeView::may_receive), budget, &may_move)
         };
         if !budget::is_due(broker, node, plan) {
             return;
@@ -98,20 +99,6 @@ fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId)
     let is_pair = |it: &Partition| it.replicas.len() == 2 && it.moving.is_none();
     !broker.nodes().is_heard_of(node)
         && image.partition_by_group(group).is_some_and(|it| is_pair(it.partition))
-}
-
-/// The nodes that can take replicas now.
-pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
-    let mut nodes = working(broker, image);
-    nodes.retain(|node| !image.balancing().cordoned.contains(node));
-    nodes
-}
-
-/// The same with those that are cordoned.
-pub(crate) fn working(broker: &Broker, image: &Image) -> Vec<NodeId> {
-    let nodes = broker.nodes();
-    let is_able = |node: &NodeId| nodes.is_alive(*node) && !nodes.is_full(*node);
-    image.staying().map(|broker| broker.id).filter(is_able).collect()
 }
 
 /// The partitions that are to leave `node` and do not yet, each with all the nodes that it is to be on.

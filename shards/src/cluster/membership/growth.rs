@@ -16,6 +16,7 @@ use crate::cluster::placement::{Budget, Spread};
 use crate::config::spare_replicas::{self, is_marked, marking, SHOWN_REPLICAS};
 use crate::config::BrokerView;
 use crate::shard::controller::submission;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -110,8 +111,9 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
         false => replicas(&topic.name),
     };
     let plan = |budget| {
-        let image = broker.image();
-        due(&image, &names, &wanted, &super::draining::working(broker, &image), budget)
+        let [working, able] =
+            [NodeView::may_store, NodeView::may_receive].map(|it| broker.nodes_that(it));
+        due(&broker.image(), &names, &wanted, (&working, &able), budget)
     };
     let groups: Vec<GroupId> = plan(Budget::default()).into_iter().map(|it| it.0).collect();
     if groups.is_empty() {
@@ -128,13 +130,13 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
     }
 }
 
-/// The partitions with fewer than `replicas`, although more of `working` could have one,
+/// The partitions with fewer than `replicas`, although more of `able` could have one,
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
     names: &BTreeSet<&str>,
     replicas: &dyn Fn(&Topic) -> usize,
-    working: &[NodeId],
+    (working, able): (&[NodeId], &[NodeId]),
     mut budget: Budget,
 ) -> Vec<(GroupId, Assignment)> {
     if image.leaving().len() > 0 {
@@ -148,8 +150,6 @@ fn due(
     let partitions = topics.flat_map(|(topic, replicas)| {
         topic.partitions.iter().enumerate().map(move |it| (it, replicas, is_marked(&topic.configs)))
     });
-    let mut able = working.to_vec();
-    able.retain(|node| !image.balancing().cordoned.contains(node));
     let mut spread = None;
     let grown = partitions.filter_map(|((number, partition), replicas, has_spares)| {
         let all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
@@ -165,7 +165,7 @@ fn due(
         let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
         // The spare must stay last.
         let leader = (!has_spares).then(|| nodes[number % nodes.len()]);
-        Some((partition.group, spread.grown(partition, grown, leader, &able)?))
+        Some((partition.group, spread.grown(partition, grown, leader, able)?))
     });
     grown.take(super::MOVED_PARTITIONS_MAX).collect()
 }

@@ -22,6 +22,7 @@ use super::draining;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
 use crate::cluster::healing::replacement::SILENCE;
 use crate::cluster::placement::Racks;
+use crate::cluster::stops::reservation;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 
@@ -98,7 +99,7 @@ fn take_step(broker: &Broker) {
         let voters_max = if is_limited { VOTERS_MAX } else { usize::MAX };
         vote_steps(&candidates, (&wanted, voters_max), (&membership, status.commit), &is_alive)
     });
-    if steps.is_empty() {
+    if steps.is_empty() || !reservation::permits(broker, META_GROUP, &steps) {
         return;
     }
     match groups.propose_membership(META_GROUP, &steps) {

@@ -1,13 +1,10 @@
-//! The limit that an operator has set for the moves under way. It holds for all of them together.
+//! Lifts the limit that an operator has set for the moves under way, when they have ended.
 //!
-//! Each shard takes the share of the partitions that it leads. Replicas that are refilled on their own node are not
-//! limited, because their partitions are short of a copy.
+//! `cluster/throttle` enforces it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metadata::{Command, Image, Partition};
-use wal::GroupId;
 
 use crate::shard::Broker;
 
@@ -26,20 +23,6 @@ pub(crate) fn is_unused(image: &Image) -> bool {
     let mut moving =
         image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
     image.move_bytes_per_second().is_some() && !moving.any(|found| changes_nodes(found.partition))
-}
-
-/// Lets those of the `moving` groups that this shard leads copy what they may in `time`.
-pub(super) fn allow(broker: &Broker, image: &Image, moving: &[GroupId], time: Duration) {
-    let Some(rate) = image.move_bytes_per_second() else { return };
-    let is_limited = |group: &&GroupId| {
-        image.partition_by_group(**group).is_some_and(|it| changes_nodes(it.partition))
-    };
-    // All of them are limited, because this shard may lead any of them before the next call.
-    let all: BTreeSet<GroupId> = moving.iter().filter(is_limited).copied().collect();
-    let leads =
-        |group: &&GroupId| broker.partition(**group).is_some_and(|it| it.borrow().is_leader());
-    let share = all.iter().filter(leads).count() as f64 / all.len().max(1) as f64;
-    broker.groups().limit_reads(all, (rate as f64 * share * time.as_secs_f64()).ceil() as u64);
 }
 
 /// Runs on shard 0 for as long as it lives.

@@ -9,9 +9,9 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use rt::Instant;
 
-use super::draining::able;
 use crate::cluster::placement::{Budget, Racks, Spread};
 use crate::shard::controller::submission;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -40,7 +40,7 @@ pub(crate) async fn follow(broker: Broker) {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
         let since = |node| (node, up_since.get(&node).copied().unwrap_or(now));
-        up_since = able(&broker, &image).into_iter().map(since).collect();
+        up_since = broker.nodes_that(NodeView::may_receive).into_iter().map(since).collect();
         if !super::decides(&broker) {
             continue;
         }

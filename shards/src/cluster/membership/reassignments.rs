@@ -5,12 +5,15 @@
 //! both of them for a moment, and could lose its majority for good. When all wanted replicas vote, the others
 //! are removed, the leader last of all: it hands its leadership over first. When a majority has that on disk,
 //! `__meta` is told, and only then do the removed replicas lose their files: until then, a crash could make
-//! their votes necessary again. No voter is removed while the others may be corrupt (`replicas/proof.rs`).
+//! their votes necessary again. No voter is removed while the others may be corrupt (`replicas/proof.rs`),
+//! or while a node with a grant to stop makes it necessary (`stops/reservation.rs`).
 //!
 //! No step is remembered anywhere: each turn compares the image with the group's membership and takes the
 //! next one. So it does not matter which nodes fail in between, or who leads.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{Command, Image, Partition, Replica, Ruler};
@@ -18,8 +21,8 @@ use raft::driver::{Follower, MembershipStep, Status};
 use raft::eraftpb::ConfState;
 use wal::{GroupId, Owner, ReplicaId};
 
-use super::pace;
-use crate::cluster::balancer::throttle::Throttle;
+use crate::cluster::stops::reservation;
+use crate::cluster::throttle::Throttle;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::replicas::proof;
 use crate::shard::Broker;
@@ -60,23 +63,18 @@ struct UnderWay {
 }
 
 /// Runs for as long as the shard lives.
-pub(crate) async fn follow(broker: Broker) {
-    let (mut moving, mut version, mut looked_at) = (Vec::new(), 0, broker.shard().now());
+pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
+    let (mut moving, mut version) = (Vec::new(), 0);
     let mut proven = BTreeSet::new();
-    let mut throttle = Throttle::default();
     loop {
-        throttle.sleep(&broker, INTERVAL).await;
-        let (image, now) = (broker.image(), broker.shard().now());
+        broker.shard().sleep(INTERVAL).await;
+        let image = broker.image();
         if std::mem::replace(&mut version, image.version()) != image.version() {
             moving = image.tally().moving.iter().copied().collect();
-            if image.move_bytes_per_second().is_none() {
-                broker.groups().limit_reads(Default::default(), 0);
-            }
         }
-        let time = now.saturating_since(std::mem::replace(&mut looked_at, now));
-        // A pause must not be made up for with a burst.
-        pace::allow(&broker, &image, &moving, time.min(10 * INTERVAL));
-        throttle.allow(&broker, &image, time.min(10 * INTERVAL));
+        if !moving.is_empty() {
+            throttle.borrow_mut().cover(&broker);
+        }
         let mut under_way = UnderWay { proven, ..UnderWay::default() };
         let done =
             moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));
@@ -145,6 +143,9 @@ fn advance(
         Step::Finish => return Some(Command::FinishMove { group, began: partition.move_began() }),
         Step::Wait => return None,
     };
+    if !reservation::permits(broker, group, &steps) {
+        return None;
+    }
     // An earlier change may be under way, or the replica lacks too much still.
     if let Err(error) = groups.propose_membership(group, &steps) {
         tracing::debug!("the replicas of {group} do not change yet: {error}");

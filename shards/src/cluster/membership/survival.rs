@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{GroupId, Image, Move, NodeId, Partition};
+use metadata::{GroupId, Image, Move, NodeId, Partition, META_GROUP};
 
 use crate::cluster::placement::Racks;
 use crate::config::spare_replicas::demandable;
 use crate::config::{BrokerView, TopicConfig};
-use crate::shard::leaders::reach::reached_by;
+use crate::shard::leaders::reach::links_of;
+use crate::shard::nodes::links::Links;
+use crate::shard::nodes::view::Service;
 use crate::shard::Broker;
 
 /// The topics that are named for each rack.
@@ -42,38 +44,12 @@ impl<'a> RackLoss<'a> {
     }
 }
 
-/// Whom each voter of the metadata reaches.
-pub(crate) struct Links(BTreeMap<NodeId, BTreeSet<NodeId>>);
-
-impl Links {
-    /// Asks only if there is a rack to lose.
-    pub async fn ask(broker: &Broker) -> Links {
-        match broker.nodes().network().is_some() && !Racks::of(&broker.image()).is_empty() {
-            true => Links::of_voters(broker).await,
-            false => Links(BTreeMap::new()),
-        }
-    }
-
-    pub async fn of_voters(broker: &Broker) -> Links {
-        let (image, nodes) = (broker.image(), broker.nodes());
-        let asked = nodes.voters(&image).into_iter().filter(|it| nodes.is_alive(*it));
-        let asking = asked.map(|node| async move { Some((node, reached_by(broker, node).await?)) });
-        Links(rt::join_all(asking.collect::<Vec<_>>()).await.into_iter().flatten().collect())
-    }
-
-    /// The nodes that have just responded to any voter.
-    pub fn reached(&self) -> BTreeSet<NodeId> {
-        self.0.values().flatten().copied().collect()
-    }
-
-    /// Whether a voter that is not lost could be elected by the others.
-    pub fn elect_without(&self, voters: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
-        let votes = |reached: &BTreeSet<NodeId>| {
-            reached.difference(lost).filter(|it| voters.contains(it)).count()
-        };
-        self.0
-            .iter()
-            .any(|(node, reached)| !lost.contains(node) && votes(reached) > voters.len() / 2)
+/// Whom the voters of the metadata reach. They are asked only if there is a rack to lose.
+pub(crate) async fn links(broker: &Broker) -> Links {
+    let image = broker.image();
+    match broker.nodes().network().is_some() && !Racks::of(&image).is_empty() {
+        true => links_of(broker, broker.nodes().voters(&image)).await,
+        false => Links::default(),
     }
 }
 
@@ -91,8 +67,11 @@ pub(crate) fn losses<'a>(
         }
     }
     let voters = broker.nodes().voters(image);
-    let loss = |(rack, nodes)| {
-        let metadata_survives = links.elect_without(&voters, &nodes);
+    let controller = broker.leader_of(META_GROUP);
+    let writing = broker.nodes_that(|view| view.counts_for(Service::Writes));
+    let loss = |(rack, nodes): (_, BTreeSet<NodeId>)| {
+        let left = Vec::from_iter(voters.iter().copied().filter(|node| !nodes.contains(node)));
+        let metadata_survives = links.join(&left, controller, voters.len() / 2 + 1).is_ok();
         RackLoss {
             rack,
             nodes,
@@ -111,7 +90,7 @@ pub(crate) fn losses<'a>(
         for partition in &topic.partitions {
             let mut able = in_sync(partition.group);
             let needed = needed(partition, &able, demandable(image, partition.group, minimum));
-            able.retain(|node| takes_records(broker, *node));
+            able.retain(|node| writing.contains(node));
             for loss in &mut losses {
                 let left = able.iter().filter(|node| !loss.nodes.contains(node)).count();
                 if left < needed {
@@ -123,18 +102,15 @@ pub(crate) fn losses<'a>(
     losses
 }
 
-/// How many replicas a write needs. In a move, new replicas that are in sync vote beside the old ones.
-pub(crate) fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
-    let voters = |moving: &Move| moving.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len();
-    let majority = partition.moving.as_ref().map_or(0, |moving| voters(moving) / 2 + 1);
-    partition.needed_in_sync(minimum).max(majority)
+/// How many replicas a write needs.
+fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
+    partition.needed_in_sync(minimum).max(likely_voters(partition, in_sync) / 2 + 1)
 }
 
-pub(crate) fn takes_records(broker: &Broker, node: NodeId) -> bool {
-    match node == broker.node_id() {
-        true => !broker.is_disk_full(),
-        false => broker.nodes().is_alive(node) && !broker.nodes().is_full(node),
-    }
+/// In a move, new replicas that are in sync vote beside the old ones. Only the leader knows for sure.
+pub(crate) fn likely_voters(partition: &Partition, in_sync: &[NodeId]) -> usize {
+    let voters = |moving: &Move| moving.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len();
+    partition.moving.as_ref().map_or(partition.replicas.len(), voters)
 }
 
 #[cfg(test)]

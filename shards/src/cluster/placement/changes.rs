@@ -3,7 +3,7 @@
 //! Each result counts in the [`Spread`], so the partitions of one plan go to different nodes. None
 //! means that no node of `able` is suitable and has room. Pure; any shard.
 
-use metadata::{Assignment, NodeId, Partition};
+use metadata::{Assignment, GroupId, NodeId, Partition};
 
 use super::{Racks, Spread};
 
@@ -18,7 +18,7 @@ impl Spread<'_> {
         let mut nodes = partition.wanted_nodes();
         let place = nodes.iter().position(|other| *other == node)?;
         nodes.remove(place);
-        nodes.insert(place, self.choose(partition.group, &nodes, able)?);
+        nodes.insert(place, self.successor(partition.group, node, &nodes, able)?);
         Some(nodes)
     }
 
@@ -33,8 +33,25 @@ impl Spread<'_> {
         nodes.retain(|other| *other != node);
         let substitutes = self.racks.substitutes(partition, node, able);
         // It comes last, so that the partition keeps its leader.
-        nodes.push(self.choose(partition.group, &nodes, &substitutes)?);
+        nodes.push(self.successor(partition.group, node, &nodes, &substitutes)?);
         Some(nodes)
+    }
+
+    /// If possible, a node with which the partition survives the loss of the same racks as with `old`.
+    fn successor(
+        &mut self,
+        group: GroupId,
+        old: NodeId,
+        staying: &[NodeId],
+        able: &[NodeId],
+    ) -> Option<NodeId> {
+        let racks = &self.racks;
+        let keeps_racks = |node: &NodeId| {
+            racks.name(*node) == racks.name(old)
+                || racks.beside(*node, staying) < racks.beside(old, staying).max(1)
+        };
+        let preferred = Vec::from_iter(able.iter().copied().filter(keeps_racks));
+        self.choose(group, staying, &preferred).or_else(|| self.choose(group, staying, able))
     }
 
     /// Gives the partition this number of replicas. A `leader` comes first, and the others follow by id.

@@ -2,14 +2,13 @@
 //!
 //! Callers say which nodes are able to take replicas and how much room they have. Nothing here does
 //! I/O or reads a clock, so it runs on any shard. `spread` ranks the nodes for one replica, for new
-//! partitions (`new_partitions`), existing ones (`changes`) and a whole cluster (`balance`).
-//! `automatic` plans the balancer's small steps. A spare replica counts like any other.
+//! partitions (`new_partitions`) and existing ones (`changes`). `planner` evens out a whole cluster, for
+//! `cluster rebalance` and the balancer. A spare replica counts like any other.
 
-pub(crate) mod automatic;
-pub(crate) mod balance;
 mod budget;
 mod changes;
 mod new_partitions;
+pub(crate) mod planner;
 mod spread;
 #[cfg(test)]
 mod tests;

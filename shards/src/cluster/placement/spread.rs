@@ -26,6 +26,10 @@ impl<'a> Racks<'a> {
         self.0.is_empty()
     }
 
+    pub fn name(&self, node: NodeId) -> Option<&'a str> {
+        self.0.get(&node).copied()
+    }
+
     /// How many of `nodes` are in the rack of a node, if it has one.
     pub fn beside(&self, node: NodeId, nodes: &[NodeId]) -> usize {
         let rack = self.0.get(&node);

@@ -7,8 +7,9 @@ use metadata::{Assignment, Command, Image, NewTopic, NodeId, State, TopicId};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::balance::{self, Wish};
+use super::planner::{self, Facts, Goal, Load, Pace};
 use super::{Budget, Placer, Racks, Spread};
+use crate::config::Settings;
 
 /// Nodes 0, 1, ... in these racks, and a topic whose partitions are all on the first three.
 fn cluster(racks: &[u8], partitions: usize) -> (Arc<Image>, Vec<NodeId>) {
@@ -83,16 +84,27 @@ proptest! {
     }
 
     #[test]
+    fn a_replacement_gives_no_rack_a_majority_if_it_can_stay_in_its_own(racks in racks()) {
+        let (image, all) = cluster(&racks, 4);
+        let (racks, mut spread) = (Racks::of(&image), Spread::of(&image, Budget::default()));
+        for old in image.topic("old").unwrap().partitions.iter().filter(|_| racks.beside(all[0], &all[3..]) > 0) {
+            let nodes = spread.replaced(old, all[0], &all[1..]).unwrap();
+            prop_assert!(racks.beside(nodes[0], &nodes) <= racks.beside(nodes[0], &all[..3]).max(1), "{nodes:?}");
+        }
+    }
+
+    #[test]
     fn no_automatic_change_loses_a_replica_or_a_rack(racks in racks(), old in 1..20usize) {
         let (image, all) = cluster(&racks, old);
         let partitions = &image.topic("old").unwrap().partitions;
-        let sizes = partitions.iter().map(|partition| (partition.group, 1)).collect();
-        let wish = Wish { all_nodes: true, replicas: None };
-        let balanced = balance::plan(&image, &sizes, &all, wish, Budget::default()).unwrap();
+        let loads = &partitions.iter().map(|partition| (partition.group, Load::default())).collect();
+        let settings = &Settings::new(all[0]);
+        let facts = Facts { image: &image, settings, loads, able: &all, budget: Budget::default() };
+        let balanced = planner::plan(facts, &Goal::of_rebalance(true, None), Pace::AtOnce).unwrap();
         let mut spread = Spread::of(&image, Budget::default());
         let healed = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));
         let racks = Racks::of(&image);
-        for nodes in balanced.into_iter().map(|(_, nodes)| nodes).chain(healed) {
+        for nodes in balanced.moves.into_iter().map(|planned| planned.to).chain(healed) {
             prop_assert_eq!(distinct(&nodes), 3);
             prop_assert!(racks.count(&nodes) >= racks.count(&all[..3]));
         }

@@ -11,6 +11,7 @@ use metadata::{LogCommand, NodeId, StopStep};
 use rt::Instant;
 
 use crate::cluster::membership::decides;
+use crate::shard::nodes::view::Reason;
 use crate::shard::Broker;
 
 pub(super) const GRANTED_FOR: Duration = Duration::from_secs(600);
@@ -37,7 +38,7 @@ pub(crate) async fn follow(broker: Broker) {
                 && version <= version_at_start
                 && now + INTERVAL >= since + BACK_AFTER
                 && broker.nodes().has_synced()
-                && !broker.has_stale_name(node);
+                && !broker.view_of(node).has(Reason::NewAddress);
             if is_back || now >= since + GRANTED_FOR && decides(&broker) {
                 // The next round repeats it if it fails.
                 let _ =

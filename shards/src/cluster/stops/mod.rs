@@ -2,7 +2,8 @@
 //!
 //! A stop is refused if it would take availability that waiting would preserve (`risks.rs`), or while
 //! another node has a grant. Grants are in the metadata, so they outlast the controller, which may be
-//! the node that stops. Below their format level, the controller only checks. Nothing here stops a
+//! the node that stops. While one lasts, the leaders keep the voters that the stop needs
+//! (`reservation.rs`). Below their format level, the controller only checks. Nothing here stops a
 //! node, or keeps it from stopping.
 //!
 //! ```text
@@ -10,8 +11,10 @@
 //! ```
 //! Releases up to 0.4.0 reject the call, and so does a node that is not the controller.
 
+mod effects;
 pub(crate) mod expiry;
 pub mod own;
+pub(crate) mod reservation;
 mod risks;
 
 use std::time::Duration;
@@ -21,8 +24,10 @@ use metadata::{LogCommand, MetaError, NodeId, StopStep, SubmitError, META_GROUP,
 use replication::{CallError, Place};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use wal::Index;
 
 use super::membership::decides;
+use crate::shard::health::named;
 use crate::shard::{Broker, META_SHARD};
 use risks::Risks;
 
@@ -117,9 +122,12 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     }
     // During an election, two nodes would each find the cluster healthy, and both would stop.
     let awaits_controller = !is_old && !request.force && broker.nodes().unreachable(&image).1;
-    match awaits_controller || request.maintenance {
-        true => request.refusal("no controller responds".to_owned()),
-        false => request.decision(Risks::without_controller(broker, &request.nodes())),
+    match Risks::if_down(&request.nodes(), |node| broker.view_of(node).is_down()) {
+        Some(risks) if !request.maintenance => request.decision(risks),
+        _ if awaits_controller || request.maintenance => {
+            request.refusal("no controller responds".to_owned())
+        }
+        _ => request.decision(Risks::without_controller(broker, &request.nodes())),
     }
 }
 
@@ -128,6 +136,8 @@ pub(crate) async fn respond(broker: &Broker, body: &[u8]) -> Option<Bytes> {
     Some(json!(decide(broker, &request).await).to_string().into())
 }
 
+/// Checks twice, and gives the grant in between. So the second check covers every change of voters that
+/// was made before the leaders knew of the grant, and a disk that hangs fails to store it.
 async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
     let nodes = request.nodes();
     let before = broker.image();
@@ -136,37 +146,61 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
     if request.is_own && (nodes.iter().all(is_forced) || own::completes_shutdown(broker, &nodes)) {
         return request.decision(Risks::default());
     }
-    let mut risks = Risks::of(broker, &nodes).await;
-    if risks.reasons.is_empty() && !risks.are_down {
-        broker.shard().sleep(SECOND_CHECK_AFTER).await;
-        risks = Risks::of(broker, &nodes).await;
+    let mut risks = Risks::of(broker, &nodes, Index::default()).await;
+    let holders = Vec::from_iter(broker.image().stops().grants.keys().copied());
+    let goes_on = !risks.are_down && (request.force || risks.reasons.is_empty());
+    let mut version = None;
+    if goes_on && !request.dry_run && before.format_level() >= STOPS_LEVEL {
+        match grant(broker, request).await {
+            Ok(granted) => version = Some(granted),
+            Err(error) => return request.refusal(error.to_string()),
+        }
     }
-    let needs_grant = before.format_level() >= STOPS_LEVEL && !risks.are_down;
+    if goes_on && risks.reasons.is_empty() {
+        let stored = broker.groups().status(META_GROUP).map(|status| status.commit);
+        broker.shard().sleep(SECOND_CHECK_AFTER).await;
+        risks = Risks::of(broker, &nodes, stored.unwrap_or_default()).await;
+    }
+    if !risks.are_down && risks.reasons.is_empty() && !holders.is_empty() {
+        let holders = named(holders.iter().copied());
+        risks.notes.push(format!(
+            "there already is a grant for {holders}, which somebody else may be using"
+        ));
+    }
     let mut decision = request.decision(risks);
-    if !decision.allowed || request.dry_run {
+    let submit = |step| broker.submit_any(LogCommand::Stop(step));
+    if !decision.allowed {
+        // An earlier grant may be in use. One that cannot be withdrawn expires.
+        let new = nodes.iter().filter(|node| !holders.contains(node));
+        for step in new.filter_map(|&node| Some(StopStep::Expire { node, version: version? })) {
+            let _ = submit(step).await;
+        }
         return decision;
     }
-    let submit = |step| broker.submit_any(LogCommand::Stop(step));
-    if needs_grant {
-        if let Err(error) =
-            submit(StopStep::Grant { nodes: nodes.clone(), is_forced: request.force }).await
-        {
-            return request.refusal(error.to_string());
-        }
-        // Another request may have been granted during the checks.
-        let after = broker.image();
-        let is_granted = |node| {
-            after.stops().grants.get(node).is_some_and(|grant| grant.version > before.version())
-        };
-        if !nodes.iter().all(is_granted) {
-            return request.refusal("another node has just been allowed to stop".to_owned());
-        }
-        decision.expires_in_ms = Some(expiry::GRANTED_FOR.as_millis() as u64);
-    }
-    if request.maintenance {
+    decision.expires_in_ms = version.map(|_| expiry::GRANTED_FOR.as_millis() as u64);
+    if request.maintenance && !request.dry_run {
         if let Err(error) = submit(StopStep::BeginMaintenance { nodes }).await {
             return request.refusal(error.to_string());
         }
     }
     decision
+}
+
+#[derive(Debug, thiserror::Error)]
+enum GrantError {
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+    #[error("another node has just been allowed to stop")]
+    Overtaken,
+}
+
+/// Returns the version of the grant.
+async fn grant(broker: &Broker, request: &StopRequest) -> Result<u64, GrantError> {
+    let before = broker.image().version();
+    let step = StopStep::Grant { nodes: request.nodes(), is_forced: request.force };
+    broker.submit_any(LogCommand::Stop(step)).await?;
+    let after = broker.image();
+    let version = |node| after.stops().grants.get(&node).map(|grant| grant.version);
+    let oldest = request.nodes().into_iter().map(version).min().flatten();
+    oldest.filter(|version| *version > before).ok_or(GrantError::Overtaken)
 }

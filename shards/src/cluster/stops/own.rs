@@ -73,7 +73,7 @@ pub(super) fn completes_shutdown(broker: &Broker, nodes: &[NodeId]) -> bool {
     let now = broker.shard().now();
     let image = broker.image();
     let mut running =
-        image.brokers().map(|node| node.id).filter(|node| broker.nodes().is_alive(*node));
+        image.brokers().map(|node| node.id).filter(|node| !broker.view_of(*node).is_down());
     with_requests(broker, |Requests { asked_at, .. }| {
         let departures = broker.nodes().departures();
         asked_at

@@ -61,6 +61,10 @@ impl SlowDisks {
         self.nodes.borrow().contains(&node)
     }
 
+    pub fn hangs(&self, node: NodeId) -> bool {
+        self.includes(node) && self.delay_of(node) >= HANGING_CLASS
+    }
+
     pub fn delay_of(&self, node: NodeId) -> u8 {
         self.delays.borrow().get(&node).copied().unwrap_or(0)
     }

@@ -12,6 +12,7 @@ use net::text::counted;
 use super::{named, node, Kind, Problem, PARTITIONS_AT_ONCE};
 use crate::config::spare_replicas::{demandable, is_refused, SHOWN_REPLICAS};
 use crate::config::BrokerView;
+use crate::shard::nodes::view::Reason;
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -106,14 +107,15 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         problems.push(Problem::new(Kind::ReplicasWithoutNode, Some(*node), text));
     }
     // Older releases report nothing else about themselves.
-    let is_full = |node: &NodeId| *node != own && nodes.is_alive(*node) && nodes.is_full(*node);
+    let is_full =
+        |node: &NodeId| *node != own && broker.view_of(*node).may_store() == Err(Reason::FullDisk);
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
     problems
 }
 
 /// Only running nodes count, because a replacement may have the address of a dead one.
 fn shared_address(broker: &Broker, image: &Image) -> Option<Problem> {
-    let runs = |node| node == broker.node_id() || broker.nodes().is_alive(node);
+    let runs = |node| broker.view_of(node).responds().is_ok();
     let mut owners = BTreeMap::<_, BTreeSet<NodeId>>::new();
     for node in image.brokers().filter(|it| runs(it.id)) {
         for it in node.endpoints.iter().filter(|it| !it.host.is_empty()) {

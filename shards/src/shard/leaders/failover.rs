@@ -124,7 +124,7 @@ fn replace_leader(broker: &Broker, image: &Image, group: GroupId) -> bool {
         None => broker.nodes().voters(image),
     };
     let racks = LeaderRacks::of(image, group);
-    nodes.sort_by_key(|node| (broker.leads_last(*node), racks.rank(*node)));
+    nodes.sort_by_key(|node| (broker.view_of(*node).wants_clients().is_err(), racks.rank(*node)));
     let before = nodes.into_iter().take_while(|node| *node != broker.node_id());
     let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
     broker.groups().campaign_after(group, campaign_ticks(before));

@@ -83,37 +83,24 @@ fn heirs(broker: &Broker, candidates: &[GroupId]) -> Vec<(GroupId, ReplicaId)> {
     let heir = |group: GroupId| {
         let leads = groups.status(group).is_some_and(|status| status.is_leader);
         let followers = if leads { groups.followers(group) } else { Vec::new() };
-        let can_lead = |replica: ReplicaId| {
-            let node = broker.nodes().node_of(&image, group, replica);
-            node.is_some_and(|node| broker.nodes().is_alive(node) && !broker.is_draining(node))
-        };
-        let able =
-            followers.iter().filter(|it| it.is_voter && it.is_active && can_lead(it.replica));
         let racks = LeaderRacks::of(&image, group);
-        let rank = |it: &Follower| {
-            let node = broker.nodes().node_of(&image, group, it.replica);
+        let order = |follower: &Follower| {
+            let node = broker.nodes().node_of(&image, group, follower.replica)?;
+            let view = broker.view_of(node);
+            view.stays().ok().filter(|()| follower.is_voter && follower.is_active)?;
+            let is_current = groups.is_current(group, follower.replica);
             // One that lags has the last rank, wherever it is: nobody could write while it catches up.
-            let node = node.filter(|_| !racks.is_empty() && groups.is_current(group, it.replica));
-            node.map_or(usize::MAX, |node| racks.rank(node))
+            let rank = if is_current && !racks.is_empty() { racks.rank(node) } else { usize::MAX };
+            let is_sound = is_current && view.has_sound_disks();
+            // A spare leads only if it must, because clients then see other replicas.
+            let is_shown = is_sound && !is_spare_of(&image, group, node);
+            let is_willing = view.wants_clients().is_ok();
+            Some((
+                (is_sound, is_willing, Reverse(rank), is_shown, follower.matched),
+                follower.replica,
+            ))
         };
-        let is_sound = |it: &Follower| {
-            let node = broker.nodes().node_of(&image, group, it.replica);
-            node.is_some_and(|node| broker.nodes().has_sound_disks(node))
-                && groups.is_current(group, it.replica)
-        };
-        // A spare leads only if it must, because clients then see other replicas.
-        let is_shown = |it: &Follower| {
-            let node = broker.nodes().node_of(&image, group, it.replica);
-            is_sound(it) && node.is_some_and(|node| !is_spare_of(&image, group, node))
-        };
-        let is_willing = |follower: &Follower| {
-            let node = broker.nodes().node_of(&image, group, follower.replica);
-            node.is_some_and(|node| !broker.leads_last(node))
-        };
-        let order = |it: &&Follower| {
-            (is_sound(it), is_willing(it), Reverse(rank(it)), is_shown(it), it.matched)
-        };
-        let heir = able.max_by_key(order)?.replica;
+        let (_, heir) = followers.iter().filter_map(order).max_by_key(|(order, _)| *order)?;
         Some((group, heir))
     };
     candidates.iter().copied().filter_map(heir).collect()

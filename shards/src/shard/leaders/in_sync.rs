@@ -15,6 +15,7 @@ use super::leaderships::{hand_over, judge_isolated};
 use super::progress::Progress;
 use crate::config::leader_racks::{preferred, LeaderRacks};
 use crate::config::spare_replicas::{demandable, is_spare_of};
+use crate::shard::nodes::view::{NodeView, Reason};
 use crate::shard::Broker;
 
 /// Partitions that one shard hands over in one look, since each refuses appends meanwhile.
@@ -25,6 +26,9 @@ const IDLE_MOVES_MAX: usize = 2048;
 const GROUPS_AT_ONCE: usize = 256;
 /// The time that is left to the election after each transfer.
 const MOVE_PAUSE: Duration = Duration::from_micros(300);
+
+/// A replica that might lead, and its node.
+type Heir = (Replica, NodeView);
 
 #[derive(Default)]
 struct Watch {
@@ -47,8 +51,8 @@ pub(crate) async fn follow(broker: Broker) {
         let alive =
             image.brokers().map(|node| node.id).filter(|node| broker.nodes().is_alive(*node));
         let (old, were_alive) = std::mem::replace(&mut seen, (image.clone(), alive.collect()));
-        let is_urgent = !broker.nodes().has_sound_disks(broker.node_id())
-            || broker.leads_last(broker.node_id());
+        let own = broker.view_of(broker.node_id());
+        let is_urgent = !own.has_sound_disks() || own.wants_clients().is_err();
         watch = Watch { known: watch.known, is_urgent, ..Watch::default() };
         let mut groups = [broker.groups().awake(), broker.groups().take_rested()].concat();
         groups.extend(watch.known.keys());
@@ -155,44 +159,48 @@ fn successor(
 ) -> Option<ReplicaId> {
     let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
     let (nodes, slow) = (broker.nodes(), broker.nodes().slow_disks());
-    let has_space =
-        |it: &&Replica| it.node != own && in_sync.contains(&it.node) && !nodes.is_full(it.node);
-    let is_fast = |it: &&Replica| !slow.includes(it.node);
-    let mut replicas = preferred(image, group);
-    let first = *replicas.first()?;
-    replicas.sort_by_key(|replica| broker.leads_last(replica.node));
-    let is_willing =
-        |replica: &&Replica| !broker.leads_last(replica.node) && !broker.is_draining(replica.node);
+    let mut replicas = Vec::from_iter(
+        preferred(image, group).into_iter().map(|replica| (replica, broker.view_of(replica.node))),
+    );
+    let (first, here) = (replicas.first()?.0, broker.view_of(own));
+    replicas.sort_by_key(|(_, view)| view.wants_clients().is_err());
+    let has_space = |(it, view): &Heir| {
+        it.node != own && in_sync.contains(&it.node) && !view.has(Reason::FullDisk)
+    };
+    let able = || replicas.iter().copied().filter(has_space);
+    let is_fast = |(_, view): &Heir| !view.has(Reason::SlowDisk);
+    let is_current = |(it, _): &Heir| broker.groups().is_current(group, it.id);
+    // A node with a slow disk would return the leadership at once.
+    let is_willing = |heir @ (_, view): &Heir| {
+        view.wants_clients().is_ok()
+            && !view.has(Reason::ShuttingDown)
+            && (is_fast(heir) || here.has(Reason::SlowDisk))
+    };
     let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
-    let is_better =
-        |it: &&Replica| is_willing(it) && (it.id == first.id || rank(it.node) < rank(own));
-    let able = || replicas.iter().filter(has_space);
-    let better = able().filter(|it| is_fast(it) || slow.includes(own)).filter(is_better);
+    let is_better = |(it, _): &Heir| it.id == first.id || rank(it.node) < rank(own);
     let probation = |node| match racks.is_empty() {
         true => Duration::ZERO,
         false => broker.nodes().relapses().probation(node, now),
     };
-    let settled = progress.settled(better.map(|it| (it.id, probation(it.node))));
-    let others = replicas.iter().map(|it| it.node).filter(|it| *it != own && nodes.is_alive(*it));
-    if nodes.is_full(own) || slow.stands_out(own, others) {
+    let better = able().filter(is_willing).filter(is_better);
+    let settled = progress.settled(better.map(|(it, _)| (it.id, probation(it.node))));
+    let others = replicas.iter().map(|(it, _)| it.node);
+    let others = others.filter(|node| *node != own && nodes.is_alive(*node));
+    if here.has(Reason::FullDisk) || slow.stands_out(own, others) {
         // A partition takes no records while its next leader catches up.
-        let is_current = |it: &&Replica| broker.groups().is_current(group, it.id);
-        let is_lesser_evil = |it: &&Replica| {
-            broker.is_disk_full() || slow.hangs_unlike(own, it.node) && is_current(it)
+        let is_lesser_evil = |heir: &Heir| {
+            here.has(Reason::FullDisk) || slow.hangs_unlike(own, heir.0.node) && is_current(heir)
         };
         let sound = able().filter(is_fast).find(is_current);
-        return sound.or_else(|| able().find(is_lesser_evil)).map(|it| it.id);
+        return sound.or_else(|| able().find(is_lesser_evil)).map(|(it, _)| it.id);
     }
-    if broker.leads_last(own) {
-        // A node with a slow disk would return the leadership at once.
-        let mut heirs =
-            able().filter(is_willing).filter(|heir| is_fast(heir) || slow.includes(own));
-        return heirs.find(|heir| broker.groups().is_current(group, heir.id)).map(|heir| heir.id);
+    if here.wants_clients().is_err() {
+        return able().filter(is_willing).find(is_current).map(|(it, _)| it.id);
     }
     // Among equally busy disks, leaders return to their preferred replicas.
     let is_no_worse =
-        |it: &&Replica| is_fast(it) || progress.is_busy() && slow.is_no_better(own, it.node);
-    let successor = able().find(|it| Some(it.id) == settled).filter(is_no_worse)?;
+        |heir: &Heir| is_fast(heir) || progress.is_busy() && slow.is_no_better(own, heir.0.node);
+    let (successor, _) = able().find(|(it, _)| Some(it.id) == settled).filter(is_no_worse)?;
     (!nodes.is_kept(group, now)).then_some(successor.id)
 }
 
@@ -252,10 +260,10 @@ fn look_at(
     // A replica that is being added has no vote yet, and cannot be in sync.
     let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
     partition.borrow_mut().note_in_sync(nodes.len(), demandable(image, group, voters));
-    let sound = nodes.iter().filter(|node| broker.nodes().has_sound_disks(**node)).count();
+    let sound = nodes.iter().filter(|node| broker.view_of(**node).has_sound_disks()).count();
     let can_help = |it: &Follower| {
         let node = node_of(it.replica).filter(|node| it.is_voter && !nodes.contains(node));
-        node.is_some_and(|node| broker.nodes().has_sound_disks(node))
+        node.is_some_and(|node| broker.view_of(node).has_sound_disks())
     };
     let clients_wait = 2 * nodes.len() <= voters
         || !partition.borrow().has_min_in_sync()

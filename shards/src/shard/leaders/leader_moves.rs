@@ -109,8 +109,8 @@ async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     let LeaderMove { group, to, is_kept } = wanted;
     let replica = replica_on(&broker.image(), group, to);
     let replica = replica.ok_or_else(|| format!("node {to} has no replica of it"))?;
-    if broker.leads_last(to) && group != META_GROUP {
-        return Err(format!("node {to} is in maintenance mode, or its address has just changed"));
+    if group != META_GROUP {
+        broker.view_of(to).wants_clients().map_err(|reason| format!("node {to} {reason}"))?;
     }
     broker.nodes().keep(group, None);
     if is_kept {

@@ -143,7 +143,8 @@ pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), 
         (LeaderRacks::of_topic(&image, Some(topic)), partition.first_voters.clone());
     let replica = |voter: &ReplicaId| partition.replicas.iter().find(|it| it.id == *voter);
     voters.sort_by_key(|voter| {
-        replica(voter).map(|it| (broker.leads_last(it.node), racks.rank(it.node)))
+        replica(voter)
+            .map(|it| (broker.view_of(it.node).wants_clients().is_err(), racks.rank(it.node)))
     });
     if let Some(before) = voters.iter().position(|voter| *voter == owner.replica) {
         let gaps = if broker.groups().idle_awake_count() > MANY_NEW { 2 * before } else { before };

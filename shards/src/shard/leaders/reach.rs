@@ -23,6 +23,8 @@ use wal::{FieldError, Fields};
 use super::leaderships::hand_over;
 use super::settling::Settling;
 use crate::config::LeaderRacks;
+use crate::shard::nodes::links::Links;
+use crate::shard::nodes::view::{NodeView, Reason};
 use crate::shard::{Broker, META_SHARD};
 
 pub(crate) const REACH: u16 = 5;
@@ -44,7 +46,7 @@ pub(crate) async fn follow(broker: Broker) {
             give_way(&broker).await;
         }
         prefer_rack(&broker, &mut settling).await;
-        if broker.nodes().slow_disks().includes(broker.node_id()) {
+        if broker.view_of(broker.node_id()).has(Reason::SlowDisk) {
             leave_slow_disk(&broker);
         }
     }
@@ -54,9 +56,7 @@ pub(crate) async fn follow(broker: Broker) {
 fn leave_slow_disk(broker: &Broker) {
     let is_sound = |replica| {
         let node = broker.node_of(META_GROUP, replica);
-        node.is_some_and(|node| {
-            broker.nodes().is_alive(node) && broker.nodes().has_sound_disks(node)
-        })
+        node.is_some_and(|node| broker.view_of(node).can_lead().is_ok())
     };
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let able = followers.filter(|it| it.is_voter && it.is_active && is_sound(it.replica));
@@ -75,14 +75,15 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
         followers.filter(|it| it.is_voter && broker.groups().is_current(META_GROUP, it.replica));
     let voters =
         voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
-    let is_able =
-        |node| nodes.is_alive(node) && nodes.has_sound_disks(node) && !image.is_leaving(node);
-    let leads_last = broker.leads_last(broker.node_id());
-    let is_better = |node| {
-        !broker.leads_last(node) && (leads_last || racks.rank(node) < racks.rank(broker.node_id()))
+    let unwanted = broker.view_of(broker.node_id()).wants_clients().err();
+    let leads_last = unwanted.is_some();
+    let is_better = |(node, _): &(NodeId, _)| {
+        let view = broker.view_of(*node);
+        can_control(view)
+            && view.wants_clients().is_ok()
+            && (leads_last || racks.rank(*node) < racks.rank(broker.node_id()))
     };
-    let mut better: Vec<_> =
-        voters.filter(|(node, _)| is_able(*node) && is_better(*node)).collect();
+    let mut better: Vec<_> = voters.filter(is_better).collect();
     better.sort_by_key(|(node, _)| racks.rank(*node));
     let probations =
         better.iter().map(|(node, replica)| (*replica, nodes.relapses().probation(*node, now)));
@@ -97,13 +98,25 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     };
     let count = reached(broker).await.len();
     if reached_by(broker, heir).await.is_some_and(|theirs| theirs.len() >= count) {
-        let reason = match leads_last {
-            true => "this node is in maintenance mode, or its address has just changed",
-            false => "leader.racks prefers its rack",
+        let reason = match unwanted {
+            Some(reason) => format!("this node {reason}"),
+            None => "leader.racks prefers its rack".to_owned(),
         };
         tracing::info!("node {heir} is to lead the metadata: {reason}");
         hand_over(broker, META_GROUP, replica);
     }
+}
+
+fn can_control(view: NodeView) -> bool {
+    view.can_lead().is_ok() && !view.has(Reason::Leaving)
+}
+
+/// Asks those of these nodes that respond whom they reach.
+pub(crate) async fn links_of(broker: &Broker, mut nodes: Vec<NodeId>) -> Links {
+    nodes.retain(|node| broker.nodes().is_alive(*node));
+    let ask = async |node| Some((node, reached_by(broker, node).await?));
+    let reports = rt::join_all(Vec::from_iter(nodes.into_iter().map(ask))).await;
+    Links(reports.into_iter().flatten().collect())
 }
 
 /// The members that a node reaches, itself included. None if it does not answer.
@@ -134,8 +147,7 @@ async fn give_way(broker: &Broker) {
     let voters = broker.nodes().voters(&image);
     let able =
         own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
-    let able =
-        able.filter(|node| broker.nodes().has_sound_disks(*node) && !image.is_leaving(*node));
+    let able = able.filter(|node| can_control(broker.view_of(*node)));
     let asked = able.map(|node| async move { Some((reached_by(broker, node).await?.len(), node)) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };

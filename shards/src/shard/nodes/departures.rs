@@ -11,6 +11,8 @@ use metadata::NodeId;
 use replication::PeerChange;
 use rt::Instant;
 
+use super::view::DOWN_AFTER;
+
 /// For a node that does not respond, to which requests may wait: the default of Kafka's `broker.session.timeout.ms`.
 pub(crate) const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
 /// For a node that drains or whose process has ended. Requests to it fail at once.
@@ -66,6 +68,13 @@ impl Departures {
     pub fn is_draining(&self, node: NodeId, now: Instant) -> bool {
         self.last_notice(node, now).is_some_and(|at| !self.has_returned_after(node, at))
             || self.may_be_closing(node, now)
+    }
+
+    /// Whether a node has announced its shutdown, and has not been seen since. That expires, because it
+    /// may have restarted where this node does not reach it.
+    pub(crate) fn has_shut_down(&self, node: NodeId, now: Instant) -> bool {
+        let notice = self.draining.borrow().get(&node).copied();
+        notice.is_some_and(|at| now < at + DOWN_AFTER && !self.has_returned_after(node, at))
     }
 
     fn may_be_closing(&self, node: NodeId, now: Instant) -> bool {

@@ -11,9 +11,11 @@ pub(crate) mod distances;
 mod gaps;
 pub(crate) mod json_calls;
 mod last_leaders;
+pub(crate) mod links;
 pub mod orders;
 mod relapses;
 pub(crate) mod stale_names;
+pub(crate) mod view;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -495,11 +497,6 @@ impl Nodes {
     /// Whether a node is not known to have less than this margin.
     pub(crate) fn has_room(&self, node: NodeId, margin: Margin) -> bool {
         self.room_of(node).is_none_or(|room| room.keeps(margin))
-    }
-
-    /// Whether a node's disks have space and respond in time, so that it should lead partitions.
-    pub(crate) fn has_sound_disks(&self, node: NodeId) -> bool {
-        !self.is_full(node) && !self.inner.slow_disks.includes(node)
     }
 
     pub(crate) fn is_any_full(&self) -> bool {

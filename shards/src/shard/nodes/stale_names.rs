@@ -30,15 +30,9 @@ const NOTICE_VALID_FOR: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub(super) struct StaleNames(RefCell<BTreeMap<NodeId, Instant>>);
 
-impl Broker {
-    pub(crate) fn has_stale_name(&self, node: NodeId) -> bool {
-        let all = self.nodes().inner.stale_names.0.borrow();
-        all.get(&node).is_some_and(|until| self.shard().now() < *until)
-    }
-
-    /// Whether a node is to lead a group only if no other replica can.
-    pub(crate) fn leads_last(&self, node: NodeId) -> bool {
-        self.has_stale_name(node) || self.image().stops().maintenance.contains(&node)
+impl StaleNames {
+    pub fn includes(&self, node: NodeId, now: Instant) -> bool {
+        self.0.borrow().get(&node).is_some_and(|until| now < *until)
     }
 }
 

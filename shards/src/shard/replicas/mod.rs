@@ -15,6 +15,5 @@ pub(crate) mod source;
 pub mod storage;
 pub(crate) mod survey;
 pub(crate) mod synced;
-pub(crate) mod throttles;
 pub(crate) mod time_search;
 pub(crate) mod upkeep;

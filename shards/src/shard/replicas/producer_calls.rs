@@ -36,6 +36,11 @@ pub(crate) const BATCHES: u16 = BULK_KINDS + 2;
 const PIECE_MAX_BYTES: usize = 1 << 20;
 /// For a piece of the usual size.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A call waits for a throttle at most so often and so long.
+const THROTTLED_PAUSES: u32 = 10;
+const THROTTLED_PAUSE: Duration = Duration::from_millis(10);
+/// Each piece reads at least one whole batch, so shorter ones would repeat more of that.
+const THROTTLED_PIECE_MIN_BYTES: u64 = 32 << 10;
 
 /// The replicas of this shard's partitions on other nodes. Partitions keep it, so it must not hold the
 /// broker, which keeps the partitions.
@@ -132,12 +137,30 @@ pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Optio
     }
     let log = partition.borrow().log().clone();
     let (swaps, from, skip) = (number()?, Offset(number()? as i64), number()? as usize);
-    let read = log.read_old_up_to(swaps, from, skip, broker.timings().piece_bytes).await;
-    read.unwrap_or_else(|error| {
+    let group = log.identity().owner.group;
+    let allowed = allowed_bytes(broker, group).await;
+    let read =
+        log.read_old_up_to(swaps, from, skip, allowed.min(broker.timings().piece_bytes)).await;
+    let mut piece = read.unwrap_or_else(|error| {
         partition.borrow_mut().note_unreadable(&error);
         let_another_send(broker, &partition);
         None
-    })
+    })?;
+    piece.truncate(usize::try_from(allowed).unwrap_or(usize::MAX));
+    broker.groups().charge_read_budgets(group, piece.len() as u64);
+    Some(piece)
+}
+
+/// How long a piece the throttles allow. Waiting for them would hold one of the few calls that urgent
+/// copies need too. So a follower soon gets a single byte, since none would mean the end, and asks again.
+async fn allowed_bytes(broker: &Broker, group: GroupId) -> u64 {
+    for _ in 0..THROTTLED_PAUSES {
+        match broker.groups().read_budget(group) {
+            0 => broker.shard().sleep(THROTTLED_PAUSE).await,
+            bytes => return bytes.max(THROTTLED_PIECE_MIN_BYTES),
+        }
+    }
+    1
 }
 
 /// Only a leader offers snapshots. If its batches cannot be read, a replica that is in sync takes over.

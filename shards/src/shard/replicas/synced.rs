@@ -28,6 +28,8 @@ fn lagging_in<'a>(
 ) -> Vec<(String, i32)> {
     let own = broker.node_id();
     let image = broker.image();
+    // The vote of an added replica may wait for the end of a grant, which waits for this node to sync.
+    let counts_added = counts_added && !image.stops().grants.contains_key(&own);
     let counts_added = |group| counts_added && !image.balancing().is_moving(&image, group);
     let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {

@@ -54,7 +54,7 @@ impl Operator {
     }
 
     /// A process does not end while its disk hangs.
-    fn can_stop(&self, node: usize) -> bool {
+    pub(super) fn can_stop(&self, node: usize) -> bool {
         let disks = self.stage.cluster.disks(node);
         self.stage.cluster.is_running(node)
             && disks.iter().all(|disk| disk.state() == DiskState::Working)

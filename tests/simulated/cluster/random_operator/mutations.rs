@@ -5,7 +5,7 @@ use rt::{AnyMutation, Mutation};
 
 use super::bystander::{self, Trouble};
 use super::kinds::Kind;
-use super::{run, HEAVY_EVERY};
+use super::{run, stops, HEAVY_EVERY};
 
 fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
     assert_revealed(mutation, 150, signs, |seed| violation(seed, mutation, kinds));
@@ -14,6 +14,13 @@ fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
 fn reveal_beside_bystander(mutation: AnyMutation, trouble: Trouble, sign: &str) {
     assert_revealed(mutation, 24, &[sign], |seed| {
         bystander::run(seed, &[trouble], Some(mutation)).map(drop)
+    });
+}
+
+fn reveal_by_stops(mutation: AnyMutation) {
+    assert_revealed(mutation, 40, &["UNSERVED"], |seed| {
+        let outcome = stops::drill(seed, Some(mutation));
+        outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
     });
 }
 
@@ -149,4 +156,16 @@ fn mutation_reread_wal_blocks() {
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_keep_ended_ids() {
     reveal_beside_bystander(AnyMutation::KeepEndedIds, Trouble::Jobs, "REFUSED");
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_brief_silence_counts_as_down() {
+    reveal_by_stops(AnyMutation::BriefSilenceCountsAsDown);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_move_ignores_grant() {
+    reveal_by_stops(AnyMutation::MoveIgnoresGrant);
 }

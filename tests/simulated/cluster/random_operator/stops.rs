@@ -2,33 +2,101 @@
 //!
 //! Neither may stop the writes to a partition with three replicas, of which one may be a spare.
 
-use rt::sim::CrashKind;
+use std::collections::BTreeSet;
+
+use rt::sim::{CrashKind, DiskState};
+use rt::AnyMutation;
 
 use super::commands::{Placed, View};
 use super::service::OUTAGE;
-use super::{Operator, PROBE};
+use super::{with_log, Operator, PROBE};
+use crate::seeds::for_seeds;
 
 impl Operator {
-    /// Stops every node for which the controller allows it, while others are down or return.
+    /// Stops every node for which the controller allows it, under one lasting fault after another.
     pub(super) fn allowed_stops(&mut self) -> Result<(), String> {
-        let view = self.calm()?;
-        let failed = self.any_node();
-        self.note(format!("node {failed} fails"));
-        self.stage.cluster.crash(failed, CrashKind::PowerCut);
-        for _ in 0..8 {
-            if self.stage.below(0, 2) == 0 {
-                self.stage.restart_stopped();
-            }
-            self.stage.run_for(1, 3_000)?;
-            let node = self.any_node();
-            let response = self.post(format!("/cluster/allow-stop?node={node}"));
-            // Without a grant, the node counted as down, and it may have returned since.
-            if response.contains(r#""expires_in_ms":6"#) && self.stage.cluster.is_running(node) {
-                self.stage.cluster.stop(node);
-                self.check_writes(&view, &format!("node {node} was allowed to stop"))?;
+        for _ in 0..3 {
+            let mut view = self.calm()?;
+            view.partitions.retain(|it| it.topic == PROBE && it.replicas.len() >= 3);
+            // They may move to any node.
+            view.partitions.iter_mut().for_each(|partition| partition.replicas = self.nodes());
+            self.stage.begin_lull();
+            let faulty = self.lasting_fault();
+            for _ in 0..3 {
+                self.stage.run_for(1, 3_000)?;
+                self.follow_decision(&view, faulty)?;
             }
         }
         Ok(())
+    }
+
+    fn lasting_fault(&mut self) -> usize {
+        let (node, other, cluster) = (self.any_node(), self.any_node(), &self.stage.cluster);
+        match self.stage.below(0, 3) {
+            0 => {
+                self.note(format!("the first disk of node {node} hangs"));
+                cluster.disk(node).set_state(DiskState::WritesHang);
+            }
+            1 if other != node => {
+                self.note(format!("the link between nodes {node} and {other} is cut"));
+                cluster.block(node, other);
+                cluster.block(other, node);
+            }
+            _ => {
+                self.note(format!("node {node} fails"));
+                cluster.crash(node, CrashKind::PowerCut);
+            }
+        }
+        node
+    }
+
+    /// Asks for the stop of a node, and carries it out a little later if the response allows it.
+    fn follow_decision(&mut self, view: &View, faulty: usize) -> Result<(), String> {
+        let node = self.any_node();
+        let moves_at = self.stage.below(0, 2);
+        if moves_at == 0 {
+            self.move_onto(node, faulty);
+        }
+        let stalled = [None, Some(node), Some(self.any_node())][self.stage.below(0, 2) as usize];
+        let (world, stalled) =
+            (&self.stage.cluster.world, stalled.map(|it| (it, self.stage.cluster.node(it))));
+        if let Some((stalled, machine)) = stalled {
+            self.note(format!("node {stalled} stalls"));
+            world.pause(machine);
+            self.stage.run_for(1, 4_000)?;
+        }
+        let mut asked = self.healthy();
+        asked.retain(|other| stalled.is_none_or(|(stalled, _)| stalled != *other));
+        let path = format!("/cluster/allow-stop?node={node}");
+        let response = self.pick(&asked).map(|asked| self.http_at(asked, "POST", path));
+        stalled.inspect(|(_, machine)| world.resume(*machine));
+        let decision =
+            response.as_ref().and_then(|it| it.split_once("\r\n\r\n")).unwrap_or_default().1;
+        self.note(format!("may node {node} stop? {decision:.300}"));
+        if !decision.contains(r#""allowed":true"#) || !self.stage.cluster.is_running(node) {
+            return Ok(());
+        }
+        if moves_at == 1 {
+            self.move_onto(node, faulty);
+        }
+        self.stage.run_for(1, 5_000)?;
+        let served = Vec::from_iter(view.partitions.iter().filter(|it| self.accepts(it, OUTAGE)));
+        match self.can_stop(node) {
+            true => self.stage.cluster.stop(node),
+            false => self.stage.cluster.crash(node, CrashKind::Kill),
+        }
+        self.check_served(served.into_iter(), &format!("node {node} was allowed to stop"))
+    }
+
+    /// Reassigns the probes to three nodes, among which are the two that they must not both rely on.
+    fn move_onto(&mut self, stopping: usize, faulty: usize) {
+        for partition in 0..2 {
+            let mut nodes = BTreeSet::from([stopping as i32, faulty as i32]);
+            while nodes.len() < 3 {
+                nodes.insert(self.any_node() as i32);
+            }
+            self.assign(PROBE, partition, nodes.into_iter().collect());
+        }
     }
 
     /// Reassigns the visible replicas of a node, unregisters it, and then stops another one.
@@ -69,10 +137,33 @@ impl Operator {
     pub(super) fn check_writes(&self, view: &View, event: &str) -> Result<(), String> {
         let is_tolerant =
             |partition: &&Placed| partition.topic == PROBE && partition.replicas.len() >= 3;
-        let rejects = |partition: &&Placed| !(0..20).any(|_| self.accepts(partition, OUTAGE));
-        match view.partitions.iter().filter(is_tolerant).find(rejects) {
+        self.check_served(view.partitions.iter().filter(is_tolerant), event)
+    }
+
+    fn check_served<'a>(
+        &self,
+        mut partitions: impl Iterator<Item = &'a Placed>,
+        event: &str,
+    ) -> Result<(), String> {
+        match partitions.find(|partition| !(0..20).any(|_| self.accepts(partition, OUTAGE))) {
             Some(partition) => Err(format!("UNSERVED: {partition:?} rejects writes after {event}")),
             None => Ok(()),
         }
     }
+}
+
+/// The drill alone, on five nodes, whose metadata quorum tolerates a stop beside a fault.
+pub(super) fn drill(seed: u64, mutation: Option<AnyMutation>) -> Result<(), String> {
+    with_log(|| {
+        let mut operator = Operator::new(seed, 5, Vec::new(), None);
+        mutation.into_iter().for_each(|it| operator.stage.cluster.world.mutate(it));
+        operator.stage.run_for(3_000, 3_000)?;
+        operator.allowed_stops()?;
+        operator.calm().map(drop)
+    })
+}
+
+#[test]
+fn an_allowed_stop_takes_no_service() {
+    for_seeds(1, |seed| drill(seed, None).unwrap_or_else(|what| panic!("seed {seed}: {what}")));
 }

@@ -26,7 +26,11 @@ pub fn of(status: &Status) -> String {
     for node in status.members().filter(|node| node.http.cordoned == Some(true)) {
         let _ = writeln!(out, "\nnode {} is cordoned, and gets no new replicas", node.id);
     }
-    if let Some(running) = status.http.balancer.as_ref().filter(|balancer| balancer.state != "off")
+    if let Some(running) = status
+        .http
+        .balancer
+        .as_ref()
+        .filter(|balancer| balancer.state != shards::balancer::BalancerState::Off)
     {
         out += &balancer::summary("\nbalancer", running);
     }

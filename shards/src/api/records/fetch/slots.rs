@@ -16,6 +16,7 @@ use crate::config::spare_replicas::shown;
 use crate::fetch::sessions::{Asked, FullRead, Plan, TopicKey};
 use crate::fetch::{FetchedPartition, Item};
 use crate::partition::watch::Watch;
+use crate::shard::nodes::view::NodeView;
 use crate::shard::Broker;
 
 /// A request with more partitions must name each one once, because each costs a read.
@@ -177,10 +178,9 @@ fn follower_in(rack: &str, broker: &Broker, image: &Image, group: GroupId) -> Op
     // The Java consumer retries indefinitely if Metadata does not list its preferred replica.
     let shown = shown(found.topic, found.partition, Some(broker.node_id()));
     broker.nodes().in_sync(image, group).into_iter().find(|node| {
+        let serves = |view: NodeView| view.stays().and(view.wants_clients()).is_ok();
         image.broker(*node).is_some_and(|it| it.rack.as_deref() == Some(rack))
-            && broker.nodes().is_alive(*node)
-            && !broker.is_draining(*node)
-            && !broker.leads_last(*node)
+            && serves(broker.view_of(*node))
             && shown.contains(node)
     })
 }

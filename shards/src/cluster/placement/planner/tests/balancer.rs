@@ -1,17 +1,22 @@
 //! Runs the balancer's plans step by step on the state machine, until they are empty.
 
+use std::ops::Range;
+
 use metadata::balancing::BalanceStep;
 use metadata::{Command, LogCommand, NewTopic, State, TopicId};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::*;
+use super::super::rules::{FILL_MAX, NO_RETURN_MS};
+use super::super::*;
+use crate::cluster::placement::Racks;
 use crate::shard::disks::room::Room;
 
 const MIB: u64 = 1 << 20;
 
 struct Cluster {
     state: State,
+    settings: Settings,
     loads: BTreeMap<GroupId, Load>,
     /// The disks that have a limit.
     capacities: BTreeMap<NodeId, u64>,
@@ -42,8 +47,13 @@ impl Cluster {
         let topic =
             NewTopic { id: TopicId(Uuid::max()), name: "t".into(), partitions, configs: vec![] };
         state.apply(Command::CreateTopics { topics: vec![topic] }, 0).unwrap();
-        let mut cluster =
-            Cluster { state, loads: BTreeMap::new(), capacities: BTreeMap::new(), now_ms: 0 };
+        let mut cluster = Cluster {
+            state,
+            settings: Settings::new(NodeId(0)),
+            loads: BTreeMap::new(),
+            capacities: BTreeMap::new(),
+            now_ms: 0,
+        };
         cluster.set(loads);
         cluster
     }
@@ -74,38 +84,54 @@ impl Cluster {
 
     fn balance(&mut self) -> Vec<PlannedMove> {
         let mut all = Vec::new();
-        loop {
-            let room = |(node, capacity): (&NodeId, &u64)| {
-                let held_bytes = self.of(node.0)[1] as u64;
-                let spare_bytes = capacity - held_bytes;
-                (*node, Room { spare_bytes, least_spare_bytes: spare_bytes, held_bytes })
-            };
-            let budget =
-                Budget { rooms: self.capacities.iter().map(room).collect(), ..Budget::default() };
-            let moves = Vec::from_iter(
-                Plan::new(&self.state.image(), &self.loads, budget, self.now_ms).take(3),
-            );
-            if moves.is_empty() {
-                return all;
-            }
-            all.extend(moves.clone());
+        while let moves @ [_, ..] = &self.step(3)[..] {
+            all.extend_from_slice(moves);
             assert!(all.len() < 10 * self.loads.len(), "the plans do not end");
-            self.now_ms += 1000;
-            LogCommand::Balance(BalanceStep::Begin { moves })
-                .apply(&mut self.state, self.now_ms)
-                .unwrap();
-            for partition in self.partitions() {
-                self.state
-                    .apply(
-                        Command::FinishMove {
-                            group: partition.group,
-                            began: partition.move_began(),
-                        },
-                        0,
-                    )
-                    .unwrap();
-            }
         }
+        all
+    }
+
+    /// Plans one step, and carries it out.
+    fn step(&mut self, moves_max: usize) -> Vec<PlannedMove> {
+        let room = |(node, capacity): (&NodeId, &u64)| {
+            let held_bytes = self.of(node.0)[1] as u64;
+            let spare_bytes = capacity.saturating_sub(held_bytes);
+            (*node, Room { spare_bytes, least_spare_bytes: spare_bytes, held_bytes })
+        };
+        let budget =
+            Budget { rooms: self.capacities.iter().map(room).collect(), ..Budget::default() };
+        let (image, settings) = (&self.state.image(), &self.settings);
+        let mut able = Vec::from_iter(image.brokers().map(|node| node.id));
+        able.retain(|node| !image.balancing().cordoned.contains(node));
+        let facts = Facts { image, settings, loads: &self.loads, able: &able, budget };
+        let pace = Pace::Step { moves_max, bytes_max: u64::MAX, now_ms: self.now_ms };
+        let moves = plan(facts, &Goal::OF_BALANCER, pace).unwrap().moves;
+        self.now_ms += 1000;
+        let begin = LogCommand::Balance(BalanceStep::Begin { moves: moves.clone() });
+        begin.apply(&mut self.state, self.now_ms).unwrap();
+        for partition in self.partitions() {
+            let (group, began) = (partition.group, partition.move_began());
+            self.state.apply(Command::FinishMove { group, began }, 0).unwrap();
+        }
+        moves
+    }
+
+    /// The part of a node's disk that is used.
+    fn fill(&self, node: NodeId) -> f64 {
+        self.of(node.0)[1] / self.capacities[&node] as f64
+    }
+
+    /// The racks without which every partition still takes writes.
+    fn survived(&self, minimum: usize) -> BTreeSet<String> {
+        let image = self.state.image();
+        let rack = |node| image.broker(node).unwrap().rack.clone().unwrap();
+        let survives = |lost: &String| {
+            self.partitions().iter().all(|partition| {
+                let left = partition.replicas.iter().filter(|it| rack(it.node) != *lost);
+                left.count() >= partition.needed_in_sync(minimum)
+            })
+        };
+        image.brokers().map(|node| rack(node.id)).filter(survives).collect()
     }
 }
 
@@ -147,6 +173,47 @@ proptest! {
             }
         }
     }
+
+    #[test]
+    fn no_move_leaves_the_cluster_worse(
+        nodes in prop::collection::vec((0..3u8, 500..20_000u64), 4..8),
+        replicas in 1..4usize,
+        minimum in 1..4usize,
+        bursts in prop::collection::vec(prop::collection::vec((0..600u64, 0..5000u32), 16), 3),
+    ) {
+        let (racks, disks): (Vec<u8>, Vec<u64>) = nodes.into_iter().unzip();
+        let mut cluster = Cluster::new(&racks, replicas, &bursts[0]);
+        cluster.settings = cluster.settings.with("min.insync.replicas", &minimum.to_string()).unwrap();
+        cluster.capacities = (0..).map(NodeId).zip(disks.iter().map(|mib| mib * MIB)).collect();
+        for burst in &bursts {
+            cluster.set(burst);
+            for step in 0.. {
+                prop_assert!(step < 200, "the plans do not end");
+                let survived = cluster.survived(minimum);
+                let fills = BTreeMap::from_iter(cluster.capacities.keys().map(|it| (*it, cluster.fill(*it))));
+                let Some(planned) = cluster.step(1).pop() else { break };
+                // With as many different nodes, it tolerates as many losses of a node.
+                prop_assert_eq!(BTreeSet::from_iter(&planned.to).len(), replicas);
+                prop_assert!(cluster.survived(minimum).is_superset(&survived), "{planned:?}");
+                if let Some(to) = planned.target().filter(|_| cluster.loads[&planned.group].bytes > 0) {
+                    let from = planned.from.iter().find(|node| !planned.to.contains(node)).unwrap();
+                    let limit = fills[from].clamp(FILL_MAX, 1.0 / 1.1);
+                    prop_assert!(cluster.fill(to) <= limit, "{planned:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_disk_that_fills_up_returns_replicas_in_spite_of_the_ban() {
+    let mut cluster = Cluster::new(&[0, 1, 2, 3], 3, &[(100, 0); 20]);
+    cluster.capacities.insert(NodeId(3), 2200 * MIB);
+    cluster.balance();
+    assert_eq!(cluster.of(3)[0], 15.0);
+    cluster.set(&[(135, 0); 20]);
+    cluster.balance();
+    assert!(cluster.fill(NodeId(3)) < 0.75, "{:?}", cluster.of(3));
 }
 
 #[test]
