@@ -67,15 +67,18 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         image.require_level(HEALING_LEVEL, "a rate for moves")?;
     }
     let (loads, budget) = measure(broker, &image).await;
-    let settings = &broker.options().settings;
-    let facts = Facts { image: &image, settings, loads: &loads, able: &able, budget };
+    let hint = if able.len() < nodes { " (cordoned nodes do not count)" } else { "" };
     let goals = Goal::of_rebalance(asked.all_nodes, asked.replicas);
-    let moves: Moves = match planner::plan(facts, &goals, Pace::AtOnce) {
+    let (settings, seen) = (broker.options().settings.clone(), image.clone());
+    let planning = broker.shard().blocking(move || {
+        let facts = Facts { image: &seen, settings: &settings, loads: &loads, able: &able, budget };
+        (planner::plan(facts, &goals, Pace::AtOnce), loads)
+    });
+    let (planned, loads) =
+        planning.await.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
+    let moves: Moves = match planned {
         Ok(planned) => planned.moves.into_iter().map(|it| (it.group, it.to)).collect(),
-        Err(error) => {
-            let hint = if able.len() < nodes { " (cordoned nodes do not count)" } else { "" };
-            return Ok(HttpAnswer::text(409, format!("{error}{hint}\n")));
-        }
+        Err(error) => return Ok(HttpAnswer::text(409, format!("{error}{hint}\n"))),
     };
     let replicas =
         moves.iter().filter_map(|it| Some(describe(&image, &loads, it)?.into())).collect();

@@ -122,6 +122,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
     broker.plug_in(Rc::new(Listings::new()));
     broker.plug_in(Rc::new(Balancer::new()));
+    broker.plug_in(Rc::new(stops::Stops::new()));
     Monitoring::plug_into(&broker);
     features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
@@ -161,8 +162,8 @@ fn start_shard_tasks(broker: &Broker) {
     shard.spawn(leaderships::follow(broker.clone())).detach();
     shard.spawn(failover::sweep(broker.clone())).detach();
     shard.spawn(in_sync::follow(broker.clone())).detach();
-    let limits = std::rc::Rc::default();
-    shard.spawn(throttle::follow(broker.clone(), std::rc::Rc::clone(&limits))).detach();
+    let limits = Rc::default();
+    shard.spawn(throttle::follow(broker.clone(), Rc::clone(&limits))).detach();
     shard.spawn(reassignments::follow(broker.clone(), limits)).detach();
     shard.spawn(pulse::watch(broker.clone())).detach();
     shard.spawn(follower_reads::run(broker.clone())).detach();

@@ -132,6 +132,8 @@ pub struct Partition {
     /// When this replica last gave up its leadership for that reason.
     handed_over: Option<Instant>,
     pub(crate) verification: Verification,
+    /// When another replica last asked this one for the batches of a snapshot.
+    pub(crate) snapshot_asked_at: Option<Instant>,
     /// Why this replica cannot continue and must be taken offline.
     failure: Option<String>,
     /// Notified when there is a failure.
@@ -202,6 +204,7 @@ impl Partition {
             unreadable: None,
             handed_over: None,
             verification: Verification::Unknown,
+            snapshot_asked_at: None,
             failure: None,
             alarm,
             elections,

@@ -18,6 +18,29 @@ async fn replicas_on(client: &ClusterClient, topic: &str, node: i32) -> usize {
     partitions.iter().filter(|partition| partition.replica_nodes.contains(&node.into())).count()
 }
 
+/// Each partition of `table` has 600 KB once it is compacted. Node 1 must be the first of `nodes`.
+async fn compacted_table(client: &ClusterClient, partitions: i32, nodes: &[i32]) {
+    let create =
+        requests::create_topics([requests::placed_topic("table", partitions, nodes)], 30_000);
+    assert_eq!(client.call(1, &create, 7).await.topics[0].error_code, 0);
+    for (key, value) in
+        [("cleanup.policy", "compact"), ("segment.ms", "1000"), ("auto.balance", "true")]
+    {
+        client.set(1, "table", key, value).await;
+    }
+    client.leaders(1, "table").await;
+    for (key, partition) in
+        (0..81u8).flat_map(|key| (0..partitions).map(move |it| (key / 2, it as usize)))
+    {
+        if key == 40 {
+            client.shard.sleep(2 * SECOND).await;
+        }
+        let batch =
+            BatchBuilder::new().record(client.shard.wall_ms(), Some(&[key]), Some(&[0; 15_000]));
+        assert_eq!(client.produce_batch(1, "table", partition, batch).await.0, 0);
+    }
+}
+
 #[test]
 fn a_manual_topic_moves_only_when_it_is_released_and_then_at_the_set_rate() {
     let cluster = cluster(1, 4);
@@ -106,28 +129,12 @@ fn a_slow_move_holds_up_neither_a_restart_nor_a_repair() {
 fn the_copy_of_a_single_compacted_replica_is_throttled_and_waits_for_no_dead_target() {
     let cluster = cluster(1, 4);
     cluster.ask(async |client| {
-        let create = requests::create_topics([requests::placed_topic("table", 8, &[1])], 30_000);
-        assert_eq!(client.call(1, &create, 7).await.topics[0].error_code, 0);
-        for (key, value) in
-            [("cleanup.policy", "compact"), ("segment.ms", "1000"), ("auto.balance", "true")]
-        {
-            client.set(1, "table", key, value).await;
-        }
+        compacted_table(&client, 8, &[1]).await;
         client.set(1, TOPIC, "auto.balance", "false").await;
-        client.leaders(1, "table").await;
-        for (key, partition) in (0..81u8).flat_map(|key| (0..8).map(move |it| (key / 2, it))) {
-            if key == 40 {
-                client.shard.sleep(2 * SECOND).await;
-            }
-            let batch = BatchBuilder::new().record(
-                client.shard.wall_ms(),
-                Some(&[key]),
-                Some(&[0; 15_000]),
-            );
-            assert_eq!(client.produce_batch(1, "table", partition, batch).await.0, 0);
-        }
         assert_eq!(client.alter(1, BROKERS, "auto.balance.bytes.per.second", "5000").await, 0);
-        client.shard.sleep(40 * SECOND).await;
+    });
+    cluster.world.run_for(40 * SECOND);
+    cluster.ask(async |client| {
         assert_eq!(client.alter(1, BROKERS, "auto.balance.enable", "true").await, 0);
         client.shows(1, "/cluster/balancer", r#""kind":"replica""#).await;
     });
@@ -144,6 +151,24 @@ fn the_copy_of_a_single_compacted_replica_is_throttled_and_waits_for_no_dead_tar
     cluster.crash(target as usize, CrashKind::Kill);
     cluster.world.run_for(25 * SECOND);
     cluster.ask(async move |client| assert_eq!(replicas_on(&client, "table", target).await, 0));
+}
+
+#[test]
+fn a_throttled_snapshot_goes_on_when_its_sender_no_longer_leads() {
+    let cluster = cluster(1, 4);
+    cluster.ask(async |client| {
+        compacted_table(&client, 1, &[1, 2, 3]).await;
+        client.shard.sleep(40 * SECOND).await;
+        client.post(1, "/admin/rebalance?rate=20000").await;
+        client.assign(1, "table", 0, &[1, 2, 4]).await;
+    });
+    cluster.world.run_for(10 * SECOND);
+    cluster.ask(async |client| {
+        assert_eq!(client.partitions(1, "table").await[0].isr_nodes, [1, 2, 3], "it is throttled");
+        client.post(1, "/cluster/allow-stop?node=1&maintenance=true").await;
+        client.leaders_but(1, "table", 1).await;
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+    });
 }
 
 #[test]

@@ -169,7 +169,15 @@ fn a_disk_that_hangs_unnoticed_is_found_by_the_grant_which_is_then_withdrawn() {
     let controller = cluster.ask(async |client| client.metadata(1).await.controller_id.0 as usize);
     let hanging = controller % 3 + 1;
     cluster.disk(hanging).set_state(DiskState::WritesHang);
-    expect(&cluster, controller, "allow-stop", 409, &format!("wait for node {hanging}"));
+    let responses = cluster.ask(async move |client| {
+        let ask = async |ms| {
+            client.shard.sleep(Duration::from_millis(ms)).await;
+            client.post(controller, "/cluster/allow-stop").await
+        };
+        rt::join_all([0, 300].map(ask)).await
+    });
+    let expected = format!("wait for node {hanging}");
+    assert!(responses.iter().all(|response| response.contains(&expected)), "{responses:?}");
     cluster.world.run_for(10 * SECOND);
     expect(&cluster, controller, "allow-stop", 409, "which has a disk that hangs");
     expect(&cluster, controller, &format!("allow-stop?node={hanging}"), 200, "600000");

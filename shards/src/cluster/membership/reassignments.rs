@@ -111,8 +111,10 @@ fn advance(
         true => (&mut under_way.small, SMALL_MOVES_MAX),
         false => (&mut under_way.large, MOVES_MAX),
     };
-    // A learner whose node has failed takes no place.
-    *count += usize::from(followers.iter().any(|it| !it.is_voter && it.is_active));
+    // A learner takes no place if its node has failed, or if it only waits for its vote.
+    let copies =
+        |it: &Follower| !it.is_voter && it.is_active && !groups.is_current(group, it.replica);
+    *count += usize::from(followers.iter().any(copies));
     let own = partition.replica_on(broker.node_id()).map(|replica| replica.id);
     let is_alive = |replica: &Replica| broker.nodes().is_alive(replica.node);
     let step = next_step(partition, own, &membership, &followers, &status, is_alive);

@@ -22,11 +22,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use metadata::{LogCommand, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
 use replication::{CallError, Place};
+use rt::Semaphore;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use wal::Index;
 
 use super::membership::decides;
+use crate::shard::feature::Feature;
 use crate::shard::health::named;
 use crate::shard::{Broker, META_SHARD};
 use risks::Risks;
@@ -60,6 +62,17 @@ pub struct StopDecision {
     /// None if no grant was recorded.
     pub expires_in_ms: Option<u64>,
 }
+
+/// Its permit is held from a grant until its confirmation.
+pub(crate) struct Stops(Semaphore);
+
+impl Stops {
+    pub fn new() -> Stops {
+        Stops(Semaphore::new(1))
+    }
+}
+
+impl Feature for Stops {}
 
 impl StopRequest {
     fn nodes(&self) -> Vec<NodeId> {
@@ -122,7 +135,7 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     }
     // During an election, two nodes would each find the cluster healthy, and both would stop.
     let awaits_controller = !is_old && !request.force && broker.nodes().unreachable(&image).1;
-    match Risks::if_down(&request.nodes(), |node| broker.view_of(node).is_down()) {
+    match Risks::if_down_for_all(broker, &request.nodes()).await {
         Some(risks) if !request.maintenance => request.decision(risks),
         _ if awaits_controller || request.maintenance => {
             request.refusal("no controller responds".to_owned())
@@ -147,8 +160,11 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
         return request.decision(Risks::default());
     }
     let mut risks = Risks::of(broker, &nodes, Index::default()).await;
-    let holders = Vec::from_iter(broker.image().stops().grants.keys().copied());
     let goes_on = !risks.are_down && (request.force || risks.reasons.is_empty());
+    // A request must not take the unconfirmed grant of another for one that is in use.
+    let turns = broker.feature::<Stops>().expect("every shard has the feature");
+    let _turn = if goes_on && !request.dry_run { Some(turns.0.acquire(1).await) } else { None };
+    let holders = Vec::from_iter(broker.image().stops().grants.keys().copied());
     let mut version = None;
     if goes_on && !request.dry_run && before.format_level() >= STOPS_LEVEL {
         match grant(broker, request).await {

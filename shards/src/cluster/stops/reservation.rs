@@ -60,7 +60,10 @@ fn keeps_services(before: &[Voter], after: &[Voter], minimum: usize) -> bool {
     let stops = |voter: &Voter| voter.view.has(Reason::Grant);
     let lacks = |all: &[Voter], voter: &Voter| all.iter().all(|it| it.replica != voter.replica);
     let may_count = |voter: &Voter, service| !stops(voter) && voter.view.may_count_for(service);
-    let can_harm = after.iter().any(|voter| stops(voter) && lacks(before, voter))
+    // Another voter can raise the majority.
+    let is_weak =
+        |voter: &Voter| stops(voter) || voter.view.counts_for(Service::PromptWrites).is_err();
+    let can_harm = after.iter().any(|voter| is_weak(voter) && lacks(before, voter))
         || before.iter().any(|voter| may_count(voter, Service::Reads) && lacks(after, voter));
     if !can_harm || !after.iter().any(stops) {
         return true;
@@ -106,6 +109,7 @@ mod tests {
             ("sud-", "s-dg", 2, false),
             ("sgd-", "sg-s", 2, true),
             ("ssd-", "ssds", 2, true),
+            ("sgs-", "sgsu", 2, false),
             ("s-", "sg", 1, false),
             ("g-", "gs", 1, true),
             ("sg", "s-", 1, true),

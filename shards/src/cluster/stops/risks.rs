@@ -14,7 +14,7 @@ use crate::cluster::membership::survival::likely_voters;
 use crate::config::spare_replicas::demandable;
 use crate::shard::health::{leader_of, named, PARTITIONS_AT_ONCE};
 use crate::shard::leaders::reach::links_of;
-use crate::shard::nodes::view::{Reason, Service};
+use crate::shard::nodes::view::{NodeView, Reason, Service};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
@@ -57,8 +57,15 @@ impl Risks {
         risks
     }
 
-    /// None if any of the nodes may be running.
-    pub fn if_down(nodes: &[NodeId], is_down: impl Fn(NodeId) -> bool) -> Option<Risks> {
+    /// On any node. None if any of the nodes may be running, as it sees them or another node does.
+    pub async fn if_down_for_all(broker: &Broker, nodes: &[NodeId]) -> Option<Risks> {
+        Risks::if_down(nodes, |node| broker.view_of(node).is_down())?;
+        let links = links_of(broker, broker.nodes_that(NodeView::responds)).await;
+        let voters = broker.nodes().voters(&broker.image());
+        Risks::if_down(nodes, |node| links.refine(node, broker.view_of(node), &voters).is_down())
+    }
+
+    fn if_down(nodes: &[NodeId], is_down: impl Fn(NodeId) -> bool) -> Option<Risks> {
         let named = named(nodes.iter().copied());
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         let notes = vec![format!("{named} {verb} down; ask again if that changes before the stop")];

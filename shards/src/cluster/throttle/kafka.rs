@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use metadata::{ConfigResource, Image, NodeId};
 use wal::GroupId;
 
-use super::{Limit, KAFKA_LEADER_KEY};
+use super::{sends, Limit, KAFKA_LEADER_KEY};
 use crate::shard::Broker;
 
 /// The keys of a rate and of its list of replicas.
@@ -63,7 +63,7 @@ impl Setting {
             let lags = match self.follower {
                 Some(node) if in_sync.contains(&node) => continue,
                 Some(node) => partition.is_on(node),
-                None => broker.led_in(group).is_some() && in_sync.len() < partition.replicas.len(),
+                None => in_sync.len() < partition.replicas.len() && sends(broker, group),
             };
             groups.push(group);
             copying.extend(lags.then_some(group));

@@ -22,6 +22,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// The bytes of an interval are granted in slices, because producers would wait behind one burst.
 const SLICES: u32 = 16;
 
+/// A replica that was asked for a piece of a snapshot keeps its share for this long.
+const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// The keys of the read budgets. Those of Kafka's followers come after that of its leader.
 const REBALANCE_KEY: u32 = 0;
 const KAFKA_LEADER_KEY: u32 = 1;
@@ -88,7 +91,7 @@ impl Throttle {
         let limits = Vec::from_iter(of_moves.into_iter().flatten().chain(of_kafka));
         let (ended, before) = (std::mem::take(&mut self.rates), std::mem::take(&mut self.produced));
         let is_here = |group: &GroupId| broker.shard_of(*group) == broker.shard().id();
-        let leads = |group: &GroupId| is_here(group) && broker.led_in(*group).is_some();
+        let leads = |group: &GroupId| is_here(group) && sends(broker, *group);
         for Limit { key, bytes_per_second, groups, copying, adds_produced } in limits {
             // Those that others lead are covered too, because this shard may lead them soon.
             let groups = BTreeSet::from_iter(groups.into_iter().filter(is_here));
@@ -108,4 +111,12 @@ impl Throttle {
             broker.groups().limit_reads_of(key, BTreeSet::new(), 0);
         }
     }
+}
+
+/// Whether this node is the source of a partition's copies. A follower goes on fetching a snapshot from
+/// the replica that has offered it, even if that no longer leads.
+fn sends(broker: &Broker, group: GroupId) -> bool {
+    let asked_at = || broker.partition(group)?.borrow().snapshot_asked_at;
+    broker.led_in(group).is_some()
+        || asked_at().is_some_and(|at| broker.shard().now() < at + SNAPSHOT_PAUSE_MAX)
 }

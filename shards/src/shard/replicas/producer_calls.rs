@@ -138,6 +138,7 @@ pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Optio
     let log = partition.borrow().log().clone();
     let (swaps, from, skip) = (number()?, Offset(number()? as i64), number()? as usize);
     let group = log.identity().owner.group;
+    partition.borrow_mut().snapshot_asked_at = Some(broker.shard().now());
     let allowed = allowed_bytes(broker, group).await;
     let read =
         log.read_old_up_to(swaps, from, skip, allowed.min(broker.timings().piece_bytes)).await;

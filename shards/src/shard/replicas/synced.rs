@@ -28,8 +28,8 @@ fn lagging_in<'a>(
 ) -> Vec<(String, i32)> {
     let own = broker.node_id();
     let image = broker.image();
-    // The vote of an added replica may wait for the end of a grant, which waits for this node to sync.
-    let counts_added = counts_added && !image.stops().grants.contains_key(&own);
+    // The vote of a new replica may wait for the end of a grant, which waits for this node to sync.
+    let has_grant = image.stops().grants.contains_key(&own);
     let counts_added = |group| counts_added && !image.balancing().is_moving(&image, group);
     let all = topics.flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
@@ -39,7 +39,10 @@ fn lagging_in<'a>(
         })
     });
     let lags = |it: &AddressedPartition<'_>| {
-        let is_wanted = it.partition.is_on(own)
+        let is_wanted = it
+            .partition
+            .replica_on(own)
+            .is_some_and(|replica| !(has_grant && it.partition.is_new(replica)))
             && it.partition.moving.as_ref().is_none_or(|moving| {
                 moving.to.contains(&own)
                     && (moving.from.contains(&own) || counts_added(it.partition.group))

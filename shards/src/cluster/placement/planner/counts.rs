@@ -5,7 +5,7 @@
 //! balanced before those of internal ones.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::NodeId;
 
@@ -74,6 +74,8 @@ impl Plan<'_> {
 
     /// Moves replicas to `takers`, the one with the fewest first, while any node has two more.
     fn fill_up(&mut self, mut takers: Vec<NodeId>, is_internal: bool) {
+        // The pairs of nodes between which the rules allow nothing. Finding that visits all replicas.
+        let mut exhausted = BTreeSet::new();
         while let Some(to) =
             takers.iter().copied().min_by_key(|id| self.nodes[id].replicas(is_internal))
         {
@@ -81,8 +83,12 @@ impl Plan<'_> {
             let surplus = |node: &Node| node.replicas(is_internal).saturating_sub(fewest);
             let mut givers = Vec::from_iter(self.able().filter(|(_, node)| surplus(node) > 1));
             givers.sort_by_key(|(_, node)| Reverse((surplus(node), node.bytes())));
-            let choose =
-                |(from, node)| Some((from, self.nearest(from, to, surplus(node), is_internal)?));
+            givers.retain(|(from, _)| !exhausted.contains(&(*from, to)));
+            let choose = |(from, node)| {
+                let place = self.nearest(from, to, surplus(node), is_internal);
+                exhausted.extend(place.is_none().then_some((from, to)));
+                Some((from, place?))
+            };
             match givers.into_iter().find_map(choose) {
                 Some((from, place)) => self.shift(place, from, to, String::new()),
                 None => takers.retain(|node| *node != to),
