@@ -89,10 +89,16 @@ impl Move {
             survey.report(group, *node).is_some_and(|it| it.condition != Condition::Whole)
         };
         let corrupt = wanted.iter().map(|it| it.node).filter(is_corrupt);
+        let bytes_left = new.clone().map(lacks).sum();
+        let grant = || {
+            let mut holders = image.stops().grants.keys().filter(|_| bytes_left == 0);
+            let node = holders.find(|node| of.partition.is_on(**node))?;
+            Some(format!("the end of the grant of node {node}: restart that node, or run `chronik-server cluster resume {node}`"))
+        };
         Some(Move {
             plan: plan(leader.bytes * new.clone().count() as u64),
-            bytes_left: new.clone().map(lacks).sum(),
-            waits_for: damage.or_else(|| new.chain(corrupt).find_map(obstacle)),
+            bytes_left,
+            waits_for: damage.or_else(|| new.chain(corrupt).find_map(obstacle)).or_else(grant),
         })
     }
 }

@@ -164,6 +164,17 @@ fn a_move_keeps_the_voter_that_a_grant_makes_necessary() {
 }
 
 #[test]
+fn a_move_that_the_stop_does_not_concern_goes_on_under_its_leaders_grant() {
+    let cluster = with_one_partition_on_node_3();
+    expect(&cluster, 1, "allow-stop?node=1", 200, "600000");
+    cluster.ask(async |client| {
+        client.assign(1, "spread", 0, &[1, 2, 4]).await;
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+    });
+    expect(&cluster, 1, "allow-stop?node=2&force=true", 200, "would reject writes");
+}
+
+#[test]
 fn a_disk_that_hangs_unnoticed_is_found_by_the_grant_which_is_then_withdrawn() {
     let cluster = cluster(1, 3);
     let controller = cluster.ask(async |client| client.metadata(1).await.controller_id.0 as usize);

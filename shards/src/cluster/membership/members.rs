@@ -22,7 +22,7 @@ use super::draining;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
 use crate::cluster::healing::replacement::SILENCE;
 use crate::cluster::placement::Racks;
-use crate::cluster::stops::reservation;
+use crate::cluster::stops::reservation::Reservation;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 
@@ -35,6 +35,7 @@ const LAG_MAX_ENTRIES: u64 = 64;
 pub(crate) async fn follow(broker: Broker) {
     let Some(cluster) = broker.nodes().membership().cloned() else { return };
     let (mut peers, mut noted) = (Vec::new(), (false, Vec::new()));
+    let mut reservation = Reservation::default();
     loop {
         broker.shard().sleep(INTERVAL).await;
         let image = broker.image();
@@ -60,7 +61,8 @@ pub(crate) async fn follow(broker: Broker) {
             };
             broker.call_all(note).await;
         }
-        take_step(&broker);
+        reservation.prepare(&broker).await;
+        take_step(&broker, &mut reservation);
     }
 }
 
@@ -74,7 +76,7 @@ fn with_uuid(peer: Peer, image: &Image, has_leader: bool) -> Peer {
 
 /// Changes the membership of `__meta` if this node leads it and the members are not exactly those that the
 /// metadata name.
-fn take_step(broker: &Broker) {
+fn take_step(broker: &Broker, reservation: &mut Reservation) {
     let (groups, controller) = (broker.groups(), broker.controller());
     let Some(status) = groups.status(META_GROUP).filter(|status| status.is_leader) else { return };
     let (image, membership) = (controller.image(), groups.membership(META_GROUP));
@@ -99,7 +101,7 @@ fn take_step(broker: &Broker) {
         let voters_max = if is_limited { VOTERS_MAX } else { usize::MAX };
         vote_steps(&candidates, (&wanted, voters_max), (&membership, status.commit), &is_alive)
     });
-    if steps.is_empty() || !reservation::permits(broker, META_GROUP, &steps) {
+    if steps.is_empty() || !reservation.permits(broker, META_GROUP, &steps) {
         return;
     }
     match groups.propose_membership(META_GROUP, &steps) {

@@ -21,7 +21,7 @@ use raft::driver::{Follower, MembershipStep, Status};
 use raft::eraftpb::ConfState;
 use wal::{GroupId, Owner, ReplicaId};
 
-use crate::cluster::stops::reservation;
+use crate::cluster::stops::reservation::Reservation;
 use crate::cluster::throttle::Throttle;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::replicas::proof;
@@ -65,9 +65,10 @@ struct UnderWay {
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
     let (mut moving, mut version) = (Vec::new(), 0);
-    let mut proven = BTreeSet::new();
+    let (mut proven, mut reservation) = (BTreeSet::new(), Reservation::default());
     loop {
         broker.shard().sleep(INTERVAL).await;
+        reservation.prepare(&broker).await;
         let image = broker.image();
         if std::mem::replace(&mut version, image.version()) != image.version() {
             moving = image.tally().moving.iter().copied().collect();
@@ -76,8 +77,9 @@ pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
             throttle.borrow_mut().cover(&broker);
         }
         let mut under_way = UnderWay { proven, ..UnderWay::default() };
-        let done =
-            moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));
+        let done = moving
+            .iter()
+            .filter_map(|group| advance(&broker, &image, *group, &mut under_way, &mut reservation));
         let finishing: Vec<_> =
             done.take(FINISHED_MAX).map(|command| broker.submit(command)).collect();
         // All at once, so that they share the writes of `__meta`.
@@ -96,6 +98,7 @@ fn advance(
     image: &Image,
     group: GroupId,
     under_way: &mut UnderWay,
+    reservation: &mut Reservation,
 ) -> Option<Command> {
     let (here, groups) = (broker.partition(group)?, broker.groups());
     here.borrow_mut().note_failed_copy();
@@ -145,7 +148,7 @@ fn advance(
         Step::Finish => return Some(Command::FinishMove { group, began: partition.move_began() }),
         Step::Wait => return None,
     };
-    if !reservation::permits(broker, group, &steps) {
+    if !reservation.permits(broker, group, &steps) {
         return None;
     }
     // An earlier change may be under way, or the replica lacks too much still.

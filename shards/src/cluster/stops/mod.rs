@@ -159,7 +159,7 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
     if request.is_own && (nodes.iter().all(is_forced) || own::completes_shutdown(broker, &nodes)) {
         return request.decision(Risks::default());
     }
-    let mut risks = Risks::of(broker, &nodes, Index::default()).await;
+    let mut risks = Risks::of(broker, request, Index::default()).await;
     let goes_on = !risks.are_down && (request.force || risks.reasons.is_empty());
     // A request must not take the unconfirmed grant of another for one that is in use.
     let turns = broker.feature::<Stops>().expect("every shard has the feature");
@@ -175,7 +175,7 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
     if goes_on && risks.reasons.is_empty() {
         let stored = broker.groups().status(META_GROUP).map(|status| status.commit);
         broker.shard().sleep(SECOND_CHECK_AFTER).await;
-        risks = Risks::of(broker, &nodes, stored.unwrap_or_default()).await;
+        risks = Risks::of(broker, request, stored.unwrap_or_default()).await;
     }
     if !risks.are_down && risks.reasons.is_empty() && !holders.is_empty() {
         let holders = named(holders.iter().copied());

@@ -4,15 +4,22 @@
 //! voters that would let the stop take a service. Everything else goes on, above all the replacement
 //! of voters that are down.
 
+use std::time::Duration;
+
 use metadata::NodeId;
 use raft::driver::MembershipStep;
-use rt::AnyMutation;
+use rt::{AnyMutation, Instant};
 use wal::{GroupId, ReplicaId};
 
 use super::effects::{demands, needed};
 use crate::config::spare_replicas::demandable;
+use crate::shard::leaders::reach::links_of;
+use crate::shard::nodes::links::Links;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
 use crate::shard::Broker;
+
+/// Each test of the links has every node call every other one.
+const LINKS_VALID_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
 struct Voter {
@@ -20,43 +27,71 @@ struct Voter {
     /// That of a stopped node if the replica is lost or offline.
     view: NodeView,
     leads: bool,
-    /// It responds to the leader, and has what was committed a moment ago.
-    keeps_up: bool,
+    /// Its node, if it responds to the leader and has what was committed a moment ago.
+    keeps_up_on: Option<NodeId>,
 }
 
-/// Whether the leader may propose these steps now.
-pub(crate) fn permits(broker: &Broker, group: GroupId, steps: &[MembershipStep]) -> bool {
-    let (image, groups) = (broker.image(), broker.groups());
-    if image.stops().grants.is_empty() || broker.shard().is_mutated(AnyMutation::MoveIgnoresGrant) {
-        return true;
-    }
-    let followers = groups.followers(group);
-    let voter = |replica: ReplicaId| {
-        let is_usable = |node: &NodeId| !broker.nodes().is_offline(*node, group);
-        let node = broker.node_of(group, replica).filter(is_usable);
-        let lost = NodeView::default().with(Reason::Stopped, true);
-        let leads = node == Some(broker.node_id());
-        let is_active = followers.iter().any(|it| it.replica == replica && it.is_active);
-        let keeps_up = leads || is_active && groups.is_current(group, replica);
-        Voter { replica, view: node.map_or(lost, |node| broker.view_of(node)), leads, keeps_up }
-    };
-    let voters = groups.membership(group).unwrap_or_default().voters;
-    let before = Vec::from_iter(voters.into_iter().map(ReplicaId).map(voter));
-    let mut after = before.clone();
-    for step in steps {
-        match *step {
-            MembershipStep::Voter(replica) => after.push(voter(replica)),
-            MembershipStep::Learner(replica) | MembershipStep::Remove(replica) => {
-                after.retain(|voter| voter.replica != replica);
+/// One for each task that changes voters. It calls [`Reservation::prepare`] before each of its turns.
+#[derive(Default)]
+pub(crate) struct Reservation {
+    /// A leader that is to stop must know whether the others reach each other without it.
+    links: Links,
+    asked_at: Option<Instant>,
+    needs_links: bool,
+}
+
+impl Reservation {
+    /// Asks for the links, if a step has waited for them.
+    pub async fn prepare(&mut self, broker: &Broker) {
+        if self.asked_at.is_none_or(|at| broker.shard().now() >= at + LINKS_VALID_FOR) {
+            (self.links, self.asked_at) = (Links::default(), None);
+            if std::mem::take(&mut self.needs_links) {
+                self.links = links_of(broker, broker.nodes_that(NodeView::responds)).await;
+                self.asked_at = Some(broker.shard().now());
             }
         }
     }
-    let config = image.partition_by_group(group).and_then(|it| broker.topic_config(it.topic.id));
-    let minimum = config.map_or(1, |config| config.min_insync_replicas as usize);
-    keeps_services(&before, &after, demandable(&image, group, minimum))
+
+    /// Whether the leader may propose these steps now.
+    pub fn permits(&mut self, broker: &Broker, group: GroupId, steps: &[MembershipStep]) -> bool {
+        let (image, groups) = (broker.image(), broker.groups());
+        let grants = &image.stops().grants;
+        if grants.is_empty() || broker.shard().is_mutated(AnyMutation::MoveIgnoresGrant) {
+            return true;
+        }
+        let followers = groups.followers(group);
+        let voter = |replica: ReplicaId| {
+            let is_usable = |node: &NodeId| !broker.nodes().is_offline(*node, group);
+            let node = broker.node_of(group, replica).filter(is_usable);
+            let lost = NodeView::default().with(Reason::Stopped, true);
+            let leads = node == Some(broker.node_id());
+            let is_active = followers.iter().any(|it| it.replica == replica && it.is_active);
+            let keeps_up = leads || is_active && groups.is_current(group, replica);
+            let view = node.map_or(lost, |node| broker.view_of(node));
+            Voter { replica, view, leads, keeps_up_on: node.filter(|_| keeps_up) }
+        };
+        let voters = groups.membership(group).unwrap_or_default().voters;
+        let before = Vec::from_iter(voters.into_iter().map(ReplicaId).map(voter));
+        let mut after = before.clone();
+        for step in steps {
+            match *step {
+                MembershipStep::Voter(replica) => after.push(voter(replica)),
+                MembershipStep::Learner(replica) | MembershipStep::Remove(replica) => {
+                    after.retain(|voter| voter.replica != replica);
+                }
+            }
+        }
+        let config =
+            image.partition_by_group(group).and_then(|it| broker.topic_config(it.topic.id));
+        let minimum = config.map_or(1, |config| config.min_insync_replicas as usize);
+        let is_permitted =
+            keeps_services(&before, &after, demandable(&image, group, minimum), &self.links);
+        self.needs_links |= !is_permitted && grants.contains_key(&broker.node_id());
+        is_permitted
+    }
 }
 
-fn keeps_services(before: &[Voter], after: &[Voter], minimum: usize) -> bool {
+fn keeps_services(before: &[Voter], after: &[Voter], minimum: usize, links: &Links) -> bool {
     let stops = |voter: &Voter| voter.view.has(Reason::Grant);
     let lacks = |all: &[Voter], voter: &Voter| all.iter().all(|it| it.replica != voter.replica);
     let may_count = |voter: &Voter, service| !stops(voter) && voter.view.may_count_for(service);
@@ -68,15 +103,14 @@ fn keeps_services(before: &[Voter], after: &[Voter], minimum: usize) -> bool {
     if !can_harm || !after.iter().any(stops) {
         return true;
     }
-    // A leader knows only its own links, and not whether the others reach each other without it.
-    if after.iter().any(|voter| voter.leads && stops(voter)) {
-        return false;
-    }
+    let keeps_leader = after.iter().any(|voter| voter.leads && !stops(voter));
     demands(minimum).all(|(service, minimum)| {
         let possible = before.iter().filter(|voter| may_count(voter, service)).count();
-        let counts = |it: &&Voter| !stops(it) && it.keeps_up && it.view.counts_for(service).is_ok();
+        let counts = |it: &&Voter| !stops(it) && it.view.counts_for(service).is_ok();
+        let left = Vec::from_iter(after.iter().filter(counts).filter_map(|it| it.keeps_up_on));
+        let enough = needed(after.len(), minimum);
         possible < needed(before.len(), minimum)
-            || after.iter().filter(counts).count() >= needed(after.len(), minimum)
+            || left.len() >= enough && (keeps_leader || links.join(&left, None, enough).is_ok())
     })
 }
 
@@ -92,7 +126,12 @@ mod tests {
                 .with(Reason::Stopped, letter == 'd')
                 .with(Reason::Unreachable, letter == 'u')
                 .with(Reason::Grant, letter == 'g');
-            Voter { replica: ReplicaId(id), view, leads: id == 0, keeps_up: "sg".contains(letter) }
+            Voter {
+                replica: ReplicaId(id),
+                view,
+                leads: id == 0,
+                keeps_up_on: "sg".contains(letter).then_some(NodeId(id as i32)),
+            }
         };
         (0..).zip(letters.chars()).filter(|(_, letter)| *letter != '-').map(voter).collect()
     }
@@ -113,10 +152,13 @@ mod tests {
             ("s-", "sg", 1, false),
             ("g-", "gs", 1, true),
             ("sg", "s-", 1, true),
-            ("gsss", "g-ss", 2, false),
+            ("gsss", "g-ss", 2, true),
         ] {
-            let found = keeps_services(&voters(before), &voters(after), minimum);
+            let found =
+                keeps_services(&voters(before), &voters(after), minimum, &Links::without(5, &[]));
             assert_eq!(found, expected, "{before} to {after}, {minimum}");
         }
+        let cut = Links::without(4, &[(2, 3)]);
+        assert!(!keeps_services(&voters("gsss"), &voters("g-ss"), 2, &cut));
     }
 }

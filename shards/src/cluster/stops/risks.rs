@@ -10,6 +10,7 @@ use net::text::counted;
 use wal::Index;
 
 use super::effects::{Cause, Cluster, Effect, Group};
+use super::StopRequest;
 use crate::cluster::membership::survival::likely_voters;
 use crate::config::spare_replicas::demandable;
 use crate::shard::health::{leader_of, named, PARTITIONS_AT_ONCE};
@@ -38,20 +39,20 @@ struct Affected {
 
 impl Risks {
     /// On the controller. Only nodes count that have stored the metadata up to `stored`.
-    pub async fn of(broker: &Broker, nodes: &[NodeId], stored: Index) -> Risks {
+    pub async fn of(broker: &Broker, request: &StopRequest, stored: Index) -> Risks {
+        let nodes = &request.nodes();
         // Many nodes may wait for their turn, and each would have all links tested every second.
-        if nodes.iter().any(|node| !broker.view_of(*node).is_down()) {
+        if !request.force && nodes.iter().any(|node| !broker.view_of(*node).is_down()) {
             if let Some(risks) = Risks::of_rival(broker, nodes) {
                 return risks;
             }
         }
         let cluster = observe(broker, nodes, stored).await;
         let image = &broker.image();
-        let down = Risks::if_down(nodes, |node| cluster.view(node).is_down());
-        if let Some(risks) = down.or_else(|| Risks::of_rival(broker, nodes)) {
+        if let Some(risks) = Risks::if_down(nodes, |node| cluster.view(node).is_down()) {
             return risks;
         }
-        let mut risks = Risks::default();
+        let mut risks = Risks::of_rival(broker, nodes).unwrap_or_default();
         risks.add_metadata(broker, image, &cluster);
         risks.add_partitions(broker, image, &cluster).await;
         risks
