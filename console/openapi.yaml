@@ -648,6 +648,19 @@ components:
         state: {type: string, description: 'One of off, waiting, moving, balanced and limited.'}
         reason: {type: string}
         moves: {type: array, items: {$ref: '#/components/schemas/BalancerMove'}}
+        excluded: {$ref: '#/components/schemas/ExcludedTopics'}
+    ExcludedTopics:
+      type: object
+      required: [count, topics]
+      properties:
+        count: {type: integer, description: The topics that the balancer leaves alone.}
+        topics: {type: array, items: {$ref: '#/components/schemas/ExcludedTopic'}, description: The first thousand of them.}
+    ExcludedTopic:
+      type: object
+      required: [topic, reason]
+      properties:
+        topic: {type: string}
+        reason: {type: string}
     BalancerMove:
       type: object
       required: [topic, partition, kind, from, to, reason]

@@ -7,7 +7,7 @@ use super::{assert_fields, document, Site};
 use crate::commands::refusal;
 use crate::support::{eventually, http, output};
 
-const REBALANCE: &str = "moved failed replicas cancelled dry_run finished";
+const REBALANCE: &str = "moved failed replicas cancelled dry_run finished excluded_from_balancer";
 
 #[test]
 fn an_open_cluster_is_operated() {
