@@ -118,12 +118,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
         nodes: nodes.clone(),
     };
     let broker = Broker::new(parts);
-    broker.plug_in(Rc::new(super::calls::Core));
-    broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
-    broker.plug_in(Rc::new(Listings::new()));
-    broker.plug_in(Rc::new(Balancer::new()));
-    broker.plug_in(Rc::new(stops::Stops::new()));
-    Monitoring::plug_into(&broker);
+    plug_in_own_features(&broker);
     features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
     groups.start();
@@ -154,6 +149,15 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     }
     crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)
+}
+
+fn plug_in_own_features(broker: &Broker) {
+    broker.plug_in(Rc::new(super::calls::Core));
+    broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
+    broker.plug_in(Rc::new(Listings::new()));
+    broker.plug_in(Rc::new(Balancer::new()));
+    broker.plug_in(Rc::new(stops::Stops::new()));
+    Monitoring::plug_into(broker);
 }
 
 /// What every shard does for a member of a cluster.
