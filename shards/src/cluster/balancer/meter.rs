@@ -16,7 +16,7 @@ use crate::shard::{positions, Broker};
 
 /// With less, producers that send a batch every few seconds would seem idle in most periods.
 const PERIOD: Duration = Duration::from_secs(10);
-/// A rate counts once so many periods have reached it. With half as many, the replay of a few
+/// The number of periods that must reach a rate before it counts. With half, the replay of a few
 /// gigabytes would move leaders; with twice as many, a new hot spot would last twice as long.
 const SUSTAINED_PERIODS: usize = 6;
 const PERIODS_KEPT: usize = 2 * SUSTAINED_PERIODS - 1;

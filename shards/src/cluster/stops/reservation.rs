@@ -1,7 +1,7 @@
 //! Keeps a grant true for as long as it lasts. On the shard that leads a Raft group.
 //!
 //! The controller has judged a stop by the voters of that moment. So a leader makes no change of its
-//! voters that would let the stop take a service. Everything else goes on, above all the replacement
+//! voters after which the stop would cause an outage. Other changes continue, such as the replacement
 //! of voters that are down.
 
 use std::time::Duration;

@@ -16,7 +16,7 @@ use metadata::GroupId;
 
 use crate::shard::Broker;
 
-/// The shares are divided anew after this time, and unused bytes are lost. With more, a shard whose
+/// The shares are recomputed after this time, and unused bytes are lost. With more, a shard whose
 /// leaderships have changed keeps a wrong share for longer; with less, long lists cost more CPU time.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// The bytes of an interval are granted in slices, because producers would wait behind one burst.
@@ -113,7 +113,7 @@ impl Throttle {
     }
 }
 
-/// Whether this node is the source of a partition's copies. A follower goes on fetching a snapshot from
+/// Whether this node is the source of a partition's copies. A follower keeps fetching a snapshot from
 /// the replica that has offered it, even if that no longer leads.
 fn sends(broker: &Broker, group: GroupId) -> bool {
     let asked_at = || broker.partition(group)?.borrow().snapshot_asked_at;

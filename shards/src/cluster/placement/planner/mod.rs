@@ -45,7 +45,7 @@ pub(crate) struct Load {
 /// Goals are pursued in the caller's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Goal {
-    /// Partitions with fewer replicas get so many.
+    /// Raises each partition to at least this number of replicas.
     ReplicationFactor(usize),
     /// Each partition is in as many racks as it can be.
     Racks,

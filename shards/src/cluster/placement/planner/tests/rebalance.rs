@@ -19,7 +19,7 @@ fn planned(racks: &[&str], partitions: &[(Vec<i32>, u64)], wish: Wish) -> (Vec<V
     planned_within(racks, partitions, wish, &[]).unwrap()
 }
 
-/// The same if some nodes are empty, and have only so many MiB.
+/// The same with limited disks: `spare` lists empty nodes, each with its free MiB.
 fn planned_within(
     racks: &[&str],
     partitions: &[(Vec<i32>, u64)],
