@@ -43,17 +43,17 @@ const COLUMNS: [&str; 5] = ["Chronik", "Kafka", "ratio", "null broker", "ratio"]
 #[rustfmt::skip]
 static TABLES: [&[Line]; 6] = [
     &[
-        line("defaults", "mb_s", "default settings, MB/s", DURABLE),
-        line("defaults", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
-        line("defaults", "mb_s", "with `write.caching`, MB/s", &[ChronikRelaxed, Kafka, Null]),
-        line("small-records", "mb_s", "records of 100 B, MB/s", DURABLE),
-        line("hundred-partitions", "mb_s", "100 partitions, MB/s", DURABLE),
-        line("large-batches", "mb_s", "batches of 1 MB, MB/s", BOTH),
-        line("first-run", "mb_s", "the first run against a new node, MB/s", BOTH),
+        line("defaults", "mb_s", "default settings, MiB/s", DURABLE),
+        line("defaults", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", BOTH),
+        line("defaults", "mb_s", "with `write.caching`, MiB/s", &[ChronikRelaxed, Kafka, Null]),
+        line("small-records", "mb_s", "records of 100 B, MiB/s", DURABLE),
+        line("hundred-partitions", "mb_s", "100 partitions, MiB/s", DURABLE),
+        line("large-batches", "mb_s", "batches of 1 MB, MiB/s", BOTH),
+        line("first-run", "mb_s", "the first run against a new node, MiB/s", BOTH),
     ],
     &[
-        line("consumer", "mb_s", "MB/s", BOTH),
-        line("consumer", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
+        line("consumer", "mb_s", "MiB/s", BOTH),
+        line("consumer", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", BOTH),
     ],
     &[
         line("load-curve", "25_p99_ms", "p99 at a quarter, ms", BOTH),
@@ -61,7 +61,7 @@ static TABLES: [&[Line]; 6] = [
         line("load-curve", "75_p99_ms", "p99 at three quarters, ms", BOTH),
     ],
     &[
-        line("replicated-defaults", "mb_s", "the producer tool, MB/s", ALONE),
+        line("replicated-defaults", "mb_s", "the producer tool, MiB/s", ALONE),
         line("fail-over", "gap_p50_ms", "median pause after `kill -9` of a leader, ms", ALONE),
     ],
     &[
@@ -75,9 +75,9 @@ static TABLES: [&[Line]; 6] = [
     ],
     &[
         line("core-small-requests", "requests_s", "one record of 100 B in each request, requests/s", BOTH),
-        line("core-one-producer", "mb_s", "one producer, MB/s", BOTH),
-        line("core-16-producers", "mb_s", "16 producers, MB/s", BOTH),
-        line("core-16-producers", "cpu_s_per_gb", "the broker's CPU-seconds per GB", BOTH),
+        line("core-one-producer", "mb_s", "one producer, MiB/s", BOTH),
+        line("core-16-producers", "mb_s", "16 producers, MiB/s", BOTH),
+        line("core-16-producers", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", BOTH),
     ],
 ];
 
