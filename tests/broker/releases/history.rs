@@ -25,7 +25,7 @@ const RELEASES: [Release; 5] = [
         commit: BEFORE_LEVELS,
         name: "0.1.0 (December)",
         level: 0,
-        condition: " Follow [its steps](#from-010-december).",
+        condition: " Follow [its steps](reference/older-releases.md#from-010-december).",
     },
     Release {
         commit: WITH_LEVELS,
@@ -106,7 +106,7 @@ fn rollbacks() -> String {
         };
         writeln!(text, "| {name} | {limit}{condition} |").unwrap();
     }
-    text + "| 0.1.0 (November) | You restore a copy of the data directory from before the [migration](#from-010-november). |\n"
+    text + "| 0.1.0 (November) | You restore a copy of the data directory from before the [migration](reference/older-releases.md#from-010-november). |\n"
 }
 
 fn levels() -> String {
