@@ -318,7 +318,8 @@ fn add_acls(wire: &mut Wire, numbers: std::ops::Range<usize>) {
     }
 }
 
-/// Prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
+/// Prints a table of docs/reference/feature-costs.md.
+/// Buffers and caches grow too, so only the order of size is judged.
 #[test]
 #[ignore = "long: .ci/run broker-long runs it"]
 fn what_is_counted_is_about_what_it_takes() {
