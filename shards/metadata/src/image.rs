@@ -398,6 +398,12 @@ impl Partition {
     pub fn needed_in_sync(&self, minimum: usize) -> usize {
         let voters =
             self.moving.as_ref().map_or(self.replicas.len(), |it| it.from.len().min(it.to.len()));
+        Partition::needed_of(voters, minimum)
+    }
+
+    /// The same for any number of voters.
+    #[doc(hidden)]
+    pub fn needed_of(voters: usize, minimum: usize) -> usize {
         minimum.min(voters).max(voters / 2 + 1)
     }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use metadata::NodeId;
+use metadata::{NodeId, Partition};
 
 use crate::shard::nodes::links::Links;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
@@ -64,24 +64,19 @@ pub(super) fn demands(minimum: usize) -> impl Iterator<Item = (Service, usize)> 
     Service::ALL.into_iter().map(|service| (service, 1)).chain(with_minimum)
 }
 
-/// Nothing is committed without a majority.
-pub(super) fn needed(voters: usize, minimum: usize) -> usize {
-    minimum.min(voters).max(voters / 2 + 1)
-}
-
 impl Cluster {
     pub fn view(&self, node: NodeId) -> NodeView {
-        let gone = NodeView::default().with(Reason::Stopped, true);
-        self.views.get(&node).copied().unwrap_or(gone)
+        self.views.get(&node).copied().unwrap_or(NodeView::GONE)
     }
 
     pub fn effect(&self, group: &Group) -> Effect {
         let mut effect = Effect::Nothing;
         for (service, minimum) in demands(group.minimum) {
-            let Some(causes) = self.loss(group, service, needed(group.voters, minimum)) else {
+            let needed = |voters| Partition::needed_of(voters, minimum);
+            let Some(causes) = self.loss(group, service, needed(group.voters)) else {
                 continue;
             };
-            if group.usual_voters > needed(group.usual_voters, minimum) {
+            if group.usual_voters > needed(group.usual_voters) {
                 return Effect::Avoidable(causes);
             }
             effect = Effect::Unavoidable;

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use metadata::NodeId;
+use metadata::{NodeId, Partition};
 use raft::driver::MembershipStep;
 use rt::{AnyMutation, Instant};
 use wal::{GroupId, ReplicaId};
 
-use super::effects::{demands, needed};
-use crate::config::spare_replicas::demandable;
+use super::effects::demands;
+use super::risks::minimum_of;
 use crate::shard::leaders::reach::links_of;
 use crate::shard::nodes::links::Links;
 use crate::shard::nodes::view::{NodeView, Reason, Service};
@@ -24,7 +24,6 @@ const LINKS_VALID_FOR: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy)]
 struct Voter {
     replica: ReplicaId,
-    /// That of a stopped node if the replica is lost or offline.
     view: NodeView,
     leads: bool,
     /// Its node, if it responds to the leader and has what was committed a moment ago.
@@ -63,11 +62,10 @@ impl Reservation {
         let voter = |replica: ReplicaId| {
             let is_usable = |node: &NodeId| !broker.nodes().is_offline(*node, group);
             let node = broker.node_of(group, replica).filter(is_usable);
-            let lost = NodeView::default().with(Reason::Stopped, true);
             let leads = node == Some(broker.node_id());
             let is_active = followers.iter().any(|it| it.replica == replica && it.is_active);
             let keeps_up = leads || is_active && groups.is_current(group, replica);
-            let view = node.map_or(lost, |node| broker.view_of(node));
+            let view = node.map_or(NodeView::GONE, |node| broker.view_of(node));
             Voter { replica, view, leads, keeps_up_on: node.filter(|_| keeps_up) }
         };
         let voters = groups.membership(group).unwrap_or_default().voters;
@@ -81,11 +79,8 @@ impl Reservation {
                 }
             }
         }
-        let config =
-            image.partition_by_group(group).and_then(|it| broker.topic_config(it.topic.id));
-        let minimum = config.map_or(1, |config| config.min_insync_replicas as usize);
         let is_permitted =
-            keeps_services(&before, &after, demandable(&image, group, minimum), &self.links);
+            keeps_services(&before, &after, minimum_of(broker, &image, group), &self.links);
         self.needs_links |= !is_permitted && grants.contains_key(&broker.node_id());
         is_permitted
     }
@@ -108,8 +103,8 @@ fn keeps_services(before: &[Voter], after: &[Voter], minimum: usize, links: &Lin
         let possible = before.iter().filter(|voter| may_count(voter, service)).count();
         let counts = |it: &&Voter| !stops(it) && it.view.counts_for(service).is_ok();
         let left = Vec::from_iter(after.iter().filter(counts).filter_map(|it| it.keeps_up_on));
-        let enough = needed(after.len(), minimum);
-        possible < needed(before.len(), minimum)
+        let enough = Partition::needed_of(after.len(), minimum);
+        possible < Partition::needed_of(before.len(), minimum)
             || left.len() >= enough && (keeps_leader || links.join(&left, None, enough).is_ok())
     })
 }

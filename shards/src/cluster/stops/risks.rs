@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use metadata::{Image, NodeId, Partition, Topic, META_GROUP};
 use net::text::counted;
-use wal::Index;
+use wal::{GroupId, Index};
 
 use super::effects::{Cause, Cluster, Effect, Group};
 use super::StopRequest;
@@ -155,7 +155,7 @@ impl Risks {
             if !is_concerned(partition) {
                 continue;
             }
-            match cluster.effect(&group_of(broker, image, (topic, partition), &survey)) {
+            match cluster.effect(&group_of(broker, image, partition, &survey)) {
                 Effect::Nothing => {}
                 Effect::Unavoidable => unavoidable.add(topic, number),
                 Effect::Unresolvable => unresolvable.add(topic, number),
@@ -199,12 +199,7 @@ async fn observe(broker: &Broker, nodes: &[NodeId], stored: Index) -> Cluster {
 }
 
 /// `survey` has asked for the partition if it is being moved.
-fn group_of(
-    broker: &Broker,
-    image: &Image,
-    (topic, partition): (&Topic, &Partition),
-    survey: &Survey,
-) -> Group {
+fn group_of(broker: &Broker, image: &Image, partition: &Partition, survey: &Survey) -> Group {
     let group = partition.group;
     let (leader, in_sync) = leader_of(broker, image, group).unzip();
     let mut in_sync = in_sync.unwrap_or_default();
@@ -219,9 +214,14 @@ fn group_of(
     let (offline, nodes) = all.partition(|node| broker.nodes().is_offline(*node, group));
     let usual_voters =
         partition.moving.as_ref().map_or(voters, |it| it.from.len().max(it.to.len()));
-    let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas as usize);
-    let minimum = demandable(image, group, minimum);
+    let minimum = minimum_of(broker, image, group);
     Group { nodes, offline, in_sync, leader, voters, usual_voters, minimum }
+}
+
+/// The `min.insync.replicas` that a group has to meet.
+pub(super) fn minimum_of(broker: &Broker, image: &Image, group: GroupId) -> usize {
+    let config = image.partition_by_group(group).and_then(|it| broker.topic_config(it.topic.id));
+    demandable(image, group, config.map_or(1, |it| it.min_insync_replicas as usize))
 }
 
 impl Affected {

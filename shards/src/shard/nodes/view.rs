@@ -82,6 +82,9 @@ impl Service {
 }
 
 impl NodeView {
+    /// Stands for the node of a replica that is lost or offline.
+    pub const GONE: NodeView = NodeView(1 << Stopped as u16);
+
     #[must_use]
     pub fn with(self, reason: Reason, applies: bool) -> NodeView {
         let bit = 1 << reason as u16;

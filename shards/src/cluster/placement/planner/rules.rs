@@ -93,7 +93,7 @@ impl Item<'_> {
     /// How many of its replicas can fail without stopping writes.
     fn tolerated(&self) -> usize {
         let replicas = self.nodes.len();
-        replicas - self.minimum.min(replicas).max(replicas / 2 + 1)
+        replicas - metadata::Partition::needed_of(replicas, self.minimum)
     }
 }
 
