@@ -29,9 +29,12 @@ enum Route {
 
 impl Route {
     fn of(message: &Message) -> Route {
+        // raft-rs responds to a heartbeat of an earlier term with an empty append response. That leader
+        // may have no connection for appends, and sends none until it gets a response.
+        let is_empty = || message.index == 0 && !message.reject && message.context.is_empty();
         match MessageType::try_from(message.msg_type) {
             Ok(MessageType::MsgAppend | MessageType::MsgSnapshot) => Route::Append,
-            Ok(MessageType::MsgAppendResponse) => Route::Answer,
+            Ok(MessageType::MsgAppendResponse) if !is_empty() => Route::Answer,
             _ => Route::Heartbeat,
         }
     }

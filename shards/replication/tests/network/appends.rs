@@ -121,8 +121,12 @@ fn answers_return_on_the_connection_of_the_appends() {
             } else {
                 shard.sleep(Duration::from_millis(100)).await;
                 let groups = (0..4).map(|nth| own + 3 * nth);
-                let kind = MessageType::MsgAppendResponse;
-                net.send(groups.map(|group| plain(group, 2, 1, kind, 5)).collect());
+                let acknowledgement = |group| {
+                    let mut outgoing = plain(group, 2, 1, MessageType::MsgAppendResponse, 5);
+                    outgoing.message.index = 1;
+                    outgoing
+                };
+                net.send(groups.map(acknowledgement).collect());
                 let before = net.stats().traffic["raft"].frames_out;
                 shard.sleep(Duration::from_millis(100)).await;
                 assert_eq!(net.stats().traffic["raft"].frames_out - before, 4);
@@ -140,6 +144,20 @@ fn answers_return_on_the_connection_of_the_appends() {
         _ => None,
     });
     assert_eq!(answers.len(), 12);
+}
+
+#[test]
+fn a_leader_that_has_sent_no_append_learns_of_a_higher_term() {
+    let kind = MessageType::MsgAppendResponse;
+    let (world, record) =
+        cluster(1, WorldOptions::default(), &[2, 1], move |node, shard, net| async move {
+            shard.sleep(Duration::from_secs(1)).await;
+            net.send(Vec::from_iter((node == 2).then(|| plain(7, 2, 1, kind, 0))));
+        });
+    world.run_for(Duration::from_secs(2));
+    let receivers =
+        select(&record, |got| matches!(got.event, Event::Message { .. }).then_some(got.node));
+    assert_eq!(receivers, [1]);
 }
 
 /// Connections break all the time, links are cut in one direction, the peer is killed: what arrives
