@@ -18,7 +18,7 @@ fn reveal_beside_bystander(mutation: AnyMutation, trouble: Trouble, sign: &str) 
 }
 
 fn reveal_by_stops(mutation: AnyMutation) {
-    assert_revealed(mutation, 40, &["UNSERVED"], |seed| {
+    assert_revealed(mutation, 60, &["UNSERVED"], |seed| {
         let outcome = stops::drill(seed, Some(mutation));
         outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
     });

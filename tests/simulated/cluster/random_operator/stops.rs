@@ -16,12 +16,18 @@ impl Operator {
     /// Stops every node for which the controller allows it, under one lasting fault after another.
     pub(super) fn allowed_stops(&mut self) -> Result<(), String> {
         for _ in 0..3 {
+            let view = self.calm()?;
+            let faulty = self.any_node();
+            // Beside a faulty node with many partitions, hardly any stop would be allowed. It gets the
+            // probes first, because a move onto it would not advance.
+            self.move_off(faulty, view.partitions.iter().filter(|it| it.topic != PROBE));
+            self.move_onto(faulty, faulty);
             let mut view = self.calm()?;
             view.partitions.retain(|it| it.topic == PROBE && it.replicas.len() >= 3);
             // They may move to any node.
             view.partitions.iter_mut().for_each(|partition| partition.replicas = self.nodes());
             self.stage.begin_lull();
-            let faulty = self.lasting_fault();
+            self.lasting_fault(faulty);
             for _ in 0..3 {
                 self.stage.run_for(1, 3_000)?;
                 self.follow_decision(&view, faulty)?;
@@ -30,8 +36,8 @@ impl Operator {
         Ok(())
     }
 
-    fn lasting_fault(&mut self) -> usize {
-        let (node, other, cluster) = (self.any_node(), self.any_node(), &self.stage.cluster);
+    fn lasting_fault(&mut self, node: usize) {
+        let (other, cluster) = (self.any_node(), &self.stage.cluster);
         match self.stage.below(0, 3) {
             0 => {
                 self.note(format!("the first disk of node {node} hangs"));
@@ -47,13 +53,12 @@ impl Operator {
                 cluster.crash(node, CrashKind::PowerCut);
             }
         }
-        node
     }
 
     /// Asks for the stop of a node, and carries it out a little later if the response allows it.
     fn follow_decision(&mut self, view: &View, faulty: usize) -> Result<(), String> {
         let node = self.any_node();
-        let moves_at = self.stage.below(0, 2);
+        let moves_at = self.stage.below(0, 4);
         if moves_at == 0 {
             self.move_onto(node, faulty);
         }
@@ -76,7 +81,7 @@ impl Operator {
         if !decision.contains(r#""allowed":true"#) || !self.stage.cluster.is_running(node) {
             return Ok(());
         }
-        if moves_at == 1 {
+        if moves_at > 1 {
             self.move_onto(node, faulty);
         }
         self.stage.run_for(1, 5_000)?;
@@ -99,6 +104,19 @@ impl Operator {
         }
     }
 
+    /// Reassigns the visible replicas of a node, as far as there are other nodes for them.
+    fn move_off<'a>(&mut self, node: usize, partitions: impl Iterator<Item = &'a Placed>) {
+        for partition in partitions.filter(|partition| partition.replicas.contains(&node)) {
+            let shown =
+                &partition.replicas[..partition.replicas.len() - usize::from(partition.has_spare)];
+            let mut free = self.nodes();
+            free.retain(|other| *other != node && !shown.contains(other));
+            let Some(new) = self.pick(&free) else { continue };
+            let nodes = shown.iter().map(|old| if *old == node { new } else { *old } as i32);
+            self.assign(&partition.topic, partition.number as i32, nodes.collect());
+        }
+    }
+
     /// Reassigns the visible replicas of a node, unregisters it, and then stops another one.
     pub(super) fn unregister(&mut self) -> Result<(), String> {
         let view = self.calm()?;
@@ -112,16 +130,7 @@ impl Operator {
         {
             return Ok(());
         }
-        for partition in
-            view.partitions.iter().filter(|partition| partition.replicas.contains(&node))
-        {
-            let shown =
-                &partition.replicas[..partition.replicas.len() - usize::from(partition.has_spare)];
-            let free = Vec::from_iter(others.iter().filter(|other| !shown.contains(other)));
-            let new = self.pick(&free).expect("there are enough nodes");
-            let nodes = shown.iter().map(|old| if *old == node { *new } else { *old } as i32);
-            self.assign(&partition.topic, partition.number as i32, nodes.collect());
-        }
+        self.move_off(node, view.partitions.iter());
         self.calm()?;
         self.stage.cluster.stop(node);
         let asked = others[0];
