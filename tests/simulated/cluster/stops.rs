@@ -254,3 +254,13 @@ fn a_node_with_a_new_address_leads_when_cached_names_have_expired() {
     assert_eq!(led_by(&cluster, 3, 35), 2);
     expect(&cluster, 1, "allow-stop", 200, "");
 }
+
+#[test]
+fn an_idle_node_notices_a_hanging_disk() {
+    let cluster = cluster(1, 3);
+    cluster.world.run_for(200 * SECOND);
+    cluster.disk(2).set_state(DiskState::WritesHang);
+    cluster.world.run_for(21 * SECOND);
+    let health = cluster.ask(async |client| client.request(2, "GET", "/health").await);
+    assert!(health.contains("disk_slow"), "{health}");
+}

@@ -1,7 +1,7 @@
 //! Detects a slow or hanging disk from the file operations in flight. Each shard watches its own.
 //!
 //! A node with such a disk transfers its leaderships to healthy nodes, and gets none back until the disk has
-//! recovered. It stays a follower. Nothing is written for the detection, so an idle disk is judged at its next use.
+//! recovered. It stays a follower. A probe that writes nothing gives an idle disk an operation now and then.
 //!
 //! Load can saturate equal disks together, and then no node is a better leader. So nodes also compare their *delay
 //! class*: 0 if operations are on time, else 1 + log2 of the samples for which one was pending lately.
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use log::PartitionIdentity;
 use metadata::NodeId;
-use rt::{Mutation, ShardId};
+use rt::{Dir, Mutation, Shard, ShardId};
 use wal::{HeldBack, Pressure};
 
 use crate::shard::broker::absolute;
@@ -40,6 +40,10 @@ const MUCH_SLOWER_CLASSES: u8 = 3;
 const HANGING_CLASS: u8 = 6;
 /// How often work that waits for a disk checks whether that hangs.
 const HANGING_CHECK: Duration = Duration::from_secs(1);
+/// Each probe flushes the disk's cache. With more, a stop would rely on a hanging disk for longer.
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+/// No such file exists.
+const PROBE_NAME: &str = "absent";
 
 /// The slow disks of the cluster, as one shard knows them.
 #[derive(Default)]
@@ -166,6 +170,16 @@ pub(crate) async fn watch(broker: Broker) {
         if std::mem::replace(&mut delay, class) != class || has_changed {
             announce(&broker, (directory.clone(), delay)).await;
         }
+    }
+}
+
+/// Runs for as long as the shard lives. [`watch`] sees how long the calls take; their results do not matter.
+pub(crate) async fn probe(shard: Shard, directory: Dir) {
+    loop {
+        shard.sleep(PROBE_INTERVAL).await;
+        // The first call waits for a frozen file system, and the second one for the device.
+        let _ = directory.rename(PROBE_NAME, PROBE_NAME).await;
+        let _ = directory.sync().await;
     }
 }
 

@@ -40,6 +40,9 @@ pub fn start(broker: &Broker) {
     broker.shard().spawn(slow::watch(broker.clone())).detach();
     if broker.shard().id() == META_SHARD {
         broker.shard().spawn(space::watch(broker.clone())).detach();
+        for directory in broker.data_folders().filter(|_| broker.nodes().network().is_some()) {
+            broker.shard().spawn(slow::probe(broker.shard().clone(), directory.clone())).detach();
+        }
     }
 }
 
