@@ -1,8 +1,10 @@
 //! Who loads a node: the usage of each user and client id, and the client software. On shard 0.
 //!
 //! It drains the shards' tables (`net::clients`) into one with at most `metrics.clients.max` names,
-//! and sums the rest. A client replaces the lightest one if it is twice as heavy. The counters of the
-//! replaced client end there, and are not added to the rest, so that all rates stay correct.
+//! and sums the rest. A client replaces the lightest one if it is twice as heavy.
+//!
+//! Prometheus sees only what a counter gains between two scrapes. So the rest also counts what a client
+//! has used before the first scrape of its series, and after the last one. All rates together are then right.
 //!
 //! ```text
 //! call 0x8010  response: the ClientLoads of the node as JSON
@@ -105,7 +107,8 @@ pub(super) async fn of_node(broker: &Broker) -> ClientLoads {
 pub(super) async fn samples(broker: &Broker) -> Samples {
     collect(broker).await;
     let monitoring = Monitoring::of(broker);
-    let table = monitoring.clients.0.borrow();
+    let mut table = monitoring.clients.0.borrow_mut();
+    table.note_scrape();
     let mut samples = Samples::default();
     for ((user, client_id), Entry { total, .. }) in table.entries() {
         let labels = Labels::of(&[("user", user), ("client_id", client_id)]);
@@ -194,6 +197,9 @@ struct Table {
 #[derive(Default)]
 struct Entry {
     total: Usage,
+    /// Since the last scrape.
+    unscraped: Usage,
+    was_scraped: bool,
     /// In the present period, and in that and the previous one.
     current: Usage,
     recent: Usage,
@@ -203,7 +209,7 @@ struct Entry {
 
 impl Entry {
     fn add(&mut self, usage: Usage, connections: usize) {
-        [&mut self.total, &mut self.current, &mut self.recent]
+        [&mut self.total, &mut self.unscraped, &mut self.current, &mut self.recent]
             .into_iter()
             .for_each(|sum| *sum += usage);
         self.connections += connections;
@@ -232,6 +238,15 @@ impl Table {
 
     fn covered(&self) -> Duration {
         self.collected_at.saturating_since(self.periods[0])
+    }
+
+    fn note_scrape(&mut self) {
+        for entry in self.named.values_mut() {
+            let unscraped = std::mem::take(&mut entry.unscraped);
+            if !std::mem::replace(&mut entry.was_scraped, true) {
+                self.other.total += unscraped;
+            }
+        }
     }
 
     fn begin_period(&mut self) {
@@ -280,9 +295,11 @@ impl Table {
         for (_, is_new, (names, entry)) in ranked {
             match self.named.len() < max {
                 true => _ = self.named.insert(names, entry),
-                false => self
-                    .other
-                    .add(if is_new { entry.total } else { Usage::default() }, entry.connections),
+                false if is_new => self.other.add(entry.total, entry.connections),
+                false => {
+                    self.other.total += entry.unscraped;
+                    self.other.connections += entry.connections;
+                }
             }
         }
     }
@@ -305,12 +322,13 @@ mod tests {
             let drained = Drained { named: named.collect(), unnamed: Usage::default() };
             table.add(vec![drained], 2, Instant::ZERO + PERIOD * period);
             table.begin_period();
+            table.note_scrape();
             let shown =
                 table.entries().map(|((_, id), entry)| format!("{id}={}", entry.total.requests));
             shown.collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(add(1, &[("a", 20), ("b", 10), ("c", 5)]), "a=20 b=10 (other)=5");
-        assert_eq!(add(2, &[("a", 20), ("b", 10), ("c", 15)]), "a=40 b=20 (other)=20");
-        assert_eq!(add(3, &[("a", 20), ("c", 900)]), "a=60 c=900 (other)=20");
+        assert_eq!(add(1, &[("a", 20), ("b", 10), ("c", 5)]), "a=20 b=10 (other)=35");
+        assert_eq!(add(2, &[("a", 20), ("b", 10), ("c", 15)]), "a=40 b=20 (other)=50");
+        assert_eq!(add(3, &[("a", 20), ("b", 1), ("c", 900)]), "a=60 c=900 (other)=951");
     }
 }
