@@ -21,8 +21,13 @@ scrape_configs:
   #   dns_sd_configs:
   #     - names: [_metrics._tcp.chronik.kafka.svc.cluster.local]
 
-  # # For dashboards and alerts that were written for kafka_exporter. Only one of the nodes reports these series.
+  # # For dashboards and alerts that were written for kafka_exporter. Only the controller reports these series.
+  # # The timestamps and the fixed `instance` let them continue when it changes. Give each cluster its own name there.
   # - job_name: kafka-exporter
   #   metrics_path: /metrics/kafka-exporter
+  #   params:
+  #     timestamps: ["true"]
+  #   metric_relabel_configs:
+  #     - {target_label: instance, replacement: chronik}
   #   static_configs:
   #     - targets: [node1.example.com:9404, node2.example.com:9404, node3.example.com:9404]

@@ -43,15 +43,20 @@ struct Cluster {
 }
 
 pub(super) async fn scrape(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
-    let is_always = parameters::of(request).and_then(|given| match given.as_slice() {
-        [] => Ok(false),
-        [(name, value)] if name == "always" => parameters::flag(name, value),
-        _ => Err("the only parameter is always".to_owned()),
+    let (mut is_always, mut has_timestamps) = (false, false);
+    let parsed = parameters::of(request).and_then(|given| {
+        given.iter().try_for_each(|(name, value)| {
+            let flag = match name.as_str() {
+                "always" => &mut is_always,
+                "timestamps" => &mut has_timestamps,
+                _ => return Err("the parameters are always and timestamps".to_owned()),
+            };
+            parameters::flag(name, value).map(|value| *flag = value)
+        })
     });
-    let is_always = match is_always {
-        Ok(is_always) => is_always,
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
-    };
+    if let Err(mistake) = parsed {
+        return HttpAnswer::text(400, format!("{mistake}\n"));
+    }
     let host = request.host.clone();
     let text = broker.call(META_SHARD, async move |broker| {
         let until = broker.shard().now() + FAILOVER_WAIT;
@@ -60,9 +65,20 @@ pub(super) async fn scrape(broker: &Broker, request: &HttpRequest) -> HttpAnswer
         }
         let _turn = Monitoring::of(&broker).cluster_scrape.acquire(1).await;
         let cluster = Cluster::gather(&broker, host.as_deref(), until).await;
-        broker.shard().blocking(move || cluster.samples().text()).await.unwrap_or_default()
+        let time_ms = has_timestamps.then(|| broker.shard().wall_ms());
+        let print = move || with_timestamps(cluster.samples().text(), time_ms);
+        broker.shard().blocking(print).await.unwrap_or_default()
     });
     metrics_text(text.await)
+}
+
+/// Prometheus ends a series when a target stops reporting it, even if another target has taken it over.
+/// It does not if the samples have timestamps. The series of a broker must end when that is down.
+fn with_timestamps(text: String, time_ms: Option<i64>) -> String {
+    let Some(time_ms) = time_ms else { return text };
+    let suffix = format!(" {time_ms}\n");
+    let is_plain = |line: &str| line.starts_with('#') || line.starts_with("kafka_broker_info");
+    text.lines().flat_map(|line| [line, if is_plain(line) { "\n" } else { &suffix }]).collect()
 }
 
 async fn is_reporter(broker: &Broker, until: Instant) -> bool {

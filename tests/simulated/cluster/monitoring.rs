@@ -59,6 +59,13 @@ fn each_series_of_the_exporter_is_reported_once_through_a_failover() {
 }
 
 #[test]
+fn the_exporter_adds_timestamps_to_the_series_that_must_outlast_the_controller() {
+    let text = scrape(&cluster(1, 3), vec![1, 2, 3], "/metrics/kafka-exporter?timestamps=true");
+    assert!(matches!(values(&text, "kafka_brokers 3 ")[..], [ms] if ms > 1e12), "{text}");
+    assert_eq!(values(&text, "kafka_broker_info"), [1.0; 3]);
+}
+
+#[test]
 fn the_phase_with_the_most_time_is_the_one_that_was_slowed() {
     let slowest = |slow_down: fn(&Cluster)| {
         let cluster = cluster(1, 3);
