@@ -412,6 +412,7 @@ groups:
           summary: "Transactional ids on {{ $labels.instance }} expire less than an hour after their last use."
           action: The log of {{ $labels.instance }} names such an id. Raise transactions_max_bytes, or let that application take new ids less often.
 
+      # Offsets also count markers and aborted records, which the lag in seconds leaves out. Clocks may differ by a minute.
       - alert: ChronikConsumerBehind
         expr: |
           count by (job, group, topic) (
@@ -419,16 +420,18 @@ groups:
             < on (job, topic, partition) group_left ()
             (job_topic_partition:chronik_partition_high_watermark:max offset 15m)
           )
+          unless max by (job, group, topic) (chronik_consumer_lag_seconds) < 840
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The group {{ $labels.group }} is more than 15 minutes behind in {{ $value }} partitions of {{ $labels.topic }}."
+          summary: "The group {{ $labels.group }} is more than 15 minutes behind in up to {{ $value }} partitions of {{ $labels.topic }}."
           action: Check the group's consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").
 
+      # A lag that is unknown for a moment does not restart the 20 minutes.
       - alert: ChronikConsumerLagsInTime
         expr: |
-          max by (job, group, topic) (chronik_consumer_lag_seconds) > 900
+          max by (job, group, topic) (last_over_time(chronik_consumer_lag_seconds[2m])) > 900
           unless on (job, group, topic) ALERTS{alertname="ChronikConsumerBehind", alertstate="firing"}
         for: 20m
         labels:
@@ -436,6 +439,15 @@ groups:
         annotations:
           summary: "The oldest record of {{ $labels.topic }} that the group {{ $labels.group }} has not committed is {{ $value | humanizeDuration }} old."
           action: Check the group's consumers, or start more of them. Also check that producers set current timestamps.
+
+      - alert: ChronikConsumerLagUnknown
+        expr: max by (job, group, topic) (max_over_time(chronik_consumer_lag_unknown_partitions[2m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "It is unknown how many seconds the group {{ $labels.group }} lags in {{ $value }} partitions of {{ $labels.topic }}."
+          action: Check that these partitions have leaders, and that the bucket responds. If records have no timestamps or future ones, set message.timestamp.type=LogAppendTime.
 
       - alert: ChronikDeadLettersIncomplete
         expr: |

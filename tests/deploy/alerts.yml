@@ -142,6 +142,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikTransactionalIdsExpireYoung, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikConsumerLagUnknown, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
@@ -659,7 +660,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: chronik, group: billing, topic: orders, severity: warning}
             exp_annotations:
-              summary: 'The group billing is more than 15 minutes behind in 1 partitions of orders.'
+              summary: 'The group billing is more than 15 minutes behind in up to 1 partitions of orders.'
               action: 'Check the group''s consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").'
 
   - name: a consumer lags in time, without series of partitions
@@ -676,6 +677,29 @@ tests:
               summary: 'The oldest record of orders that the group billing has not committed is 40m 0s old.'
               action: 'Check the group''s consumers, or start more of them. Also check that producers set current timestamps.'
       - {eval_time: 48m, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
+
+  - name: a marker in an idle partition is no lag, while another partition is busy
+    interval: 1m
+    input_series:
+      - {series: 'chronik_partition_high_watermark{job="chronik",instance="node2:9092",topic="orders",partition="0"}', values: '2x60'}
+      - {series: 'chronik_consumer_committed_offset{job="chronik",instance="node1:9092",group="billing",topic="orders",partition="0"}', values: '1x60'}
+      - {series: 'chronik_consumer_lag_seconds{job="chronik",instance="node1:9092",group="billing",topic="orders"}', values: '3x60'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: ChronikConsumerBehind, exp_alerts: []}
+
+  - name: a lag stays unknown
+    interval: 1m
+    input_series:
+      - {series: 'chronik_consumer_lag_unknown_partitions{job="chronik",instance="node1:9092",group="billing",topic="orders"}', values: '2x5 0x9 2x20'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: ChronikConsumerLagUnknown, exp_alerts: []}
+      - eval_time: 35m
+        alertname: ChronikConsumerLagUnknown
+        exp_alerts:
+          - exp_labels: {job: chronik, group: billing, topic: orders, severity: warning}
+            exp_annotations:
+              summary: 'It is unknown how many seconds the group billing lags in 2 partitions of orders.'
+              action: 'Check that these partitions have leaders, and that the bucket responds. If records have no timestamps or future ones, set message.timestamp.type=LogAppendTime.'
 
   - name: there are more groups than shown
     interval: 1m

@@ -1,7 +1,6 @@
 //! The consumer groups that this node coordinates: their lag, its history, and their rebalances.
 //!
-//! The lag in seconds is the age of the first record that a group has not committed. If that is not
-//! in memory, each round reads one for each group and topic: where most records wait. On shard 0.
+//! The broker measures the lag in seconds (`shards/src/shard/lag`). On shard 0.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +15,7 @@ use shards::metadata::Image;
 use shards::shard::leader_calls::home_of;
 use shards::Broker;
 
-use super::positions::{self, Asked, Position};
+use super::positions::{self, Asked, PAGE_PATIENCE};
 use crate::error::Result;
 use crate::nodes::{Kind, Question};
 use crate::pace::Pace;
@@ -36,8 +35,8 @@ const WATCHED_OFFSETS_MAX: usize = 100_000;
 /// Of a node's list of groups.
 const LISTED_MAX_BYTES: usize = 4 << 20;
 const GROUPS_AT_ONCE: usize = 16;
-/// Offsets whose age one round may read from segments.
-const READS_MAX: usize = 500;
+/// How long a round waits for ages that need the bucket, or many reads.
+const ROUND_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Lags {
@@ -102,15 +101,16 @@ pub struct LagPoint {
 /// Records and their age, as far as they are known.
 pub type Lag = (Option<i64>, Option<i64>);
 
-/// The sum of records, and the highest age. Parts without lag say nothing of the others' age.
+/// The sum of records, and the highest age. If a part is missing, both are lower bounds.
 pub fn total(parts: impl Iterator<Item = Lag>) -> Lag {
-    let (mut sum, mut oldest, mut lacks_age) = (None, None, false);
+    let (mut sum, mut oldest, mut lacks_age, mut lacks_part) = (None, None, false, false);
     for (records, age_ms) in parts {
         sum = records.into_iter().chain(sum).reduce(i64::saturating_add);
         oldest = oldest.max(age_ms);
-        lacks_age |= age_ms.is_none();
+        lacks_age |= records.is_some() && age_ms.is_none();
+        lacks_part |= records.is_none();
     }
-    (sum, oldest.filter(|age_ms| *age_ms > 0 || !lacks_age))
+    (sum, oldest.filter(|age_ms| !lacks_age && (*age_ms > 0 || !lacks_part)))
 }
 
 impl Lags {
@@ -241,7 +241,7 @@ pub(super) async fn record(console: Console) {
         offsets = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
         lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
         groups.truncate(WATCHED_GROUPS_MAX);
-        let measured = measure(&console, &groups).await;
+        let measured = measure(&console, &groups, ROUND_PATIENCE).await;
         let (time_ms, mut pace) = (console.shard().wall_ms(), Pace::on(console.shard()));
         for (group, topics) in groups.into_iter().zip(measured) {
             pace.steps(2).await;
@@ -262,7 +262,7 @@ pub(super) async fn record(console: Console) {
 }
 
 /// The lag of each group, by topic.
-async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
+async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> Vec<Vec<TopicLag>> {
     let (image, mut pace) = (console.broker.image(), Pace::on(console.shard()));
     let (mut asked, mut spans) = (Vec::new(), Vec::<Range<usize>>::new());
     for (topic, offsets) in groups.iter().flat_map(|group| &group.offsets) {
@@ -271,29 +271,16 @@ async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
         spans.push(first..asked.len());
         pace.steps(offsets.len()).await;
     }
-    let (mut found, _) = positions::at_leaders(console, &asked).await;
-    let lag = |found: &[Option<Position>], slot: usize| -> Lag {
+    let found = positions::with_ages(console, &asked, patience).await;
+    let lag = |slot: usize| -> Lag {
         let records = found[slot].zip(asked[slot].offset).map(|(it, offset)| it.lag(offset));
         (records, found[slot].and_then(|it| it.age_ms))
     };
-    let worst = spans.iter().filter_map(|span| {
-        let ageless = span.clone().filter(|slot| matches!(lag(&found, *slot), (Some(_), None)));
-        ageless.max_by_key(|slot| lag(&found, *slot))
-    });
-    let mut worst = Vec::from_iter(worst);
-    // The reads may not suffice for all, so each round begins elsewhere.
-    let first = console.shard().random() as usize % worst.len().max(1);
-    worst.rotate_left(first);
-    worst.truncate(READS_MAX);
-    let again = Vec::from_iter(worst.iter().map(|slot| Asked { reads_disk: true, ..asked[*slot] }));
-    for (slot, position) in worst.into_iter().zip(positions::at_leaders(console, &again).await.0) {
-        found[slot] = position.or(found[slot]);
-    }
     let (mut spans, mut all) = (spans.into_iter(), Vec::new());
     for group in groups {
         let topics = group.offsets.iter().zip(&mut spans).map(|((topic, _), span)| {
             let is_partial = found[span.clone()].iter().any(Option::is_none);
-            let (records, age_ms) = total(span.map(|slot| lag(&found, slot)));
+            let (records, age_ms) = total(span.map(lag));
             TopicLag { topic: topic.clone(), records, age_ms, is_partial }
         });
         all.push(topics.collect());
@@ -305,7 +292,7 @@ async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
 /// The question about a committed offset.
 pub fn about(image: &Image, topic: &str, partition: i32, offset: i64) -> Option<Asked> {
     let group = image.topic(topic)?.partition(partition)?.group;
-    Some(Asked { offset: (offset >= 0).then_some(offset), ..group.into() })
+    Some(Asked::at(group, offset))
 }
 
 #[derive(Clone, prost::Message)]
@@ -341,7 +328,8 @@ impl Question for AboutGroup {
         });
         let found = found.await.map_err(|_| ErrorCode::NotCoordinator)?;
         let found = found.ok_or(ErrorCode::GroupIdNotFound)?;
-        let topics = measure(console, std::slice::from_ref(&found.overview)).await.concat();
+        let topics =
+            measure(console, std::slice::from_ref(&found.overview), PAGE_PATIENCE).await.concat();
         let mut lag_history = Vec::new();
         if let Some(watched) = console.observed.lags.groups.borrow_mut().get_mut(&self.id) {
             // The list then agrees with the page.
@@ -387,7 +375,8 @@ mod tests {
         let (idle, old, unread) = ((Some(0), Some(0)), (Some(5), Some(9)), (Some(7), None));
         assert_eq!(total([idle, idle].into_iter()), idle);
         assert_eq!(total([idle, unread].into_iter()), unread);
-        assert_eq!(total([old, unread, (None, None)].into_iter()), (Some(12), Some(9)));
+        assert_eq!(total([old, unread].into_iter()), (Some(12), None));
+        assert_eq!(total([old, (None, None)].into_iter()), old);
         assert_eq!(total([].into_iter()), (None, None));
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The broker has a call of its own for that, which releases up to 0.4.0 lack.
 
+use std::time::Duration;
+
 use shards::metadata::{GroupId, NodeId};
 use shards::shard::positions::{self, Positions};
 pub use shards::shard::positions::{AboutOffsets, Asked, Position};
@@ -10,11 +12,23 @@ use crate::error::{Error, Result};
 use crate::nodes::{self, Kind, Question};
 use crate::Console;
 
+/// How long a page waits for ages that need the bucket, or many reads.
+pub const PAGE_PATIENCE: Duration = Duration::from_millis(500);
+
 /// The answers in the order of the questions, and why some are missing.
 pub type Found = (Vec<Option<Position>>, Vec<Error>);
 
 pub async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
     at(console, asked, |group| nodes::leader(&console.broker, group)).await
+}
+
+pub async fn with_ages(
+    console: &Console,
+    asked: &[Asked],
+    patience: Duration,
+) -> Vec<Option<Position>> {
+    let ask = async |asked: Vec<Asked>| at_leaders(console, &asked).await.0;
+    positions::with_ages(console.shard(), asked, patience, ask).await
 }
 
 pub async fn at(

@@ -61,7 +61,7 @@ pub(crate) async fn in_detail(broker: &Broker, detail: Detail) -> String {
         let present = BTreeSet::from_iter(committed.map(|offset| (&offset.group, &offset.topic)));
         let current =
             measured.iter().filter(|((group, topic), _)| present.contains(&(group, topic)));
-        current.for_each(|(names, partitions)| lags::add(&mut all, names, partitions));
+        current.for_each(|(names, lag)| lags::add(&mut all, names, lag));
         shards.into_iter().for_each(|shard| all.merge(shard.samples));
         all.text()
     };

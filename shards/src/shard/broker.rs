@@ -101,7 +101,7 @@ pub(super) struct Inner {
     pub(super) level_raised: Notify,
     /// Notified once for each new image, for the one task that waits.
     pub(super) installed: Notify,
-    pub(super) times: super::positions::Times,
+    pub(super) searches: super::lag::reader::Searches,
 }
 
 impl Broker {
@@ -150,7 +150,7 @@ impl Broker {
             stopped: Notify::new(),
             level_raised: Notify::new(),
             installed: Notify::new(),
-            times: Default::default(),
+            searches: Default::default(),
             parts,
         };
         Broker { inner: Rc::new(inner) }

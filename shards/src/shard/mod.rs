@@ -13,6 +13,8 @@ pub(crate) mod disks;
 pub mod feature;
 pub mod health;
 mod key_refreshes;
+#[doc(hidden)]
+pub mod lag;
 pub(crate) mod leaders;
 pub mod nodes;
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Where partitions begin and end, and the time of the record at an offset.
+//! Where partitions begin and end, and the lag in seconds at an offset (`lag`).
 //!
 //! Unlike ListOffsets, this does not have a majority confirm the leader, which would wake every
 //! quiescent group that is monitored. So an end may be too low, but never too high.
@@ -10,16 +10,16 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use log::{Offset, PartitionLog, ReadRequest};
 use metadata::{GroupId, NodeId};
-use net::batch::BatchHeader;
 use prost::Message;
 use replication::Place;
-use rt::{Instant, Shard};
+use rt::Shard;
 
+use super::lag::reader::{NoAge, Reader};
 use super::pace::Pace;
 use super::{Broker, META_SHARD};
 
@@ -27,14 +27,9 @@ pub(crate) const POSITIONS: u16 = 61;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Offsets in one question, so that encoding it is a short step.
 const ASKED_MAX: usize = 500;
-/// What one shard spends on the times of one question.
-const READING_TIME: Duration = Duration::from_millis(200);
-const READ_MAX_BYTES: u64 = 4 << 20;
-/// What a short read from a segment counts as.
-const READ_MIN_BYTES: u64 = 64 << 10;
-/// Markers of transactions that are passed on the way to a record.
-const MARKERS_MAX: usize = 4;
-const TIMES_MAX: usize = 20_000;
+/// The pause before deferred ages are asked for again. It doubles, so that one load from the bucket
+/// ends soon, and many reads leave the disks to consumers.
+const RETRY_PAUSES: Range<Duration> = Duration::from_millis(25)..Duration::from_secs(1);
 
 #[derive(Clone, Copy, prost::Message)]
 pub struct Asked {
@@ -43,9 +38,16 @@ pub struct Asked {
     /// The offset whose age is wanted.
     #[prost(int64, optional, tag = 2)]
     pub offset: Option<i64>,
-    /// Whether that is worth a read from a segment.
+    /// Without this, releases up to 0.5.0 read no segment for it.
     #[prost(bool, tag = 3)]
     pub reads_disk: bool,
+}
+
+impl Asked {
+    /// Also asks for the age at a committed offset, unless that is negative.
+    pub fn at(group: GroupId, offset: i64) -> Asked {
+        Asked { group: group.0, offset: (offset >= 0).then_some(offset), reads_disk: true }
+    }
 }
 
 impl From<GroupId> for Asked {
@@ -72,6 +74,9 @@ pub struct Position {
     /// What clients have produced to this replica and fetched from it since it was opened.
     #[prost(uint64, tag = 7)]
     pub traffic_bytes: u64,
+    /// The age is missing, but another request may get it.
+    #[prost(bool, tag = 8)]
+    is_deferred: bool,
 }
 
 impl Position {
@@ -92,6 +97,29 @@ pub(crate) async fn at_leaders(broker: &Broker, asked: &[Asked]) -> Vec<Option<P
     };
     let leader = |group| broker.leader_of(group).filter(|node| broker.nodes().is_alive(*node));
     gather(broker.shard(), asked, leader, ask).await.0
+}
+
+/// Asks again for missing positions and deferred ages, for about as long as `patience`.
+pub async fn with_ages(
+    shard: &Shard,
+    asked: &[Asked],
+    patience: Duration,
+    ask: impl AsyncFn(Vec<Asked>) -> Vec<Option<Position>>,
+) -> Vec<Option<Position>> {
+    let (until, mut pause) = (shard.now() + patience, RETRY_PAUSES.start);
+    let (mut found, mut open) = (vec![None; asked.len()], Vec::from_iter(0..asked.len()));
+    // The leaders' budgets may not suffice for all, so each call begins elsewhere.
+    open.rotate_left(shard.wall_ms().unsigned_abs() as usize % asked.len().max(1));
+    loop {
+        let positions = ask(open.iter().map(|slot| asked[*slot]).collect()).await;
+        open.iter().zip(positions).for_each(|(slot, position)| found[*slot] = position);
+        open.retain(|slot| found[*slot].is_none_or(|it: Position| it.is_deferred));
+        if open.is_empty() || shard.now() + pause > until {
+            return found;
+        }
+        shard.sleep(pause).await;
+        pause = RETRY_PAUSES.end.min(2 * pause);
+    }
 }
 
 pub(crate) async fn respond(broker: &Broker, body: Bytes) -> Option<Bytes> {
@@ -158,100 +186,26 @@ impl AboutOffsets {
 
 async fn look_up(broker: Broker, asked: Vec<(usize, Asked)>) -> Vec<(usize, Position)> {
     let (mut found, mut pace) = (Vec::new(), Pace::on(broker.shard()));
-    let until = broker.shard().now() + READING_TIME;
-    let mut reader = Reader { broker: &broker, until, read_bytes: 0 };
+    let mut reader = Reader::new(&broker);
     for (slot, asked) in asked {
         pace.steps(2).await;
         let Some(partition) = broker.partition(GroupId(asked.group)) else { continue };
-        let (mut position, log) = {
-            let partition = partition.borrow();
-            let position = Position {
-                exists: true,
-                start: partition.log_start(),
-                high_watermark: partition.high_watermark(),
-                last_stable_offset: partition.last_stable_offset(),
-                size_bytes: if asked.offset.is_none() { partition.log().size_bytes() } else { 0 },
-                age_ms: None,
-                traffic_bytes: partition.traffic().bytes_in.get()
-                    + partition.traffic().bytes_out.get(),
-            };
-            (position, partition.log().clone())
+        let age = match asked.offset {
+            Some(offset) => reader.age_ms(&partition, offset).await,
+            None => Err(NoAge::Unknown),
         };
-        position.age_ms = reader.age_ms(&log, asked, position.high_watermark).await;
+        let partition = partition.borrow();
+        let position = Position {
+            exists: true,
+            start: partition.log_start(),
+            high_watermark: partition.high_watermark(),
+            last_stable_offset: partition.last_stable_offset(),
+            size_bytes: if asked.offset.is_none() { partition.log().size_bytes() } else { 0 },
+            age_ms: age.ok(),
+            traffic_bytes: partition.traffic().bytes_in.get() + partition.traffic().bytes_out.get(),
+            is_deferred: age == Err(NoAge::Deferred),
+        };
         found.push((slot, position));
     }
     found
-}
-
-/// What was found at offsets, by group and offset. So a group that stands still costs one read.
-#[derive(Default)]
-pub(super) struct Times(RefCell<BTreeMap<(u64, i64), Seen>>);
-
-#[derive(Clone, Copy)]
-enum Seen {
-    Record { timestamp_ms: i64 },
-    Marker { next: i64 },
-    Unreadable,
-}
-
-struct Reader<'a> {
-    broker: &'a Broker,
-    until: Instant,
-    read_bytes: u64,
-}
-
-impl Reader<'_> {
-    /// Records that only the bucket has count as old as the first one on disk.
-    async fn age_ms(&mut self, log: &PartitionLog, asked: Asked, end: i64) -> Option<i64> {
-        let mut offset = asked.offset?.max(log.log_start().0);
-        for _ in 0..=MARKERS_MAX {
-            if offset >= end {
-                return Some(0);
-            }
-            let known = self.broker.inner.times.0.borrow().get(&(asked.group, offset)).copied();
-            let seen = match known {
-                Some(seen) => seen,
-                None => Box::pin(self.read(log, asked, offset, end)).await?,
-            };
-            match seen {
-                Seen::Marker { next } => offset = next,
-                Seen::Record { timestamp_ms: ..0 } | Seen::Unreadable => break,
-                Seen::Record { timestamp_ms } => {
-                    return Some((self.broker.shard().wall_ms() - timestamp_ms).max(0))
-                }
-            }
-        }
-        None
-    }
-
-    async fn read(
-        &mut self,
-        log: &PartitionLog,
-        asked: Asked,
-        offset: i64,
-        end: i64,
-    ) -> Option<Seen> {
-        let (from, shard) = (Offset(offset), self.broker.shard());
-        let is_recent = log.is_recent(from);
-        let has_budget = asked.reads_disk && self.read_bytes < READ_MAX_BYTES;
-        if !(is_recent || has_budget) || shard.now() >= self.until {
-            return None;
-        }
-        let request = ReadRequest { from, up_to: Offset(end), max_bytes: 0, at_least_one: true };
-        let answer = log.read(request).await.unwrap_or_default();
-        let seen = match answer.batches.first().map(|batch| BatchHeader::parse(batch)) {
-            Some(Ok(it)) if it.is_control() => Seen::Marker { next: it.next_offset() },
-            Some(Ok(it)) => Seen::Record { timestamp_ms: it.effective_max_timestamp() },
-            _ => Seen::Unreadable,
-        };
-        if !is_recent {
-            self.read_bytes += answer.bytes.max(READ_MIN_BYTES);
-            let mut times = self.broker.inner.times.0.borrow_mut();
-            if times.len() >= TIMES_MAX {
-                times.clear();
-            }
-            times.insert((asked.group, offset), seen);
-        }
-        Some(seen)
-    }
 }

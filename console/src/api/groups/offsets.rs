@@ -16,7 +16,7 @@ use crate::api::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::groups::about;
-use crate::observe::positions::{self, Asked};
+use crate::observe::positions::{self, Asked, PAGE_PATIENCE};
 use crate::observe::survey::missing;
 
 pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
@@ -70,11 +70,11 @@ pub async fn list(call: Call) -> Result<Reply> {
     let rows = known.iter().zip(ends).map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
         let lag = shared.get(&(key.0.clone(), key.1)).map_or(lag, |it| it.lag);
-        ((Reverse(lag), key), (key, Asked { reads_disk: true, ..*asked }, position, lag))
+        ((Reverse(lag), key), (key, *asked, position, lag))
     });
     let shown = Vec::from_iter(paging.sorted(rows.collect()));
-    let (ages, _) =
-        positions::at_leaders(console, &Vec::from_iter(shown.iter().map(|it| it.1))).await;
+    let asked = Vec::from_iter(shown.iter().map(|it| it.1));
+    let ages = positions::with_ages(console, &asked, PAGE_PATIENCE).await;
     let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag), aged)| {
         json!({
             "topic": key.0,
