@@ -3,7 +3,7 @@
 //! Times follow RFC 3339. A function returns `None` if the value has no such text, or if the text
 //! would lose digits; nothing is ever rounded.
 
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
+use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
 use num_bigint::{BigInt, Sign};
 
 /// The most digits of a decimal. Converting one takes quadratic time.
@@ -38,7 +38,7 @@ impl Time {
         let time = match self {
             Time::Date => text.parse::<NaiveDate>().ok()?.and_time(NaiveTime::MIN),
             Time::OfDay => DateTime::UNIX_EPOCH.date_naive().and_time(text.parse().ok()?),
-            Time::Utc => DateTime::parse_from_rfc3339(text).ok()?.naive_utc(),
+            Time::Utc => zoned(text)?.naive_utc(),
             Time::Local => text.parse::<NaiveDateTime>().ok()?,
         };
         // chrono drops digits after the ninth, and a leap second would become the next second.
@@ -58,6 +58,15 @@ impl Time {
         };
         format!("{example} with at most {} decimal places", (SECOND_NS / unit_ns).ilog10())
     }
+}
+
+/// RFC 3339, whose offset may also be written `+0100` or `+01`, as in ISO 8601.
+fn zoned(text: &str) -> Option<DateTime<FixedOffset>> {
+    let parse = |text: &str| DateTime::parse_from_rfc3339(text).ok();
+    let (rest, minutes) = text.split_at_checked(text.len().checked_sub(2)?)?;
+    parse(text)
+        .or_else(|| parse(&format!("{rest}:{minutes}")))
+        .or_else(|| parse(&format!("{text}:00")))
 }
 
 /// Prints `unscaled` divided by ten to the power of `scale`, as a JSON number.

@@ -228,8 +228,7 @@ fn timestamp_ms(fields: &Fields<'_>) -> Result<Option<i64>, NoRecord> {
     else {
         return Ok(None);
     };
-    let date =
-        || chrono::DateTime::parse_from_rfc3339(str::from_utf8(&raw::string(time)?).ok()?).ok();
+    let date = || zoned(str::from_utf8(&raw::string(time)?).ok()?);
     // This field names no unit. As milliseconds, ten digits are in 1970, and retention would delete the record.
     let is_seconds =
         |number| field == "timestamp" && (1_000_000_000..10_000_000_000).contains(&number);
@@ -240,6 +239,15 @@ fn timestamp_ms(fields: &Fields<'_>) -> Result<Option<i64>, NoRecord> {
     let expected = "milliseconds since 1970, or a time such as \"2026-03-01T14:30:00Z\"";
     // A record without a timestamp has -1.
     ms.filter(|ms| *ms >= -1).map(Some).ok_or(NoRecord::Wrong { field, expected })
+}
+
+/// RFC 3339, whose offset may also be written `+0100` or `+01`, as in ISO 8601.
+fn zoned(text: &str) -> Option<chrono::DateTime<chrono::FixedOffset>> {
+    let parse = |text: &str| chrono::DateTime::parse_from_rfc3339(text).ok();
+    let (rest, minutes) = text.split_at_checked(text.len().checked_sub(2)?)?;
+    parse(text)
+        .or_else(|| parse(&format!("{rest}:{minutes}")))
+        .or_else(|| parse(&format!("{text}:00")))
 }
 
 #[cfg(test)]
