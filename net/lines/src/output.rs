@@ -211,7 +211,7 @@ fn each_record(
                     place.end = Some(record.offset);
                     break;
                 }
-                if period.from_ms.is_some_and(|from_ms| record.timestamp < from_ms) {
+                if period.from_ms.is_some_and(|from_ms| (0..from_ms).contains(&record.timestamp)) {
                     continue;
                 }
                 if print(&record)?.is_err() {

@@ -20,6 +20,8 @@ pub mod share_groups;
 mod streams_groups;
 pub mod topics;
 pub mod transactions;
+#[doc(hidden)]
+pub mod untimed;
 pub mod users;
 
 /// The result for the one item of a request.

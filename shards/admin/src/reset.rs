@@ -3,6 +3,7 @@
 use client::Cluster;
 
 use crate::offsets::{self, Offsets, EARLIEST, LATEST};
+use crate::untimed::{self, Boundaries, Purpose};
 
 /// The offset at which a group will continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,18 +30,30 @@ pub async fn plan<C: Cluster>(
     committed: &Offsets,
     target: Target,
 ) -> Result<Vec<Planned>, C::Error> {
+    Ok(plan_with_warnings(cluster, (topic, partitions), committed, target).await?.0)
+}
+
+#[doc(hidden)]
+pub async fn plan_with_warnings<C: Cluster>(
+    cluster: &C,
+    (topic, partitions): (&str, &[i32]),
+    committed: &Offsets,
+    target: Target,
+) -> Result<(Vec<Planned>, Vec<String>), C::Error> {
     let firsts = offsets::of(cluster, topic, partitions, EARLIEST).await?;
     // The ends come before the times, so that a record between the two is not passed.
     let ends = offsets::of(cluster, topic, partitions, LATEST).await?;
-    let known = match target {
-        Target::Timestamp(ms) => offsets::of(cluster, topic, partitions, ms).await?,
-        _ => committed.clone(),
+    let Boundaries { offsets: known, warnings } = match target {
+        Target::Timestamp(ms) => {
+            untimed::search(cluster, topic, &ends, ms, Purpose::Reading).await?
+        }
+        _ => Boundaries { offsets: committed.clone(), warnings: Vec::new() },
     };
     let planned = |(partition, end_offset): (i32, i64)| {
         let offset = target.resolve(firsts[&partition], end_offset, known.get(&partition).copied());
         Planned { partition, offset, end_offset }
     };
-    Ok(ends.into_iter().map(planned).collect())
+    Ok((ends.into_iter().map(planned).collect(), warnings))
 }
 
 impl Target {

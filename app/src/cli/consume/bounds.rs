@@ -5,12 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use admin::untimed::{self, Purpose};
+use client::metadata::grouped;
 use lines::output::{pass, Place};
 
 use super::fetcher::{records_of, Fetcher};
 use super::job::{Job, Start};
 use super::{named, Offsets, Partition, Places};
 use crate::cli::client::connect::{EARLIEST, LATEST};
+use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 
 /// The places of these partitions.
@@ -26,7 +29,7 @@ pub async fn places(
         Start::End => latest.clone(),
         Start::Offset(offset) => partitions.iter().map(|it| (it.clone(), offset)).collect(),
         Start::Last(records) => last(fetcher, &latest, records).await?,
-        Start::Time(ms) => at_time(fetcher, &latest, ms).await?,
+        Start::Time(ms) => from_time(fetcher, &latest, ms).await?,
     };
     let ends = match job.period.until_ms {
         Some(ms) if ms <= fetcher.metadata.shard().wall_ms() => {
@@ -65,6 +68,28 @@ pub async fn reset(
         true => Ok(earliest),
         false => Ok(fetcher.offsets(only, LATEST).await?[partition]),
     }
+}
+
+/// As [`at_time`], but before any records that may be as recent and have no timestamp.
+async fn from_time(fetcher: &mut Fetcher, latest: &Offsets, ms: i64) -> Result<Offsets, Failure> {
+    let mut starts = at_time(fetcher, latest, ms).await?;
+    let by_topic =
+        grouped(starts.iter().map(|((topic, number), at)| (topic.clone(), (*number, *at))));
+    for (topic, ends) in by_topic {
+        let (session, ends) = (&fetcher.metadata.session, ends.into_iter().collect());
+        match untimed::search(session, &topic, &ends, ms, Purpose::Reading).await {
+            Ok(found) => {
+                found.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+                starts.extend(
+                    found.offsets.into_iter().map(|(number, at)| ((topic.clone(), number), at)),
+                );
+            }
+            Err(error) => {
+                note(&format!("warning: records without a timestamp may be skipped: {error}"))
+            }
+        }
+    }
+    Ok(starts)
 }
 
 /// The first offset of each partition with this timestamp or a later one; at most its `latest`.

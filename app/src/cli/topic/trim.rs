@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use admin::offsets;
+use admin::untimed::{self, Boundaries, Purpose};
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 use client::Cluster;
 use serde_json::{json, Value};
@@ -16,6 +17,7 @@ use super::results::{table, Format};
 use super::{names, one_topic};
 use crate::cli::client::connect::{checked, in_session, Session, EARLIEST, LATEST};
 use crate::cli::confirm;
+use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 use crate::input::moment;
 
@@ -180,12 +182,14 @@ async fn plan(
     before: Before,
 ) -> Result<Cuts, Failure> {
     let firsts = offsets::of(session, topic, wanted, EARLIEST).await?;
-    // Before the search by time: if that finds nothing, all records up to here are older.
     let nexts = offsets::of(session, topic, wanted, LATEST).await?;
     let at_time = match before {
-        Before::Timestamp(timestamp) => offsets::of(session, topic, wanted, timestamp).await?,
-        _ => BTreeMap::new(),
+        Before::Timestamp(ms) => {
+            untimed::search(session, topic, &nexts, ms, Purpose::Deleting).await?
+        }
+        _ => Boundaries::default(),
     };
+    at_time.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     let mut cuts = Cuts::new();
     for number in wanted.iter().copied() {
         let (first, next) = (firsts[&number].max(0), nexts[&number].max(0));
@@ -194,7 +198,7 @@ async fn plan(
                 return Err(beyond_end(number, offset, next))
             }
             Before::Offset(offset) => offset,
-            Before::Timestamp(_) => Some(at_time[&number]).filter(|it| *it >= 0).unwrap_or(next),
+            Before::Timestamp(_) => at_time.offsets[&number],
             Before::End => next,
         };
         let first = first.min(next);

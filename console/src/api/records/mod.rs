@@ -35,15 +35,3 @@ fn leader_of(call: &Call, topic: &Topic, number: i32) -> Result<NodeId> {
         Error::from(ErrorCode::LeaderNotAvailable).saying(text)
     })
 }
-
-/// The offsets of partitions at a time, in their order. None if a partition has no such record.
-pub async fn list_offsets(
-    call: &Call,
-    topic: &Topic,
-    numbers: &[i32],
-    timestamp: i64,
-) -> Result<Vec<Option<i64>>> {
-    numbers.iter().try_for_each(|number| leader_of(call, topic, *number).map(drop))?;
-    let found = admin::offsets::of(&call.client, &topic.name, numbers, timestamp).await?;
-    Ok(numbers.iter().map(|number| found.get(number).copied().filter(|it| *it >= 0)).collect())
-}

@@ -8,9 +8,10 @@
 use std::collections::BTreeMap;
 
 use admin::moment;
+use admin::untimed::{self, Purpose};
 use shards::metadata::Topic;
 
-use super::{check_partition, list_offsets, EARLIEST, LATEST};
+use super::{check_partition, leader_of, EARLIEST, LATEST};
 use crate::api::groups::offsets::committed;
 use crate::api::Call;
 use crate::error::{Error, Result};
@@ -61,14 +62,12 @@ impl Start {
         }
         let numbers = parse_range(query.text("partitions"), topic)?;
         let offsets = if let Some(time_ms) = time_ms(call)? {
-            // The ends come first, so that a record between the two is not passed.
-            let ends = list_offsets(call, topic, &numbers, LATEST).await?;
-            let timed = list_offsets(call, topic, &numbers, time_ms).await?;
-            timed
-                .into_iter()
-                .zip(ends)
-                .map(|(timed, end)| timed.or(end).unwrap_or(LATEST))
-                .collect()
+            numbers.iter().try_for_each(|number| leader_of(call, topic, *number).map(drop))?;
+            let ends = admin::offsets::of(&call.client, &topic.name, &numbers, LATEST).await?;
+            let found =
+                untimed::search(&call.client, &topic.name, &ends, time_ms, Purpose::Reading)
+                    .await?;
+            found.offsets.into_values().collect()
         } else if let Some(group) = query.text("group") {
             let own = committed(call, group).await?.remove(&*topic.name).unwrap_or_default();
             numbers.iter().map(|number| own.get(number).copied().unwrap_or(EARLIEST)).collect()
