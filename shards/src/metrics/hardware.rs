@@ -204,8 +204,11 @@ async fn disk(broker: &Broker, data: &Dir, time: Duration) -> io::Result<DiskRes
         latency(shard, time / 4, async || write(BLOCK_BYTES, PIECE_MAX_BYTES as u64).await).await?;
     // Other nodes may still measure the latency of the same disk.
     shard.sleep_until(until).await;
+    let queued =
+        queued_latency(shard, time / 8, async || write(BLOCK_BYTES, file_bytes).await).await?;
     let bytes_per_second =
-        bandwidth(shard, time * 3 / 4, p50, async |bytes| write(bytes, file_bytes).await).await?;
+        bandwidth(shard, time * 5 / 8, queued, async |bytes| write(bytes, file_bytes).await)
+            .await?;
     Ok(DiskResult {
         node: broker.node_id().0,
         directory,
@@ -256,6 +259,27 @@ async fn latency(
     }
     times.sort();
     Ok([50, 99].map(|percent| times[times.len() * percent / 100]))
+}
+
+/// The mean time of an operation with [`IN_FLIGHT`] at once. Under a limit of IOPS, even the smallest
+/// take that long, so it is no reason to keep them small.
+async fn queued_latency(
+    shard: &Shard,
+    time: Duration,
+    operation: impl AsyncFn() -> io::Result<()>,
+) -> io::Result<Duration> {
+    let began = shard.now();
+    let one_at_a_time = async || {
+        let mut count = 0;
+        while count == 0 || shard.now() < began + time {
+            operation().await?;
+            count += 1;
+        }
+        io::Result::Ok(count)
+    };
+    let counts = rt::join_all((0..IN_FLIGHT).map(|_| one_at_a_time())).await;
+    let count = counts.into_iter().sum::<io::Result<u32>>()?;
+    Ok(shard.now().saturating_since(began) * IN_FLIGHT as u32 / count)
 }
 
 /// Bytes per second. The first quarter of the time does not count, because it fills buffers.
