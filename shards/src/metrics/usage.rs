@@ -19,6 +19,9 @@ use crate::shard::nodes::json_calls;
 use crate::shard::Broker;
 
 pub(super) const USAGE: u16 = 62;
+/// If a DescribeLogDirs request has this tagged field, which other brokers ignore (KIP-482), the
+/// response has it too: `disk_reserve_bytes` as a big-endian `u64`.
+pub const RESERVE_TAG: i32 = 11_000;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,6 +41,8 @@ pub struct NodeUsage {
     pub shards: Vec<ShardUsage>,
     /// The bytes that each disk has transferred, by one of its data directories.
     pub disk_bytes: BTreeMap<String, u64>,
+    /// No counter: the free space above the reserve, in the fullest data directory.
+    pub room_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,6 +62,7 @@ pub(crate) async fn of_cluster(broker: &Broker) -> ClusterUsage {
 }
 
 pub(super) async fn of_node(broker: &Broker) -> NodeUsage {
+    let space = broker.shard().timeout(TIMEOUT / 2, broker.space()).await.ok().and_then(Result::ok);
     let shards = broker.call_all(async |broker: Broker| of_shard(&broker)).await;
     let disks = Disk::all(broker.shard()).into_iter().map(|disk| {
         let bytes = Class::ALL.map(|class| disk.stats(class).bytes);
@@ -69,6 +75,8 @@ pub(super) async fn of_node(broker: &Broker) -> NodeUsage {
         partitions_per_shard: broker.options().partitions_per_shard,
         shards,
         disk_bytes: disks.collect(),
+        room_bytes: space
+            .map(|it| it.available_bytes.saturating_sub(broker.options().disk_reserve_bytes)),
     }
 }
 

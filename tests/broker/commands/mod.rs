@@ -3,15 +3,19 @@
 mod access;
 mod admin;
 mod bench;
+mod config_check;
+mod harmless;
 mod inputs;
 mod kafka_settings;
 mod link;
 mod profiles;
+mod readiness;
 mod records;
 mod reports;
 #[cfg(feature = "schema-registry")]
 pub mod schema;
 mod shell;
+mod wrong_port;
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;

@@ -14,6 +14,7 @@ mod plan;
 mod plot;
 mod produce;
 mod report;
+mod room;
 mod scratch;
 mod throughput;
 mod ticker;
@@ -28,9 +29,10 @@ use rt::Either;
 
 use self::plan::Plan;
 use self::report::{Report, Setup};
+use self::room::Room;
 use self::scratch::Scratch;
 use self::ticker::Ticker;
-use super::client::connect::{in_session, Session};
+use super::client::connect::{bootstrap, in_session, Session};
 use super::output::{is_json, note, print, print_json};
 use super::{progress, Entry};
 use crate::failure::{Exit, Failure};
@@ -39,12 +41,14 @@ pub const COMMANDS: &[Entry] = &[(plan::command, run)];
 
 /// `timeout` and a closing terminal send two signals at once, which count as one.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
+/// The default limit where the free space is unknown.
+const BLIND_BYTES: u64 = 64 << 20;
 
 fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(("report", of_report)) = matches.subcommand() {
         return capacity::run(matches, of_report);
     }
-    let (plan, as_json) = (Plan::read(matches)?, is_json(matches));
+    let (mut plan, as_json) = (Plan::read(matches)?, is_json(matches));
     let name = scratch::unique_name();
     let (sender, stop) = channel();
     stop_at_signals(name.clone(), move || _ = sender.send(()))?;
@@ -52,7 +56,7 @@ fn run(matches: &ArgMatches) -> Result<(), Failure> {
     in_session(move |mut session| async move {
         let mut topic = Scratch::new(name);
         // Signals wait meanwhile: a topic whose creation is under way could not be deleted.
-        let mut outcome = topic.create(&session, &plan).await;
+        let mut outcome = topic.create(&session, &mut plan).await;
         let mut report = None;
         if outcome.is_ok() {
             let measuring = measure(&mut session, &topic, plan, &mut report);
@@ -92,8 +96,8 @@ async fn measure(
 ) -> Result<(), Failure> {
     let layout = topic.ready(session, plan.partitions).await?;
     let mut lanes = lane::open(session, &topic.name, &layout, plan.connections).await?;
-    let free_bytes = topic.free_bytes(session, &layout).await;
-    let is_short_of_space = plan.fit_into(free_bytes)?;
+    let room = Room::measure(session, &layout, Some(bootstrap())).await;
+    let is_short_of_space = room.limit(&mut plan, Some(BLIND_BYTES))?;
     note(&format!(
         "Measuring for up to {} s in topic {}. It takes at most {} on each replica, and is deleted \
          at the end.",
@@ -112,12 +116,19 @@ async fn measure(
     }));
     let (shard, mut ticker) = (session.shard(), Ticker::new(plan.duration));
 
-    ticker.begin("latency", plan.latency_time());
-    let latency = report.latency.insert(latency::measure(shard, &mut lanes, &plan).await?);
-    let left_bytes = plan.max_bytes.saturating_sub(latency.written_bytes);
+    let writing = async {
+        ticker.begin("latency", plan.latency_time());
+        let latency = report.latency.insert(latency::measure(shard, &mut lanes, &plan).await?);
+        let left_bytes = plan.max_bytes.saturating_sub(latency.written_bytes);
 
-    ticker.begin("produce", plan.produce_time());
-    let (produced, written) = produce::measure(shard, &mut lanes, &plan, left_bytes).await?;
+        ticker.begin("produce", plan.produce_time());
+        produce::measure(shard, &mut lanes, &plan, left_bytes).await
+    };
+    let (produced, written) =
+        match rt::either(Box::pin(writing), Box::pin(room.watch(session))).await {
+            Either::Left(outcome) => outcome?,
+            Either::Right(shortage) => return Err(shortage),
+        };
     report.produce = Some(produced);
 
     ticker.begin("consume", plan.consume_time());

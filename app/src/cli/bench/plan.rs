@@ -5,6 +5,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use net::batch::HEADER_BYTES;
 
@@ -57,7 +58,7 @@ pub(super) fn flags() -> Vec<Arg> {
             "max-bytes",
             "SIZE",
             "Maximum bytes to write to each replica, capped at a quarter of the free disk \
-                 space that the brokers report",
+                 space above the brokers' reserve",
         )
         .default_value("2GiB")
         .value_parser(bytes(1 << 20..=1 << 40, "1MiB to 1TiB")),
@@ -135,6 +136,7 @@ pub struct Plan {
     pub duration: Duration,
     /// The limit for all batches together, with their headers.
     pub max_bytes: u64,
+    pub is_max_bytes_given: bool,
     pub record_bytes: u64,
     pub batch_bytes: u64,
     /// Records per second in the latency phase.
@@ -156,6 +158,8 @@ impl Plan {
         let plan = Plan {
             duration: Duration::from_millis(number("duration")),
             max_bytes: number("max-bytes"),
+            is_max_bytes_given: matches.value_source("max-bytes")
+                != Some(ValueSource::DefaultValue),
             record_bytes,
             batch_bytes: number("batch-size"),
             rate: given("rate").unwrap_or(default_rate),
@@ -184,16 +188,15 @@ impl Plan {
         Ok(())
     }
 
-    /// Lowers the limit to a quarter of the free space, which leaves room even if three replicas
-    /// share a disk. Returns whether it has changed.
+    /// Lowers the limit to a quarter of the space above the reserve, which is enough even if three
+    /// replicas share a disk. Returns whether it has changed.
     pub fn fit_into(&mut self, free_bytes: Option<u64>) -> Result<bool, Failure> {
         let Some(free_bytes) = free_bytes.filter(|free| free / 4 < self.max_bytes) else {
             return Ok(false);
         };
         self.max_bytes = free_bytes / 4;
         if self.max_bytes < self.needed_bytes() {
-            let message = format!("the disk of a broker has only {} free", size(free_bytes));
-            return Err(Failure::new(Exit::Failed, message).hint("make room on it first"));
+            return Err(super::room::shortage(free_bytes));
         }
         Ok(true)
     }

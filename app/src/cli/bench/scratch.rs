@@ -13,6 +13,7 @@ use shards::balancer::BENCH_PREFIX;
 
 use super::plan::Plan;
 use crate::cli::client::connect::{checked, no_answer, Session, LATEST};
+use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 
 /// How long the partitions of the new topic may be without a leader.
@@ -22,6 +23,7 @@ const DELETE_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 /// If the process is killed, the records expire this long after the end of the run.
 const KEPT: Duration = Duration::from_secs(3_600);
+const BACKUP: &str = "backup.enable";
 
 pub fn unique_name() -> String {
     format!("{BENCH_PREFIX}{:016x}", fastrand::u64(..))
@@ -41,6 +43,8 @@ pub struct Layout {
     pub leaders: BTreeMap<i32, Vec<i32>>,
     /// The advertised hosts of the brokers that have replicas.
     pub hosts: BTreeMap<i32, String>,
+    /// The brokers that may store records. With two replicas, any can have a hidden spare.
+    pub holders: Vec<i32>,
     pub replication_factor: usize,
     /// The nodes of each partition.
     pub replicas: BTreeMap<i32, Vec<i32>>,
@@ -51,8 +55,34 @@ impl Scratch {
         Scratch { name, may_exist: false }
     }
 
-    pub async fn create(&mut self, session: &Session, plan: &Plan) -> Result<(), Failure> {
+    /// Adds to the plan what keeps the topic out of the backup, unless the user has asked for the bucket.
+    pub async fn create(&mut self, session: &Session, plan: &mut Plan) -> Result<(), Failure> {
         self.check_deletable(session).await?;
+        let is_chosen = plan.topic_options.iter().any(|(name, value)| {
+            name == BACKUP || name == "remote.storage.enable" && value.eq_ignore_ascii_case("true")
+        });
+        if !is_chosen {
+            plan.topic_options.push((BACKUP.into(), "false".into()));
+            match self.ask_to_create(session, plan).await {
+                // Other brokers do not know that configuration.
+                Err(failure)
+                    if matches!(
+                        failure.code,
+                        Some(ErrorCode::InvalidConfig | ErrorCode::PolicyViolation)
+                    ) =>
+                {
+                    if failure.details.iter().any(|it| it.contains("format level 4")) {
+                        note("warning: below format level 4, a backup includes the benchmark");
+                    }
+                }
+                outcome => return outcome,
+            }
+            plan.topic_options.pop();
+        }
+        self.ask_to_create(session, plan).await
+    }
+
+    async fn ask_to_create(&mut self, session: &Session, plan: &Plan) -> Result<(), Failure> {
         let (partitions, replication_factor) =
             (Some(plan.partitions as i32), plan.replication_factor);
         let shape = Shape { partitions, replication_factor, settings: options(plan) };
@@ -111,7 +141,13 @@ impl Scratch {
         let replicas = || topic.partitions.iter().map(|partition| &partition.replica_nodes);
         let used =
             answer.brokers.iter().filter(|it| replicas().any(|all| all.contains(&it.node_id)));
+        let holders = answer
+            .brokers
+            .iter()
+            .map(|it| it.node_id)
+            .filter(|node| replicas().any(|all| all.len() == 2 || all.contains(node)));
         Ok(Layout {
+            holders: holders.map(|node| node.0).collect(),
             leaders,
             replicas: topic
                 .partitions
@@ -126,16 +162,6 @@ impl Scratch {
             hosts: used.map(|broker| (broker.node_id.0, broker.host.to_string())).collect(),
             replication_factor: replicas().map(Vec::len).min().unwrap_or_default(),
         })
-    }
-
-    /// The least free space of a disk, among the brokers that tell. Older ones do not, and the question
-    /// needs the permission Describe for the cluster.
-    pub async fn free_bytes(&self, session: &Session, layout: &Layout) -> Option<u64> {
-        let mut free = Vec::new();
-        for broker in layout.hosts.keys() {
-            free.extend(admin::replicas::free_bytes(session, *broker).await);
-        }
-        free.into_iter().min()
     }
 
     pub async fn delete(&self, session: &Session) -> Result<(), Failure> {

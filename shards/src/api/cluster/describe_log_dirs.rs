@@ -17,6 +17,7 @@ use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::steps::Steps;
+use crate::metrics::usage::RESERVE_TAG;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
@@ -80,7 +81,11 @@ pub async fn handle(broker: Broker, request: Request, body: DescribeLogDirsReque
             .with_log_dir(StrBytes::from_string(absolute(path)))
             .with_error_code(ErrorCode::KafkaStorageError.code())
     }));
-    let response = DescribeLogDirsResponse::default().with_results(results);
+    let mut response = DescribeLogDirsResponse::default().with_results(results);
+    if body.unknown_tagged_fields.contains_key(&RESERVE_TAG) {
+        let reserve = broker.options().disk_reserve_bytes.to_be_bytes();
+        response.unknown_tagged_fields.insert(RESERVE_TAG, reserve.to_vec().into());
+    }
     Answer::Message(ResponseKind::DescribeLogDirs(response))
 }
 

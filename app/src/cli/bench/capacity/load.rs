@@ -196,7 +196,7 @@ impl Worker {
         };
         let mut stalled = Duration::ZERO;
         let watching = async {
-            while !self.setup.is_stopped.load(Ordering::Relaxed) {
+            while self.setup.stopped_by.get().is_none() {
                 let due = shard.now() + STALL / 4;
                 shard.sleep_until(due).await;
                 stalled += Some(shard.now().saturating_since(due))

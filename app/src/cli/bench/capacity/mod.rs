@@ -15,8 +15,7 @@ mod verdict;
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::parser::ValueSource;
@@ -98,12 +97,14 @@ pub fn run(of_bench: &ArgMatches, matches: &ArgMatches) -> Result<(), Failure> {
     // A mistake in a path must not cost the results of five minutes.
     [html, json].into_iter().flatten().try_for_each(|file| check_writable(file))?;
     let topic = scratch::unique_name();
-    let is_stopped = Arc::new(AtomicBool::new(false));
-    let stop = is_stopped.clone();
-    stop_at_signals(format!("{topic}-*"), move || stop.store(true, Ordering::Relaxed))?;
+    let stopped_by = Arc::new(OnceLock::new());
+    let stop = stopped_by.clone();
+    stop_at_signals(format!("{topic}-*"), move || {
+        _ = stop.set(Failure::new(Exit::Failed, "a signal has ended the run"));
+    })?;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut results = Results::default();
-    let outcome = measure(matches, Setup { plan, topic, threads, is_stopped }, &mut results);
+    let outcome = measure(matches, Setup { plan, topic, threads, stopped_by }, &mut results);
     progress::end();
     if results.series.is_empty() {
         return outcome;

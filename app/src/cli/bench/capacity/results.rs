@@ -75,6 +75,9 @@ pub struct Resource {
     pub name: String,
     /// The part of its limit that was used.
     pub share: f64,
+    /// The part of `share` in which threads only waited for a CPU.
+    #[serde(skip)]
+    pub waiting: f64,
     pub usage: String,
 }
 

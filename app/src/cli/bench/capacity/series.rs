@@ -3,19 +3,21 @@
 //! The steps are: the path from the client alone, a warm-up, the peak, a rest, and parts of the peak.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::Credentials;
+use rt::thread_channel::channel;
 use shards::metrics::usage::ClusterUsage;
 
 use super::load::{self, Pacing, Step};
 use super::results::{Point, Results, Series};
 use super::verdict::{self, Peak};
-use crate::cli::bench::lane;
+use crate::cli::bench::lane::{self, Route};
 use crate::cli::bench::plan::Plan;
-use crate::cli::bench::scratch::Scratch;
+use crate::cli::bench::plot::size;
+use crate::cli::bench::room::Room;
+use crate::cli::bench::scratch::{Layout, Scratch};
 use crate::cli::client::connect::{on_shard, open_with, Session};
 use crate::cli::client::http;
 use crate::cli::output::note;
@@ -33,7 +35,7 @@ const COMMAND_SECONDS: f64 = 30.0;
 
 const ENDED_EARLY: &str =
     "Steps have ended early at the limit of bytes, which is --max-bytes or a \
-                           quarter of the free space. A short peak may not be sustainable.";
+                           quarter of the usable space. A short peak may not be sustainable.";
 const SHARED_HOST: &str = "The client shares its host with a broker, so they compete for the CPUs.";
 
 /// What all series of a report share.
@@ -43,15 +45,12 @@ pub struct Setup {
     /// The beginning of the topics' names.
     pub topic: String,
     pub threads: usize,
-    pub is_stopped: Arc<AtomicBool>,
+    pub stopped_by: Arc<OnceLock<Failure>>,
 }
 
 impl Setup {
     pub fn check_running(&self) -> Result<(), Failure> {
-        match self.is_stopped.load(Ordering::Relaxed) {
-            true => Err(Failure::new(Exit::Failed, "a signal has ended the run")),
-            false => Ok(()),
-        }
+        self.stopped_by.get().cloned().map_or(Ok(()), Err)
     }
 }
 
@@ -122,17 +121,14 @@ pub fn measure(
     time: Duration,
     results: &mut Results,
 ) -> Result<(), Failure> {
-    let plan = Plan { replication_factor: Some(factor), ..setup.plan.clone() };
-    let setup = Setup {
-        plan: plan.clone(),
-        topic: format!("{}-{}", setup.topic, results.series.len()),
-        ..setup.clone()
-    };
-    let mut topic = Scratch::new(setup.topic.clone());
-    let (created, topic) = subject
-        .in_session(async move |session| Ok((topic.create(&session, &plan).await, topic)))?;
+    let mut plan = Plan { replication_factor: Some(factor), ..setup.plan.clone() };
+    let mut topic = Scratch::new(format!("{}-{}", setup.topic, results.series.len()));
+    let (created, topic, plan) = subject.in_session(async move |session| {
+        Ok((topic.create(&session, &mut plan).await, topic, plan))
+    })?;
+    let setup = Setup { plan, topic: topic.name.clone(), ..setup.clone() };
     let hint = format!("delete the topic with `chronik-server topic delete {}`", topic.name);
-    let outcome = created.and_then(|()| steps(setup, subject, topic.clone(), time, results));
+    let outcome = created.and_then(|()| within_room(setup, subject, topic.clone(), time, results));
     let deleted = subject
         .in_session(async move |session| topic.delete(&session).await)
         .map_err(|failure| failure.hint(hint));
@@ -142,7 +138,8 @@ pub fn measure(
     outcome.and(deleted)
 }
 
-fn steps(
+/// Runs the steps, while another thread watches the free space.
+fn within_room(
     mut setup: Setup,
     subject: &Subject,
     topic: Scratch,
@@ -150,12 +147,44 @@ fn steps(
     results: &mut Results,
 ) -> Result<(), Failure> {
     let Plan { partitions, connections, .. } = setup.plan;
-    let (routes, free_bytes, layout) = subject.in_session(async move |mut session| {
+    let http = subject.has_usage.then(|| subject.bootstrap.clone());
+    let (routes, room, layout) = subject.in_session(async move |mut session| {
         let layout = topic.ready(&session, partitions).await?;
         let routes = lane::routes(&mut session, &topic.name, &layout, connections).await?;
-        Ok((routes, topic.free_bytes(&session, &layout).await, layout))
+        Ok((routes, Room::measure(&session, &layout, http).await, layout))
     })?;
-    setup.plan.fit_into(free_bytes)?;
+    room.limit(&mut setup.plan, None)?;
+    note(&format!(
+        "Topic {} takes at most {} on each replica.",
+        setup.topic,
+        size(setup.plan.max_bytes)
+    ));
+    let (done, is_done) = channel();
+    let watch = async move |session: Session| match rt::either(is_done.recv(), room.watch(&session))
+        .await
+    {
+        rt::Either::Left(_) => Ok(()),
+        rt::Either::Right(shortage) => Err(shortage),
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            if let Err(failure) = subject.in_session(watch) {
+                _ = setup.stopped_by.set(failure);
+            }
+        });
+        let outcome = steps(&setup, subject, (&routes, &layout), time, results);
+        _ = done.send(());
+        outcome
+    })
+}
+
+fn steps(
+    setup: &Setup,
+    subject: &Subject,
+    (routes, layout): (&[Route], &Layout),
+    time: Duration,
+    results: &mut Results,
+) -> Result<(), Failure> {
     let unit = (time / TIME_UNITS).max(UNIT_MIN);
     let unit_bytes = setup.plan.max_bytes as f64 / BYTE_UNITS;
     if unit_bytes < setup.plan.needed_bytes() as f64 {
@@ -163,11 +192,10 @@ fn steps(
             Exit::Usage,
             "the steps of the report have no room for their batches",
         )
-        .hint("raise --max-bytes, or lower --batch-size"));
+        .hint("raise --max-bytes, free disk space, or lower --batch-size"));
     }
-    let run = |step, watch: &mut dyn FnMut()| {
-        load::run(&setup, &subject.credentials, &routes, step, watch)
-    };
+    let run =
+        |step, watch: &mut dyn FnMut()| load::run(setup, &subject.credentials, routes, step, watch);
     let path =
         run(Step { pacing: Pacing::Discarded, time: unit / 2, max_bytes: u64::MAX }, &mut || {})?;
     let at_peak =
@@ -176,13 +204,8 @@ fn steps(
     let mut usages = Vec::new();
     let peak = run(at_peak, &mut || usages.extend(subject.usage()))?;
     let hardware = subject.has_usage.then_some(&results.hardware);
-    let (resources, waits_ms, bottleneck) = verdict::of(&Peak {
-        outcome: &peak,
-        path: &path,
-        layout: &layout,
-        usages: &usages,
-        hardware,
-    });
+    let (resources, waits_ms, bottleneck) =
+        verdict::of(&Peak { outcome: &peak, path: &path, layout, usages: &usages, hardware });
     let point = Point::of(1.0, &peak, &setup.plan);
     results.note_if(peak.is_exhausted, ENDED_EARLY);
     results.note_if(peak.is_local, SHARED_HOST);

@@ -22,6 +22,8 @@ const SKEWED: f64 = 0.5;
 const STALLED: f64 = 0.3;
 /// Traffic above this multiple of a supposed limit of the network proves that it is none.
 const NETWORK_SHARE_MAX: f64 = 1.15;
+/// A longer wait for the disk is not explained by a shard that notices the end of a write late.
+const SLOW_DISK_MS: f64 = 100.0;
 
 const MORE_CLIENT: &str = "Give the client more CPU, run it on a host of its own, or raise --batch-size. The cluster may deliver more.";
 const MORE_PARTITIONS: &str = "Spread the load over more partitions, since each belongs to one shard, or lower partitions_per_shard. Larger batches also cost less.";
@@ -61,10 +63,22 @@ pub fn of(peak: &Peak<'_>) -> (Vec<Resource>, BTreeMap<String, f64>, Bottleneck)
             evidence: "The brokers have throttled the client.".into(),
             advice: "Raise its quota, or use a user without one.",
         },
-        false => saturated(&resources, is_skewed)
+        false => saturated(&suspects(&resources, &waits_ms), is_skewed)
             .unwrap_or_else(|| peak.longest_wait(&waits_ms, is_skewed)),
     };
     (resources, waits_ms, bottleneck)
+}
+
+/// On a busy host, threads wait for a CPU after each wake-up, however little they have to do. So that
+/// wait is no evidence if a device is at its limit.
+fn suspects(resources: &[Resource], waits_ms: &BTreeMap<String, f64>) -> Vec<Resource> {
+    let longest_ms = waits_ms.values().copied().fold(SLOW_DISK_MS, f64::max);
+    let is_device_limit = waits_ms.get("disk").is_some_and(|ms| *ms >= longest_ms)
+        || resources
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Disk | Kind::Network) && it.share >= SATURATED);
+    let is_suspect = |it: &&Resource| !is_device_limit || it.share - it.waiting >= SATURATED;
+    resources.iter().filter(is_suspect).cloned().collect()
 }
 
 fn saturated(resources: &[Resource], is_skewed: bool) -> Option<Bottleneck> {
@@ -100,6 +114,7 @@ fn flow(kind: Kind, name: String, used: f64, limit: f64) -> Resource {
         kind,
         name,
         share: used / limit.max(1.0),
+        waiting: 0.0,
         usage: format!("{} of {} MiB/s", mib(used), mib(limit)),
     }
 }
@@ -107,7 +122,8 @@ fn flow(kind: Kind, name: String, used: f64, limit: f64) -> Resource {
 /// A thread that waits for a CPU can do no more than one that runs.
 fn threads(kind: Kind, name: String, running: f64, waiting: f64) -> Resource {
     let usage = format!("{} running, {} waiting for a CPU", percent(running), percent(waiting));
-    Resource { kind, name, share: (running + waiting).min(1.0), usage }
+    let share = (running + waiting).min(1.0);
+    Resource { kind, name, share, waiting: share - running, usage }
 }
 
 fn client(outcome: &Outcome) -> Resource {
@@ -118,11 +134,13 @@ fn client(outcome: &Outcome) -> Resource {
     match Limits::read(Path::new("/")).cpu.map(|quota| quota.0 as f64 / 1e3) {
         Some(quota) if cores / quota > unlimited.share => Resource {
             share: cores / quota,
+            waiting: 0.0,
             usage: format!("{cores:.2} of a quota of {quota} cores"),
             ..unlimited
         },
         _ if stalled > STALLED => Resource {
             share: 1.0,
+            waiting: 1.0 - running,
             usage: format!("stopped for {} of the time", percent(stalled)),
             ..unlimited
         },
@@ -318,6 +336,20 @@ impl Peak<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shards_that_wait_for_a_cpu_are_not_blamed_for_a_capped_disk() {
+        let named = |running, disk_share, disk_ms| {
+            let shards = threads(Kind::AllShards, String::new(), running, 1.0 - running);
+            let resources = [shards, flow(Kind::Disk, String::new(), disk_share, 1.0)];
+            let waits_ms = BTreeMap::from([("disk".to_owned(), disk_ms)]);
+            saturated(&suspects(&resources, &waits_ms), false).map(|bottleneck| bottleneck.kind)
+        };
+        assert_eq!(named(0.2, 0.85, 20.0), Some(Kind::Disk));
+        assert_eq!(named(0.2, 0.3, 400.0), None);
+        assert_eq!(named(0.2, 0.3, 20.0), Some(Kind::AllShards));
+        assert_eq!(named(0.95, 0.85, 20.0), Some(Kind::AllShards));
+    }
 
     #[test]
     fn the_busiest_shard_stands_for_all_unless_the_load_is_uneven() {

@@ -1,0 +1,113 @@
+//! Keeps a run from filling a disk. *Room* is the free space above a broker's reserve.
+//!
+//! The least room among the brokers of the topic limits its bytes. Other writers, kept WAL files and
+//! nodes on one disk take more than that predicts, so the room is also watched during the run.
+
+use std::time::Duration;
+
+use client::Cluster;
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use shards::metrics::usage::{ClusterUsage, RESERVE_TAG};
+
+use super::plan::Plan;
+use super::plot::size;
+use super::scratch::Layout;
+use crate::cli::client::connect::Session;
+use crate::cli::client::http;
+use crate::cli::output::note;
+use crate::failure::{Exit, Failure};
+
+/// For a broker that reports none: the default of `disk_reserve_bytes`.
+const ASSUMED_RESERVE_BYTES: u64 = 1 << 30;
+/// A run ends when only this part of the room is left.
+const LEFT_DIVISOR: u64 = 8;
+/// The pause between two checks lets such a disk fill only that part, within these limits.
+const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
+
+const UNKNOWN: &str = "the free disk space of a broker is unknown";
+const REMEDY: &str = "grant the user Describe on the cluster, add the admin port to -b, or set \
+                      --max-bytes to what each disk can spare";
+
+pub struct Room {
+    brokers: Vec<i32>,
+    /// Where to ask over HTTP, for a user who may not describe the cluster.
+    http: Option<String>,
+    /// Of each broker that has reported it, before the run.
+    initial_bytes: Vec<u64>,
+}
+
+impl Room {
+    pub async fn measure(session: &Session, layout: &Layout, http: Option<String>) -> Room {
+        let mut room = Room { brokers: layout.holders.clone(), http: None, initial_bytes: vec![] };
+        room.initial_bytes = room.bytes(session).await;
+        if room.initial_bytes.is_empty() && http.is_some() {
+            room.http = http;
+            room.initial_bytes = room.bytes(session).await;
+        }
+        room
+    }
+
+    /// Lowers the plan's limit, and returns whether a disk is the reason. If the room is unknown and
+    /// the user has named no limit, the run takes `blind_bytes`, or fails without them.
+    pub fn limit(&self, plan: &mut Plan, blind_bytes: Option<u64>) -> Result<bool, Failure> {
+        if self.initial_bytes.len() < self.brokers.len() {
+            match blind_bytes {
+                _ if plan.is_max_bytes_given => {
+                    note(&format!("warning: {UNKNOWN}, so only --max-bytes protects its disk"));
+                }
+                Some(bytes) if bytes >= plan.needed_bytes() => {
+                    plan.max_bytes = bytes;
+                    note(&format!("warning: {UNKNOWN}, so the run writes little; {REMEDY}"));
+                }
+                _ => return Err(Failure::new(Exit::Failed, UNKNOWN).hint(REMEDY)),
+            }
+        }
+        plan.fit_into(self.initial_bytes.iter().copied().min())
+    }
+
+    /// Returns when the run must end.
+    pub async fn watch(&self, session: &Session) -> Failure {
+        let Some(initial) = self.initial_bytes.iter().min() else {
+            return std::future::pending().await;
+        };
+        let floor = initial / LEFT_DIVISOR;
+        let pause = Duration::from_secs_f64(floor as f64 / FAST_DISK_BYTES_PER_SECOND);
+        loop {
+            session.shard().sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            if let Some(left) = self.bytes(session).await.into_iter().find(|left| *left < floor) {
+                return shortage(left);
+            }
+        }
+    }
+
+    async fn bytes(&self, session: &Session) -> Vec<u64> {
+        let Some(http) = &self.http else {
+            let asking = self.brokers.iter().map(|broker| of_broker(session, *broker));
+            return rt::join_all(asking).await.into_iter().flatten().collect();
+        };
+        let usage = http::read::<ClusterUsage>(session.shard(), http, "/cluster/usage").await;
+        let nodes = usage.unwrap_or_default().nodes.into_iter();
+        nodes.filter(|it| self.brokers.contains(&it.node)).filter_map(|it| it.room_bytes).collect()
+    }
+}
+
+pub fn shortage(room_bytes: u64) -> Failure {
+    let message = format!("the disk of a broker has only {} above its reserve", size(room_bytes));
+    Failure::new(Exit::Failed, message).hint("make room on it first")
+}
+
+/// Of its fullest directory (KIP-827).
+async fn of_broker(session: &Session, broker: i32) -> Option<u64> {
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(RESERVE_TAG, Default::default());
+    let asking = session.request(Some(broker), request);
+    let response = session.shard().timeout(RESPONSE_LIMIT, asking).await.ok()?.ok()?;
+    let reserve = response.unknown_tagged_fields.get(&RESERVE_TAG).and_then(|it| it.first_chunk());
+    let free =
+        response.results.iter().filter_map(|it| u64::try_from(it.usable_bytes).ok()).min()?;
+    Some(free.saturating_sub(reserve.copied().map_or(ASSUMED_RESERVE_BYTES, u64::from_be_bytes)))
+}
