@@ -14,6 +14,7 @@ mod confirm;
 mod consume;
 mod convert;
 mod doctor;
+mod duration;
 mod group;
 mod inspect;
 mod link;

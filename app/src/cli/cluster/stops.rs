@@ -13,8 +13,8 @@ use shards::stops::StopDecision;
 
 use crate::cli::client::http;
 use crate::cli::output::{list, plain};
-use crate::cli::progress;
 use crate::cli::report::Format;
+use crate::cli::{duration, progress};
 use crate::failure::{Exit, Failure};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub fn allow_command() -> Command {
     let switch =
         |name, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
-    let wait = Arg::new("wait").long("wait").value_name("SECONDS").value_parser(value_parser!(u64));
+    let wait = Arg::new("wait").long("wait").value_name("TIME").value_parser(duration::seconds);
     with_nodes(Command::new("allow-stop"))
         .about("Ask the controller whether a node or rack may stop now")
         .long_about(
@@ -32,7 +32,7 @@ pub fn allow_command() -> Command {
              command does not stop anything.",
         )
         .arg(switch("maintenance", "Also keep all leaderships off the nodes until `cluster resume`"))
-        .arg(wait.default_value("0").help("Keep asking for this long"))
+        .arg(wait.default_value("0").help("Keep asking for this long, such as 10m; the default unit is seconds"))
         .arg(switch("force", "Allow the stop even if it takes availability"))
         .arg(switch("dry-run", "Only check, and reserve nothing").conflicts_with("maintenance"))
 }
@@ -58,7 +58,7 @@ pub fn allow(matches: &ArgMatches) -> Result<(), Failure> {
     let method = if matches.get_flag("dry-run") { "GET" } else { "POST" };
     let flags = ["force", "maintenance"].map(|name| format!("{name}={}", matches.get_flag(name)));
     let path = format!("/cluster/allow-stop?{}&{}", selection(matches), flags.join("&"));
-    let wait = Duration::from_secs(*matches.get_one("wait").expect("it has a default"));
+    let wait: Duration = *matches.get_one("wait").expect("it has a default");
     let began = Instant::now();
     let decision = loop {
         let response = http::ask(method, path.clone());
