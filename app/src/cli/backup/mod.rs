@@ -69,9 +69,7 @@ fn point_flag(help: &'static str) -> Arg {
 fn document<T: DeserializeOwned>(answer: Answer) -> Result<Verbatim<T>, Failure> {
     match answer.status {
         200 => answer.document(),
-        404 | 405 => Err(Failure::new(Exit::Failed, "the broker runs a release without backups")
-            .hint("upgrade it first")),
-        _ => Err(answer.refusal()),
+        _ => Err(answer.recent_refusal()),
     }
 }
 

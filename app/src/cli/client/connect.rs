@@ -88,7 +88,14 @@ pub(crate) async fn open_with(
     credentials: Arc<Credentials>,
 ) -> Result<Session, Failure> {
     let places = bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty());
-    let bootstrap = places.map(host_and_port).collect::<Result<_, _>>()?;
+    // One list names the Kafka listeners and the admin ports, for all commands.
+    let is_http = |place: &&str| place.starts_with("https://") || place.starts_with("http://");
+    let (http, kafka): (Vec<_>, Vec<_>) = places.partition(is_http);
+    if let ([place, ..], []) = (&http[..], &kafka[..]) {
+        let message = format!("`{place}` is not an address of a Kafka listener");
+        return Err(Failure::new(Exit::Usage, message).hint(BOTH_PORTS));
+    }
+    let bootstrap = kafka.into_iter().map(host_and_port).collect::<Result<_, _>>()?;
     Session::open(shard, bootstrap, credentials).await
 }
 
@@ -122,7 +129,7 @@ impl From<Error> for Failure {
             Error::Connection { error: ClientError::Io(_), .. } => return failure,
             Error::Connection { error: ClientError::Closed, .. } => {
                 "the broker may still wait for its cluster, or for a restore: see `cluster status` and its log. This \
-                 command needs Kafka 2.8 or newer, and --command-config for TLS or SASL"
+                 command needs the port of a Kafka listener (Chronik, or Kafka from 2.8), and --command-config for TLS or SASL"
             }
             Error::Connection { address, error: ClientError::BadLength(length) } => {
                 return other_protocol(address, *length).unwrap_or_else(|| failure.hint(NOT_KAFKA));
@@ -140,6 +147,8 @@ impl From<Error> for Failure {
     }
 }
 
+const BOTH_PORTS: &str = "pass the TLS and SASL settings with --command-config, \
+                          and name both ports: -b HOST:KAFKA_PORT,HOST:ADMIN_PORT";
 const NOT_KAFKA: &str = "check that this is the Kafka port of a broker";
 
 /// Names the protocol whose first four bytes were read as the length of a response.
@@ -150,9 +159,7 @@ fn other_protocol(address: &str, length: i32) -> Option<Failure> {
         [21, 3, ..] => "requires TLS",
         _ => return None,
     };
-    Some(Failure::new(Exit::Failed, format!("{address} {protocol}")).hint(
-        "pass the TLS and SASL settings with --command-config, and name both ports: -b HOST:KAFKA_PORT,HOST:ADMIN_PORT",
-    ))
+    Some(Failure::new(Exit::Failed, format!("{address} {protocol}")).hint(BOTH_PORTS))
 }
 
 /// Fails if the broker's answer contains an error.

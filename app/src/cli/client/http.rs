@@ -17,6 +17,11 @@ const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT
 const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
                        the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
                        its authority in SSL_CERT_FILE";
+const WRONG_PORT: &str = "this command needs the admin port: name it with --bootstrap-server, as \
+                          https://HOST:PORT if it has TLS. A node without one needs admin_port, \
+                          unless its Kafka port serves HTTP";
+/// No port has this route, and each kind of port says so in its own words.
+const PROBE_PATH: &str = "/health/port";
 /// How a node begins its answer that can do nothing before its cluster has a majority.
 pub const WAITS: &str = "this node does not serve yet";
 
@@ -32,18 +37,38 @@ impl Answer {
     }
 
     pub fn refusal(&self) -> Failure {
+        // A broker always gives a reason, and never as HTML.
+        if self.body.trim_start().chars().next().is_none_or(|first| first == '<') {
+            let message = format!("the response (HTTP {}) is not from a broker", self.status);
+            return Failure::new(Exit::Failed, message).hint(WRONG_PORT);
+        }
         Failure::new(if self.status == 400 { Exit::Usage } else { Exit::Failed }, self.body.trim())
     }
 
     /// Adds a hint to the refusal if the broker's release lacks the route or a parameter.
     pub fn recent_document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        let is_old = self.status == 405
-            || self.body.starts_with("try /metrics")
-            || self.body.starts_with("this request has no parameters");
-        self.document().map_err(|failure| match is_old {
-            true => failure.hint("the broker runs an older release: upgrade the cluster first"),
-            false => failure,
-        })
+        self.document().map_err(|_| self.recent_refusal())
+    }
+
+    /// Only a broker's own words prove an older release, because any HTTP server can send 404.
+    pub(crate) fn recent_refusal(&self) -> Failure {
+        let of_old = ["try /metrics", "only GET is supported", "this request has no parameters"];
+        match of_old.iter().any(|start| self.body.starts_with(start)) {
+            true => {
+                self.refusal().hint("the broker runs an older release: upgrade the cluster first")
+            }
+            false => self.refusal(),
+        }
+    }
+
+    /// What has responded, if that is not a port with the admin API.
+    fn other_port(&self) -> Option<&'static str> {
+        match self.body.trim_start() {
+            _ if self.status < 400 => None,
+            body if body.starts_with("the metrics port serves") => Some("the metrics port"),
+            body if body.starts_with("{\"error_code\"") => Some("the port of a schema registry"),
+            _ => None,
+        }
     }
 }
 
@@ -122,16 +147,9 @@ pub async fn of_any(
             }
         };
         for address in addresses {
-            match shard.timeout(CONNECT_LIMIT, shard.connect(address)).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => {
-                    tried = tried.detail(format!("{place}: {error}"));
-                    continue;
-                }
-                Err(_) => {
-                    tried = tried.detail(format!("{place}: no response"));
-                    continue;
-                }
+            if let Err(reason) = reach(shard, address).await {
+                tried = tried.detail(format!("{place}: {reason}"));
+                continue;
             }
             let limit = if method == "GET" { CONNECT_LIMIT } else { ANSWER_LIMIT };
             let ask = async |method: &str, path: &str| {
@@ -140,10 +158,17 @@ pub async fn of_any(
                     |_| std::io::Error::other(format!("no response within {} s", limit.as_secs()));
                 asked.await.map_err(silence)?
             };
-            // A change, and the token with it, goes only to a port that has answered HTTP.
-            match ask("GET", if method == "GET" { path } else { "/health/live" }).await {
-                Ok(answer) if method == "GET" => return Ok(answer),
-                Ok(_) => {}
+            // A change, and the token with it, goes only to a port that can take it.
+            match ask("GET", if method == "GET" { path } else { PROBE_PATH }).await {
+                Ok(answer) => match answer.other_port() {
+                    Some(port) => {
+                        tried.message = "no admin port has responded".into();
+                        tried = tried.detail(format!("{place} is {port}")).hint(WRONG_PORT);
+                        break;
+                    }
+                    None if method == "GET" => return Ok(answer),
+                    None => {}
+                },
                 Err(error) => {
                     tried = tried.detail(format!("{place}: {error}")).hint(NO_HTTP);
                     break;
@@ -167,6 +192,11 @@ pub async fn of_any(
         }
     }
     Err(tried)
+}
+
+async fn reach(shard: &Shard, address: SocketAddr) -> std::io::Result<()> {
+    let connected = shard.timeout(CONNECT_LIMIT, shard.connect(address)).await;
+    connected.map_err(|_| std::io::Error::other("no response"))?.map(drop)
 }
 
 /// The document at a path, if a broker returns it.

@@ -23,7 +23,7 @@ use super::client::connect::{bootstrap, on_shard, with_bootstrap};
 use super::client::http;
 use super::output::{format_flag, note, plain};
 use super::report::Format;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// For the election of a controller.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -109,11 +109,7 @@ async fn ask<T: DeserializeOwned>(
         match answer.status {
             200 => return answer.document(),
             503 if shard.now() < until => shard.sleep(RETRY_PAUSE).await,
-            404 | 405 => {
-                return Err(Failure::new(Exit::Failed, "the broker runs a release without links")
-                    .hint("upgrade it first"))
-            }
-            _ => return Err(answer.refusal()),
+            _ => return Err(answer.recent_refusal()),
         }
     }
 }
