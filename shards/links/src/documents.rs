@@ -1,6 +1,6 @@
 //! The JSON responses of `/links/*`, which `docs/reference/http.md` describes. Readers ignore unknown fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,9 @@ pub struct MirrorStatus {
     pub partitions: usize,
     /// Offsets that the source has and the mirror lacks, if both ends of every partition are known.
     pub lag: Option<i64>,
+    /// The same with the source's ends at the last contact, however old that is.
+    #[doc(hidden)]
+    pub last_known_lag: Option<i64>,
     /// The mirror has all that the source had so long ago.
     pub lag_seconds: Option<i64>,
     pub may_lack_tombstones: bool,
@@ -129,4 +132,7 @@ pub struct Promotion {
     pub waiting: Option<String>,
     /// Those that take writes.
     pub promoted: Vec<String>,
+    /// By promoted topic: how the ACLs keep clients from writing. Release 0.5.0 does not check that.
+    #[doc(hidden)]
+    pub write_restrictions: Option<BTreeMap<String, String>>,
 }

@@ -28,9 +28,11 @@ pub(crate) fn add(broker: &Broker, links: &Links, samples: &mut Samples) {
         let (labels, mirrors) = (&Labels::of(&[("link", &link.name)]), link.mirrors.iter());
         let help = "1 while the link is paused. Only the controller reports it.";
         samples.gauge("chronik_link_paused", help, labels, f64::from(link.paused));
-        let lag: i64 = mirrors.clone().filter_map(|it| it.lag).fold(0, i64::saturating_add);
+        // One unknown lag makes the sum unknown. Promoted topics have neither kind of lag.
+        let copied = mirrors.clone().filter(|it| it.lag_seconds.is_some());
+        let lag = copied.fold(0.0, |sum, it| sum + it.lag.map_or(f64::NAN, |lag| lag as f64));
         let help = "Offsets that the source has and the link's mirrors lack. Only the controller reports it.";
-        samples.gauge("chronik_link_lag_offsets", help, labels, lag as f64);
+        samples.gauge("chronik_link_lag_offsets", help, labels, lag);
         let seconds = mirrors.filter_map(|it| it.lag_seconds).max().unwrap_or(0);
         let help = "All mirrors of the link have what the source had this long ago. Only the controller reports it.";
         samples.gauge("chronik_link_lag_seconds", help, labels, seconds as f64);

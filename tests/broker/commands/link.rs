@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{printed, private, Subject};
-use crate::support::eventually;
+use crate::support::{eventually, http, output};
 
 fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
@@ -129,4 +129,50 @@ fn access_is_copied_once_and_missing_users_are_named() {
         );
     }
     assert_eq!(target.run(&words("acl list")), source.run(&words("acl list")));
+}
+
+#[test]
+fn a_link_claims_nothing_that_it_has_not_checked() {
+    let mut source = Subject::open(&[]);
+    source.file(
+        "old.properties",
+        format!("bootstrap.servers={}", source.broker.address()).as_bytes(),
+    );
+    let token = source.file("token", b"the admin token of the test");
+    let target = Subject::open(&words(&format!(
+        "--link-sources-dir {} --admin-token-file {} --acls-enabled --super-users User:ANONYMOUS",
+        source.folder.path().display(),
+        token.display()
+    )));
+    let link = |command: &str| {
+        let mut command = target.command(&words(&format!("link {command}")));
+        let ended = output(command.env("CHRONIK_ADMIN_TOKEN_FILE", &token));
+        String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap()
+    };
+    let has_lag = |lag: &str| {
+        let line = format!("chronik_link_lag_offsets{{link=\"old\"}} {lag}\n");
+        http::get(target.broker.port(), "/metrics").body.contains(&line)
+    };
+    source.run(&words("topic create orders --partitions 1"));
+    link("create old");
+    let caught_up = || link("status").contains("following") && has_lag("0");
+    eventually("it has caught up", caught_up);
+    source.broker.kill();
+    eventually("the lag is unknown without the source", || has_lag("NaN"));
+    source.broker.restart();
+    eventually("it has caught up again", caught_up);
+    link("pause old");
+    assert!(target.json(&words("link status"))["links"][0]["mirrors"][0]["lag"].is_null());
+
+    assert!(link("promote old --force").contains("only super users can write"));
+    target.run(&words("acl create --principal alice --operation write --topic orders"));
+    assert!(link("promote old --force --topic orders").contains("clients can write"));
+    target.run(&words("acl create --principal * --deny --operation all --topic ord --prefixed"));
+    let said = link("promote old --force --topic orders");
+    assert!(said.contains("denies writes") && !said.contains("clients can write"), "{said}");
+
+    printed(source.feed(&words("produce orders"), b"a\nb\n"));
+    assert!(target.refused(&words("link status")).1.contains("link resume old"));
+    link("resume old");
+    eventually("the records are named", || link("status").contains("0 to 1"));
 }

@@ -11,10 +11,10 @@ use shards::http::documents::Verbatim;
 
 use super::{ask, name, name_argument, path, switch, RETRY_PAUSE};
 use crate::cli::client::connect::on_shard;
+use crate::cli::duration;
 use crate::cli::output::{list, note, or_dash, plain, Table};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
-use crate::input::amounts;
 
 pub fn command() -> Command {
     let topic = Arg::new("topic")
@@ -23,7 +23,7 @@ pub fn command() -> Command {
         .action(ArgAction::Append)
         .value_delimiter(',');
     let timeout =
-        Arg::new("timeout").long("timeout").value_name("TIME").value_parser(amounts::span_ms);
+        Arg::new("timeout").long("timeout").value_name("TIME").value_parser(duration::with_unit);
     Command::new("promote")
         .about("Make mirrors writable, once they have all that the source has")
         .long_about(
@@ -53,8 +53,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ("accept_loss", Some(matches.get_flag("accept-loss").to_string())),
     ];
     let (order, status) = (path("promote", &parameters), path("status", &parameters[..1]));
-    let patience =
-        Duration::from_millis(matches.get_one::<i64>("timeout").map_or(0, |ms| *ms.max(&0) as u64));
+    let patience = *matches.get_one("timeout").expect("it has a default");
     let (before, done, after) = on_shard(async move |shard| {
         let before = ask::<AllLinks>(&shard, "GET", &status).await?;
         let done = promote(&shard, &order, patience).await?;
@@ -84,13 +83,18 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             ));
         }
     }
-    text += &format!(
-        "{} promoted: clients can write to {}\n",
-        counted(done.promoted.len(), "topic"),
-        list(&done.promoted)
-    );
-    format.show(&text, &document);
+    for (topic, why) in done.write_restrictions.iter().flatten() {
+        note(&plain(&format!("warning: topic {topic}: {why}")));
+    }
+    format.show(&(text + &outcome(&done)), &document);
     Ok(())
+}
+
+/// Says that clients can write only if the controller has checked the ACLs.
+fn outcome(done: &Promotion) -> String {
+    let is_open = done.write_restrictions.as_ref().is_some_and(|it| it.is_empty());
+    let claim = if is_open { "clients can write to " } else { "" };
+    format!("{} promoted: {claim}{}\n", counted(done.promoted.len(), "topic"), list(&done.promoted))
 }
 
 /// Names what applications would miss after they move.
@@ -152,16 +156,19 @@ fn losses(link: &LinkStatus, promoted: &[String]) -> String {
             ]);
             count += 1;
         }
-        if mirror.lag.is_none() {
+        if mirror.lag.or(mirror.last_known_lag).is_none() {
             table.row([mirror.topic.clone(), "-".into(), "-".into(), "unknown".into(), "-".into()]);
             count += 1;
         }
     }
-    let late = "partitions that are not listed had no lag at the last contact. What the source took after that is \
-                missing; `link status` shows it if the source returns\n";
+    let resume = if link.paused { " and you run `link resume`" } else { "" };
+    let late = format!(
+        "partitions that are not listed had no lag at the last contact. What the source took after that is \
+         missing; `link status` shows it if the source returns{resume}\n"
+    );
     if count > 0 {
         format!("{table}{late}")
     } else {
-        late.to_owned()
+        late
     }
 }

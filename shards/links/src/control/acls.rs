@@ -2,7 +2,7 @@
 //!
 //! ACLs on the cluster, users and tokens are left alone, so a link cannot lock out administrators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::acls::{ALLOW, PREFIXED};
 use net::text::counted;
@@ -130,6 +130,29 @@ pub(super) async fn sync(
         }));
     }
     Ok(missing)
+}
+
+/// Those of the topics to which our ACLs deny writes, or allow none, each with the remedy.
+pub(super) fn write_restrictions(broker: &Broker, topics: &[String]) -> BTreeMap<String, String> {
+    let (image, security) = (broker.image(), &broker.options().security);
+    let all =
+        Vec::from_iter(image.access().acls.iter().filter(|it| it.resource == Resource::Topic));
+    let restriction = |topic: &String| {
+        let mut acls = Vec::from_iter(all.iter().filter(|it| it.applies_to(topic)));
+        let is_open = acls.is_empty() && security.allows_without_acl;
+        acls.retain(|it| matches!(it.grant.operation, Operation::Write | Operation::All));
+        let denials = acls.iter().filter(|it| !it.grant.allows);
+        let why = match denials.max_by_key(|it| it.grant.principal == "User:*") {
+            Some(acl) => format!(
+                "an ACL of this cluster denies writes ({acl}); if it was meant for the source, \
+                 remove it here with `acl delete`"
+            ),
+            None if is_open || !acls.is_empty() => return None,
+            None => "no ACL allows writes, so only super users can write; run `acl create`".into(),
+        };
+        Some((topic.clone(), why))
+    };
+    topics.iter().filter(|_| security.has_acls).filter_map(restriction).collect()
 }
 
 impl Difference {

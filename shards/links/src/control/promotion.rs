@@ -13,7 +13,8 @@ use shards::metadata::{Image, Link, LinkStep, Mirror, Stage};
 use shards::Broker;
 
 use super::{
-    done, groups, losses, reports_of, submit, tombstones_kept_ms, topics, watch, Seen, View, PAUSE,
+    acls, done, groups, losses, reports_of, submit, tombstones_kept_ms, topics, watch, Seen, View,
+    PAUSE,
 };
 use crate::copy::report::{gather, is_changing, Reports};
 use crate::documents::{GroupStatus, Promotion};
@@ -205,7 +206,7 @@ pub(super) async fn order(
     (!meant.is_empty()).then_some(()).ok_or((409, format!("link {} has no mirrors", view.name)))?;
     let (promoted, open): (Vec<_>, Vec<_>) =
         meant.into_iter().partition(|it| it.stage == Stage::Promoted);
-    let promoted = promoted.iter().map(|mirror| mirror.name.to_string()).collect();
+    let promoted: Vec<_> = promoted.iter().map(|mirror| mirror.name.to_string()).collect();
     let next = |mirror: &&Arc<Mirror>| match (mirror.stage, forces) {
         (Stage::Following | Stage::Diverged, false) => {
             Some(Mirror { stage: Stage::Halted, ..Mirror::clone(mirror) })
@@ -242,7 +243,9 @@ pub(super) async fn order(
             problem.map_or(String::new(), |why| format!("; the last attempt has failed: {why}"));
         format!("the leaders of all partitions of topic {} finish copying{remark}", open[0].name)
     };
-    Ok(Promotion { waiting: waiting.or_else(|| (!open.is_empty()).then(under_way)), promoted })
+    let waiting = waiting.or_else(|| (!open.is_empty()).then(under_way));
+    let write_restrictions = waiting.is_none().then(|| acls::write_restrictions(broker, &promoted));
+    Ok(Promotion { waiting, promoted, write_restrictions })
 }
 
 /// Refuses a planned promotion that waiting would not help.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use shards::metadata::{Image, Link, Mirror, Stage};
 use shards::Broker;
 
+use super::watch::PROMOTED_INTERVAL_MAX;
 use super::{acls, losses, reports_of, Ends, Seen, View};
 use crate::documents::{Filter, LinkStatus, MirrorStatus, PartitionStatus, Skipped};
 
@@ -13,6 +14,9 @@ const FAILURE_SHOWN_AFTER: Duration = Duration::from_secs(5);
 /// In measurements, which are at least a second apart.
 const STALLED_AFTER: u32 = 60;
 const UNWATCHED_AFTER: u32 = 10;
+/// The source's ends count for this long. With less, a node that hangs here would hide the lag,
+/// because a measurement waits up to six seconds for its reports.
+const ENDS_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// `None` if the link was deleted.
 pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
@@ -43,6 +47,7 @@ pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
             .values()
             .find_map(|it| Some(format!("group {:.200}: {}", it.group, it.problem.as_ref()?)))
     };
+    let unchecked = image.links().of(&view.name).find_map(|it| unchecked(broker, &seen, it));
     Some(LinkStatus {
         name: view.name.to_string(),
         source_cluster_id: link.source_cluster.clone(),
@@ -60,6 +65,7 @@ pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
             .or_else(of_mirrors)
             .or_else(of_skipped)
             .or_else(of_groups)
+            .or_else(|| paused_after_promotion(&image, &view.name, link))
             .map(|it| net::text::line(&it).into_owned()),
         skipped: skipped.collect(),
         groups: seen.groups.values().cloned().collect(),
@@ -68,6 +74,7 @@ pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
             .iter()
             .chain(seen.acls.iter().flat_map(|it| &it.1))
             .cloned()
+            .chain(unchecked)
             .collect(),
         syncs_acls: acls::are_synced(&image, &view.name),
         mirrors,
@@ -120,11 +127,16 @@ fn of_mirror(
             .filter(|_| mirror.stage.is_mirror())
     };
     let synced_ms = source.map_or(mirror.synced_ms, |it| it.synced_ms);
+    let is_current = !link.is_paused
+        && source
+            .is_some_and(|it| it.failure.is_none() && is_recent(broker, seen, it, ENDS_AGE_MAX));
+    let last_known_lag = lag.filter(|_| mirror.stage.is_mirror());
     MirrorStatus {
         topic: mirror.name.to_string(),
         state: state(link, mirror).to_owned(),
         partitions: reports.len(),
-        lag: lag.filter(|_| mirror.stage.is_mirror()),
+        lag: last_known_lag.filter(|_| is_current),
+        last_known_lag,
         lag_seconds: mirror
             .stage
             .is_mirror()
@@ -139,6 +151,29 @@ fn of_mirror(
             .or_else(|| unwatched(source, mirror)),
         details,
     }
+}
+
+/// Whether the ends were measured within this time, and the link has not begun to fail since.
+fn is_recent(broker: &Broker, seen: &Seen, ends: &Ends, age_max: Duration) -> bool {
+    ends.still.is_some_and(|(asked, _)| {
+        broker.shard().now() <= asked + age_max
+            && seen.failure.as_ref().is_none_or(|(since, _)| *since <= asked)
+    })
+}
+
+/// Covers the time until a failure counts as a problem, and a new controller's first measurement.
+fn unchecked(broker: &Broker, seen: &Seen, mirror: &Mirror) -> Option<String> {
+    let age_max = PROMOTED_INTERVAL_MAX + ENDS_AGE_MAX;
+    // `unwatched` reports the failure of a single topic.
+    let is_checked = |it: &Ends| it.failure.is_some() || is_recent(broker, seen, it, age_max);
+    (mirror.stage == Stage::Promoted && !seen.sources.get(&mirror.topic).is_some_and(is_checked))
+        .then(|| "the source has not been checked for recent writes to promoted topics".to_owned())
+}
+
+fn paused_after_promotion(image: &Image, name: &str, link: &Link) -> Option<String> {
+    let why = "it is paused, so the source is not checked for records that promoted topics lack";
+    (link.is_paused && acls::has_promoted(image, name))
+        .then(|| format!("{why}: run `link resume {name}`"))
 }
 
 fn unwatched(source: Option<&Ends>, mirror: &Mirror) -> Option<String> {

@@ -23,7 +23,7 @@ const PASS_INTERVAL: Duration = Duration::from_secs(5);
 const ACLS_INTERVAL: Duration = Duration::from_secs(15);
 /// Promoted partitions need ListOffsets requests, whose interval grows with their number.
 const INTERVAL_PER_PROMOTED: Duration = Duration::from_millis(20);
-const PROMOTED_INTERVAL_MAX: Duration = Duration::from_secs(60);
+pub(super) const PROMOTED_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// How often `synced_ms` is stored, unless tombstones are kept for less than four times as long.
 const STORED_EVERY_MS: i64 = 600_000;
 const STORED_AT_ONCE: usize = 100;
