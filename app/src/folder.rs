@@ -54,15 +54,22 @@ impl DataFolder {
             .collect()
     }
 
+    /// Fails if no claim could succeed, and changes nothing. For a missing directory it only
+    /// returns a warning, because systemd may create that before the start.
+    pub(crate) fn check(path: &Path) -> Result<Option<String>, Failure> {
+        let denied = |what| unusable(path, what, &ErrorKind::PermissionDenied.into());
+        match fs::read_dir(path) {
+            Ok(_) if rt::is_writable(path) && rt::is_writable(&path.join(LOCK_FILE)) => Ok(None),
+            Ok(_) => Err(denied("cannot be written")),
+            Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
+                Ok((!rt::is_writable(path)).then(|| denied("cannot be created").message))
+            }
+            Err(error) => Err(unusable(path, "cannot be opened", &error)),
+        }
+    }
+
     fn claim_within(path: &Path, limit: Duration) -> Result<DataFolder, Failure> {
-        let unusable = |(what, error): (&str, io::Error)| {
-            let error_text = explained(&error, &path.join(LOCK_FILE));
-            Failure::new(
-                Exit::DataFolder,
-                format!("data directory {}: {what}: {error_text}", path.display()),
-            )
-            .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
-        };
+        let unusable = |(what, error)| unusable(path, what, &error);
         uring::create_dir(path).map_err(|error| unusable(("cannot be created", error)))?;
         let begin = Instant::now();
         let mut logged = false;
@@ -114,6 +121,12 @@ impl DataFolder {
             .map_err(|error| ("the lock file cannot be written", error))?;
         Ok(Some(DataFolder { _folder: folder, _file: file }))
     }
+}
+
+fn unusable(path: &Path, what: &str, error: &io::Error) -> Failure {
+    let reason = explained(error, &path.join(LOCK_FILE));
+    Failure::new(Exit::DataFolder, format!("data directory {}: {what}: {reason}", path.display()))
+        .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
 }
 
 /// An error of the standard library, with the owner of `path` if it reports a denied access.

@@ -59,8 +59,15 @@ pub fn offline_count(config: &Config) -> usize {
     substitutes.flatten().filter(|entry| entry.path().is_dir()).count()
 }
 
+/// How a directory is tested.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Probe {
+    Read,
+    Write,
+}
+
 /// Moves the directories that cannot be used from `more_data_dirs` to `offline_data_dirs`.
-pub fn leave_out_unusable(config: &mut Config) {
+pub(crate) fn leave_out_unusable(config: &mut Config, how: Probe) {
     let failed = std::env::var(FAILED_VARIABLE).unwrap_or_default();
     let is_degraded = is_degraded(config);
     for path in &config.offline_data_dirs {
@@ -73,7 +80,7 @@ pub fn leave_out_unusable(config: &mut Config) {
     let probed = std::mem::take(&mut config.more_data_dirs).into_iter().map(|path| {
         let error = match has_failed(&path) {
             true => Some(io::Error::other("a write to it has failed")),
-            false => probe(&path).err(),
+            false => probe(&path, how).err(),
         };
         (path, error)
     });
@@ -104,7 +111,7 @@ fn is_obstacle(error: &io::Error, is_degraded: bool, were_all_offline: bool) -> 
     }
 }
 
-fn probe(path: &Path) -> io::Result<()> {
+fn probe(path: &Path, how: Probe) -> io::Result<()> {
     path.metadata()?;
     match fs::read(path.join(MARK_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -115,6 +122,9 @@ fn probe(path: &Path) -> io::Result<()> {
             )));
         }
         _ => {}
+    }
+    if how == Probe::Read {
+        return rt::is_writable(path).then_some(()).ok_or(ErrorKind::PermissionDenied.into());
     }
     let mut file = File::create(path.join(PROBE_FILE))?;
     let written = file.write_all(b"probe").and_then(|()| file.sync_all());

@@ -12,7 +12,7 @@ use wal::layout::WAL_FOLDER;
 
 use crate::{copies, duplicates, formation, identity};
 
-const REMOVED: &str = "removed";
+pub(crate) const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
 /// What makes up a node. An operator may keep other files beside it.
 const DATA: [&str; 12] = [

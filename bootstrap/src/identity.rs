@@ -89,28 +89,11 @@ impl Identity {
         node_id: i32,
         node_uuid: Uuid,
     ) -> Result<Identity, IdentityError> {
-        if data.exists(FILE).await? {
-            let bytes = data.read(FILE).await?;
-            let identity = Identity::parse(&bytes)?;
-            if identity.node_uuid != node_uuid {
-                return Err(IdentityError::Mixed);
+        if let Some(mut identity) = Identity::load_for(data, node_id, node_uuid).await? {
+            if std::mem::replace(&mut identity.node_id, node_id) != node_id {
+                identity.store(data).await?;
             }
-            if identity.node_id == node_id {
-                return Ok(identity);
-            }
-            // Until it has voted, or belongs to a cluster, its id can be corrected.
-            let is_known = identity.founded || identity.metadata_replica.is_some();
-            if is_known || data.exists(formation::FILE).await? {
-                let found = identity.node_id;
-                return Err(IdentityError::OtherNode { found, configured: node_id });
-            }
-            let corrected = Identity { node_id, ..identity };
-            corrected.store(data).await?;
-            return Ok(corrected);
-        }
-        // The folder of the logs is created after this file, so a new node has none.
-        if data.exists(WAL_FOLDER).await? {
-            return Err(IdentityError::Missing);
+            return Ok(identity);
         }
         let (cluster_id, metadata_replica) = (random_uuid(shard), None);
         let identity = Identity {
@@ -123,6 +106,31 @@ impl Identity {
         };
         identity.store(data).await?;
         Ok(identity)
+    }
+
+    /// As [`Identity::load`], but fails unless this node may use the directory.
+    pub(crate) async fn load_for(
+        data: &Dir,
+        node_id: i32,
+        node_uuid: Uuid,
+    ) -> Result<Option<Identity>, IdentityError> {
+        let Some(identity) = Identity::load(data).await? else {
+            // The folder of the logs is created after this file, so a new node has none.
+            return if data.exists(WAL_FOLDER).await? {
+                Err(IdentityError::Missing)
+            } else {
+                Ok(None)
+            };
+        };
+        if identity.node_uuid != node_uuid {
+            return Err(IdentityError::Mixed);
+        }
+        // Until it has voted, or belongs to a cluster, its id can be corrected.
+        let is_known = identity.founded || identity.metadata_replica.is_some();
+        if identity.node_id != node_id && (is_known || data.exists(formation::FILE).await?) {
+            return Err(IdentityError::OtherNode { found: identity.node_id, configured: node_id });
+        }
+        Ok(Some(identity))
     }
 
     /// The identity that the folder holds, if it has one.

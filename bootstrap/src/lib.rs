@@ -27,6 +27,7 @@ mod places;
 mod removal;
 mod replaced_founders;
 mod signs;
+mod validation;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -64,6 +65,8 @@ pub use formation::FormationError;
 pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use membership::check_peers;
 pub use migration::{is_needed as needs_migration, MigrationError};
+#[doc(hidden)]
+pub use validation::check_data_dirs;
 
 /// Between two reports of a node that waits for others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -304,13 +307,7 @@ async fn prepare(
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
     let identity = Identity::load_or_create(shard, data, node_id, node_uuid).await?;
-    if identity.founded {
-        layout.require_logs_in(&folders).await?;
-    }
-    let adds_folders = folders.all().len() > usize::from(layout.folders);
-    if adds_folders && identity.founded && identity.format_level < SCALING_LEVEL {
-        return Err(StartError::FoldersNeedLevel);
-    }
+    let adds_folders = validation::check_layout(&identity, &layout, &folders).await?;
     let (flush, cost) = match options.wal_flush {
         FlushMode::Dsync => (Flush::Dsync, "as configured".to_owned()),
         FlushMode::Fdatasync => (Flush::Fdatasync, "as configured".to_owned()),

@@ -18,7 +18,7 @@ use crate::discovery::{Finder, Own};
 use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
-use crate::{aside, duplicates, growth, removal, Prepared, StartError};
+use crate::{aside, duplicates, growth, removal, validation, Prepared, StartError};
 
 /// What shard 0 has before it serves.
 pub struct Joined {
@@ -42,21 +42,12 @@ pub async fn join(
 ) -> Result<Option<Joined>, StartError> {
     let stored = formation::stored(data).await?;
     let known = stored.as_ref().and_then(Stored::cluster);
-    check_cluster_id(options, &prepared.identity, known)?;
-    let Some(cluster) = &options.cluster else {
-        return match known {
-            Some(known) => Err(FormationError::Member(known.nodes().to_string()).into()),
-            None => Ok(None),
-        };
-    };
+    validation::check_membership(options, Some(&prepared.identity), known)?;
+    let Some(cluster) = &options.cluster else { return Ok(None) };
     if prepared.identity.founded && known.is_none() {
-        if !growth::is_wanted(cluster) {
-            return Err(FormationError::Alone.into());
-        }
         growth::check_folder(shard, data, &prepared.layout).await?;
     }
     let node = NodeId(prepared.identity.node_id);
-    check_peers(node, &cluster.peers).map_err(|error| FormationError::Start(error.into()))?;
     let own = own_peer(options).expect("it is in the list");
     let guard = CopyGuard::new(shard, data, node, raft_address(&own.host, own.raft_port));
     // A copy must be recognised before any method of discovery announces it.
@@ -90,23 +81,6 @@ pub async fn join(
     aside::note_joined(data).await?;
     prepared.cluster = Some(formed.cluster);
     Ok(Some(Joined { network, inbox, question: formed.question, guard }))
-}
-
-/// Refuses a data folder that contradicts the setting `cluster_id`.
-fn check_cluster_id(
-    options: &Options,
-    identity: &Identity,
-    known: Option<&Cluster>,
-) -> Result<(), FormationError> {
-    let Some(configured) = options.cluster_id else { return Ok(()) };
-    let found = known.map(|it| it.id).or(identity.founded.then_some(identity.cluster_id));
-    match found.map(|id| ClusterId(id.into_bytes())) {
-        Some(found) if found != configured => {
-            Err(FormationError::OtherCluster { found, configured })
-        }
-        None if options.cluster.is_none() => Err(FormationError::NothingToJoin(configured)),
-        _ => Ok(()),
-    }
 }
 
 /// Talks to the other nodes until there is a cluster with this one. A member has opened its network already.

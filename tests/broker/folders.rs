@@ -293,9 +293,13 @@ fn a_folder_without_room_is_not_added_and_doctor_says_so() {
 fn a_file_names_the_folders_in_a_list_which_may_be_empty() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("chronik.toml");
+    ["a", "b"].iter().for_each(|name| fs::create_dir(folder.path().join(name)).unwrap());
     for (value, is_valid) in [("[]", true), ("[\"a\", \"b\"]", true), ("[1, \"b\"]", false)] {
         fs::write(&file, format!("more_data_dirs = {value}\n")).unwrap();
-        let output = run(&["config", "check", "--config", file.to_str().unwrap()]);
+        let check =
+            "config check --config chronik.toml --wal-budget-bytes 64MiB --disk-reserve-bytes 0";
+        let output =
+            crate::support::chronik().args(check.split(' ')).current_dir(&folder).output().unwrap();
         assert_eq!(output.status.success(), is_valid, "{value}: {output:?}");
         assert!(!String::from_utf8_lossy(&output.stdout).contains("list or date"));
     }

@@ -8,18 +8,18 @@ use serde_json::json;
 
 use super::options;
 use super::output::{format_flag, is_json, note, print, print_json};
+use super::standalone::validation;
 use crate::config::{self, listing, reference, Origin, Resolved, Value, KEYS};
 use crate::failure::Failure;
 use crate::input::path;
-use crate::logging;
 
 pub fn command() -> Command {
     let check = Command::new("check")
         .about("Validate the configuration file, environment variables and flags")
         .long_about(
             "Validate the configuration file, environment variables and flags as `standalone` \
-             reads them, without starting a broker. Prints each configured setting and its \
-             source.",
+             reads them, and the files and data directories that they name. Changes nothing, and \
+             works while the broker runs. Prints each configured setting and its source.",
         )
         .arg(
             Arg::new("all")
@@ -69,9 +69,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
     options::refuse_doubts(&resolved)?;
-    logging::check(&resolved.config.log_filter)?;
-    crate::secrets::load(&mut resolved.config)?;
-    resolved.config.open_bucket()?;
+    resolved.warnings.extend(validation::dry_run(resolved.config.clone())?);
     let warnings = Vec::from_iter(resolved.warnings.iter().chain(resolved.sizing.warnings()));
     for warning in &warnings {
         note(&format!("warning: {warning}"));

@@ -24,16 +24,18 @@ const FAILING_KINDS: &[Kind] = &[Kind::DiskFull, Kind::NoOauthKeys];
 
 pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
     let health = Health::of(broker).await;
-    let (code, first) = match () {
-        _ if is_stopping(broker) => (503, "the broker is stopping"),
-        _ if broker.keeps_clients_out() => (
-            503,
-            "the cluster serves no clients before it is restored, or knows that it need not be",
-        ),
-        _ => (200, "ready"),
-    };
+    let (code, first) = why_not_ready(broker).map_or((200, "ready"), |why| (503, why));
     let lines = health.problems.iter().map(|problem| format!("degraded: {}\n", problem.text));
     HttpAnswer::text(code, format!("{first}\n{}", lines.collect::<String>()))
+}
+
+/// Why clients may not use this node. Every statement about its readiness follows from this.
+pub fn why_not_ready(broker: &Broker) -> Option<&'static str> {
+    if is_stopping(broker) {
+        return Some("the broker is stopping");
+    }
+    let why = "the cluster serves no clients before it is restored, or knows that it need not be";
+    broker.keeps_clients_out().then_some(why)
 }
 
 pub(super) fn synced(broker: &Broker, request: &HttpRequest) -> HttpAnswer {

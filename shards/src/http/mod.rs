@@ -41,6 +41,8 @@ use crate::metrics::{clients, usage};
 use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
+#[doc(hidden)]
+pub use health::why_not_ready;
 use login_rate::LoginRate;
 use orders::Order;
 

@@ -25,13 +25,7 @@ const NAMED_MAX: usize = 20;
 
 /// The caller has locked the data folder.
 pub fn run(config: &Config) -> Result<(), Failure> {
-    let own = config.own_peer().ok_or_else(|| {
-        Failure::new(
-            Exit::Usage,
-            "force_bootstrap is for a member of a cluster, and this node stands alone",
-        )
-        .hint("set [[peers]], join or bootstrap as at its last start")
-    })?;
+    let own = own_peer(config)?;
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
     let (folder, budget_bytes) = (config.data_dir.clone(), config.wal_budget_bytes);
@@ -55,6 +49,16 @@ pub fn run(config: &Config) -> Result<(), Failure> {
         done.map_err(|error| failed(&error).hint("start with --force-bootstrap once more"))?;
         tracing::warn!("this node is the only one of its cluster now; remove force_bootstrap");
         Ok(())
+    })
+}
+
+pub(super) fn own_peer(config: &Config) -> Result<PeerOptions, Failure> {
+    config.own_peer().ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            "force_bootstrap is for a member of a cluster, and this node stands alone",
+        )
+        .hint("set [[peers]], join or bootstrap as at its last start")
     })
 }
 

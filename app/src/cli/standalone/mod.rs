@@ -7,6 +7,7 @@ mod run;
 mod screen;
 mod signals;
 mod systemd;
+pub(super) mod validation;
 
 use clap::{ArgMatches, Command};
 

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
+use crate::config::Config;
 use crate::failure::{Exit, Failure};
 
 /// How long the claim waits for a port in use. After a process that used io_uring was killed, the
@@ -76,6 +77,42 @@ impl PortClaim {
     pub fn address(&self) -> SocketAddr {
         self.address
     }
+}
+
+/// Rejects the addresses that cannot be bound even if no other process has a port.
+pub(super) fn check(config: &Config) -> Result<(), Failure> {
+    let mut all = vec![(SocketAddr::new(config.bind_addr, config.kafka_port), Use::Kafka)];
+    all.extend(config.security.listeners.iter().skip(1).map(|it| (it.bind, Use::Kafka)));
+    all.extend(config.own_peer().map(|it| ((config.raft_ip(), it.raft_port).into(), Use::Raft)));
+    all.extend(http_ports(config));
+    for (place, &(address, purpose)) in all.iter().enumerate() {
+        let (ip, port) = (address.ip(), address.port());
+        let overlaps = |other: IpAddr| other == ip || other.is_unspecified() || ip.is_unspecified();
+        if port != 0 && all[..place].iter().any(|(it, _)| it.port() == port && overlaps(it.ip())) {
+            let message = format!("the configuration uses port {port} twice");
+            return Err(Failure::new(Exit::Machine, message).hint(purpose.change()));
+        }
+        claim(SocketAddr::new(ip, 0)).map_err(|error| refused(address, purpose, &error))?;
+    }
+    let Some(gossip) = config.gossip_bind.filter(|_| config.own_peer().is_some()) else {
+        return Ok(());
+    };
+    claim(SocketAddr::new(gossip.ip(), 0)).map(drop).map_err(|error| {
+        Failure::new(
+            Exit::Machine,
+            bootstrap::FormationError::GossipPort(gossip, error).to_string(),
+        )
+    })
+}
+
+/// The configured ports that serve only HTTP.
+pub(super) fn http_ports(config: &Config) -> impl Iterator<Item = (SocketAddr, Use)> {
+    let all = [
+        (config.admin_ip(), config.admin_port, Use::Admin),
+        (config.metrics_ip(), config.metrics_port, Use::Metrics),
+        (config.schema_registry_ip(), config.schema_registry_port, Use::SchemaRegistry),
+    ];
+    all.into_iter().filter_map(|(ip, port, purpose)| Some((SocketAddr::new(ip, port?), purpose)))
 }
 
 /// The address to bind, so that a wildcard includes IPv6 if this machine supports it.

@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::sync::{mpsc, Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bootstrap::{FormationError, Ready, StartError};
-use rt::preflight::Severity;
+use bootstrap::{FormationError, StartError};
 use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
 use shards::config::{
@@ -24,19 +23,19 @@ use wal::read_errors::{is_denial, DENIAL_HINT};
 
 use super::attempt::{Attempt, Setback};
 use super::force;
-use super::port::{dual_stack, PortClaim, Use};
+use super::port::{dual_stack, http_ports, PortClaim, Use};
 use super::screen::Screen;
 use super::signals::{self, Signals, StopSwitch};
 use super::systemd;
+use super::validation::{choose_node_id, identity_options, validate, Validated};
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
 use crate::config::{Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
-use crate::host::backend::{self, Backend};
 use crate::host::{causes, cgroup, memory};
 use crate::logging::Logging;
-use crate::{offline_dirs, secrets};
+use crate::offline_dirs::{self, Probe};
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
@@ -78,9 +77,9 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
-    let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
-    preflight()?;
+    let Validated { mut security, reloader, bucket, backend, warnings } =
+        validate(&mut config, Probe::Write)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
@@ -89,12 +88,8 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let raft_claim = raft_port.map(claim).transpose()?;
     config.raft_addr = config.raft_addr.and(raft_claim.as_ref()).map(|it| it.address().ip());
     // Only one shard listens there. A start that would fail must not migrate the folder first.
-    for (ip, port, purpose) in [
-        (config.admin_ip(), config.admin_port, Use::Admin),
-        (config.metrics_ip(), config.metrics_port, Use::Metrics),
-        (config.schema_registry_ip(), config.schema_registry_port, Use::SchemaRegistry),
-    ] {
-        port.map(|port| PortClaim::new(ip, port, purpose)).transpose()?;
+    for (address, purpose) in http_ports(&config) {
+        PortClaim::new(address.ip(), address.port(), purpose)?;
     }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
@@ -145,19 +140,12 @@ fn prepare_data_dirs(
     config: &mut Config,
     applies_all_of_kafka: bool,
 ) -> Result<Vec<DataFolder>, Failure> {
-    offline_dirs::leave_out_unusable(config);
-    for warning in crate::further_folders::check(config)? {
-        tracing::warn!("{warning}");
-    }
     let folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
     if applies_all_of_kafka {
         crate::config::mark(&config.data_dir)
             .map_err(|error| machine("the data directory cannot be written", &error))?;
     }
-    // If the file is missing the folder is new, and the start reports a damaged one.
-    let identity =
-        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
-    if let Some(text) = config.choose_node_id(bootstrap::Identity::node_id_in(&identity)) {
+    if let Some(text) = choose_node_id(config) {
         tracing::info!("{text}");
     }
     if config.force_bootstrap && !offline_dirs::is_restart() {
@@ -300,19 +288,20 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     if let Some(budget) = cache {
         shard.common(|| budget);
     }
-    let on_ready = move |ready: Ready| {
-        ports.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clear();
-        screen.show(&ready);
-        systemd::serving();
-    };
+    let mut ready = None;
     shard.common(|| bootstrap::OnWaiting(systemd::waiting));
-    let started = bootstrap::start(&shard, &options, on_ready);
+    let started = bootstrap::start(&shard, &options, |it| ready = Some(it));
     let broker = match rt::either(started, stop.recv()).await {
         rt::Either::Left(broker) => {
             broker.map_err(|error| Setback::of_start(&error, refused(&options, &error)))?
         }
         rt::Either::Right(_) => return Ok(()),
     };
+    let reporting = ready.map(|ready| {
+        ports.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clear();
+        screen.show(&ready, shards::http::why_not_ready(&broker));
+        shard.spawn(systemd::follow(broker.clone()))
+    });
     let asking = (shard.id() == META_SHARD)
         .then(|| shard.spawn(ask_to_stop(broker.clone(), all.requests())));
     let ended = async {
@@ -326,6 +315,10 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
         rt::Either::Right(reason) => Some(reason),
     };
     drop(asking);
+    if let Some(task) = reporting {
+        drop(task);
+        systemd::stopping();
+    }
     if reason.is_some() {
         all.throw(Instant::now());
     }
@@ -408,7 +401,7 @@ fn http_hosts(config: &Config) -> Vec<String> {
 }
 
 /// The broker's settings under Kafka's names.
-fn settings(
+pub(super) fn settings(
     config: &Config,
     security: &SecurityOptions,
     bound: SocketAddr,
@@ -429,7 +422,6 @@ fn settings(
             .with(name, &value)
             .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     }
-    settings.check_cordoned().map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     Ok(settings)
 }
 
@@ -444,13 +436,6 @@ fn broker_options(
     let config = &attempt.config;
     let settings = settings(config, &security, bound)?;
     Ok(Options {
-        cluster: config.cluster(),
-        // A forced bootstrap creates a cluster with a new id.
-        cluster_id: config
-            .cluster_id
-            .as_deref()
-            .filter(|_| !config.force_bootstrap)
-            .and_then(shards::nodes::ClusterId::parse),
         replication: config.replication,
         healing: HealingOptions {
             rejoins: config.is_pod,
@@ -476,8 +461,6 @@ fn broker_options(
         advertised_port: config.advertised_port,
         settings,
         security,
-        more_data_dirs: config.more_data_dirs.clone(),
-        offline_data_dirs: config.offline_data_dirs.clone(),
         partitions_per_shard: config.partitions_per_shard,
         wal_flush: config.wal_flush,
         acknowledge: config.acknowledge,
@@ -495,7 +478,7 @@ fn broker_options(
         io_backend_reason: attempt.backend.reason(),
         aws_signer: aws_signer(config)?,
         link_sources: config.link_sources_dir.clone().map(|it| Arc::new(SourceFiles(it)) as _),
-        ..Options::new(NodeId(config.node_id), config.data_dir.clone())
+        ..identity_options(config)
     })
 }
 
@@ -534,23 +517,6 @@ fn absolute(path: &std::path::Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
 }
 
-/// Refuses to start if shards cannot run on this machine. The error lists all reasons.
-fn preflight() -> Result<(), Failure> {
-    let mut failure = Failure::new(Exit::Machine, "this machine cannot run the broker");
-    for finding in rt::preflight::limits_and_cpus() {
-        let text = format!("{}: {}", finding.what, finding.detail);
-        match finding.severity {
-            Severity::Error => failure = failure.detail(format!("{text}; {}", finding.hint)),
-            Severity::Warning => tracing::warn!("{text}; {}", finding.hint),
-            Severity::Info => {}
-        }
-    }
-    match failure.details.is_empty() {
-        true => Ok(()),
-        false => Err(failure.hint("`chronik-server doctor` checks again")),
-    }
-}
-
 /// Warns if the advertised name does not resolve on this machine, because it rarely resolves for
 /// clients then. Runs on its own thread, because resolving a name may take long.
 fn warn_of_unknown_name(host: Option<String>, port: u16) {
@@ -567,7 +533,7 @@ fn warn_of_unknown_name(host: Option<String>, port: u16) {
     let _ = std::thread::Builder::new().name("resolve".into()).spawn(ask);
 }
 
-fn refused(options: &Options, error: &StartError) -> Failure {
+pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
     let exit = match error {
         StartError::Port(_)
         | StartError::AdminPort { .. }

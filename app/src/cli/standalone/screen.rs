@@ -46,15 +46,18 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// Prints the summary, and logs that the broker is ready.
-    pub fn show(&self, ready: &Ready) {
+    /// Prints the summary, and logs that the ports are open. Scripts wait for that line before they
+    /// restore a backup, so a node that serves no clients logs it too, with the reason.
+    pub fn show(&self, ready: &Ready, why_not_ready: Option<&str>) {
         // Errors are ignored, because the broker may be started without a standard output.
         let _ = std::io::stdout().lock().write_all(self.text(ready).as_bytes());
         let advertised = self.advertised.as_deref().unwrap_or(
             "the address to which each client \
                                                                connected",
         );
-        tracing::info!("Chronik server ready on {} (advertised: {advertised})", self.bind);
+        let limit = why_not_ready.map(|why| format!(", for administration only: {why}"));
+        let limit = limit.unwrap_or_default();
+        tracing::info!("Chronik server ready on {} (advertised: {advertised}){limit}", self.bind);
     }
 
     fn text(&self, ready: &Ready) -> String {

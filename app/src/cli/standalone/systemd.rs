@@ -1,17 +1,37 @@
-//! Tells systemd how far the start is, with the protocol of sd_notify(3).
+//! Tells systemd whether the node serves clients, with the protocol of sd_notify(3).
 //!
-//! A node that waits for its cluster counts as started. Otherwise a script that starts the nodes one
-//! after another would hang at the first. Without `NOTIFY_SOCKET` nothing is sent. Any thread.
+//! A node that waits for its cluster or a restore counts as started. Otherwise a script that starts
+//! the nodes one after another would hang at the first.
+//! Without `NOTIFY_SOCKET` nothing is sent. Any thread.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+use shards::http::why_not_ready;
+use shards::Broker;
 
-pub(super) fn serving() {
-    notify("READY=1\nSTATUS=serving clients");
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The status is at most this old. A shorter interval would wake an idle shard more often.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Keeps the status equal to `/health/ready`, and logs each change, until it is dropped.
+pub(super) async fn follow(broker: Broker) {
+    let status = || why_not_ready(&broker).unwrap_or("serving clients");
+    let mut told = status();
+    notify(&format!("READY=1\nSTATUS={told}"));
+    loop {
+        broker.shard().sleep(POLL_INTERVAL).await;
+        if std::mem::replace(&mut told, status()) != told {
+            tracing::info!("the node's status is now: {told}");
+            notify(&format!("STATUS={told}"));
+        }
+    }
+}
+
+pub(super) fn stopping() {
+    notify("STATUS=the broker is stopping");
 }
 
 pub(super) fn waiting() {

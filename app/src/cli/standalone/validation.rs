@@ -1,0 +1,116 @@
+//! The validation of a resolved configuration, which `standalone` and `config check` both run.
+//!
+//! A refusal that follows from the settings or the files that they name belongs in [`validate`].
+//! Nothing here takes a lock or a configured port, so it works beside a running node. Main thread.
+
+use std::net::SocketAddr;
+
+use rt::preflight::Severity;
+use shards::config::{BucketOptions, Options, SecurityOptions};
+use shards::metadata::NodeId;
+
+use super::{force, port, run};
+use crate::cli::client::connect::on_shard;
+use crate::config::Config;
+use crate::failure::{Exit, Failure};
+use crate::folder::DataFolder;
+use crate::host::backend::{self, Backend};
+use crate::offline_dirs::{self, Probe};
+use crate::secrets::{self, Reloader};
+use crate::{further_folders, logging};
+
+/// What a start needs, and gets only from [`validate`].
+pub(super) struct Validated {
+    pub security: SecurityOptions,
+    pub reloader: Reloader,
+    pub bucket: Option<BucketOptions>,
+    pub backend: Backend,
+    pub warnings: Vec<String>,
+}
+
+/// Fails as a start would, and changes no file. Returns warnings.
+pub(crate) fn dry_run(mut config: Config) -> Result<Vec<String>, Failure> {
+    // A start does this too, and warns if it fails.
+    let _ = rt::raise_open_files();
+    let mut warnings = validate(&mut config, Probe::Read)?.warnings;
+    let offline = config.offline_data_dirs.iter();
+    warnings.extend(offline.map(|it| format!("the data directory {} is offline", it.display())));
+    // A start applies the remaining rules while it locks and opens the directories.
+    for path in config.data_dirs() {
+        warnings.extend(DataFolder::check(path)?);
+    }
+    choose_node_id(&mut config);
+    let options = identity_options(&config);
+    on_shard(async move |shard| {
+        let checked = bootstrap::check_data_dirs(&shard, &options).await;
+        let is_member = checked.map_err(|error| run::refused(&options, &error))?;
+        match config.force_bootstrap && !is_member {
+            true => {
+                Err(Failure::new(Exit::DataFolder, bootstrap::AloneError::NoCluster.to_string()))
+            }
+            false => Ok(warnings),
+        }
+    })
+}
+
+pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, Failure> {
+    logging::check(&config.log_filter)?;
+    let ((security, reloader), bucket) = (secrets::load(config)?, config.open_bucket()?);
+    check_settings(config, &security)?;
+    if config.force_bootstrap {
+        force::own_peer(config)?;
+    }
+    let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
+    preflight()?;
+    port::check(config)?;
+    offline_dirs::leave_out_unusable(config, probe);
+    let warnings = further_folders::check(config)?;
+    Ok(Validated { security, reloader, bucket, backend, warnings })
+}
+
+fn check_settings(config: &Config, security: &SecurityOptions) -> Result<(), Failure> {
+    // A cordoned directory may be offline: a failing disk is the usual reason for both.
+    let mut config = config.clone();
+    config.more_data_dirs.append(&mut config.offline_data_dirs);
+    let address = SocketAddr::new(config.bind_addr, config.kafka_port);
+    let settings = run::settings(&config, security, address)?;
+    settings.check_cordoned().map_err(|error| Failure::new(Exit::Usage, error.to_string()))
+}
+
+/// Refuses to start if shards cannot run on this machine. The error lists all reasons.
+fn preflight() -> Result<(), Failure> {
+    let mut failure = Failure::new(Exit::Machine, "this machine cannot run the broker");
+    for finding in rt::preflight::limits_and_cpus() {
+        let text = format!("{}: {}", finding.what, finding.detail);
+        match finding.severity {
+            Severity::Error => failure = failure.detail(format!("{text}; {}", finding.hint)),
+            Severity::Warning => tracing::warn!("{text}; {}", finding.hint),
+            Severity::Info => {}
+        }
+    }
+    match failure.details.is_empty() {
+        true => Ok(()),
+        false => Err(failure.hint("`chronik-server doctor` checks again")),
+    }
+}
+
+/// Gives the node an id if it lacks one, and says why it is this one.
+pub(super) fn choose_node_id(config: &mut Config) -> Option<String> {
+    // If the file is missing the directory is new, and `bootstrap` reports a corrupt one.
+    let identity =
+        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
+    config.choose_node_id(bootstrap::Identity::node_id_in(&identity))
+}
+
+/// The options with which the contents of the data directories must agree.
+pub(super) fn identity_options(config: &Config) -> Options {
+    // A forced bootstrap creates a cluster with a new id.
+    let cluster_id = config.cluster_id.as_deref().filter(|_| !config.force_bootstrap);
+    Options {
+        cluster: config.cluster(),
+        cluster_id: cluster_id.and_then(shards::nodes::ClusterId::parse),
+        more_data_dirs: config.more_data_dirs.clone(),
+        offline_data_dirs: config.offline_data_dirs.clone(),
+        ..Options::new(NodeId(config.node_id), config.data_dir.clone())
+    }
+}
