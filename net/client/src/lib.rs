@@ -27,6 +27,11 @@ pub use error::{checked, ClusterError, Error, FailedAttempt};
 pub use requests::Sent;
 pub use session::{leaders_of, Session, CONNECT_LIMIT};
 
+/// If a DescribeLogDirs request has this tagged field, which other brokers ignore (KIP-482), the
+/// response has it too: `disk_reserve_bytes` as a big-endian `u64`.
+#[doc(hidden)]
+pub const RESERVE_TAG: i32 = 11_000;
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The pause of producers and consumers after a retriable error, and how long they keep trying.
 pub const BACKOFF: Duration = Duration::from_millis(200);

@@ -56,9 +56,23 @@ pub async fn sizes<C: Cluster>(
 
 /// The least free space among a broker's disks, if it tells (KIP-827).
 pub async fn free_bytes<C: Cluster>(cluster: &C, broker: i32) -> Option<u64> {
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-    let directories = cluster.request(Some(broker), request).await.ok()?.results;
-    directories.iter().filter_map(|it| u64::try_from(it.usable_bytes).ok()).min()
+    free_and_reserved_bytes(cluster, broker).await.map(|(free, _)| free)
+}
+
+/// The same, and the broker's `disk_reserve_bytes` if it tells that too.
+#[doc(hidden)]
+pub async fn free_and_reserved_bytes<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+) -> Option<(u64, Option<u64>)> {
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(client::RESERVE_TAG, Default::default());
+    let response = cluster.request(Some(broker), request).await.ok()?;
+    let free =
+        response.results.iter().filter_map(|it| u64::try_from(it.usable_bytes).ok()).min()?;
+    let reserve = response.unknown_tagged_fields.get(&client::RESERVE_TAG);
+    Some((free, reserve.and_then(|it| it.first_chunk().copied()).map(u64::from_be_bytes)))
 }
 
 /// The moves of these partitions that have not ended.

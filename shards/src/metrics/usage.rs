@@ -19,9 +19,6 @@ use crate::shard::nodes::json_calls;
 use crate::shard::Broker;
 
 pub(super) const USAGE: u16 = 62;
-/// If a DescribeLogDirs request has this tagged field, which other brokers ignore (KIP-482), the
-/// response has it too: `disk_reserve_bytes` as a big-endian `u64`.
-pub const RESERVE_TAG: i32 = 11_000;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

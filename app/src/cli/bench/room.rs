@@ -5,9 +5,7 @@
 
 use std::time::Duration;
 
-use client::Cluster;
-use kafka_protocol::messages::DescribeLogDirsRequest;
-use shards::metrics::usage::{ClusterUsage, RESERVE_TAG};
+use shards::metrics::usage::ClusterUsage;
 
 use super::plan::Plan;
 use super::plot::size;
@@ -101,13 +99,7 @@ pub fn shortage(room_bytes: u64) -> Failure {
 
 /// Of its fullest directory (KIP-827).
 async fn of_broker(session: &Session, broker: i32) -> Option<u64> {
-    let request = DescribeLogDirsRequest::default()
-        .with_topics(Some(Vec::new()))
-        .with_unknown_tagged_field(RESERVE_TAG, Default::default());
-    let asking = session.request(Some(broker), request);
-    let response = session.shard().timeout(RESPONSE_LIMIT, asking).await.ok()?.ok()?;
-    let reserve = response.unknown_tagged_fields.get(&RESERVE_TAG).and_then(|it| it.first_chunk());
-    let free =
-        response.results.iter().filter_map(|it| u64::try_from(it.usable_bytes).ok()).min()?;
-    Some(free.saturating_sub(reserve.copied().map_or(ASSUMED_RESERVE_BYTES, u64::from_be_bytes)))
+    let asking = admin::replicas::free_and_reserved_bytes(session, broker);
+    let (free, reserve) = session.shard().timeout(RESPONSE_LIMIT, asking).await.ok()??;
+    Some(free.saturating_sub(reserve.unwrap_or(ASSUMED_RESERVE_BYTES)))
 }

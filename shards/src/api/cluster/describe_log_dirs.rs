@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::RESERVE_TAG;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -17,7 +18,6 @@ use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::steps::Steps;
-use crate::metrics::usage::RESERVE_TAG;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
