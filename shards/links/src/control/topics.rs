@@ -54,9 +54,12 @@ pub(super) fn unmirrored<'a>(
     let selection = Selection::new(&link.topics, &link.excluded_topics)?;
     let taken = image.links().of(name).filter(|it| it.stage != Stage::Refused);
     let taken = BTreeSet::from_iter(taken.map(|it| &*it.name));
-    // Brokers and their plugins keep their state in topics with this prefix, so a filter must name it.
-    let is_hidden =
-        |topic: &str| is_internal(topic) || topic.starts_with("__") && !link.topics.contains("__");
+    // Brokers and their plugins keep their state in topics with the first prefix, and the mirror of
+    // a benchmark would outlast it. So a filter must name them.
+    let is_hidden = |topic: &str| {
+        let is_unnamed = |prefix: &&str| topic.starts_with(prefix) && !link.topics.contains(prefix);
+        is_internal(topic) || ["__", shards::balancer::BENCH_PREFIX].iter().any(is_unnamed)
+    };
     let is_new = |topic: &str| !is_hidden(topic) && !taken.contains(topic) && selection.has(topic);
     Ok(described
         .topics
