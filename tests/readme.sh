@@ -83,8 +83,9 @@ done
 run docs/backup.md "Try a backup and restore"
 grep -qx precious output || fail "the record in the bucket was not restored"
 
-# The recipe ends as `alice`, who has no ACL to delete the topic.
-run docs/security.md "Secure a single node" 'chronik-server topic delete wages || true'
+# The recipe ends as `alice`, who has no ACL to delete the topic. The second command needs the admin port and its token.
+run docs/security.md "Secure a single node" 'chronik-server topic delete wages || true
+    SSL_CERT_FILE=certs/ca.pem CHRONIK_ADMIN_TOKEN_FILE=certs/admin-token chronik-server cluster upgrade -b https://localhost:9595'
 grep -qx confidential output || fail "the user of the secured broker did not read its record"
 grep -q TOPIC_AUTHORIZATION_FAILED output || fail "the secured broker does not enforce its ACLs"
 
