@@ -1,0 +1,113 @@
+"""Topics, records and groups."""
+
+import json
+from datetime import datetime
+
+from harness import contains, equal, wait_until
+
+from checks import check
+
+
+def dated_orders(cluster):
+    cluster.create("orders", "--config retention.ms=-1")
+    times = {f"day{day}": datetime.fromisoformat(f"2026-03-0{day}T12:00+00:00").timestamp() for day in (1, 3, 6)}
+    cluster.write("dated", "\n".join(json.dumps({"value": value, "timestamp_ms": int(it * 1000)}) for value, it in times.items()))
+    cluster.ask("produce orders --input json <dated")
+
+
+@check("command-line#Manage topics")
+def topics(cluster, recipe):
+    recipe.run(2)
+    equal(cluster.config("orders")["segment.bytes"], str(3 << 29), "segment.bytes")
+    equal(cluster.describe("orders")["partition_count"], 4, "partitions")
+    cluster.run("echo fresh | chronik-server produce orders")
+    recipe.run()
+    equal(cluster.values("orders"), ["fresh"], "the records")
+
+
+@check("command-line#Produce records", "console#Export records")
+def produce(cluster, recipe, export):
+    cluster.create("orders copy")
+    cluster.add_user("clerk", "--producer --consumer --topic orders,copy --group billing")
+    recipe.shell = export.shell = cluster.shell("clerk")
+    recipe.shell.write("orders.txt", "a:overdue\nb:\n")
+    recipe.run()
+    export.run()
+    copies = [json.loads(it) for it in cluster.run("chronik-server consume copy --from-beginning -e --output json").splitlines()]
+    equal([(it["key"], it["value"]) for it in copies], [("a", "overdue"), ("b", None), ("a", "overdue")], "the copies")
+    equal({it["headers"][0]["value"] for it in copies}, {"shop"}, "the headers")
+
+
+@check("command-line#Consume records", "command-line#Reset consumer group offsets")
+def consume(cluster, recipe, reset):
+    dated_orders(cluster)
+    cluster.create("invoices", records=3)
+    cluster.add_user("clerk", "--consumer --topic orders,invoices --group billing --group shop")
+    recipe.shell = reset.shell = cluster.shell("clerk")
+    equal(sorted(recipe.step().split()), ["2", "3", "day3", "day6"], "the last records")
+    equal(recipe.step().split(), ["day3"], "the records between the dates")
+    contains(recipe.step(until="day6"), "orders 0 2 ")
+    recipe.step(until="day6")
+    wait_until("the group has committed", lambda: cluster.offsets("billing") == [3])
+    reset.run()
+    equal(cluster.offsets("shop"), [1], "the offset after a reset and a dry run")
+
+
+@check("console#JSON API")
+def json_api(cluster, recipe):
+    recipe.run(3)
+    equal(cluster.values("clicks"), ["hello"], "the records")
+    contains(recipe.step(), "hello")
+    assert "hello" not in recipe.step()
+    recipe.step()
+    equal(cluster.offsets("reports"), [1], "the offsets")
+    equal(len(json.loads(recipe.step())["items"]), 5, "the groups of a page")
+    recipe.step()
+    assert "clicks" not in cluster.topics()
+
+
+@check("queues#A worker", "queues#Dead letters", "queues#Operate a share group")
+def queues(cluster, worker, dead_letters, operate):
+    worker.run()
+    assert "warning" not in dead_letters.run()
+    contains(str(cluster.ask("group config workers")), "dlq.orders")
+    cluster.run("echo job | chronik-server produce orders")
+    cluster.add_user("clerk", "--consumer --topic orders --group workers --group replay")
+    clerk, work = cluster.shell("clerk"), "chronik-server consume orders -n 1 --share-group"
+    contains(clerk.run(f"{work} workers"), "job")
+    contains(operate.step(), "orders")
+    for group in ("workers", "replay"):
+        operate.step()
+        contains(clerk.run(f"{work} {group}"), "job")
+    operate.step()
+    assert "workers" not in str(cluster.ask("group list"))
+
+
+@check("backup#Tiered storage", "backup#Restore points and RPO", "backup#Restore a topic")
+def topic_backup(cluster, tiering, points, restore):
+    tiering.run()
+    equal(cluster.config("clicks")["remote.storage.enable"], "true", "tiering")
+    cluster.create("orders", records=2)
+    cluster.ask("group reset-offsets shop --topic orders --to 1")
+    earlier = {"--at 2h": f"--at {cluster.await_backup()}"}
+    cluster.run("echo 3 | chronik-server produce orders")
+    cluster.await_backup()
+    cluster.ask("topic delete orders")
+    cluster.await_backup()
+    contains(points.step(), "orders")
+    contains(points.step(earlier), "yes")
+    points.shell = cluster.nodes[1]
+    contains(points.step(), "s3://kafka-backup")
+    restore.step()
+    equal((cluster.values("orders"), cluster.offsets("shop")), (["1", "2", "3"], [1]), "the undeleted topic")
+    restore.step(earlier)
+    equal(cluster.values("orders-old"), ["1", "2"], "the earlier state")
+
+
+@check("command-line#Benchmark a broker")
+def bench(cluster, recipe):
+    cluster.add_user("bench", "--operation create,write,read,delete --topic chronik-bench- --prefixed")
+    recipe.shell = cluster.shell("bench")
+    contains(recipe.step({" bench ": " bench --duration 2s --max-bytes 8MiB "}), "p99")
+    contains(recipe.step(), "p99")
+    equal(cluster.topics(), set(cluster.kinds), "the topics afterwards")
