@@ -28,3 +28,22 @@ pub mod users;
 fn only<T>(what: &str, results: Vec<T>) -> Result<T, client::Error> {
     results.into_iter().next().ok_or_else(|| client::Error::Missing(what.to_owned()))
 }
+
+/// Works on several items at once, until one fails. A session reuses its connections if items for
+/// the same broker follow each other.
+#[doc(hidden)]
+pub async fn concurrently<T, E>(
+    at_once: usize,
+    items: impl IntoIterator<Item = T>,
+    work: impl AsyncFn(T) -> Result<(), E>,
+) -> Result<(), E> {
+    let items = std::cell::RefCell::new(Some(items.into_iter()));
+    let next = || items.borrow_mut().as_mut()?.next();
+    let worker = async |_| {
+        while let Some(item) = next() {
+            work(item).await.inspect_err(|_| _ = items.take())?;
+        }
+        Ok(())
+    };
+    rt::join_all((0..at_once).map(worker)).await.into_iter().collect()
+}

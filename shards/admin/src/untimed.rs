@@ -4,23 +4,29 @@
 //! timestamp at an offset, so this fetches records, which also works with Apache Kafka. A partition
 //! whose records all have timestamps costs one batch.
 
+use std::cell::{Cell, RefCell};
 use std::ops::{ControlFlow, Range};
+use std::time::Duration;
 
-use client::{checked, fetch, text, with_retries, Cluster, ClusterError, Error};
+use client::{checked, fetch, text, with_retries, Cluster};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::MetadataRequest;
-use net::batch::Batches;
+use net::batch::{BatchHeader, Batches};
 use net::decompress::decompressed_max_bytes;
 use net::{record_scan, ErrorCode};
 
 use crate::offsets::{self, Offsets, EARLIEST};
-use crate::only;
+use crate::{concurrently, only};
 
 /// In place of a time, it finds the first record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 const FETCH_BYTES: i32 = 1 << 20;
 /// Before a deletion, for all partitions together.
 const FETCHES_MAX: usize = 256;
+/// Each needs a connection, and a read from tiered storage takes several requests to the bucket.
+const PARTITIONS_AT_ONCE: usize = 8;
+/// Responses are empty while records are on their way from tiered storage.
+const LOADING_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -55,21 +61,28 @@ pub async fn search<C: Cluster>(
             .with_allow_auto_topic_creation(false);
         let described = only(topic, cluster.request(None, request).await?.topics)?;
         let leaders = client::leaders_of(&described);
-        let mut found = Boundaries::default();
-        for (&number, &end) in ends {
-            let leader = leaders.get(&number).copied().flatten();
-            let log = Log { cluster, topic: (topic, described.topic_id), number, leader };
+        let found = RefCell::new(Boundaries::default());
+        let mut led =
+            Vec::from_iter(numbers.iter().map(|it| (leaders.get(it).copied().flatten(), *it)));
+        led.sort_unstable();
+        let search = async |(leader, number): (Option<i32>, i32)| {
+            let (end, is_denied) = (ends[&number], Cell::new(false));
+            let log =
+                Log { cluster, topic: (topic, described.topic_id), number, leader, is_denied };
             let hit = Some(hits[&number]).filter(|hit| (0..end).contains(hit));
             let passed = firsts[&number]..hit.unwrap_or(end);
             let fetches = (purpose == Purpose::Deleting).then(|| FETCHES_MAX.div_ceil(ends.len()));
             let (offset, warning) = match log.boundary(passed.clone(), fetches).await {
-                Err(error) if !error.is_retriable() => log.estimate(passed).await?,
+                Err(_) if log.is_denied.get() => log.estimate(passed).await?,
                 outcome => outcome?,
             };
+            let mut found = found.borrow_mut();
             found.offsets.insert(number, offset);
             found.warnings.extend(warning.map(|warning| format!("{} {warning}", log.name())));
-        }
-        Ok(found)
+            Ok::<_, C::Error>(())
+        };
+        concurrently(PARTITIONS_AT_ONCE, led, search).await?;
+        Ok(found.take())
     };
     Box::pin(with_retries(cluster, attempt)).await
 }
@@ -79,6 +92,7 @@ struct Log<'a, C> {
     topic: fetch::Topic<'a>,
     number: i32,
     leader: Option<i32>,
+    is_denied: Cell<bool>,
 }
 
 /// An offset, and a warning about it.
@@ -90,6 +104,16 @@ struct Sample {
     first_untimed: Option<i64>,
     last_timed: Option<i64>,
     next: i64,
+}
+
+impl Sample {
+    /// For a batch that is too large to be decompressed.
+    fn note_header(&mut self, header: &BatchHeader, range: &Range<i64>) {
+        match header.timestamp_of(0) {
+            ..0 => _ = self.first_untimed.get_or_insert(header.base_offset.max(range.start)),
+            _ => self.last_timed = Some(header.next_offset().min(range.end) - 1),
+        }
+    }
 }
 
 impl<C: Cluster> Log<'_, C> {
@@ -136,6 +160,7 @@ impl<C: Cluster> Log<'_, C> {
     /// Reads until it has a record, because compaction leaves gaps and empty batches.
     async fn read(&self, range: Range<i64>, max_bytes: i32) -> Result<Sample, C::Error> {
         let mut sample = Sample { next: range.start, ..Sample::default() };
+        let mut until = self.cluster.shard().now() + LOADING_TIME_MAX;
         while sample.next < range.end && sample.first_untimed.or(sample.last_timed).is_none() {
             let (name, from) = (self.name(), sample.next);
             let wanted = (self.topic, fetch::partition(self.number, from, max_bytes));
@@ -143,7 +168,12 @@ impl<C: Cluster> Log<'_, C> {
             let response = self.cluster.request(self.leader, request).await?;
             checked(&name, response.error_code, None)?;
             let data = only(&name, only(&name, response.responses)?.partitions)?;
-            checked(&name, data.error_code, None)?;
+            self.is_denied.set(data.error_code == ErrorCode::TopicAuthorizationFailed.code());
+            // Retention has moved the log start. The other error has the search begin again.
+            let is_deleted = data.error_code == ErrorCode::OffsetOutOfRange.code();
+            let code =
+                if is_deleted { ErrorCode::OffsetNotAvailable.code() } else { data.error_code };
+            checked(&name, code, None)?;
             for batch in Batches::new(data.records.unwrap_or_default()).flatten() {
                 let scanned = record_scan::scan(&batch, decompressed_max_bytes(&batch), |seen| {
                     match seen.timestamp {
@@ -153,15 +183,20 @@ impl<C: Cluster> Log<'_, C> {
                     }
                     ControlFlow::Continue(())
                 });
-                checked(&name, scanned.map_or(ErrorCode::InvalidRecord.code(), |()| 0), None)?;
+                if scanned.is_err() && batch.header.base_offset < range.end {
+                    sample.note_header(&batch.header, &range);
+                }
                 sample.next = sample.next.max(batch.header.next_offset());
             }
             // A quota empties a response.
             let throttle_ms = response.throttle_time_ms.max(0) as u64;
-            if throttle_ms > 0 {
-                self.cluster.shard().sleep(std::time::Duration::from_millis(throttle_ms)).await;
-            } else if sample.next == from {
-                return Err(Error::Missing(name).into());
+            let shard = self.cluster.shard();
+            if throttle_ms > 0 || sample.next > from {
+                shard.sleep(Duration::from_millis(throttle_ms)).await;
+                until = shard.now() + LOADING_TIME_MAX;
+            } else if shard.now() >= until {
+                let why = text("its records do not arrive; check the bucket with `backup status`");
+                checked(&name, ErrorCode::UnknownServerError.code(), Some(&why))?;
             }
         }
         Ok(sample)
