@@ -4,10 +4,12 @@
 //! lags. That also works with Apache Kafka, and needs the permission Read. What cannot be read in
 //! time stays unknown, and never fails the command.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use admin::concurrently;
 use client::{fetch, Cluster};
 use net::batch::{Batch, Batches};
 use net::builder::Marker;
@@ -26,32 +28,36 @@ const FETCH_VERSION: i16 = 12;
 const STEP_BYTES: i32 = 1 << 20;
 /// Between two fetches of records that are on their way from tiered storage.
 const LOADING_PAUSE: Duration = Duration::from_millis(20);
-/// One partition must leave time for the others.
-const PARTITION_TIME_MAX: Duration = Duration::from_secs(3);
+/// Topics, and partitions of each. Those that wait for a bucket must not use up the time of the others.
+const AT_ONCE: usize = 4;
 
 /// The offsets that a group has not committed, by topic and partition.
 pub(super) type Unread = BTreeMap<String, BTreeMap<i32, Range<i64>>>;
 
 pub(super) async fn seconds(session: &Session, unread: Unread) -> BTreeMap<(String, i32), f64> {
-    let mut ages = BTreeMap::new();
-    let reading = async {
-        for (topic, partitions) in unread {
-            let leaders = session.leaders(&topic).await.unwrap_or_default();
-            for (number, offsets) in partitions {
-                let Some(leader) = leaders.get(&number).copied().flatten() else { continue };
-                let source = Source { session, leader, topic: &topic, number, end: offsets.end };
-                let age = session.shard().timeout(PARTITION_TIME_MAX, source.age_ms(offsets.start));
-                match age.await.unwrap_or(Err(None)) {
-                    Ok(ms) => _ = ages.insert((topic.clone(), number), ms as f64 / 1e3),
-                    // Each denial is a line in the broker's audit log.
-                    Err(Some(ErrorCode::TopicAuthorizationFailed)) => break,
-                    Err(_) => {}
-                }
-            }
+    let ages = RefCell::new(BTreeMap::new());
+    let of_partition = async |(source, from): (Source<'_>, i64)| {
+        let key = (source.topic.to_owned(), source.number);
+        match source.age_ms(from).await {
+            Ok(ms) => _ = ages.borrow_mut().insert(key, ms as f64 / 1e3),
+            // Each denial is a line in the broker's audit log.
+            Err(Some(ErrorCode::TopicAuthorizationFailed)) => return Err(()),
+            Err(_) => {}
         }
+        Ok(())
     };
-    let _ = session.shard().timeout(TIME_MAX, reading).await;
-    ages
+    let of_topic = async |(topic, partitions): (&String, &BTreeMap<i32, Range<i64>>)| {
+        let leaders = session.leaders(topic).await.unwrap_or_default();
+        let mut sources = Vec::from_iter(partitions.iter().filter_map(|(&number, offsets)| {
+            let leader = (*leaders.get(&number)?)?;
+            Some((Source { session, leader, topic, number, end: offsets.end }, offsets.start))
+        }));
+        sources.sort_by_key(|(source, _)| source.leader);
+        let _ = concurrently(AT_ONCE, sources, &of_partition).await;
+        Ok::<_, ()>(())
+    };
+    let _ = session.shard().timeout(TIME_MAX, concurrently(AT_ONCE, &unread, of_topic)).await;
+    ages.take()
 }
 
 /// One partition, up to its high watermark.

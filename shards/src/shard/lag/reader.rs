@@ -1,6 +1,6 @@
 //! Reads the batches for the ages of one request, from memory, segments and the bucket.
 //!
-//! A request has a budget of time and bytes. A search that exceeds it is *deferred*, and the next
+//! A request reads for a limited time, one read at once. A longer search is *deferred*, and the next
 //! request continues it. So a group that stands still costs one search, however many markers and
 //! aborted records follow its offset. It never waits for the bucket. On the shard of the partitions.
 
@@ -21,18 +21,17 @@ use crate::shard::pace::Pace;
 use crate::shard::Broker;
 
 /// No read begins after the first time, and none takes more than the second. Their sum must stay
-/// below the timeout of the call.
+/// below the timeout of the call. With more, monitoring would take more of a disk from consumers.
 const READING_TIME: Duration = Duration::from_millis(200);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// From disks and the bucket. With more, monitoring would take more of a disk from consumers; with
-/// less, fewer partitions could be replayed at once before their lag is unknown.
-const BUDGET_BYTES: u64 = 4 << 20;
-/// What a search reads at once after its first batch, and what a shorter read counts as.
+/// What a search reads at once after its first batch.
 const STEP_BYTES: u64 = 64 << 10;
 /// The same in the bucket, which reads ahead to the end of the offsets that it is asked for.
 const STEP_OFFSETS: i64 = 1024;
-/// What a load from the bucket counts as.
-const LOAD_BYTES: u64 = 256 << 10;
+/// The loads from the bucket that a request begins, and how long each is pursued. With more, they would
+/// evict each other from the cache before they are asked for again.
+const LOADS_MAX: usize = 16;
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Of each generation of [`Searches`].
 const SEARCHES_MAX: usize = 20_000;
 
@@ -76,13 +75,13 @@ pub(crate) struct Reader<'a> {
     broker: &'a Broker,
     pace: Pace<'a>,
     until: Instant,
-    read_bytes: u64,
+    loads: usize,
 }
 
 impl Reader<'_> {
     pub fn new(broker: &Broker) -> Reader<'_> {
         let shard = broker.shard();
-        Reader { broker, pace: Pace::on(shard), until: shard.now() + READING_TIME, read_bytes: 0 }
+        Reader { broker, pace: Pace::on(shard), until: shard.now() + READING_TIME, loads: 0 }
     }
 
     pub async fn age_ms(&mut self, partition: &PartitionRef, committed: i64) -> Result<i64, NoAge> {
@@ -140,16 +139,13 @@ impl Reader<'_> {
         search.is_over(request.from.0 + 1).then_some(()).ok_or(NoAge::Unknown)
     }
 
-    async fn read_local(&mut self, partition: &PartitionRef, request: ReadRequest) -> Read {
+    async fn read_local(&self, partition: &PartitionRef, request: ReadRequest) -> Read {
         let log = partition.borrow().log().clone();
-        let needs_disk = !log.is_cached(request.from, request.max_bytes);
-        if needs_disk {
-            let context = self.broker.partition_table().storage().context();
-            // It would use up the time of the partitions on other disks.
-            if context.disk_hangs(context.known_disk(log.identity())) {
-                return Err(NoAge::Unknown);
-            }
-            self.spend(STEP_BYTES)?;
+        let context = self.broker.partition_table().storage().context();
+        // It would use up the time of the partitions on other disks.
+        if !log.is_in_memory(request.from) && context.disk_hangs(context.known_disk(log.identity()))
+        {
+            return Err(NoAge::Unknown);
         }
         let swaps = log.compacted().swaps;
         let read = self.broker.shard().timeout(READ_TIMEOUT, log.read(request)).await;
@@ -158,7 +154,6 @@ impl Reader<'_> {
             return Err(NoAge::Deferred);
         }
         let answer = read.map_err(|_| NoAge::Deferred)?.map_err(|_| NoAge::Unknown)?;
-        self.read_bytes += if needs_disk { answer.bytes.saturating_sub(STEP_BYTES) } else { 0 };
         let aborted = partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
         Ok((answer.batches, aborted))
     }
@@ -168,21 +163,18 @@ impl Reader<'_> {
         let (from, count) = (request.from.0, if request.max_bytes == 0 { 1 } else { STEP_OFFSETS });
         let offsets = from..remote.offsets.end.min(from + count);
         // Even one poll begins a load.
-        self.spend(STEP_BYTES)?;
+        if self.loads == LOADS_MAX {
+            return Err(NoAge::Deferred);
+        }
         let polled = reader.read(key, offsets, request.max_bytes as usize, true).now_or_never();
         let Some(read) = polled else {
-            self.read_bytes += LOAD_BYTES - STEP_BYTES;
-            self.broker
-                .shard()
-                .spawn(async move { reader.prepare(key, from).await.is_ok() })
-                .detach();
+            self.loads += 1;
+            let shard = self.broker.shard().clone();
+            let load =
+                async move { _ = shard.timeout(LOAD_TIMEOUT, reader.prepare(key, from)).await };
+            self.broker.shard().spawn(load).detach();
             return Err(NoAge::Deferred);
         };
         read.map(|read| (read.batches, read.aborted)).map_err(|_| NoAge::Unknown)
-    }
-
-    fn spend(&mut self, bytes: u64) -> Result<(), NoAge> {
-        self.read_bytes += bytes;
-        (self.read_bytes <= BUDGET_BYTES).then_some(()).ok_or(NoAge::Deferred)
     }
 }

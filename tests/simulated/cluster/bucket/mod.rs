@@ -1,5 +1,6 @@
 //! Clusters with a bucket. A restore goes to a new world, which has nothing of the old one but the bucket.
 
+mod ages;
 mod disasters;
 mod losses;
 mod schemas;
