@@ -69,7 +69,7 @@ def reassignment(cluster, rebalance, move):
 @check()
 def restart_during_rebalance(cluster):
     begin_slow_moves(cluster)
-    output = cluster.shell().run("rm .curlrc; PATIENCE=90 deploy/rolling-restart 'ssh $HOST systemctl restart chronik' node{3,4}:9094")
+    output = cluster.shell().run("rm .curlrc; PATIENCE=2m deploy/rolling-restart 'ssh $HOST systemctl restart chronik' node{3,4}:9094")
     contains(output, "restarted 2 brokers", "except those that reassignments are adding")
     cluster.ask("cluster rebalance --cancel")
 
