@@ -51,6 +51,18 @@ fn a_rehearsed_group_is_in_conflict_whether_the_trial_has_read_less_or_more() {
 }
 
 #[test]
+fn the_topic_of_a_benchmark_is_not_mirrored() {
+    Pair::new(10).run(async |source, target| {
+        for topic in ["chronik-bench-1", "other"] {
+            assert_eq!(source.create(1, topic, 1, 1).await, 0);
+        }
+        linked(&source, &target, 10).await;
+        let status = target.until(|it| it.mirrors.iter().any(|it| it.topic == "other")).await;
+        assert_eq!(status.mirrors.len(), 2, "{status:?}");
+    });
+}
+
+#[test]
 fn a_trial_shows_beside_an_excluded_topic_and_on_a_topic_that_the_group_has_not_read() {
     Pair::new(10).run(async |source, target| {
         for topic in ["__excluded", "unread"] {
