@@ -70,6 +70,7 @@ pub(super) fn warnings(config: &Config) -> Option<String> {
     let text = match (backend, bucket, path) {
         (Backend::Local, Some(_), None) => "object_store.bucket is set, but nothing is backed up: set object_store.backend to s3, gcs or azure",
         (Backend::Local, Some(_), Some(_)) => "object_store.bucket has no effect: the backend `local` uses object_store.path",
+        (Backend::Local, _, Some(path)) if path.is_file() => "object_store.path is a file, so nothing is backed up, and a new cluster serves no clients: name a directory",
         (Backend::Local, ..) if config.data_dirs().any(is_inside) => "object_store.path lies in a data directory, so the backup would be lost with the data",
         (Backend::Local, ..) | (.., None) => return None,
         _ => "object_store.path has no effect: only the backend `local` uses it",

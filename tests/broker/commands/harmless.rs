@@ -1,8 +1,12 @@
 //! Commands do no harm that they have not announced: `bench` spares the disks and the backup, and a
 //! search by time passes no record whose age is unknown.
 
+use rdkafka::producer::Producer;
+
 use super::{on_both, printed, refusal, Subject};
-use crate::support::output;
+use crate::cluster::growing::succeeds;
+use crate::console::lags::begin;
+use crate::support::{output, Broker, PATIENCE};
 
 const OLD: &str = "\"2020-01-01T01:00:00+0100\"";
 
@@ -73,10 +77,21 @@ fn a_user_who_may_not_read_trims_no_untimed_tail() {
 }
 
 #[test]
+fn a_recent_marker_does_not_end_a_period_of_older_records() {
+    let broker = Broker::start();
+    succeeds(broker.port(), "topic create t");
+    for hours in [6, 5, 1] {
+        begin(&broker, 0, &[hours]).commit_transaction(PATIENCE).unwrap();
+    }
+    let said = succeeds(broker.port(), "consume t --from-beginning --until 2h --output json");
+    assert_eq!(said.matches(r#""offset""#).count(), 2, "{said}");
+}
+
+#[test]
 fn the_offset_of_a_time_needs_no_colon() {
     let subject = Subject::open(&[]);
     subject.run(&words("topic create t -p 1 --config retention.ms=-1"));
-    let lines = ["01:00:00+0100", "01:00:00+01", "05:30:00.000+0530"]
+    let lines = ["01:00:00 +0100", "01:00+01", "05:30:00.000+0530"]
         .map(|time| format!("{{\"value\":\"v\",\"timestamp\":\"2020-01-01T{time}\"}}\n"));
     printed(subject.feed(&words("produce t --input json"), lines.concat().as_bytes()));
     let read =

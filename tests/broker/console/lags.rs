@@ -28,7 +28,7 @@ fn write(wire: &mut Wire, records: &[(i64, &str)]) {
 }
 
 /// Opens a transaction with one compressed batch, whose records have these ages.
-fn begin(broker: &Broker, id: usize, hours: &[i64]) -> BaseProducer {
+pub fn begin(broker: &Broker, id: usize, hours: &[i64]) -> BaseProducer {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.address()).set("transactional.id", id.to_string());
     config.set("transaction.timeout.ms", "600000").set("compression.type", "zstd");

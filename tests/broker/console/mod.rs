@@ -5,7 +5,7 @@ mod cluster;
 mod connections;
 mod exposure;
 mod groups;
-mod lags;
+pub mod lags;
 mod record_forms;
 mod record_pages;
 mod records;

@@ -111,12 +111,15 @@ impl From<Error> for Failure {
             is_disconnect: error.is_disconnect(),
             ..Failure::new(Exit::Failed, error.to_string())
         };
+        let http = ClientError::BadLength(i32::from_be_bytes(*b"HTTP")).to_string();
         let hint = match &error {
             Error::Refused { what, code, message } => return refused(what, *code, message.as_ref()),
             Error::Missing(_) => "this is a bug in the broker; please report it with the broker's log",
             Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.is_login) => {
-                "the broker is running; check the credentials and the TLS settings of this client"
+                "the broker is running; check the credentials and the TLS settings of this client, \
+                 and that this is the port of a Kafka listener"
             }
+            Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.reason.contains(&http)) => BOTH_PORTS,
             Error::Unreachable { broker: Some(_), .. } => {
                 "this command connects to the address that the broker advertises; set a reachable \
                  one with `standalone --advertised-addr`"
@@ -141,20 +144,21 @@ impl From<Error> for Failure {
         let Error::Unreachable { attempts, .. } = error else { return failure.hint(hint) };
         let reasons = attempts.into_iter().map(|it| match it.is_login {
             true => it.reason + "; check --command-config",
-            false => it.reason,
+            false => it.reason.replace(&http, ONLY_HTTP),
         });
         reasons.fold(failure.hint(hint), Failure::detail)
     }
 }
 
 const BOTH_PORTS: &str = "pass the TLS and SASL settings with --command-config, \
-                          and name both ports: -b HOST:KAFKA_PORT,HOST:ADMIN_PORT";
+                          and name both ports: -b HOST:KAFKA_PORT,[https://]HOST:ADMIN_PORT";
+const ONLY_HTTP: &str = "serves only HTTP, and this command also needs a Kafka listener";
 const NOT_KAFKA: &str = "check that this is the Kafka port of a broker";
 
 /// Names the protocol whose first four bytes were read as the length of a response.
 fn other_protocol(address: &str, length: i32) -> Option<Failure> {
     let protocol = match &length.to_be_bytes() {
-        b"HTTP" => "serves only HTTP, and this command also needs a Kafka listener",
+        b"HTTP" => ONLY_HTTP,
         // A TLS alert.
         [21, 3, ..] => "requires TLS",
         _ => return None,

@@ -32,9 +32,8 @@ pub async fn places(
         Start::Time(ms) => from_time(fetcher, &latest, ms).await?,
     };
     let ends = match job.period.until_ms {
-        Some(ms) if ms <= fetcher.metadata.shard().wall_ms() => {
-            at_time(fetcher, &latest, ms).await?
-        }
+        // The output stops at the first later record. A search by time would stop at a marker too.
+        Some(ms) if ms <= fetcher.metadata.shard().wall_ms() => latest,
         _ if job.until_end => latest,
         _ => Offsets::new(),
     };

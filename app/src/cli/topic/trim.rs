@@ -234,7 +234,12 @@ async fn delete(session: &Session, name: &str, cuts: &mut Cuts) -> Result<(), Fa
             }
         }
     }
-    outcome?;
+    outcome.map_err(Failure::from).map_err(|failure| match failure.code {
+        Some(net::ErrorCode::PolicyViolation) => failure.hint(
+            "a mirror is trimmed in its source, and a topic's cleanup.policy must include `delete`",
+        ),
+        _ => failure,
+    })?;
     pending.keys().next().map_or(Ok(()), |number| {
         let what = format!("partition {number} of topic `{name}` was not trimmed");
         checked(&what, net::ErrorCode::LeaderNotAvailable.code(), None)

@@ -241,13 +241,11 @@ fn timestamp_ms(fields: &Fields<'_>) -> Result<Option<i64>, NoRecord> {
     ms.filter(|ms| *ms >= -1).map(Some).ok_or(NoRecord::Wrong { field, expected })
 }
 
-/// RFC 3339, whose offset may also be written `+0100` or `+01`, as in ISO 8601.
+/// RFC 3339. The seconds may be missing, and the offset may be written `+0100` or `+01`, as in ISO 8601.
 fn zoned(text: &str) -> Option<chrono::DateTime<chrono::FixedOffset>> {
-    let parse = |text: &str| chrono::DateTime::parse_from_rfc3339(text).ok();
-    let (rest, minutes) = text.split_at_checked(text.len().checked_sub(2)?)?;
-    parse(text)
-        .or_else(|| parse(&format!("{rest}:{minutes}")))
-        .or_else(|| parse(&format!("{text}:00")))
+    let formats = ["%FT%T%.f %#z", "%F %T%.f %#z", "%FT%R %#z", "%F %R %#z"];
+    let loose = || formats.iter().find_map(|it| chrono::DateTime::parse_from_str(text, it).ok());
+    chrono::DateTime::parse_from_rfc3339(text).ok().or_else(loose)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 const NO_RELEASES: &str = "note: to see health problems, versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
-                           name its admin port too: -b HOST:PORT,HOST:ADMIN_PORT";
+                           name its admin port too: -b HOST:PORT,[https://]HOST:ADMIN_PORT";
 
 pub fn command() -> Command {
     Command::new("status")
