@@ -14,7 +14,6 @@ use super::budget;
 use crate::cluster::placement::{Budget, Spread};
 use crate::config::spare_replicas::is_spare_of;
 use crate::shard::controller::submission;
-use crate::shard::nodes::view::NodeView;
 pub use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
 
@@ -73,7 +72,7 @@ async fn drain(broker: &Broker, node: NodeId) {
             let image = broker.image();
             let is_gone = image.is_leaving(node) || is_retired(&image, node);
             let may_move = |group| is_gone && !needs_dead_node(broker, &image, group, node);
-            replacements(&image, node, &broker.nodes_that(NodeView::may_receive), budget, &may_move)
+            replacements(&image, node, &able(broker, &image), budget, &may_move)
         };
         if !budget::is_due(broker, node, plan) {
             return;
@@ -114,6 +113,12 @@ fn replacements(
         |partition: &Partition| Some((partition.group, spread.replaced(partition, node, able)?));
     let movable = partitions_on(image, node).filter(|it| may_move(it.group));
     movable.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
+}
+
+/// The nodes that can take replicas now.
+pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
+    let staying = image.staying().map(|node| node.id);
+    staying.filter(|node| broker.view_of(*node).may_receive().is_ok()).collect()
 }
 
 #[cfg(test)]
