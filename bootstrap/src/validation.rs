@@ -27,7 +27,7 @@ pub async fn check_data_dirs(shard: &Shard, options: &Options) -> Result<bool, S
         }
         opened => opened?,
     };
-    // The start sets the data of a removed node aside, and goes on as a new node.
+    // A removed node moves its old data to a subdirectory, and starts as a new node.
     if options.cluster.is_some() && data.exists(REMOVED).await? {
         return Ok(false);
     }

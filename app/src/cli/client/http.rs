@@ -158,7 +158,7 @@ pub async fn of_any(
                     |_| std::io::Error::other(format!("no response within {} s", limit.as_secs()));
                 asked.await.map_err(silence)?
             };
-            // A change, and the token with it, goes only to a port that can take it.
+            // Probe first, so that a metrics or registry port never receives the admin token.
             match ask("GET", if method == "GET" { path } else { PROBE_PATH }).await {
                 Ok(answer) => match answer.other_port() {
                     Some(port) => {
