@@ -9,6 +9,7 @@
 use std::io::Read;
 
 use crate::batch::compress::{Codec, CompressError, XERIAL_HEADER};
+use crate::batch::one_shot::with_decompressed;
 use crate::batch::{Batch, HEADER_BYTES};
 
 /// The maximum decompressed size of a small batch inside the broker.
@@ -107,6 +108,15 @@ pub fn has_dependent_blocks(batch: &Batch) -> bool {
 /// Decompresses `input` into memory, at most `limit_bytes`. The memory grows with the actual
 /// output.
 pub fn decompress(
+    codec: Codec,
+    input: &[u8],
+    limit_bytes: usize,
+) -> Result<Vec<u8>, CompressError> {
+    with_decompressed(codec, input, limit_bytes, <[u8]>::to_vec)
+        .map_or_else(|| decompress_in_steps(codec, input, limit_bytes), Ok)
+}
+
+pub(super) fn decompress_in_steps(
     codec: Codec,
     input: &[u8],
     limit_bytes: usize,

@@ -13,6 +13,7 @@ pub mod builder;
 pub mod compress;
 pub mod decompress;
 pub mod legacy;
+mod one_shot;
 pub mod record_scan;
 pub mod record_summary;
 pub mod records;

@@ -11,6 +11,7 @@ use std::ops::{ControlFlow, Range};
 
 use crate::batch::compress::{Codec, CompressError, Compression};
 use crate::batch::decompress::{decompressed_max_bytes, Decompression, STEP_BYTES};
+use crate::batch::one_shot::with_decompressed;
 use crate::batch::records::{seal, RecordError, Records};
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::reader::Reader;
@@ -35,11 +36,15 @@ pub fn scan(
     mut see: impl FnMut(Seen) -> ControlFlow<()>,
 ) -> Result<(), RecordError> {
     let codec = batch.header.codec().ok_or(RecordError::UnknownCodec)?;
+    let body = &batch.bytes[HEADER_BYTES..];
+    let mut scan_all = |records: &[u8]| scan_plain(&batch.header, records, &mut see);
     if codec == Codec::None {
-        return scan_plain(batch, see);
+        return scan_all(body);
     }
-    let body = batch.body();
-    let mut window = Window::new(Decompression::new(codec, &body, limit_bytes)?, None);
+    if let Some(scanned) = with_decompressed(codec, body, limit_bytes, scan_all) {
+        return scanned;
+    }
+    let mut window = Window::new(Decompression::new(codec, body, limit_bytes)?, None);
     window.records(&batch.header, &mut see)
 }
 
@@ -61,16 +66,20 @@ pub fn largest_timestamp(batch: &Batch, limit_bytes: usize) -> i64 {
     scanned.map_or(largest.max(batch.header.effective_max_timestamp()), |()| largest)
 }
 
-/// The records of an uncompressed batch are already in memory.
+/// Scans records that are in memory, uncompressed or already decompressed.
 fn scan_plain(
-    batch: &Batch,
+    header: &BatchHeader,
+    records: &[u8],
     mut see: impl FnMut(Seen) -> ControlFlow<()>,
 ) -> Result<(), RecordError> {
-    for record in Records::new(batch.header, &batch.bytes[HEADER_BYTES..]) {
+    let was_compressed = header.codec() != Some(Codec::None);
+    let mut records = Records::new(*header, records);
+    while let Some(record) = records.next() {
         let record = record?;
         record.check_headers()?;
         let (offset, timestamp, has_key) = (record.offset, record.timestamp, record.key.is_some());
-        if see(Seen { offset, timestamp, has_key, unfolded_bytes: 0 }).is_break() {
+        let unfolded_bytes = if was_compressed { records.last_bytes } else { 0 };
+        if see(Seen { offset, timestamp, has_key, unfolded_bytes }).is_break() {
             break;
         }
     }
@@ -105,7 +114,7 @@ pub fn recompress(
     let mut tap = Tap { compression: compression.map_err(|e| target.fault(&e))?, target };
     let body = batch.body();
     if from == Codec::None {
-        scan_plain(batch, see)?;
+        scan_plain(&batch.header, &body, see)?;
         tap.write(&body)?;
     } else {
         let decompressing = Decompression::new(from, &body, limit_bytes)?;

@@ -156,6 +156,8 @@ pub struct Records<'a> {
     reader: Reader<'a>,
     left: u32,
     last_delta: i64,
+    /// The length field of the last record that was read.
+    pub(super) last_bytes: usize,
 }
 
 impl<'a> Iterator for Records<'a> {
@@ -175,7 +177,7 @@ impl<'a> Iterator for Records<'a> {
 impl<'a> Records<'a> {
     pub(crate) fn new(header: BatchHeader, records: &'a [u8]) -> Records<'a> {
         let left = header.record_count.max(0) as u32;
-        Records { header, reader: Reader::new(records), left, last_delta: -1 }
+        Records { header, reader: Reader::new(records), left, last_delta: -1, last_bytes: 0 }
     }
 
     /// Inlined, so that a caller pays only for the fields that it uses.
@@ -206,7 +208,7 @@ impl<'a> Records<'a> {
         if self.left == 0 && self.reader.remaining() > 0 {
             return Err(RecordError::Trailing);
         }
-        self.last_delta = offset_delta;
+        (self.last_delta, self.last_bytes) = (offset_delta, length);
         Ok(Record {
             offset: self.header.base_offset.wrapping_add(offset_delta),
             timestamp: self.header.timestamp_of(timestamp_delta),
