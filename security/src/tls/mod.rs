@@ -8,6 +8,7 @@ mod chain;
 mod config;
 mod der;
 mod failure;
+mod feed;
 mod jks;
 mod p521;
 mod principal;

@@ -10,8 +10,9 @@ use std::task::Poll;
 
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{ClientConnection, Connection, ProtocolVersion, ServerConnection};
 
+use super::feed::Feed;
 use super::{principal, Acceptor, Trust};
 
 /// The smallest buffer for a read from the socket, and the only one for strangers.
@@ -40,6 +41,7 @@ struct Tls {
     session: RefCell<Connection>,
     /// Encrypted bytes that the session has not taken yet.
     arrived: RefCell<BytesMut>,
+    feed: RefCell<Feed>,
     /// Encrypted bytes that the socket has not taken yet.
     unsent: RefCell<Vec<Bytes>>,
     /// What a stranger may still send.
@@ -93,6 +95,11 @@ impl Transport {
         Some(self.tls.as_ref()?.session.borrow().negotiated_key_exchange_group()?.name())
     }
 
+    #[cfg(test)]
+    pub(super) fn update_keys(&self) {
+        self.tls.as_ref().unwrap().session.borrow_mut().refresh_traffic_keys().unwrap();
+    }
+
     pub(super) fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
         self.tls.as_ref()?.session.borrow().peer_certificates()?.first().cloned()
     }
@@ -119,7 +126,7 @@ impl Transport {
     pub async fn close(&self) {
         if let Some(tls) = &self.tls {
             tls.session.borrow_mut().send_close_notify();
-            rt::either(tls.flush(&self.socket, 0), std::future::ready(())).await;
+            rt::either(tls.flush(&self.socket), std::future::ready(())).await;
         }
         self.socket.shutdown();
     }
@@ -140,10 +147,11 @@ impl Tls {
     fn new(mut session: Connection, allowed_bytes: Option<usize>) -> Rc<Tls> {
         // `write_all` sends each piece before it encrypts the next one.
         session.set_buffer_limit(None);
-        let (arrived, unsent) = Default::default();
+        let (arrived, feed, unsent) = Default::default();
         Rc::new(Tls {
             session: session.into(),
             arrived,
+            feed,
             unsent,
             allowed_bytes: allowed_bytes.into(),
         })
@@ -153,7 +161,7 @@ impl Tls {
         let mut last_read_bytes = 0;
         loop {
             // The last part of the handshake may be one that this side sends.
-            self.flush(&socket, 0).await?;
+            self.flush(&socket).await?;
             if !self.session.borrow().is_handshaking() {
                 // The last read may contain the beginning of what follows the handshake.
                 self.allowed_bytes.update(|it| it.map(|_| STRANGER_MAX_BYTES - last_read_bytes));
@@ -165,7 +173,7 @@ impl Tls {
                 // A Kafka client without TLS would take an alert for a frame of 352 MB.
                 let reason = error.get_ref().and_then(|inner| inner.downcast_ref());
                 if !matches!(reason, Some(rustls::Error::InvalidMessage(_))) {
-                    let _ = self.flush(&socket, 0).await;
+                    let _ = self.flush(&socket).await;
                 }
                 return Err(error);
             }
@@ -203,7 +211,7 @@ impl Tls {
         Ok(count)
     }
 
-    /// Waits until `arrived` has bytes. Its size follows that of the caller's buffer.
+    /// Reads from the socket unless `arrived` has bytes. Its size follows that of the caller's buffer.
     async fn receive(&self, socket: &rt::Stream, wanted_bytes: usize) -> io::Result<()> {
         if !self.arrived.borrow().is_empty() {
             return Ok(());
@@ -211,7 +219,8 @@ impl Tls {
         let mut arrived = self.arrived.take();
         arrived.reserve(match self.allowed_bytes.get() {
             Some(_) => READ_MIN_BYTES,
-            None => wanted_bytes.clamp(READ_MIN_BYTES, PIECE_MAX_BYTES),
+            // Without room for the records' headers and tags, the last one would need another read.
+            None => (wanted_bytes + wanted_bytes / 256 + 64).clamp(READ_MIN_BYTES, PIECE_MAX_BYTES),
         });
         if socket.read_into(&mut arrived).await? == 0 {
             return Err(io::Error::new(
@@ -223,14 +232,23 @@ impl Tls {
             let too_much = || io::Error::other("it has sent too much before it authenticated");
             self.allowed_bytes.set(Some(allowed.checked_sub(arrived.len()).ok_or_else(too_much)?));
         }
+        self.feed.borrow_mut().received(&mut arrived)?;
         self.arrived.replace(arrived);
         Ok(())
     }
 
     /// Gives the session a part of what has arrived.
     fn decrypt(&self) -> io::Result<()> {
-        let mut session = self.session.borrow_mut();
-        if session.read_tls(&mut (&mut *self.arrived.borrow_mut()).reader())? == 0 {
+        let (mut session, mut arrived) = (self.session.borrow_mut(), self.arrived.borrow_mut());
+        if arrived.is_empty() {
+            // The read had only the byte that the session got in advance.
+            return Ok(());
+        }
+        let may_run_ahead = session.protocol_version() == Some(ProtocolVersion::TLSv1_3)
+            && !session.is_handshaking()
+            && self.allowed_bytes.get().is_none();
+        let take = |mut piece: &[u8]| session.read_tls(&mut piece);
+        if self.feed.borrow_mut().pass(&mut arrived, may_run_ahead, take)? == 0 {
             // It takes nothing after the peer's notice of the end.
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -238,10 +256,10 @@ impl Tls {
     }
 
     async fn write_all(&self, socket: &rt::Stream, parts: &mut Vec<Bytes>) -> io::Result<()> {
-        self.flush(socket, 0).await?;
+        self.flush(socket).await?;
         loop {
-            let bytes = self.encrypt(parts)?;
-            self.flush(socket, bytes).await?;
+            self.encrypt(parts)?;
+            self.flush(socket).await?;
             if parts.is_empty() {
                 return Ok(());
             }
@@ -250,34 +268,27 @@ impl Tls {
     }
 
     /// Moves a piece from the front of `parts` into the session. Short parts share a record.
-    fn encrypt(&self, parts: &mut Vec<Bytes>) -> io::Result<usize> {
-        let mut room = SEALED_MAX_BYTES;
-        let slices = parts.iter().map_while(|part| {
-            let slice = (room > 0).then(|| IoSlice::new(&part[..part.len().min(room)]))?;
-            room -= slice.len();
-            Some(slice)
-        });
-        let slices: Vec<_> = slices.collect();
-        let taken = self.session.borrow_mut().writer().write_vectored(&slices)?;
-        let mut left = taken;
-        parts.retain_mut(|part| {
-            let count = left.min(part.len());
-            part.advance(count);
-            left -= count;
-            !part.is_empty()
-        });
-        match taken == 0 && !parts.is_empty() {
-            true => Err(io::ErrorKind::WriteZero.into()),
-            false => Ok(taken),
+    fn encrypt(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
+        let (whole, rest_bytes) = locate(parts, SEALED_MAX_BYTES);
+        let last = parts.get(whole).map(|part| &part[..rest_bytes]);
+        let slices = parts[..whole].iter().map(|part| &part[..]).chain(last).map(IoSlice::new);
+        let taken = self.session.borrow_mut().writer().write_vectored(&Vec::from_iter(slices))?;
+        let (whole, rest_bytes) = locate(parts, taken);
+        parts.drain(..whole);
+        match parts.first_mut() {
+            Some(_) if taken == 0 => return Err(io::ErrorKind::WriteZero.into()),
+            Some(part) => part.advance(rest_bytes),
+            None => {}
         }
+        Ok(())
     }
 
-    /// Sends what the session has to say, which contains `plain_bytes` of the caller.
-    async fn flush(&self, socket: &rt::Stream, plain_bytes: usize) -> io::Result<()> {
+    /// Sends what the session has to say.
+    async fn flush(&self, socket: &rt::Stream) -> io::Result<()> {
         let mut sending = Sending { parts: self.unsent.take(), home: &self.unsent };
         if self.session.borrow().wants_write() {
-            // Each record of 16 KiB grows by less than 32 bytes.
-            let mut sealed = Vec::with_capacity(plain_bytes + plain_bytes / 512 + 32);
+            // One vectored write allocates the exact size, which `Bytes` takes without an allocation.
+            let mut sealed = Vec::new();
             while self.session.borrow_mut().write_tls(&mut sealed)? > 0 {}
             sending.parts.push(sealed.into());
         }
@@ -286,6 +297,15 @@ impl Tls {
             false => socket.write_all(&mut sending.parts).await,
         }
     }
+}
+
+/// How many parts lie completely within the first `bytes`, and how many of those bytes remain.
+fn locate(parts: &[Bytes], mut bytes: usize) -> (usize, usize) {
+    let mut whole = 0;
+    while let Some(rest) = parts.get(whole).and_then(|part| bytes.checked_sub(part.len())) {
+        (whole, bytes) = (whole + 1, rest);
+    }
+    (whole, bytes)
 }
 
 /// Keeps what a dropped write has not sent.

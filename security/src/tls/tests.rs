@@ -96,6 +96,29 @@ fn dropped_reads_and_writes_lose_no_bytes() {
 }
 
 #[test]
+fn a_key_update_a_move_and_the_close_can_follow_messages_of_any_length() {
+    rt::sim::run(1, |shard| async move {
+        let (mut from, mut to) = pair(&shard).await;
+        from.lift_limit();
+        for length in [20_000, 5_000, 1, 150_000, 65_536, 100, 16_384, 16_385] {
+            let sent: Bytes = (0..length).map(|it| (it % 251) as u8).collect();
+            let mut parts = Vec::from_iter(sent.chunks(1000).map(|it| sent.slice_ref(it)));
+            from.update_keys();
+            let writer =
+                shard.spawn(async move { from.write_all(&mut parts).await.map(|()| from) });
+            let mut received = BytesMut::with_capacity(length);
+            while received.len() < length {
+                assert!(to.read_into(&mut received).await.unwrap() > 0);
+            }
+            assert!(received == sent);
+            (from, to) = (Transport::adopt(&shard, to.detach().unwrap()), writer.await.unwrap());
+        }
+        from.close().await;
+        assert_eq!(to.read_into(&mut BytesMut::new()).await.unwrap(), 0);
+    });
+}
+
+#[test]
 fn a_stranger_can_send_only_a_few_kilobytes() {
     rt::sim::run(1, |shard| async move {
         let (server, client) = pair(&shard).await;
