@@ -179,6 +179,22 @@ proptest! {
         }
     }
 
+    #[test]
+    fn a_rewrite_with_all_records_equals_the_original(
+        mut records in proptest::collection::vec(fields(), 1..20),
+        long_bytes in 0usize..40_000,
+        codec in proptest::sample::select(vec![Codec::None, Codec::Snappy]),
+    ) {
+        records[0].2 = Some(vec![7; long_bytes]);
+        let batch = build(&records, codec);
+        let mut copy = rewrite::Rewrite::new(batch.header, None, 0);
+        for record in &DecompressedRecords::new(&batch, LIMIT).expect("decompresses") {
+            copy.push(&record.expect("reads"));
+        }
+        prop_assert_eq!(&copy.to_batch().expect("fits"), &batch);
+        prop_assert_eq!(copy.finish().expect("fits"), batch);
+    }
+
     /// A scan finds the same records as a complete decompression, with every codec.
     #[test]
     fn a_scan_finds_every_record(

@@ -1,4 +1,4 @@
-//! Decides which records a pass keeps. Pure.
+//! Decides which records a pass keeps. It does no I/O, and lets requests run between records.
 //!
 //! | below the end of the key map | stays |
 //! |---|---|
@@ -14,13 +14,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use net::batch::{Batch, BatchHeader};
-use net::compress::DECOMPRESSED_MAX_BYTES;
+use net::compress::{Codec, DECOMPRESSED_MAX_BYTES};
 use net::decompress::decompressed_max_bytes;
 use net::records::{DecompressedRecords, Record};
-use net::rewrite::with_records;
+use net::rewrite::{with_records, Rewrite};
 
 use super::key_map::KeyMap;
+use super::steps::{on_thread, Steps};
 use crate::types::Offset;
+
+/// Parsing a record, and finding its key in the map, count like copying this much.
+const PARSE_BYTES: usize = 64;
+const LOOKUP_BYTES: usize = 256;
+/// A codec cannot pause within a block, so it gets more bytes of records than these on a thread.
+const INLINE_DECOMPRESSION_MAX_BYTES: usize = 64 << 10;
+const INLINE_COMPRESSION_MAX_BYTES: usize = 4 << 10;
 
 /// The batches of this producer from `first_offset` up to its marker are aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,12 +127,13 @@ impl Filter {
     }
 
     /// Adds the keys of a batch to the map. False if the map is full.
-    pub fn map(&mut self, batch: &Batch) -> bool {
+    pub async fn map(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> bool {
         let header = &batch.header;
         let counts =
             header.next_offset() > self.end && !header.is_control() && !self.is_aborted(header);
-        let records = counts.then(|| records_of(batch)).flatten();
+        let records = if counts { checked_records_of(batch, steps).await } else { None };
         for record in records.iter().flatten().flatten() {
+            steps.before(lookup_bytes(&record)).await;
             let key = record.key.filter(|_| record.offset >= self.clean);
             if key.is_some_and(|key| !self.keys.insert(key, record.offset)) {
                 self.end = record.offset;
@@ -136,16 +145,16 @@ impl Filter {
     }
 
     /// What is left of a batch.
-    pub fn apply(&mut self, batch: &Batch) -> Option<Batch> {
+    pub async fn apply(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> Option<Batch> {
         let header = &batch.header;
         if header.base_offset >= self.end {
             return Some(batch.clone());
         }
         if header.is_control() {
             let stays = !header.is_transactional() || self.unfinished.remove(&header.producer_id);
-            return if stays { Some(batch.clone()) } else { self.retain(batch) };
+            return if stays { Some(batch.clone()) } else { self.retain(batch, steps).await };
         }
-        let mut kept = if self.is_aborted(header) { None } else { self.retain(batch) };
+        let mut kept = if self.is_aborted(header) { None } else { self.retain(batch, steps).await };
         if kept.is_none() && self.last_batches.contains(&header.base_offset) {
             kept = with_records(*header, std::iter::empty(), None).ok();
         }
@@ -166,21 +175,26 @@ impl Filter {
     }
 
     /// Removes records that were replaced, and tombstones and markers whose time is over.
-    fn retain(&mut self, batch: &Batch) -> Option<Batch> {
+    async fn retain(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> Option<Batch> {
         let header = &batch.header;
-        let Some(records) = records_of(batch) else { return Some(batch.clone()) };
+        let Some(records) = records_of(batch, steps).await else { return Some(batch.clone()) };
         let has_horizon = header.has_delete_horizon() && header.next_offset() <= self.clean;
         let is_over = has_horizon && header.base_timestamp <= self.horizons.now_ms;
-        let mut needs_horizon = false;
-        let decide = |record: Record<'_>| {
+        let (mut needs_horizon, mut differs) = (false, false);
+        let (mut kept, mut kept_bytes) = (Vec::new(), 0);
+        for record in &records {
+            let Ok(record) = record else { return Some(batch.clone()) };
+            steps.before(lookup_bytes(&record)).await;
             let is_last = |key| self.keys.last_offset(key) <= record.offset;
             let expires = header.is_control() || record.value.is_none();
             let stays =
                 (header.is_control() || record.key.is_some_and(is_last)) && !(expires && is_over);
             needs_horizon |= stays && expires;
-            stays
-        };
-        let stays: Vec<bool> = records.iter().flatten().map(decide).collect();
+            // The copy has the correct largest timestamp, which an unvalidated batch may lack.
+            differs |= !stays || record.timestamp > header.max_timestamp;
+            kept_bytes += if stays { Rewrite::max_bytes(&record) } else { 0 };
+            kept.push(stays);
+        }
         // A tombstone beyond the key map has not removed the older records of its key yet.
         needs_horizon &= header.next_offset() <= self.end;
         let new_horizon_ms = self.horizons.of(header).filter(|_| needs_horizon && !has_horizon);
@@ -192,17 +206,28 @@ impl Filter {
                 None => self.without_horizon = self.without_horizon.min(header.next_offset() - 1),
             }
         }
-        if !stays.contains(&true) {
+        if kept_bytes == 0 {
             return None;
         }
-        // The copy has the correct largest timestamp, which an unvalidated batch may lack.
-        let understates = records.iter().flatten().any(|it| it.timestamp > header.max_timestamp);
-        if !stays.contains(&false) && new_horizon_ms.is_none() && !understates {
+        if !differs && new_horizon_ms.is_none() {
             return Some(batch.clone());
         }
-        let kept =
-            records.iter().flatten().zip(stays).filter_map(|(it, stays)| stays.then_some(it));
-        let copy = with_records(*header, kept, new_horizon_ms);
+        let mut copy = Rewrite::new(*header, new_horizon_ms, kept_bytes);
+        for (record, stays) in records.iter().flatten().zip(kept) {
+            steps.before(PARSE_BYTES).await;
+            if stays {
+                steps.before(Rewrite::max_bytes(&record)).await;
+                copy.push(&record);
+            }
+        }
+        let copy = match header.codec() {
+            Some(Codec::None) => copy.finish(),
+            _ if kept_bytes <= INLINE_COMPRESSION_MAX_BYTES => {
+                steps.before_codec().await;
+                copy.finish()
+            }
+            _ => on_thread(steps.shard, move || copy.to_batch()).await,
+        };
         Some(copy.expect("records that were in one batch fit into one"))
     }
 
@@ -213,20 +238,91 @@ impl Filter {
     }
 }
 
+fn lookup_bytes(record: &Record<'_>) -> usize {
+    LOOKUP_BYTES + record.key.map_or(0, <[u8]>::len)
+}
+
 /// `None` unless all records can be decoded. A topic that was not compacted at first may have
 /// compressed batches that were never checked.
-fn records_of(batch: &Batch) -> Option<DecompressedRecords> {
-    let records =
-        DecompressedRecords::new(batch, decompressed_max_bytes(batch).max(DECOMPRESSED_MAX_BYTES))
-            .ok()?;
-    records.iter().all(|record| record.is_ok()).then_some(records)
+async fn checked_records_of(batch: &Batch, steps: &mut Steps<'_>) -> Option<DecompressedRecords> {
+    let records = records_of(batch, steps).await?;
+    for record in &records {
+        record.ok()?;
+        steps.before(PARSE_BYTES).await;
+    }
+    Some(records)
+}
+
+/// `None` if the batch cannot be decompressed.
+async fn records_of(batch: &Batch, steps: &mut Steps<'_>) -> Option<DecompressedRecords> {
+    let inline = || DecompressedRecords::new(batch, INLINE_DECOMPRESSION_MAX_BYTES).ok();
+    if batch.header.codec() == Some(Codec::None) {
+        return inline();
+    }
+    // Most larger batches would exceed the limit, and be decompressed twice.
+    if batch.bytes.len() <= INLINE_DECOMPRESSION_MAX_BYTES / 4 {
+        steps.before_codec().await;
+        if let Some(records) = inline() {
+            return Some(records);
+        }
+    }
+    let limit_bytes = decompressed_max_bytes(batch).max(DECOMPRESSED_MAX_BYTES);
+    let batch = batch.clone();
+    on_thread(steps.shard, move || DecompressedRecords::new(&batch, limit_bytes).ok()).await
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::{poll_fn, Future};
+
     use net::builder::BatchBuilder;
 
     use super::*;
+
+    /// The result, and how often other tasks could run before it.
+    async fn with_pauses<T>(work: impl Future<Output = T>) -> (T, usize) {
+        let (mut work, mut polls) = (std::pin::pin!(work), 0);
+        let counted = poll_fn(|context| {
+            polls += 1;
+            work.as_mut().poll(context)
+        });
+        (counted.await, polls - 1)
+    }
+
+    #[test]
+    fn requests_run_within_a_large_batch_unless_the_disk_is_filling_up() {
+        rt::sim::run(1, |shard| async move {
+            for (codec, debt) in [(Codec::None, 0.25), (Codec::Snappy, 0.25), (Codec::None, 1.0)] {
+                let mut builder = BatchBuilder::new().codec(codec);
+                for number in 0..10_000_i64 {
+                    builder.push(
+                        number,
+                        Some(&(number % 6_000).to_be_bytes()),
+                        Some(&[7; 40]),
+                        &[],
+                    );
+                }
+                let batch = builder.build().unwrap();
+                let horizons = Horizons {
+                    now_ms: 0,
+                    delete_retention_ms: 0,
+                    clean_elsewhere: Offset(0),
+                    elsewhere_ms: 0,
+                    timestamp_after_max_ms: 0,
+                };
+                let keys = KeyMap::new(&shard, 10_000, u64::MAX).await;
+                let mut filter = Filter::new(keys, Transactions::default(), Offset(0), horizons);
+                let mut steps = Steps::new(&shard);
+                steps.debt = debt;
+                let (fits, mapping) = with_pauses(filter.map(&batch, &mut steps)).await;
+                let (kept, copying) = with_pauses(filter.apply(&batch, &mut steps)).await;
+                assert_eq!((fits, mapping >= 5, copying >= 7), (true, debt < 0.5, debt < 0.5));
+                let records = DecompressedRecords::new(&batch, usize::MAX).unwrap();
+                let last = records.iter().flatten().skip(4_000);
+                assert!(kept == with_records(batch.header, last, None).ok(), "{codec:?}");
+            }
+        });
+    }
 
     #[test]
     fn a_horizon_is_not_before_the_time_that_a_record_proves() {

@@ -13,6 +13,7 @@ mod filter;
 mod key_map;
 mod pace;
 mod space;
+mod steps;
 mod swap;
 mod writer;
 
@@ -314,8 +315,9 @@ impl Pass<'_> {
         let (mut walk, unfinished) =
             (self.log.walk(*part, self.debt()).await?, self.filter.unfinished());
         while let Some(batch) = self.next(&mut walk).await? {
-            let is_same = match self.filter.apply(&batch) {
-                Some(kept) => kept.bytes == batch.bytes,
+            let is_same = match self.filter.apply(&batch, &mut self.pace.steps).await {
+                // A copy differs in its number of records, its horizon or its largest timestamp.
+                Some(kept) => kept.header == batch.header,
                 None => is_filler(&batch.bytes),
             };
             if !is_same {
@@ -330,7 +332,7 @@ impl Pass<'_> {
         for (part, _) in dirty {
             let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
-                if !self.filter.map(&batch) {
+                if !self.filter.map(&batch, &mut self.pace.steps).await {
                     return Ok(());
                 }
             }
@@ -356,7 +358,7 @@ impl Pass<'_> {
         for (part, _) in sources {
             let mut walk = self.log.walk(*part, self.debt()).await?;
             while let Some(batch) = self.next(&mut walk).await? {
-                let Some(kept) = self.filter.apply(&batch) else {
+                let Some(kept) = self.filter.apply(&batch, &mut self.pace.steps).await else {
                     writer.skip(&batch.header).await?;
                     continue;
                 };
@@ -378,8 +380,11 @@ impl Pass<'_> {
         if self.log.removed.get() || self.log.context.closing.get() {
             return Err(ReadError::Removed);
         }
-        walk.work = Work::maintenance(self.debt());
+        let debt = self.debt();
+        (walk.work, self.pace.steps.debt) = (Work::maintenance(debt), debt);
         let Some(head) = walk.head(READ_BYTES).await? else { return Ok(None) };
+        // The walk verifies the checksum of the whole batch at once.
+        self.pace.steps.before(head.length as usize).await;
         let mut bytes = walk.batch_and_more(&head, READ_BYTES).await?;
         self.log.context.count(|stats| stats.compaction_read_bytes += u64::from(head.length));
         self.ledger.note_compaction_read(head.length.into());

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use rt::disk::{give_way, throttle};
+use rt::disk::throttle;
 use rt::Instant;
 
+use super::steps::Steps;
 use crate::context::LogContext;
 
 /// The work between two chances for requests to run.
@@ -16,6 +17,7 @@ const LATE_AFTER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Pace<'a> {
     context: &'a LogContext,
+    pub(super) steps: Steps<'a>,
     bytes_per_s: u64,
     began: Instant,
     /// The end of the last step, and the bytes that were read or written since.
@@ -26,8 +28,8 @@ pub(crate) struct Pace<'a> {
 impl Pace<'_> {
     pub fn new(context: &LogContext, bytes_per_s: u64) -> Pace<'_> {
         context.copies.set(context.copies.get() + 1);
-        let now = context.shard.now();
-        Pace { context, bytes_per_s, began: now, since: now, bytes: 0 }
+        let (now, steps) = (context.shard.now(), Steps::new(&context.shard));
+        Pace { context, steps, bytes_per_s, began: now, since: now, bytes: 0 }
     }
 
     pub fn lateness(&self) -> f64 {
@@ -41,7 +43,7 @@ impl Pace<'_> {
             let shard = &self.context.shard;
             throttle(shard, self.since, self.bytes * self.context.copies.get(), self.bytes_per_s)
                 .await;
-            give_way(shard).await;
+            self.steps.end().await;
             (self.since, self.bytes) = (shard.now(), 0);
         }
     }

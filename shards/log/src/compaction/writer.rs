@@ -8,10 +8,11 @@ use std::ops::Range;
 
 use net::batch::{Batch, BatchHeader};
 use net::rewrite::filler;
-use rt::disk::{Disk, Work};
+use rt::disk::{give_way, Disk, Work};
 use rt::{Buf, File, FileOptions, Mutation};
 use wal::{Index, Term};
 
+use super::steps::on_thread;
 use super::swap::{discard, temporary_name};
 use crate::checkpoint::BLOCK;
 use crate::partition::PartitionInner;
@@ -21,6 +22,11 @@ use crate::segment::map::{ClosedFacts, SegmentMap};
 use crate::state::ClosedSegment;
 use crate::store::files::FileKind;
 use crate::types::{LastBatch, Offset, Position};
+
+/// Requests run after this much of a batch was copied.
+const COPY_MAX_BYTES: usize = 256 << 10;
+/// A longer index is encoded on a thread.
+const INLINE_INDEX_ENTRIES_MAX: usize = 4096;
 
 /// Takes batches in order. It must end with [`SegmentWriter::finish`], also after an error.
 pub(crate) struct SegmentWriter<'a> {
@@ -134,8 +140,13 @@ impl SegmentWriter<'_> {
             closed: facts,
             bare: Vec::new(),
         };
+        let entries = std::mem::take(&mut self.index);
+        let index = match entries.len() {
+            ..=INLINE_INDEX_ENTRIES_MAX => encode_index(base_offset, &entries),
+            _ => on_thread(&log.context.shard, move || encode_index(base_offset, &entries)).await,
+        };
         let dir = log.context.files.dir(&log.identity).await?;
-        dir.replace(&self.name(FileKind::Index), &encode_index(base_offset, &self.index)).await?;
+        dir.replace(&self.name(FileKind::Index), &index).await?;
         // This syncs the folder with all three names.
         dir.replace(&self.name(FileKind::Map), &map.encode(&log.identity)).await?;
         Ok(ClosedSegment { base_offset, next_offset, length, facts, known: true })
@@ -158,14 +169,18 @@ impl SegmentWriter<'_> {
         self.index.extend(self.cursor.batch(offset, position, time, interval));
         let mut rest = &batch.bytes[..];
         loop {
+            let room = self.buffer.capacity() - self.buffer.len();
             let fitting;
-            (fitting, rest) =
-                rest.split_at(rest.len().min(self.buffer.capacity() - self.buffer.len()));
+            (fitting, rest) = rest.split_at(rest.len().min(room).min(COPY_MAX_BYTES));
             self.buffer.extend_from_slice(fitting);
             if rest.is_empty() {
                 return Ok(());
             }
-            self.write().await?;
+            if fitting.len() == room {
+                self.write().await?;
+            } else {
+                give_way(&self.log.context.shard).await;
+            }
         }
     }
 
