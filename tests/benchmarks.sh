@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Runs each Python benchmark briefly through perf/run, in its own network and process namespaces. It judges no speed.
+# Runs each Python benchmark and the production rows briefly through perf/run, in their own network and process namespaces. It judges no speed.
 #
-#   tests/benchmarks.sh BINARY TOOLS_DIR        TOOLS_DIR has loadgen
+#   tests/benchmarks.sh BINARY TOOLS_DIR        TOOLS_DIR has loadgen and measure
 #
 # Needs root, and 10 GiB in TMPDIR. Exits with 77 if this machine lacks the namespaces, or the capped volumes of perf/writes.py.
 set -euo pipefail
 [ $# = 2 ] || { echo "usage: tests/benchmarks.sh BINARY TOOLS_DIR" >&2; exit 2; }
 binary=$(realpath -e "$1")
+tools=$(realpath -e "$2")
 loadgen=$(realpath -e "$2/loadgen")
 cd "$(dirname "$0")/.."
 . tests/clients/install.sh
@@ -33,6 +34,8 @@ briefly() {
     SCALE=0.02 TURNS=1 TMPDIR=$work "${isolated[@]}" perf/run "$@" || fail "perf/run $* has failed"
 }
 
+CHRONIK_WAL_BUDGET_BYTES=128MiB briefly --built "$tools" --server "$binary" --work "$work" --out "$work/results" \
+    --no-kafka --rounds 1 --scale 0.02 production production-16k production-one-node
 briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
 briefly links.py "$binary" promotion
 briefly paired.py fetch "$binary" "$binary" --loadgen "$loadgen" --rounds 2 --seconds 1

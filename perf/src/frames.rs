@@ -24,7 +24,8 @@ impl Frames {
         Frames { stream, buffer: vec![0; START_BYTES], start: 0, end: 0 }
     }
 
-    /// The next frame; nothing when the client has closed between frames.
+    /// The next frame; nothing when the client has closed between frames. On a non-blocking
+    /// socket, the call can be repeated after `WouldBlock`.
     pub fn read(&mut self) -> io::Result<Option<&[u8]>> {
         if !self.fill(4)? {
             return Ok(None);
@@ -35,10 +36,10 @@ impl Frames {
             let message = format!("a frame of {length} bytes");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        self.start += 4;
-        if !self.fill(length as usize)? {
+        if !self.fill(4 + length as usize)? {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        self.start += 4;
         let frame = &self.buffer[self.start..self.start + length as usize];
         self.start += length as usize;
         Ok(Some(frame))

@@ -17,6 +17,7 @@ use rustix::time::{clock_gettime, ClockId};
 
 use crate::error::PerfError;
 use link::Link;
+pub use requests::frame;
 
 /// The load ends if no response arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -101,7 +102,7 @@ impl Load {
     }
 }
 
-fn thread_cpu() -> Duration {
+pub fn thread_cpu() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().expect("a time that is not negative")
 }
 

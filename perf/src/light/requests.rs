@@ -48,7 +48,7 @@ pub fn fetch(topic: &str, partition: usize, offset: i64) -> Result<Bytes, PerfEr
     frame(&request, FETCH_VERSION)
 }
 
-fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
+pub fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
     encode_frame(&StrBytes::from_static_str("light"), 0, request, version)
         .map_err(|error| PerfError::Codec(error.to_string()))
 }

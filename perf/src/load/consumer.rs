@@ -19,7 +19,7 @@ use crate::error::{accepted, PerfError};
 
 /// The newest version that names topics.
 const FETCH_VERSION: i16 = 12;
-const MALFORMED: PerfError = PerfError::Malformed("Fetch");
+pub const MALFORMED: PerfError = PerfError::Malformed("Fetch");
 
 /// What all consumers have in common.
 #[derive(Clone, Copy)]
@@ -255,12 +255,12 @@ impl Arrival<'_> {
     }
 }
 
-fn count(reader: &mut Reader<'_>) -> Result<usize, PerfError> {
+pub fn count(reader: &mut Reader<'_>) -> Result<usize, PerfError> {
     Ok(reader.length(LengthWidth::Compact).map_err(|_| MALFORMED)?.unwrap_or_default())
 }
 
 /// Number, error code and records of one partition of an answer.
-fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malformed> {
+pub fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malformed> {
     let (index, code) = (reader.i32()?, reader.i16()?);
     reader.skip(3 * 8)?; // high watermark, last stable offset, log start
     for _ in 0..reader.length(LengthWidth::Compact)?.unwrap_or_default() {

@@ -14,7 +14,7 @@ use super::options::RECORD_BYTES_MIN;
 pub const PRODUCE_VERSION: i16 = 12;
 const PRODUCE_KEY: i16 = 0;
 const CLIENT_ID: &[u8] = b"loadgen";
-const KEY_BYTES: usize = 8;
+pub const KEY_BYTES: usize = 8;
 const FILLER_BYTES: usize = 1 << 16;
 const CRC_AT: Range<usize> = 17..21;
 
@@ -60,6 +60,11 @@ impl Encoder {
         // The largest offset delta that such a batch can have decides the length of a record.
         let record = self.record_size(batch_bytes / self.record_bytes.max(1));
         (batch_bytes.saturating_sub(HEADER_BYTES) / record).max(1)
+    }
+
+    /// The bytes of a batch with so many records.
+    pub fn batch_size(&self, records: usize) -> usize {
+        HEADER_BYTES + (0..records).map(|delta| self.record_size(delta)).sum::<usize>()
     }
 
     /// Writes a whole frame in place of what `out` holds. Batches of one topic stand together;
@@ -112,8 +117,7 @@ impl Encoder {
         due_ns: &impl Fn(u64) -> u64,
     ) {
         let count = batch.records.len();
-        let records: usize = (0..count).map(|delta| self.record_size(delta)).sum();
-        let size = HEADER_BYTES + records;
+        let size = self.batch_size(count);
         put_count(out, size);
         let start = out.len();
         let header = BatchHeader {
@@ -171,7 +175,7 @@ impl Encoder {
 }
 
 /// A step of splitmix64: well spread numbers from a counter.
-fn mixed(state: &mut u64) -> u64 {
+pub fn mixed(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -8,6 +8,7 @@
 pub mod clock;
 mod consumer;
 mod encode;
+pub(crate) mod keyed;
 pub mod leaders;
 mod options;
 mod producer;

@@ -166,16 +166,19 @@ fn receive(
         if i32::from_be_bytes(*id) != sent.correlation_id {
             return Err(malformed());
         }
-        // The header of a flexible answer ends with tagged fields, of which there are none.
-        let mut body = Bytes::copy_from_slice(body.get(1..).ok_or_else(malformed)?);
-        let answer = ProduceResponse::decode(&mut body, PRODUCE_VERSION)
-            .map_err(|error| PerfError::Codec(error.to_string()))?;
-        let mut codes = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let refused = codes.find(|partition| partition.error_code != 0);
-        let code = refused.map_or(ErrorCode::None, |partition| code_of(partition.error_code));
-        produced.count(sent, plan, schedule, code);
+        produced.count(sent, plan, schedule, code_of(first_error(body)?));
     }
     Ok(produced)
+}
+
+/// The first error code in a Produce response without its correlation id, or 0.
+pub fn first_error(body: &[u8]) -> Result<i16, PerfError> {
+    // The header of a flexible answer ends with tagged fields, of which there are none.
+    let mut body = Bytes::copy_from_slice(body.get(1..).ok_or(PerfError::Malformed("Produce"))?);
+    let answer = ProduceResponse::decode(&mut body, PRODUCE_VERSION)
+        .map_err(|error| PerfError::Codec(error.to_string()))?;
+    let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    Ok(partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0))
 }
 
 struct Sender<'a> {

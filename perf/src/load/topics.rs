@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
 use net::ErrorCode;
+use uuid::Uuid;
 
 use super::leaders::Leaders;
 use super::options::Options;
@@ -14,6 +15,7 @@ use crate::error::{accepted, PerfError};
 const CREATE_TOPICS_VERSION: i16 = 5;
 const DELETE_TOPICS_VERSION: i16 = 5;
 const METADATA_VERSION: i16 = 9;
+const METADATA_WITH_IDS_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 6;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 
@@ -177,6 +179,11 @@ pub fn producer_id(connection: &mut Connection) -> Result<(i64, i16), PerfError>
         accepted("a producer id", answer.error_code)?;
         Ok((answer.producer_id.0, answer.producer_epoch))
     })
+}
+
+pub(super) fn topic_id(connection: &mut Connection, topic: &str) -> Result<Uuid, PerfError> {
+    let response = connection.call(&requests::metadata(&[topic]), METADATA_WITH_IDS_VERSION)?;
+    Ok(response.topics.first().ok_or(PerfError::Malformed("Metadata"))?.topic_id)
 }
 
 pub fn topic_name(name: &str) -> TopicName {

@@ -13,12 +13,14 @@ use super::cluster::{Cluster, NODES};
 use super::java_producer::JavaProducer;
 use super::kafka::ProducerResult;
 use super::lab::Tools;
+use super::rows::Row;
 use super::subject::{Brokers, Running, Subject};
 use crate::error::PerfError;
 use crate::load::topics;
 
 /// A broker has removed the files of its topics when it has been quiet for so long.
 const REST_AFTER_TURN: Duration = Duration::from_millis(700);
+const ONE_SHARD: &[&str] = &["--shards", "1"];
 
 /// The brokers on which a row runs.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,7 @@ pub struct Stage {
     warm_up: Duration,
     setup: Setup,
     is_on_one_core: bool,
+    has_one_unpinned_shard: bool,
     nodes: BTreeMap<Subject, Arc<Running>>,
     clusters: BTreeMap<Subject, Arc<Cluster>>,
     /// The duration of the turns that the running brokers of each subject have had.
@@ -78,6 +81,17 @@ impl Stage {
         }
     }
 
+    /// The same, for everything in which the brokers of rows differ.
+    #[doc(hidden)]
+    pub fn begin(&mut self, row: &Row) {
+        if self.has_one_unpinned_shard != row.has_one_unpinned_shard() {
+            self.has_one_unpinned_shard = row.has_one_unpinned_shard();
+            self.begin_row(Setup::Fresh);
+        }
+        self.begin_row(row.setup);
+        self.use_one_core(row.is_on_one_core());
+    }
+
     /// Starts the brokers that a subject keeps for this row, unless they run.
     pub fn prepare(&mut self, subject: Subject, tools: &Tools) -> Result<(), PerfError> {
         match self.setup {
@@ -92,7 +106,8 @@ impl Stage {
         if let Some(node) = self.nodes.get(&subject) {
             return Ok(node.clone());
         }
-        let flags: &[&str] = if self.is_on_one_core { &["--shards", "1"] } else { &[] };
+        let has_one_shard = self.is_on_one_core || self.has_one_unpinned_shard;
+        let flags = if has_one_shard { ONE_SHARD } else { &[] };
         let node = Arc::new(Running::settled(subject, tools, flags)?);
         self.nodes.insert(subject, node.clone());
         Ok(node)
@@ -103,7 +118,8 @@ impl Stage {
         if let Some(cluster) = self.clusters.get(&subject) {
             return Ok(cluster.clone());
         }
-        let cluster = Arc::new(Cluster::settled_with(subject, [tools; NODES], &[])?);
+        let flags = if self.has_one_unpinned_shard { ONE_SHARD } else { &[] };
+        let cluster = Arc::new(Cluster::settled_with(subject, [tools; NODES], flags)?);
         self.clusters.insert(subject, cluster.clone());
         Ok(cluster)
     }

@@ -146,8 +146,7 @@ impl Side {
         round: u32,
     ) -> Result<Record, PerfError> {
         session.tools = &self.tools;
-        session.stage.begin_row(row.setup);
-        session.stage.use_one_core(row.is_on_one_core());
+        session.stage.begin(row);
         // The other rows begin each turn with a warm-up of their own, or measure a new broker.
         if row.setup != Setup::Fresh && !row.is_on_one_core() {
             session.ask(row, RUNS_AS, &format!("warm-up {}", self.name))?;

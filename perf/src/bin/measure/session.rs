@@ -45,8 +45,7 @@ impl<'a> Session<'a> {
     /// Gives the brokers that stay running a turn that does not count, and Kafka as many as it
     /// needs.
     pub fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
-        self.stage.begin_row(row.setup);
-        self.stage.use_one_core(row.is_on_one_core());
+        self.stage.begin(row);
         if row.setup == Setup::Fresh {
             return Ok(());
         }

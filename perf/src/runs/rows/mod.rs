@@ -12,6 +12,7 @@ pub mod idle;
 mod latency;
 pub(super) mod load_curve;
 mod peak;
+mod production;
 mod reading;
 mod recovery;
 mod remote;
@@ -67,6 +68,9 @@ pub static ROWS: &[Row] = &[
     capacity::LZ4,
     capacity::ZSTD,
     capacity::TAIL,
+    production::THREE_NODES,
+    production::LARGER_BATCHES,
+    production::ONE_NODE,
     Row {
         name: "small-records",
         alias: Some("P1"),
@@ -662,6 +666,11 @@ impl Row {
     /// Whether the broker has a single shard and a CPU of its own.
     pub fn is_on_one_core(&self) -> bool {
         self.name.starts_with(capacity::PREFIX)
+    }
+
+    /// Whether each broker has a single shard, but shares all CPUs.
+    pub(super) fn has_one_unpinned_shard(&self) -> bool {
+        self.name.starts_with(production::PREFIX)
     }
 
     /// Variants of Chronik can be asked whatever Chronik is asked.
