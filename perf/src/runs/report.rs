@@ -17,6 +17,7 @@ use crate::error::PerfError;
 /// Each pair of these lines in the page gets the next table. The last pair gets all that are left.
 const BEGIN: &str = "<!-- perf/run report writes from here -->\n";
 const END: &str = "<!-- to here -->\n";
+const LATER: &str = " This later run gave the results of ";
 
 struct Line {
     row: &'static str,
@@ -41,7 +42,19 @@ const DURABLE: &[Subject] = &[Chronik, Kafka, NullDurable];
 const COLUMNS: [&str; 5] = ["Chronik", "Kafka", "ratio", "null broker", "ratio"];
 
 #[rustfmt::skip]
-static TABLES: [&[Line]; 6] = [
+static TABLES: [&[Line]; 7] = [
+    &[
+        line("production", "mb_s", "three nodes at full speed, MiB/s", ALONE),
+        line("production", "cpu_us_per_batch", "CPU time per batch, µs", ALONE),
+        line("production", "written_per_byte", "bytes written per byte", ALONE),
+        line("production", "paced_cpu_us_per_batch", "CPU time per batch at 10 MiB/s, µs", ALONE),
+        line("production", "paced_p99_ms", "p99 at 10 MiB/s, ms", ALONE),
+        line("production-16k", "mb_s", "three nodes with batches of 16 KB, MiB/s", ALONE),
+        line("production-16k", "paced_p99_ms", "p99 at 30 MiB/s, ms", ALONE),
+        line("production-one-node", "mb_s", "one node at full speed, MiB/s", BOTH),
+        line("production-one-node", "cpu_us_per_batch", "CPU time per batch, µs", BOTH),
+        line("production-one-node", "paced_p99_ms", "p99 at 10 MiB/s, ms", BOTH),
+    ],
     &[
         line("defaults", "mb_s", "default settings, MiB/s", DURABLE),
         line("defaults", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", BOTH),
@@ -101,13 +114,15 @@ pub fn effort(row: &Row, rounds: u32, scale: f64) -> (u32, f64) {
 }
 
 /// Replaces the figures in `page` with the results in `folder`, and draws the plot beside it.
+/// Rows without results keep their figures.
 pub fn write(folder: &Path, page: &Path) -> Result<(), PerfError> {
     let (records, picture) = (record::load(folder)?, page.with_extension("svg"));
     let failed = |path: &Path| PerfError::io(path.display().to_string());
     let text = fs::read_to_string(page).map_err(failed(page))?;
     let unmarked =
         || PerfError::Unfit(format!("{} lacks the lines {BEGIN:?} and {END:?}", page.display()));
-    let mut tables = TABLES.iter().map(|lines| table(lines, &records)).chain([origin(&records)?]);
+    let origins = origins(&records, &text)?;
+    let mut tables = TABLES.iter().map(|lines| table(lines, &records, &text)).chain([origins]);
     let (head, marked) = text.split_once(BEGIN).ok_or_else(unmarked)?;
     let mut places = marked.split(BEGIN).peekable();
     let mut out = head.to_owned();
@@ -116,8 +131,36 @@ pub fn write(folder: &Path, page: &Path) -> Result<(), PerfError> {
         let results = String::from_iter(tables.by_ref().take(count));
         out.extend([BEGIN, &results, "\n", END, place.split_once(END).ok_or_else(unmarked)?.1]);
     }
-    fs::write(&picture, curve::picture(&records)).map_err(failed(&picture))?;
+    if has_row(&records, rows::load_curve::ROW.name) {
+        fs::write(&picture, curve::picture(&records)).map_err(failed(&picture))?;
+    }
     fs::write(page, out).map_err(failed(page))
+}
+
+fn has_row(records: &[Record], row: &str) -> bool {
+    records.iter().any(|record| record.row == row)
+}
+
+/// The origin of the results. If they lack rows, it names its own, and follows the page's earlier
+/// origins that still apply.
+fn origins(records: &[Record], page: &str) -> Result<String, PerfError> {
+    let origin = origin(records)?;
+    let (new, kept): (Vec<_>, Vec<_>) =
+        rows().map(|(row, _)| row.name).partition(|row| has_row(records, row));
+    if new.is_empty() {
+        return Err(PerfError::Unfit("the results include no row of the report".to_owned()));
+    }
+    if kept.is_empty() {
+        return Ok(origin);
+    }
+    let applies = |line: &&str| match line.split_once(LATER) {
+        Some((_, names)) => names.split('`').any(|name| kept.contains(&name)),
+        None => line.starts_with("Commit "),
+    };
+    let place = page.rsplit(BEGIN).next().and_then(|rest| rest.split(END).next());
+    let earlier = place.unwrap_or_default().lines().filter(applies);
+    let earlier = String::from_iter(earlier.flat_map(|line| ["\n", line, "\n"]));
+    Ok(format!("{earlier}{}{LATER}`{}`.\n", origin.trim_end(), new.join("`, `")))
 }
 
 fn origin(records: &[Record]) -> Result<String, PerfError> {
@@ -135,11 +178,18 @@ fn origin(records: &[Record]) -> Result<String, PerfError> {
     })
 }
 
-fn table(lines: &[Line], records: &[Record]) -> String {
-    let columns = &COLUMNS[..2 * lines[0].subjects.len() - 1];
+fn table(lines: &[Line], records: &[Record], page: &str) -> String {
+    let subjects = lines.iter().map(|line| line.subjects.len()).fold(1, usize::max);
+    let columns = &COLUMNS[..2 * subjects - 1];
     let rules = "---|".repeat(columns.len() + 3);
     let mut out = format!("\n| | {} | row | rounds |\n|{rules}\n", columns.join(" | "));
     for line in lines {
+        let (title, row) = (format!("| {} |", line.title), format!("| `{}` |", line.row));
+        let earlier = page.lines().find(|it| it.starts_with(&title) && it.contains(&row));
+        if let Some(earlier) = earlier.filter(|_| !has_row(records, line.row)) {
+            out.extend([earlier, "\n"]);
+            continue;
+        }
         let mut cells = line.cells(records);
         cells.resize(columns.len(), String::new());
         let rounds = line.spread(records, line.subjects[0]).map_or(0, |spread| spread.count);
@@ -205,6 +255,25 @@ mod tests {
             figures: figures.iter().map(|(name, value)| (name.to_string(), *value)).collect(),
         };
         record::append(folder, &record).unwrap();
+    }
+
+    #[test]
+    fn rows_without_results_keep_their_figures_and_their_origin() {
+        let folder = tempfile::tempdir().unwrap();
+        let page = folder.path().join("page.md");
+        fs::write(&page, [BEGIN, "Commit a on a host.\n", END].concat()).unwrap();
+        for (commit, row, mb_s) in
+            [("b", "defaults", 11.0), ("c", "consumer", 22.0), ("d", "consumer", 33.0)]
+        {
+            let results = folder.path().join(commit);
+            append(&results, (row, "chronik"), commit, &[("mb_s", mb_s)]);
+            write(&results, &page).unwrap();
+        }
+        let text = fs::read_to_string(&page).unwrap();
+        assert_eq!(["| 11 |", "| 22 |", "| 33 |"].map(|it| text.contains(it)), [true, false, true]);
+        let commits = text.lines().filter_map(|line| line.strip_prefix("Commit ")?.get(..1));
+        assert_eq!(String::from_iter(commits), "abd");
+        assert!(!page.with_extension("svg").exists());
     }
 
     #[test]
