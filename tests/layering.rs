@@ -176,6 +176,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
     ("security/src/tls/version_one.rs", "LazyLock"),
     ("security/src/tls/p521.rs", "OnceLock"),
+    // Memory that is used again. No result depends on it.
+    ("net/src/batch/one_shot.rs", "thread_local!"),
 ];
 
 /// What nobody writes, anywhere.
