@@ -365,7 +365,7 @@ impl State {
         if bytes > max {
             return Err(WalError::TooLarge { bytes, max });
         }
-        let replica = self.index.replica(parts.owner);
+        let replica = self.index.replica(parts.owner).inspect(|it| rt::prefetch(*it));
         if replica.is_some_and(|replica| replica.tombstone.is_some())
             && parts.kind != RecordKind::Tombstone
         {

@@ -15,6 +15,8 @@
 
 use std::collections::BTreeMap;
 
+use rt::IdMap;
+
 use crate::format::{record_bytes, RecordHeader, RecordKind};
 use crate::index_map::IndexMap;
 use crate::inventory::{Item, INVENTORY_ITEM_BYTES};
@@ -157,13 +159,19 @@ impl<P> Replica<P> {
 pub struct FileLive {
     pub bytes: u64,
     /// Live records of each owner that has any.
-    pub owners: BTreeMap<Owner, u32>,
+    owners: IdMap<Owner, u32>,
+}
+
+impl FileLive {
+    pub fn owners(&self) -> BTreeMap<Owner, u32> {
+        self.owners.iter().map(|(owner, records)| (*owner, *records)).collect()
+    }
 }
 
 /// The live records of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveIndex<P> {
-    replicas: BTreeMap<Owner, Replica<P>>,
+    replicas: IdMap<Owner, Box<Replica<P>>>,
     files: Files,
     /// The first files of the log are missing, so every replica may have had older records.
     beginning_lost: Option<Damage>,
@@ -178,7 +186,7 @@ struct Files(BTreeMap<FileSequence, FileLive>);
 impl<P> Default for LiveIndex<P> {
     fn default() -> Self {
         LiveIndex {
-            replicas: BTreeMap::new(),
+            replicas: IdMap::default(),
             files: Files::default(),
             beginning_lost: None,
             unmet: Vec::new(),
@@ -187,12 +195,12 @@ impl<P> Default for LiveIndex<P> {
 }
 
 impl<P> LiveIndex<P> {
-    pub fn replicas(&self) -> &BTreeMap<Owner, Replica<P>> {
-        &self.replicas
+    pub fn replicas(&self) -> BTreeMap<&Owner, &Replica<P>> {
+        self.replicas.iter().map(|(owner, replica)| (owner, &**replica)).collect()
     }
 
     pub fn replica(&self, owner: Owner) -> Option<&Replica<P>> {
-        self.replicas.get(&owner)
+        self.replicas.get(&owner).map(Box::as_ref)
     }
 
     pub fn entry(&self, owner: Owner, index: Index) -> Option<&Entry<P>> {
@@ -214,7 +222,7 @@ impl<P> LiveIndex<P> {
 
     /// The size of the longest live record.
     pub fn longest_bytes(&self) -> u64 {
-        let locations = self.replicas.values().flat_map(Replica::locations);
+        let locations = self.replicas.values().flat_map(|replica| replica.locations());
         locations.map(|location| record_bytes(location.length as usize) as u64).max().unwrap_or(0)
     }
 
@@ -276,7 +284,7 @@ impl<P> LiveIndex<P> {
             }
             !this
         });
-        self.replicas.insert(owner, replica);
+        self.replicas.insert(owner, Box::new(replica));
     }
 
     /// Whether a checkpoint at this index and term contradicts the entries above it.
@@ -302,13 +310,13 @@ impl<P> LiveIndex<P> {
     where
         P: Default,
     {
-        let group = |(owner, replica): (&Owner, &Replica<P>)| {
+        let group = |owner: &Owner, replica: &Replica<P>| {
             let this = *owner != LOG_ITSELF && item.is_of(owner.group);
             (this && replica.tombstone.is_none()).then_some(*owner)
         };
         let owner = match item.of_log {
             true => Some(LOG_ITSELF),
-            false => self.replicas.iter().rev().find_map(group),
+            false => self.replicas.iter().filter_map(|it| group(it.0, it.1)).max(),
         };
         let Some(owner) = owner else {
             // A replica may have been created there, and the metadata may contain it.
@@ -386,7 +394,7 @@ impl<P> LiveIndex<P> {
                 fence: replica.fence,
                 lost: replica.lost,
             };
-            (owner, replica)
+            (owner, Box::new(replica))
         });
         LiveIndex { replicas: replicas.collect(), files: self.files, ..LiveIndex::default() }
     }
@@ -567,6 +575,10 @@ impl<P> Replica<P> {
 
 impl Files {
     fn replace(&mut self, owner: Owner, old: Option<Location>, new: Location) {
+        // Nearly every commit index replaces one in the same file.
+        if old.is_some_and(|old| (old.file, old.length) == (new.file, new.length)) {
+            return;
+        }
         self.release(owner, old);
         self.hold(owner, new);
     }

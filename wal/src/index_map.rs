@@ -14,13 +14,14 @@ const KEPT_ENTRIES: usize = 4;
 pub struct IndexMap<V> {
     /// All of them precede `newest`.
     older: BTreeMap<Index, V>,
-    /// Without gaps.
-    newest: VecDeque<(Index, V)>,
+    /// Without gaps, from `start` on.
+    newest: VecDeque<V>,
+    start: u64,
 }
 
 impl<V> Default for IndexMap<V> {
     fn default() -> Self {
-        IndexMap { older: BTreeMap::new(), newest: VecDeque::new() }
+        IndexMap { older: BTreeMap::new(), newest: VecDeque::new(), start: 0 }
     }
 }
 
@@ -31,14 +32,14 @@ impl<V> IndexMap<V> {
 
     pub fn get(&self, index: Index) -> Option<&V> {
         match self.place(index) {
-            Some(place) => self.newest.get(place).map(|(_, value)| value),
+            Some(place) => self.newest.get(place),
             None => self.older.get(&index),
         }
     }
 
     pub fn get_mut(&mut self, index: Index) -> Option<&mut V> {
         match self.place(index) {
-            Some(place) => self.newest.get_mut(place).map(|(_, value)| value),
+            Some(place) => self.newest.get_mut(place),
             None => self.older.get_mut(&index),
         }
     }
@@ -49,7 +50,7 @@ impl<V> IndexMap<V> {
 
     pub fn last(&self) -> Option<(Index, &V)> {
         match self.newest.back() {
-            Some((index, value)) => Some((*index, value)),
+            Some(value) => Some((Index(self.start + (self.newest.len() as u64 - 1)), value)),
             None => self.older.last_key_value().map(|(index, value)| (*index, value)),
         }
     }
@@ -57,7 +58,7 @@ impl<V> IndexMap<V> {
     /// The last entry below `index`.
     pub fn before(&self, index: Index) -> Option<&V> {
         match self.place(index) {
-            Some(place @ 1..) => Some(&self.newest[place.min(self.newest.len()) - 1].1),
+            Some(place @ 1..) => Some(&self.newest[place.min(self.newest.len()) - 1]),
             _ => self.older.range(..index).next_back().map(|(_, value)| value),
         }
     }
@@ -65,13 +66,13 @@ impl<V> IndexMap<V> {
     /// The first entry above `index`.
     pub fn after(&self, index: Index) -> Option<&V> {
         let older = self.older.range(index.next()..).next().map(|(_, value)| value);
-        older.or_else(|| Some(&self.newest.get(self.place(index.next()).unwrap_or(0))?.1))
+        older.or_else(|| self.newest.get(self.place(index.next()).unwrap_or(0)))
     }
 
     /// In the order of their indexes.
     pub fn iter(&self) -> impl Iterator<Item = (Index, &V)> {
-        let newest = self.newest.iter().map(|(index, value)| (index, value));
-        self.older.iter().chain(newest).map(|(index, value)| (*index, value))
+        let newest = indexes_from(self.start).zip(&self.newest);
+        self.older.iter().map(|(index, value)| (*index, value)).chain(newest)
     }
 
     pub fn indexes(&self) -> impl Iterator<Item = Index> + '_ {
@@ -86,14 +87,15 @@ impl<V> IndexMap<V> {
     pub fn insert(&mut self, index: Index, value: V) -> Option<V> {
         match self.place(index) {
             Some(place) if place < self.newest.len() => {
-                return Some(std::mem::replace(&mut self.newest[place].1, value));
+                return Some(std::mem::replace(&mut self.newest[place], value));
             }
             Some(place) if place == self.newest.len() => {}
-            Some(_) => self.older.extend(self.newest.drain(..)),
+            Some(_) => self.older.extend(indexes_from(self.start).zip(self.newest.drain(..))),
             None if self.last().is_none_or(|(last, _)| last < index) => {}
             None => return self.older.insert(index, value),
         }
-        self.newest.push_back((index, value));
+        self.start = index.0 - self.newest.len() as u64;
+        self.newest.push_back(value);
         None
     }
 
@@ -102,14 +104,15 @@ impl<V> IndexMap<V> {
         if let Some(first) = self.older.first_entry() {
             return (*first.key() <= up_to).then(|| first.remove());
         }
-        self.newest.front().filter(|(first, _)| *first <= up_to)?;
-        self.newest.pop_front().map(|(_, value)| value)
+        self.place(up_to)?;
+        self.start = self.start.saturating_add(1);
+        self.newest.pop_front()
     }
 
     /// Removes the last entry if its index is at least `from`.
     pub fn pop_from(&mut self, from: Index) -> Option<V> {
         self.last().filter(|(last, _)| *last >= from)?;
-        self.newest.pop_back().or_else(|| self.older.pop_last()).map(|(_, value)| value)
+        self.newest.pop_back().or_else(|| Some(self.older.pop_last()?.1))
     }
 
     /// Releases memory that only a busy replica needs.
@@ -118,14 +121,18 @@ impl<V> IndexMap<V> {
     }
 
     pub fn into_entries(self) -> impl Iterator<Item = (Index, V)> {
-        self.older.into_iter().chain(self.newest)
+        self.older.into_iter().chain(indexes_from(self.start).zip(self.newest))
     }
 
     /// The place that `index` has or would have in `newest`; `None` if it precedes all of them.
     fn place(&self, index: Index) -> Option<usize> {
-        let (first, _) = self.newest.front()?;
-        index.0.checked_sub(first.0).map(|place| usize::try_from(place).unwrap_or(usize::MAX))
+        self.newest.front()?;
+        index.0.checked_sub(self.start).map(|place| usize::try_from(place).unwrap_or(usize::MAX))
     }
+}
+
+fn indexes_from(start: u64) -> impl Iterator<Item = Index> {
+    (start..=u64::MAX).map(Index)
 }
 
 impl<V> FromIterator<(Index, V)> for IndexMap<V> {

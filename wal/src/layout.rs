@@ -458,7 +458,7 @@ async fn read_old(shard: &Shard, dir: &Dir, identity: Identity) -> Result<OldWal
     });
     Ok(OldWal {
         files: files.collect(),
-        replicas: replayed.index.replicas().clone(),
+        replicas: replayed.index.replicas().into_iter().map(|it| (*it.0, it.1.clone())).collect(),
         longest_bytes: replayed.index.longest_bytes(),
         lost: replayed.lost(),
     })

@@ -312,7 +312,7 @@ pub(crate) fn describe(found: &LogFolder, replayed: &Replayed) -> (Recovered, Fe
     let mut fences = Fences::new();
     let mut replicas = BTreeMap::new();
     for (owner, replica) in
-        replayed.index.replicas().iter().filter(|(owner, _)| **owner != LOG_ITSELF)
+        replayed.index.replicas().into_iter().filter(|(owner, _)| **owner != LOG_ITSELF)
     {
         let recovered = describe_replica(replica);
         if let (Some(damage), None) = (recovered.damaged, replica.fence) {

@@ -143,7 +143,7 @@ async fn relocate(core: &Rc<Core>, file: FileSequence) -> Result<(), WalError> {
     let log_file = log_file.expect("the oldest file is open");
     let owners: Vec<Owner> = {
         let state = core.state();
-        state.index.file(file).map(|live| live.owners.keys().copied().collect()).unwrap_or_default()
+        state.index.file(file).map(|live| live.owners().into_keys().collect()).unwrap_or_default()
     };
     let mut step = Step::default();
     for owner in owners {

@@ -330,7 +330,7 @@ impl Wal {
         let mut owners = Vec::new();
         for file in state.files.keys().filter(|file| **file < state.gather.file()) {
             let Some(live) = state.index.file(*file) else { continue };
-            for (owner, records) in &live.owners {
+            for (owner, records) in &live.owners() {
                 let replica = state.index.replica(*owner);
                 let lasting = replica.map_or(0, |replica| replica.lasting_in(*file));
                 if *records > lasting && !owners.contains(owner) {
