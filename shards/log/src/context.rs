@@ -20,13 +20,7 @@ use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use crate::repair::kept_index::KeptIndex;
 use crate::store::files::Files;
 use crate::store::slabs::CacheBudget;
-
-/// The memory of a cached batch without its bytes: its places in two queues, their spare room, and
-/// its header in the frame.
-const CACHED_BATCH_OVERHEAD_BYTES: u64 = 320;
-/// The most that a shard keeps as single batches: enough for a flush round and for what arrives
-/// during it. Chunks hold the same records with less bookkeeping.
-const TAIL_MAX_BYTES: u64 = 128 << 20;
+use crate::tail::{Tail, TAIL_MAX_BYTES};
 
 /// The counters and gauges of one shard, for its metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -95,7 +89,7 @@ pub struct LogContext {
     pub(super) background_scan: Semaphore,
     /// The passes of compaction and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
-    cache: RefCell<CacheQueue>,
+    pub(super) tail: RefCell<Tail>,
     /// An error after which the written data must not be used.
     fault: RefCell<Option<io::Error>>,
     /// The broker is stopping: writes do not wait for disk space any more.
@@ -113,20 +107,6 @@ pub(super) struct DirtyList {
     pub since: Option<Instant>,
     /// One of them has a segment to delete or close.
     pub is_prompt: bool,
-}
-
-/// The batches in memory of all partitions, oldest first. They are removed in this order, because
-/// many partitions share the buffer of a WAL frame, which is freed as a whole.
-#[derive(Default)]
-struct CacheQueue {
-    entries: VecDeque<Cached>,
-    bytes: u64,
-}
-
-struct Cached {
-    partition: Weak<PartitionInner>,
-    base_offset: Offset,
-    length: u32,
 }
 
 impl LogContext {
@@ -147,6 +127,7 @@ impl LogContext {
         let chunk_bytes = (options.cache_bytes - tail_bytes).max(tail_bytes / 4);
         let budget =
             shard.common(|| CacheBudget::new(chunk_bytes.saturating_mul(shard.count().into())));
+        let tail = Tail::new(tail_bytes, budget.clone(), shard.count().into()).into();
         let files =
             Files::new(&shard, topics, options.open_files_max, options.cache_bytes / 4, budget);
         let writes = (0..files.disks.count())
@@ -174,7 +155,7 @@ impl LogContext {
             decompression: Semaphore::new(1),
             background_scan: Semaphore::new(1),
             copies: Cell::new(0),
-            cache: RefCell::default(),
+            tail,
             fault: RefCell::default(),
             kept_index: OnceCell::new(),
             closing: Cell::new(false),
@@ -227,7 +208,7 @@ impl LogContext {
         LogStats {
             files_opened: self.files.opened(),
             files_open: self.files.open() as u64,
-            cache_bytes: self.cache.borrow().bytes
+            cache_bytes: self.tail.borrow().bytes()
                 + self.files.index_bytes()
                 + self.files.cache.bytes(),
             dirty_bytes: self.dirty.borrow().bytes,
@@ -237,7 +218,7 @@ impl LogContext {
 
     /// This shard's even share of the node's present limit for [`LogStats::cache_bytes`].
     pub fn cache_limit_bytes(&self) -> u64 {
-        self.tail_max_bytes()
+        self.tail.borrow().base_bytes
             + self.files.cache.budget.limit_bytes() / u64::from(self.shard.count())
     }
 
@@ -248,6 +229,10 @@ impl LogContext {
 
     /// Frees cached bytes that other shards or the host need. To be called a few times a second.
     pub async fn trim_cache(&self) {
+        while self.tail.borrow_mut().follow_budget() {
+            self.shrink();
+            self.shard.yield_now().await;
+        }
         self.files.cache.trim().await;
     }
 
@@ -275,18 +260,6 @@ impl LogContext {
         self.fault.borrow_mut().take()
     }
 
-    /// Adds a batch of `partition` to the cache. The partition must not be borrowed.
-    pub(super) fn cached(&self, partition: &Rc<PartitionInner>, base_offset: Offset, length: u32) {
-        let mut cache = self.cache.borrow_mut();
-        cache.bytes += charge(length);
-        let partition = Rc::downgrade(partition);
-        cache.entries.push_back(Cached { partition, base_offset, length });
-    }
-
-    fn tail_max_bytes(&self) -> u64 {
-        self.options.cache_bytes.min(TAIL_MAX_BYTES)
-    }
-
     /// The index of a closed segment; `None` if its file is missing or unreadable. An index can be
     /// rebuilt from its segment, so a bad sector is not an error. No partition may be borrowed.
     pub(super) async fn index(
@@ -308,25 +281,8 @@ impl LogContext {
     /// Removes the oldest batches until the cache is within its budget. No partition may be
     /// borrowed.
     pub(super) fn shrink(&self) {
-        let mut left = self.cache.borrow().entries.len();
         let index_bytes = self.files.index_bytes().min(TAIL_MAX_BYTES / 4);
-        while left > 0 && self.cache.borrow().bytes + index_bytes > self.tail_max_bytes() {
-            left -= 1;
-            let Some(entry) = self.cache.borrow_mut().entries.pop_front() else { break };
-            let freed = match entry.partition.upgrade() {
-                Some(partition) => partition.evict(entry.base_offset),
-                None => true,
-            };
-            let mut cache = self.cache.borrow_mut();
-            if freed {
-                cache.bytes -= charge(entry.length);
-            } else {
-                cache.entries.push_back(entry);
-            }
-        }
+        // A round that keeps WAL files needs no batch.
+        self.tail.borrow_mut().shrink(index_bytes, self.keeping.get().is_none());
     }
-}
-
-fn charge(length: u32) -> u64 {
-    u64::from(length) + CACHED_BATCH_OVERHEAD_BYTES
 }

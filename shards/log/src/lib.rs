@@ -29,6 +29,7 @@ mod state_file;
 mod store;
 mod successor;
 mod syncs;
+mod tail;
 mod types;
 
 #[cfg(test)]

@@ -87,6 +87,10 @@ pub(super) struct PartitionInner {
     /// It stays out of that list while its disk hangs.
     pub is_deferred: Cell<bool>,
     pub is_mirror: Cell<bool>,
+    /// See [`PartitionLog::set_unread`].
+    pub is_unread: Cell<bool>,
+    /// The number of its newest run in the shard's tail.
+    pub tail_run: Cell<u64>,
     /// Its entries that a round would free.
     pub crowd: Crowd,
     /// Segment files that no checkpoint names. They are removed before anything is written.
@@ -236,6 +240,8 @@ impl PartitionLog {
             dirty: Cell::new(None),
             is_deferred: Cell::new(false),
             is_mirror: Cell::new(false),
+            is_unread: Cell::new(false),
+            tail_run: Cell::new(0),
             crowd: Crowd::of(&context.crowding),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
@@ -286,7 +292,7 @@ impl PartitionLog {
             };
             self.inner.state.borrow_mut().commit(entry, now_ms);
             if let Some((base_offset, length)) = in_memory {
-                context.cached(&self.inner, base_offset, length);
+                context.tail.borrow_mut().add(&self.inner, base_offset, length);
             }
         }
         self.inner.note_dirty();
@@ -309,6 +315,18 @@ impl PartitionLog {
     /// So its history does not stay in the active segment, which is never compacted.
     pub fn set_mirror(&self, is_mirror: bool) {
         self.inner.is_mirror.set(is_mirror);
+    }
+
+    /// Rounds leave the cache to other logs while nobody is expected to read this one.
+    #[doc(hidden)]
+    pub fn set_unread(&self, is_unread: bool) {
+        self.inner.is_unread.set(is_unread);
+    }
+
+    /// Loads its state into the CPU's caches.
+    #[doc(hidden)]
+    pub fn prefetch(&self) {
+        rt::prefetch::<PartitionInner>(&self.inner);
     }
 
     /// Which partition it is.
@@ -491,9 +509,10 @@ impl PartitionInner {
         }
     }
 
-    /// See `LogState::evict`.
-    pub fn evict(&self, base_offset: Offset) -> bool {
-        self.state.borrow_mut().evict(base_offset)
+    /// Whether a round will soon copy the batch with this offset.
+    pub fn will_write(&self, offset: Offset) -> bool {
+        let state = self.state.borrow();
+        offset >= state.flushed.next_offset && state.writable_bytes() > 0 && !self.removed.get()
     }
 }
 

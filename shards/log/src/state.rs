@@ -5,6 +5,7 @@
 //! of files (`retire`, `apply`), and a shard runs one round at a time.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use wal::{Index, Location, Term};
@@ -585,40 +586,43 @@ impl LogState {
         self.tail.range(from..)
     }
 
-    /// Frees the memory of the batch with this base offset. If it is flushed, it and all earlier
-    /// ones are removed from the cache; otherwise it remains only in the WAL. `false` if it must
+    /// Frees the memory of the batches with these base offsets. Flushed ones are removed from the
+    /// cache together with all earlier ones; others remain only in the WAL. `false` if one must
     /// stay in memory.
-    pub fn evict(&mut self, base_offset: Offset) -> bool {
-        let before = |batch: &CommittedBatch| batch.base_offset < base_offset;
-        // It is nearly always the oldest one, and a search would read memory that is not in the
-        // caches.
-        let at = match self.tail.front() {
-            Some(front) if !before(front) => 0,
-            _ => self.tail.partition_point(before),
-        };
-        let Some(batch) = self.tail.get_mut(at) else { return true };
-        if batch.base_offset != base_offset {
+    pub fn evict(&mut self, base_offsets: &RangeInclusive<Offset>) -> bool {
+        let (&first, &last) = (base_offsets.start(), base_offsets.end());
+        let flushed = self.flushed.next_offset;
+        while self.tail.front().is_some_and(|it| it.base_offset <= last && it.base_offset < flushed)
+        {
+            self.tail.pop_front();
+        }
+        self.trim_tail();
+        if last < flushed {
             return true;
         }
-        if batch.index <= self.flushed.index {
-            self.tail.drain(..=at);
-            self.trim_tail();
-            return true;
-        }
-        match &batch.payload {
-            Payload::Memory { location: Some(location), .. } => {
-                batch.payload = Payload::Wal(*location);
-                true
+        let from = self.tail.partition_point(|batch| batch.base_offset < first);
+        let mut are_freed = true;
+        for batch in self.tail.range_mut(from..).take_while(|it| it.base_offset <= last) {
+            match batch.payload {
+                Payload::Memory { location: Some(at), .. } => batch.payload = Payload::Wal(at),
+                Payload::Memory { location: None, .. } => are_freed = false,
+                Payload::Wal(_) => {}
             }
-            Payload::Memory { location: None, .. } => false,
-            Payload::Wal(_) => true,
         }
+        are_freed
     }
 
     /// The batch in the tail that contains `offset`.
     pub fn batch_at(&self, offset: Offset) -> Option<&CommittedBatch> {
-        let at = self.tail.partition_point(|batch| batch.next_offset() <= offset);
-        self.tail.get(at).filter(|batch| batch.base_offset <= offset)
+        self.tail.get(self.count_before(offset)).filter(|batch| batch.base_offset <= offset)
+    }
+
+    /// The number of batches in the tail that end at or before `offset`. Most readers want one of the
+    /// last few, and a search would read memory that is not in the processor's caches.
+    fn count_before(&self, offset: Offset) -> usize {
+        let is_before = |batch: &CommittedBatch| batch.next_offset() <= offset;
+        let newer = self.tail.iter().rev().take(8).position(is_before);
+        newer.map_or_else(|| self.tail.partition_point(is_before), |newer| self.tail.len() - newer)
     }
 
     /// Where the batch that contains `offset` is; `offset` is within the log.
@@ -636,11 +640,13 @@ impl LogState {
     }
 
     pub fn is_in_tail(&self, offset: Offset) -> bool {
-        self.tail.front().is_some_and(|front| front.base_offset <= offset)
+        self.tail
+            .front()
+            .is_some_and(|it| self.flushed.next_offset <= offset || it.base_offset <= offset)
     }
 
     fn tail_source(&self, offset: Offset, bound: ReadBound) -> Source {
-        let from = self.tail.partition_point(|batch| batch.next_offset() <= offset);
+        let from = self.count_before(offset);
         let (mut batches, mut bytes, mut next) = (Vec::new(), 0, offset);
         for batch in self.tail.range(from..) {
             let first = bound.at_least_one && batches.is_empty();

@@ -31,6 +31,9 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
+        // Until a consumer fetches from this follower. A new coordinator reads its whole log.
+        self.log
+            .set_unread(!change.is_leader && self.is_replicated() && !self.identity.is_internal());
         (self.write_caching, self.overtaken.committed) = Default::default();
         if term != had_term {
             self.admissions = Default::default();

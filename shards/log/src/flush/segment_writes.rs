@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use rt::disk::{give_way, Disk};
-use rt::{AnyMutation, File, Mutation};
+use rt::{AnyMutation, Buf, File, Mutation};
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
 use super::keeping::{self, Hole};
@@ -29,6 +29,7 @@ use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
 /// The most that is read back from the WAL at once for one partition.
 const READ_BACK_BATCHES: usize = 32;
 const READ_BACK_BYTES: usize = 512 << 10;
+const PREFETCH_BYTES: usize = 2048;
 
 /// The writes for a partition, which must be synced and then applied to its state.
 pub(super) struct Written {
@@ -164,7 +165,8 @@ async fn write_segment(
             Some(hole) => {
                 let Range { start, end } = hole.positions;
                 holes.entry(base).or_insert(hole);
-                let cached = in_memory(segment, run.slice(start..end));
+                let from = if partition.is_unread.get() { end } else { start };
+                let cached = in_memory(segment, run.slice(from..end));
                 write_run(partition, segment, &cached, Target::Cache(&file)).await?;
                 partition.context.round_debt.written(cached.position - start);
                 vec![run.slice(run.position..start), run.slice(end..run.end)]
@@ -231,7 +233,12 @@ async fn write_run(
         // The writes may be short, but the cache's chunks must be long: a batch that crosses into
         // the next chunk is copied for each reader, and interrupts a zero-copy send.
         let most = (context.options.write_bytes as u64).next_multiple_of(BLOCK).max(BLOCK);
-        let mut unwritten = context.files.cache.buffer((end - position).min(most) as usize);
+        let (capacity, is_cached) =
+            ((end - position).min(most) as usize, !partition.is_unread.get());
+        let mut unwritten = match is_cached {
+            true => context.files.cache.buffer(capacity),
+            false => context.shard.bulk_buffer(capacity),
+        };
         let mut chunk = unwritten.split_to(0);
         let chunk_position = position;
         let mut unpadded = 0;
@@ -242,6 +249,7 @@ async fn write_run(
             while buf.len() < length {
                 if current.is_empty() {
                     if loaded.is_empty() {
+                        copy_from_memory(segment, &mut pieces, &mut buf);
                         load(partition, segment, &mut pieces, &mut loaded).await?;
                     }
                     let Some(next) = loaded.pop_front() else { break };
@@ -265,11 +273,32 @@ async fn write_run(
             chunk.unsplit(buf);
             position += length as u64;
         }
+        if !is_cached {
+            continue;
+        }
         // These batches are committed, so a repeated round writes the same bytes.
         let bytes = chunk.freeze().slice(..unpadded);
         context.files.keep_written(&partition.identity, segment.base_offset, chunk_position, bytes);
     }
     Ok(())
+}
+
+/// Copies the next pieces as long as they are in memory and fit.
+fn copy_from_memory(segment: &SegmentWrite, pieces: &mut &[Piece], buf: &mut Buf) {
+    let bytes = |piece: &Piece| match &segment.batches[piece.batch].payload {
+        Payload::Memory { bytes, .. } => Some(&bytes[piece.bytes.clone()]),
+        Payload::Wal(_) => None,
+    };
+    while let Some(next) =
+        pieces.first().and_then(bytes).filter(|it| buf.len() + it.len() < buf.capacity())
+    {
+        *pieces = &pieces[1..];
+        // Each batch is in another frame, so the processor cannot foresee the next.
+        if let Some(later) = pieces.get(1).and_then(bytes) {
+            rt::prefetch(&later[..later.len().min(PREFETCH_BYTES)]);
+        }
+        buf.extend_from_slice(next);
+    }
 }
 
 /// Takes the next piece, if there is one. If it has left the cache, the following ones are read from the WAL at the same

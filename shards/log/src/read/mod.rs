@@ -277,7 +277,7 @@ impl PartitionInner {
     fn evict_flushed(&self, offset: Offset) {
         let mut state = self.state.borrow_mut();
         if let Some(base) = state.batch_at(offset).map(|batch| batch.base_offset) {
-            state.evict(base);
+            state.evict(&(base..=base));
         }
     }
 

@@ -68,11 +68,11 @@ impl CacheBudget {
         self.limit_bytes() / 16 * 15
     }
 
-    pub(super) fn add_used(&self, bytes: u64) {
+    pub(crate) fn add_used(&self, bytes: u64) {
         self.0.used_bytes.fetch_add(bytes, Relaxed);
     }
 
-    pub(super) fn remove_used(&self, bytes: u64) {
+    pub(crate) fn remove_used(&self, bytes: u64) {
         self.0.used_bytes.fetch_sub(bytes, Relaxed);
     }
 }

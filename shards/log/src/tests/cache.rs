@@ -61,6 +61,36 @@ fn a_busy_shard_takes_the_memory_of_an_idle_one_and_all_can_be_given_back() {
 }
 
 #[test]
+fn the_tail_grows_for_batches_that_a_round_will_write_and_follows_the_limit() {
+    rt::sim::run(1, |shard| async move {
+        let budget = shard.common(|| CacheBudget::new(64 * MIB));
+        let options = LogOptions { cache_bytes: MIB, ..LogOptions::default() };
+        let bench = Bench::start(shard.clone(), Rc::default(), options).await;
+        filled(&bench, 0, 3 * MIB).await;
+        assert_eq!(bench.durable.wal_reads.get(), 0);
+        let partition = filled(&bench, 1, 5 * MIB).await;
+        assert!(bench.durable.wal_reads.get() > 100, "it grows to four times its size at most");
+        budget.set_limit_bytes(0);
+        bench.context.trim_cache().await;
+        assert!(budget.used_bytes() == 0 && bench.context.stats().cache_bytes <= MIB);
+        partition.check_from(Offset(0), 50_000).await.unwrap();
+    });
+}
+
+#[test]
+fn a_round_caches_nothing_of_a_log_without_readers() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, budget) = bench(&shard, 8 * MIB).await;
+        let partition = bench.open(0, SegmentConfig::default()).await;
+        partition.log.set_unread(true);
+        (0..100).for_each(|_| drop(partition.batch(1, 9_939, 1)));
+        bench.flusher.round().await.unwrap();
+        assert_eq!(budget.used_bytes(), 0);
+        assert!(loaded(&bench, &partition, 1).await > 900_000);
+    });
+}
+
+#[test]
 fn a_removed_partition_leaves_only_the_open_slab() {
     rt::sim::run(1, |shard| async move {
         let (bench, budget) = bench(&shard, 4 * MIB).await;

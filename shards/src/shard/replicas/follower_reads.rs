@@ -43,6 +43,7 @@ pub(crate) fn note(broker: &Broker, partition: &Partition) {
     if partition.leads() {
         return;
     }
+    partition.log().set_unread(false);
     let reads = broker.follower_reads();
     let group = partition.identity().owner.group;
     let now = broker.shard().now();
