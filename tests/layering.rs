@@ -178,6 +178,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("security/src/tls/p521.rs", "OnceLock"),
     // Memory that is used again. No result depends on it.
     ("net/src/batch/one_shot.rs", "thread_local!"),
+    ("raft/src/spares.rs", "thread_local!"),
 ];
 
 /// What nobody writes, anywhere.

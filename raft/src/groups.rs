@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::eraftpb::ConfState;
+use raft_proto::eraftpb::{ConfState, Message};
 use rt::{AnyMutation, Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
@@ -64,6 +64,13 @@ impl Default for GroupsOptions {
 /// Sends messages to other replicas. It must not block, and drops what it cannot send.
 pub trait Outbound {
     fn send(&self, messages: Vec<Outgoing>);
+
+    /// Takes an append, a snapshot or their response with the slices of all its payloads, or returns false
+    /// to get it through [`Outbound::send`]. It is called within a turn, so it must not call the groups.
+    #[doc(hidden)]
+    fn send_at_once(&self, _group: GroupId, _message: &Message, _payloads: &[&Bytes]) -> bool {
+        false
+    }
 }
 
 /// The groups of a shard; see the module's text.
@@ -82,7 +89,6 @@ struct Inner {
     catch_up_at: Cell<Instant>,
     watches_overtaken: Cell<bool>,
     overload: ticks::Overload,
-    outbound: RefCell<Option<Rc<dyn Outbound>>>,
     /// See [`Groups::restrict_records`].
     accepts_records: RefCell<Option<AcceptsRecords>>,
     /// Notified when a turn has something to do.
@@ -132,7 +138,6 @@ impl Groups {
             catch_up_at: Cell::new(Instant::FAR),
             watches_overtaken: Cell::new(false),
             overload: ticks::Overload::default(),
-            outbound: RefCell::default(),
             accepts_records: RefCell::default(),
             work: Notify::new(),
             clock: Notify::new(),
@@ -173,7 +178,7 @@ impl Groups {
 
     /// Sets where messages to other replicas go. Without it they are dropped.
     pub fn set_outbound(&self, outbound: Rc<dyn Outbound>) {
-        *self.inner.outbound.borrow_mut() = Some(outbound);
+        self.inner.driver.borrow_mut().sending.outbound = Some(outbound);
     }
 
     // Opening and removing groups.
@@ -583,7 +588,6 @@ impl Drop for LetGo {
         // Dropped while nothing is borrowed, because machines may call the groups when they are
         // dropped.
         drop(self.0.driver.replace(nobody));
-        drop(self.0.outbound.take());
         drop(self.0.accepts_records.take());
     }
 }
@@ -714,6 +718,11 @@ impl Inner {
 
     fn carry_out(self: &Rc<Self>, effects: Effects) {
         let Effects { calls, messages, payloads, fetches, terms, take_overs, answers } = effects;
+        // First, because a machine may cause another turn, whose messages must follow these.
+        let outbound = self.driver.borrow().sending.outbound.clone();
+        if let Some(outbound) = outbound.filter(|_| !messages.is_empty()) {
+            outbound.send(messages);
+        }
         for awaited in payloads {
             self.shard.spawn(await_payload(Rc::clone(self), awaited)).detach();
         }
@@ -727,17 +736,17 @@ impl Inner {
             self.shard.spawn(await_data(Rc::clone(self), take_over)).detach();
         }
         let committed = calls.iter().any(|(_, call)| matches!(call, Call::Committed(_)));
-        for (machine, call) in calls {
+        let mut calls = calls.into_iter().peekable();
+        while let Some((machine, call)) = calls.next() {
+            if let Some((next, Call::Committed(_))) = calls.peek() {
+                rt::prefetch(&**next);
+            }
             call.make(&machine);
         }
         answers.into_iter().for_each(Answer::give);
         if committed {
             self.catch_up.borrow().committed(self.shard.now());
             self.commits.notify_all();
-        }
-        let outbound = self.outbound.borrow().clone();
-        if let Some(outbound) = outbound.filter(|_| !messages.is_empty()) {
-            outbound.send(messages);
         }
     }
 

@@ -22,6 +22,7 @@ mod machine;
 mod marks;
 mod membership;
 mod snapshot;
+mod spares;
 mod staging;
 mod terms;
 pub mod transport;

@@ -70,6 +70,11 @@ pub trait Machine {
     /// Committed entries, in order and without gaps, each exactly once while the process runs. The
     /// first one follows the checkpoint.
     fn committed(&mut self, entries: Vec<Committed>);
+    /// As [`Machine::committed`], for a machine that leaves the list's memory to the caller.
+    #[doc(hidden)]
+    fn drain_committed(&mut self, entries: &mut Vec<Committed>) {
+        self.committed(std::mem::take(entries));
+    }
     /// All entries up to `index` are durable on this replica.
     fn persisted(&mut self, index: Index);
     /// [`crate::Groups::received`] or [`crate::Groups::committed_elsewhere`] may have advanced.

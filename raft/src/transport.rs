@@ -21,13 +21,14 @@
 //! Group and replicas stand before the message so that a frame can be routed to its shard without
 //! being decoded; they must agree with the message.
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use prost::Message as _;
 use raft_proto::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use wal::{GroupId, ReplicaId};
 
 use crate::entry::{self, Descriptor, EntryKind};
 use crate::snapshot;
+use crate::spares::{self, Spares};
 
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 36;
@@ -84,24 +85,34 @@ pub enum TransportError {
 /// If a payload's length is not the one in its entry's descriptor.
 pub fn encode(group: GroupId, message: &Message, payloads: &[Vec<Bytes>]) -> Vec<Bytes> {
     assert_eq!(message.entries.len(), payloads.len(), "one payload per entry");
-    let mut payload_bytes = 0;
     for (entry, payload) in message.entries.iter().zip(payloads) {
         let length: usize = payload.iter().map(Bytes::len).sum();
         assert_eq!(Some(length), payload_length(entry).map(|length| length as usize));
-        payload_bytes += length;
     }
-    let message_bytes = message.encoded_len();
-    let mut head = Vec::with_capacity(HEADER_BYTES + message_bytes);
-    let length = HEADER_BYTES - LENGTH_BYTES + message_bytes + payload_bytes;
+    let (mut head, slices) = (Vec::new(), payloads.iter().flatten());
+    encode_head(group, message, slices.clone().map(Bytes::len).sum(), &mut head);
+    std::iter::once(head.into()).chain(slices.cloned()).collect()
+}
+
+/// Appends a frame without its payloads, which must follow it.
+///
+/// # Panics
+/// If `payload_bytes` is not the sum of the lengths in the descriptors.
+#[doc(hidden)]
+pub fn encode_head(group: GroupId, message: &Message, payload_bytes: usize, out: &mut Vec<u8>) {
+    assert_eq!(payload_bytes as u64, payloads_length(message), "each entry has its payload");
+    let start = out.len();
+    out.extend_from_slice(&[0; HEADER_BYTES]);
+    message.encode_raw(out);
+    let head = &mut out[start..];
+    let length = head.len() - LENGTH_BYTES + payload_bytes;
     let length = u32::try_from(length).expect("messages are split far below 4 GiB");
-    head.extend_from_slice(&length.to_le_bytes());
-    head.extend_from_slice(&FORMAT.to_le_bytes());
-    for number in [group.0, message.from, message.to] {
-        head.extend_from_slice(&number.to_le_bytes());
+    for (at, number) in [(0, length), (4, FORMAT), (32, (head.len() - HEADER_BYTES) as u32)] {
+        head[at..at + 4].copy_from_slice(&number.to_le_bytes());
     }
-    head.extend_from_slice(&(message_bytes as u32).to_le_bytes());
-    head.extend_from_slice(&message.encode_to_vec());
-    std::iter::once(head.into()).chain(payloads.iter().flatten().cloned()).collect()
+    for (at, number) in [(8, group.0), (16, message.from), (24, message.to)] {
+        head[at..at + 8].copy_from_slice(&number.to_le_bytes());
+    }
 }
 
 /// The length of a whole frame, from its first bytes.
@@ -125,48 +136,53 @@ pub fn route(frame: &[u8]) -> Result<Route, TransportError> {
 
 /// Decodes and checks a whole frame. Payloads are slices of it.
 pub fn decode(frame: &Bytes) -> Result<Incoming, TransportError> {
-    let Route { group, from, to } = route(frame)?;
-    let short = || TransportError::Short(frame.len());
+    let mut rest = frame.clone();
+    let incoming = decode_first(&mut rest)?;
+    rest.is_empty().then_some(incoming).ok_or(TransportError::Long(rest.len()))
+}
+
+/// The same for the first of several frames, which it removes.
+#[doc(hidden)]
+pub fn decode_first(frames: &mut Bytes) -> Result<Incoming, TransportError> {
+    let Route { group, from, to } = route(frames)?;
     let length_at =
-        |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| frame[at + byte])) as usize;
-    let declared = length_at(0) + LENGTH_BYTES;
-    if declared != frame.len() {
-        return Err(if declared > frame.len() {
-            short()
-        } else {
-            TransportError::Long(frame.len() - declared)
-        });
+        |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| frames[at + byte])) as usize;
+    let (declared, message_bytes) = (length_at(0) + LENGTH_BYTES, length_at(32));
+    if declared > frames.len() {
+        return Err(TransportError::Short(frames.len()));
     }
-    let end = HEADER_BYTES.checked_add(length_at(32)).filter(|end| *end <= frame.len());
-    let end = end.ok_or_else(short)?;
-    let message =
-        Message::decode(frame.slice(HEADER_BYTES..end)).map_err(|_| TransportError::Message)?;
-    check_message(&message)?;
+    let short = || TransportError::Short(declared);
+    let mut left = declared.checked_sub(HEADER_BYTES + message_bytes).ok_or_else(short)?;
+    frames.advance(HEADER_BYTES);
+    let mut incoming = Incoming { group, message: Message::default(), payloads: Vec::new() };
+    let Incoming { message, payloads, .. } = &mut incoming;
+    message.merge(frames.take(message_bytes)).map_err(|_| TransportError::Message)?;
+    check_message(message)?;
     if (message.from, message.to) != (from.0, to.0) || from.0 == 0 || to.0 == 0 {
         return Err(TransportError::Replica);
     }
-    let mut rest = frame.slice(end..);
-    let mut payloads = Vec::with_capacity(message.entries.len());
+    if !message.entries.is_empty() {
+        *payloads = spares::PAYLOADS.with(Spares::take);
+    }
     for (at, entry) in message.entries.iter().enumerate() {
         let length = payload_length(entry).ok_or(TransportError::Entry(at))? as usize;
-        if length > rest.len() {
-            return Err(short());
-        }
-        payloads.push(rest.split_to(length));
+        left = left.checked_sub(length).ok_or_else(short)?;
+        payloads.push(frames.split_to(length));
     }
-    if !rest.is_empty() {
-        return Err(TransportError::Long(rest.len()));
+    if left > 0 {
+        return Err(TransportError::Long(left));
     }
-    Ok(Incoming { group, message, payloads })
+    Ok(incoming)
+}
+
+pub(crate) fn payloads_length(message: &Message) -> u64 {
+    message.entries.iter().filter_map(payload_length).map(u64::from).sum()
 }
 
 /// Splits an append whose payloads are together larger than `max_bytes` into several messages, each
 /// with at least one entry. Returns other messages unchanged.
 pub(crate) fn split_append(mut message: Message, max_bytes: u64) -> Vec<Message> {
     let length = |entry: &Entry| u64::from(payload_length(entry).unwrap_or(0));
-    if message.entries.iter().map(length).sum::<u64>() <= max_bytes {
-        return vec![message];
-    }
     let mut parts = Vec::new();
     let mut sum_bytes = 0;
     for entry in std::mem::take(&mut message.entries) {

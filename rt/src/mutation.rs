@@ -8,7 +8,7 @@
 pub enum Mutation {
     /// Producers are answered when a frame is submitted, before it is durable.
     AcknowledgeBeforeSync,
-    /// An empty Ready is reported persisted while an earlier frame is still in flight.
+    /// A turn without writes reports a group as persisted while an earlier frame is still in flight.
     EmptyReadyReportedEarly,
     /// Votes and terms are used before they are durable.
     SkipVoteSync,

@@ -12,7 +12,7 @@ use rt::local::oneshot::Sender;
 use wal::{DiskError, Index, Owner, PayloadDurable, Term};
 
 use super::{ReadError, TransferError};
-use crate::{Committed, EntriesRead, Installed, Leadership, Machine, Prepared, TermsRead};
+use crate::{spares, Committed, EntriesRead, Installed, Leadership, Machine, Prepared, TermsRead};
 
 /// A machine, as the driver refers to it.
 pub type MachineRef = Rc<RefCell<dyn Machine>>;
@@ -125,7 +125,10 @@ impl Call {
         match self {
             Call::Leadership(leadership) => machine.leadership(leadership),
             Call::Truncated(from) => machine.truncated(from),
-            Call::Committed(entries) => machine.committed(entries),
+            Call::Committed(mut entries) => {
+                machine.drain_committed(&mut entries);
+                spares::COMMITTED.with(|spares| spares.keep(entries));
+            }
             Call::Persisted(index) => machine.persisted(index),
             Call::Installed(installed) => machine.installed(installed),
         }

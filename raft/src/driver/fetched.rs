@@ -54,6 +54,10 @@ impl Fetched {
         self.entries.get(&index).map(|entry| &entry.payload)
     }
 
+    pub fn is_wanted(&self) -> bool {
+        !self.wanted.borrow().is_empty()
+    }
+
     /// Takes the requests for missing entries that were noted since the last call.
     pub fn take_wanted(&self) -> Vec<(Index, GetEntriesContext)> {
         self.wanted.take()

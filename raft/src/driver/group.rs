@@ -1,16 +1,13 @@
 //! One Raft group on this shard: the node of raft-rs, and its output that is not durable yet.
 //!
-//! Owns: the order of writes and messages within a group. A Ready is written to the journal in this
+//! Owns: the order of writes and messages within a group. Its output is written to the journal in this
 //! order: term and vote, truncation, entries, commit index. Its messages, and the report to raft-rs
 //! that it is durable, wait for the frames that contain it. Assumes: the driver calls
 //! [`Group::handle_ready`] after every event and before the next proposal, and
-//! [`Group::frame_durable`] for every frame with a record of this group, in order. Never does:
-//! step, propose or campaign between `ready()` and `advance_append_async`.
+//! [`Group::frame_durable`] for every frame with a record of this group, in order.
 //!
 //! Tests on a healthy disk cannot show a violation of these rules:
-//! - `on_persist_ready(n)` covers every earlier number too. A Ready without writes is therefore
-//!   reported together with the group's latest record that is not durable, or at once if all are
-//!   durable.
+//! - A promise waits for the group's latest record, even if its own turn has written nothing.
 //! - A membership change takes effect when it is committed. So the commit index is written after
 //!   the entries whenever it has changed, and is acknowledged with them. A change is written only
 //!   after the log states that the previous change is committed. Otherwise a replica that restarts
@@ -26,6 +23,7 @@ mod elections;
 mod install;
 mod membership;
 mod messages;
+mod output;
 mod oversized;
 mod pace;
 mod proofs;
@@ -44,13 +42,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use raft_rs::eraftpb::{Entry, EntryType, Message, MessageType};
-use raft_rs::{Config, Progress, RawNode, Ready, StateRole};
+use raft_rs::{Config, Progress, RawNode, StateRole};
+use smallvec::SmallVec;
 use wal::{FrameNumber, HardState, Index, Owner, RecordRef, ReplicaId, Term};
 
 use self::archived::Fetches;
 pub(crate) use self::archived::WantedEntries;
 use self::install::Install;
 use self::messages::Held;
+use self::output::InFlight;
 pub(crate) use self::pace::Load;
 use self::reads::Reads;
 use self::receipts::Receipts;
@@ -60,17 +60,20 @@ use self::rest::{Received, Rest};
 use self::transfer::Transfer;
 use super::effects::{Call, Effects, MachineRef};
 use super::journal::{Journal, JournalError};
-use super::log::GroupLog;
+use super::log::{GroupLog, Slices};
 use super::recover::Recovered;
 use super::rest::Absences;
+use super::sending::Sending;
 use super::{Broken, DriverOptions, ProposeError};
 use crate::entry::{self, Descriptor, EntryKind};
+use crate::spares::{self, Spares};
 use crate::{Committed, Leadership, Proposal, RaftHead, StagingRef};
 
 /// The driver's state that a group may use during a turn.
 pub(crate) struct Turn<'a> {
     pub journal: &'a mut dyn Journal,
     pub effects: &'a mut Effects,
+    pub sending: &'a mut Sending,
     pub random: &'a mut dyn FnMut() -> u64,
     /// Frames that are not durable yet, each with the groups that have records in it.
     pub touched: &'a mut VecDeque<(FrameNumber, Vec<usize>)>,
@@ -91,18 +94,12 @@ pub(crate) struct Turn<'a> {
     pub broken: Broken,
 }
 
-/// The payload of an entry that raft-rs has accepted and not yet returned in a Ready.
-struct Pending {
+/// The payload of an entry that raft-rs has accepted since the last turn.
+pub(crate) struct Pending {
     index: u64,
     term: u64,
-    payload: Vec<Bytes>,
+    payload: Slices,
     proposed: bool,
-}
-
-/// All Readies up to `number` are durable when `record` is.
-struct InFlight {
-    number: u64,
-    record: RecordNumber,
 }
 
 pub(crate) struct Group {
@@ -118,7 +115,7 @@ pub(crate) struct Group {
     uncommitted_bytes: u64,
     records: Records,
     /// Record numbers rise from front to back.
-    in_flight: VecDeque<InFlight>,
+    in_flight: SmallVec<[InFlight; 2]>,
     held: Held,
     /// The record of the newest term or vote, until it is durable.
     vote_record: Option<RecordNumber>,
@@ -135,13 +132,14 @@ pub(crate) struct Group {
     receipts: Receipts,
     recent: Recent,
     transfer: Option<Transfer>,
-    install: Option<Install>,
+    install: Option<Box<Install>>,
     announced: Leadership,
     /// The last term that this replica has led, and the index of its first entry.
     led: (u64, Index),
     persisted: Index,
     /// Where long payloads are staged, if the group has a staging area.
     staging: Option<StagingRef>,
+    staged_min_bytes: u32,
     /// The record of the last truncation, until it is durable. A restart before that would still
     /// replay the pointers of the truncated entries, so their staged payloads must not be
     /// overwritten.
@@ -161,12 +159,17 @@ pub(crate) struct Group {
     /// Why the latest entries from a leader were refused.
     refusal: Option<&'static str>,
     pub queued: bool,
+    /// Something other than a proposal, an append, its response or a durable frame has happened since
+    /// the last turn, or is still in progress.
+    pub is_unusual: bool,
     /// The wheel in which it is (`ticks.rs`).
     pub lane: Option<u8>,
     /// It has had entries since its last rest, or was told to campaign.
     pub is_active: bool,
     /// Counts the calls of [`Group::be_patient`].
     patient_ticks: u8,
+    /// The last entry when heartbeats were last due.
+    last_at_heartbeat: u64,
     /// It exchanges no heartbeats and needs no ticks.
     rests: bool,
     rest: Rest,
@@ -200,7 +203,7 @@ impl Group {
             pending_bytes: 0,
             uncommitted_bytes,
             records: Records::default(),
-            in_flight: VecDeque::new(),
+            in_flight: SmallVec::new(),
             held: Held::default(),
             vote_record: None,
             written: hard_state,
@@ -223,6 +226,7 @@ impl Group {
             led: (0, Index(0)),
             persisted,
             staging: None,
+            staged_min_bytes: 0,
             truncation: None,
             election_ticks: options.election_ticks,
             attempts: 0,
@@ -234,9 +238,11 @@ impl Group {
             conflict: None,
             refusal: None,
             queued: false,
+            is_unusual: true,
             lane: None,
             is_active: false,
             patient_ticks: 0,
+            last_at_heartbeat: u64::MAX,
             rests: false,
             rest: Rest::new(absences),
             rest_ticks: options.rest_ticks,
@@ -283,9 +289,10 @@ impl Group {
         }
         let descriptor = Descriptor { length, ..proposal.descriptor };
         let data = rt::short_lived_copy(&entry::encode(proposal.kind, &descriptor));
+        self.expect_entries();
         // A proposal would be sent at once, and take one of each follower's messages in flight.
         let raft = &mut self.raw.raft;
-        let is_member = raft.prs().get(raft.id).is_some();
+        let is_member = raft.promotable() || raft.prs().get(raft.id).is_some();
         if !(is_member && raft.append_entry(&mut [Entry { data, ..Entry::default() }])) {
             return Err(ProposeError::NotLeader { leader: None });
         }
@@ -293,9 +300,24 @@ impl Group {
         self.pending_bytes += u64::from(length);
         self.load.uncommitted_bytes += u64::from(length);
         load.uncommitted_bytes += u64::from(length);
-        let (index, term, payload) = (placed.0 .0, placed.1 .0, proposal.payload.to_vec());
+        let payload = match proposal.payload {
+            [only] => [only.clone(), Bytes::new()],
+            [first, second] => [first.clone(), second.clone()],
+            others => [others.concat().into(), Bytes::new()],
+        };
+        let (Index(index), Term(term)) = placed;
         self.pending.push_back(Pending { index, term, payload, proposed: true });
         Ok(placed)
+    }
+
+    /// Gives the group lists for new entries, until the end of its turn.
+    fn expect_entries(&mut self) {
+        self.log().prefetch_end();
+        let entries = &mut self.raw.raft.raft_log.unstable.entries;
+        if entries.capacity() == 0 && self.pending.capacity() == 0 {
+            *entries = spares::ENTRIES.with(Spares::take);
+            self.pending = spares::PENDING.with(Spares::take).into();
+        }
     }
 
     fn check_leads(&self) -> Result<(), ProposeError> {
@@ -346,24 +368,24 @@ impl Group {
         }
         self.notice_candidate(&message);
         let received = Received::new(&message);
-        let message = match kind {
-            MessageType::MsgSnapshot => match self.offered(message) {
-                Some(message) => message,
-                None => return false,
-            },
-            _ => message,
-        };
-        if kind == MessageType::MsgHeartbeatResponse {
-            self.watch_offer(&message);
+        match kind {
+            MessageType::MsgSnapshot if !self.offered(&mut message) => return false,
+            MessageType::MsgHeartbeatResponse => self.watch_offer(&message),
+            MessageType::MsgAppend => {
+                self.expect_entries();
+                self.expect_messages();
+            }
+            _ => {}
         }
-        for (entry, payload) in message.entries.iter().zip(payloads) {
+        for (entry, payload) in message.entries.iter().zip(payloads.drain(..)) {
             if payload.is_empty() {
                 continue;
             }
             self.pending_bytes += payload.len() as u64;
-            let (index, term, payload) = (entry.index, entry.term, vec![payload]);
+            let (index, term, payload) = (entry.index, entry.term, [payload, Bytes::new()]);
             self.pending.push_back(Pending { index, term, payload, proposed: false });
         }
+        spares::PAYLOADS.with(|spares| spares.keep(payloads));
         if let Err(error) = self.raw.step(message) {
             tracing::debug!(owner = %self.owner, %error, ?kind, "raft-rs has refused a message");
         }
@@ -377,15 +399,38 @@ impl Group {
 
     // The turn.
 
-    /// Writes everything that raft-rs has ready to the journal, and adds its messages and calls to
-    /// the effects.
+    /// Writes the output of raft-rs to the journal, sends its messages, and adds calls to the effects.
     pub fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        self.place_entries(turn)?;
-        self.go_on_installing(turn.effects);
-        if self.is_leader() && self.pending.iter().any(|it| it.proposed) {
+        if self.is_unusual {
+            self.place_entries(turn)?;
+            self.go_on_installing(turn.effects);
+        }
+        if self.is_leader() && !self.is_alone() && self.pending.iter().any(|it| it.proposed) {
+            self.expect_messages();
             self.raw.raft.bcast_append();
         }
         self.drain(turn)?;
+        // Ordinary events can lead to these.
+        self.is_unusual |= self.campaign || self.conflict.is_some();
+        if self.is_unusual {
+            self.handle_unusual(turn)?;
+        }
+        self.forget_pending(turn.effects);
+        self.announce(turn.effects);
+        if self.pace(turn) {
+            self.drain(turn)?;
+        }
+        if self.is_unusual || self.flushed > self.log().checkpoint() || self.log().needs_archive() {
+            self.end_transfer(turn.effects);
+            self.forget_sent();
+            self.want_entries(turn);
+            self.want_terms(turn.effects);
+            self.is_unusual = self.install.is_some() || self.transfer.is_some() || self.is_read();
+        }
+        Ok(())
+    }
+
+    fn handle_unusual(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         self.cut_conflict(turn)?;
         if let Some(term) = self.rules_from.take() {
             self.become_sole_voter(term, turn)?;
@@ -407,202 +452,22 @@ impl Group {
                 self.drain(turn)?;
             }
         }
-        self.forget_pending(turn.effects);
-        self.announce(turn.effects);
-        self.end_transfer(turn.effects);
-        if self.pace(turn) {
-            self.drain(turn)?;
-        }
-        self.forget_sent();
-        self.want_entries(turn);
-        self.want_terms(turn.effects);
         Ok(())
-    }
-
-    fn drain(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        while self.raw.has_ready() {
-            let ready = self.raw.ready();
-            self.handle_one(ready, turn)?;
-        }
-        Ok(())
-    }
-
-    fn handle_one(&mut self, mut ready: Ready, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let number = ready.number();
-        let entries = ready.take_entries();
-        let mut wrote = self.write_vote(&ready, &entries, turn)?;
-        if !ready.snapshot().is_empty() {
-            wrote = Some(self.switch(ready.snapshot(), turn)?);
-        }
-        if !entries.is_empty() {
-            wrote = Some(self.write_entries(entries, turn)?);
-        }
-        let promises = self.outgoing(ready.take_persisted_messages());
-        let mut messages = self.outgoing(ready.take_messages());
-        if turn.is_stalled {
-            self.silence(&mut messages);
-        } else if turn.waits {
-            // A driver that is stalled or closed may never write the entries.
-            messages.extend(self.receipt_for(&promises));
-        }
-        self.reads_confirmed(ready.take_read_states());
-        let committed = ready.take_committed_entries();
-        self.raw.advance_append_async(ready);
-
-        let latest = self.in_flight.back().map(|unfinished| unfinished.record);
-        let early = wrote.is_none() && turn.broken.empty_ready_reported_early;
-        let record = if early { None } else { wrote.or(latest) };
-        match record {
-            Some(record) => self.report_with(record, number),
-            None => self.raw.on_persist_ready(number),
-        }
-        let acknowledged_with = record.filter(|_| !turn.broken.acknowledge_early);
-        if !(promises.is_empty() && messages.is_empty()) {
-            self.send_promises(acknowledged_with, promises, turn.effects);
-            self.send(messages, turn.effects);
-        }
-        self.announce(turn.effects);
-        self.deliver(committed, turn)
-    }
-
-    fn report_with(&mut self, record: RecordNumber, number: u64) {
-        match self.in_flight.back_mut() {
-            Some(back) if back.record == record => back.number = number,
-            _ => self.in_flight.push_back(InFlight { number, record }),
-        }
-    }
-
-    /// Writes term and vote if they changed, before entries of that term.
-    fn write_vote(
-        &mut self,
-        ready: &Ready,
-        entries: &[Entry],
-        turn: &mut Turn<'_>,
-    ) -> Result<Option<RecordNumber>, JournalError> {
-        let Some(state) = ready.hs() else { return Ok(None) };
-        let (term, vote) = (Term(state.term), ReplicaId(state.vote));
-        if (term, vote) == (self.written.term, self.written.vote) {
-            return Ok(None);
-        }
-        // The commit index may include entries of this Ready, which may be written to a later
-        // frame.
-        let reach = entries.first().map_or(self.log().last().0, |first| first.index - 1);
-        let commit = Index(state.commit.min(reach)).max(self.written.commit);
-        self.written = HardState { term, vote, commit };
-        let record = RecordRef::HardState { owner: self.owner, state: self.written };
-        let number = self.append(turn, record)?;
-        if turn.broken.skip_vote_sync {
-            return Ok(None);
-        }
-        self.vote_record = Some(number);
-        Ok(Some(number))
-    }
-
-    /// Writes entries, and then the commit index if it has changed. A changed commit index alone
-    /// does not justify a frame. A replica without others needs no commit index: it finds its
-    /// committed entries again when it is elected after a restart.
-    fn write_entries(
-        &mut self,
-        entries: Vec<Entry>,
-        turn: &mut Turn<'_>,
-    ) -> Result<RecordNumber, JournalError> {
-        let first = Index(entries[0].index);
-        if first <= self.log().last() {
-            self.truncate(first, turn)?;
-        }
-        for entry in entries {
-            self.write_entry(entry, turn)?;
-        }
-        if !self.is_alone() {
-            self.write_commit(self.log().last(), turn)?;
-        }
-        Ok(self.records.last())
-    }
-
-    /// Removes the entries from `first` on from the log.
-    fn truncate(&mut self, first: Index, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let term = Term(self.raw.raft.term);
-        let truncate = RecordRef::Truncate { owner: self.owner, from: first, term };
-        let number = self.append(turn, truncate)?;
-        if let Some(staging) = &self.staging {
-            staging.truncated(first);
-            self.truncation = (!turn.broken.reuse_place_early).then_some(number);
-        }
-        self.uncommitted_bytes -= self.raw.mut_store().truncate(first);
-        self.persisted = self.persisted.min(first.previous());
-        turn.effects.calls.push((self.machine.clone(), Call::Truncated(first)));
-        Ok(())
-    }
-
-    /// Writes the commit index if it has changed, limited to `reach`.
-    fn write_commit(&mut self, reach: Index, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let commit = Index(self.raw.raft.raft_log.committed).min(reach);
-        if commit > self.written.commit && !turn.broken.skip_commit_index {
-            self.written.commit = commit;
-            self.queue_state(self.written, turn);
-            self.place_entries(turn)?;
-        }
-        Ok(())
-    }
-
-    fn write_entry(&mut self, entry: Entry, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let (index, term) = (Index(entry.index), Term(entry.term));
-        let (kind, mut descriptor, slices) = self.take_apart(entry);
-        let length_bytes: usize = slices.iter().map(Bytes::len).sum();
-        assert_eq!(length_bytes, descriptor.length as usize, "payload of entry {index}");
-        if kind == EntryKind::Membership {
-            self.write_commit(index.previous(), turn)?;
-        }
-        self.is_active |= kind != EntryKind::Empty;
-        let staged = self.stage(index, kind, descriptor, &slices);
-        let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
-        if leads && self.led.0 != term.0 {
-            self.led = (term.0, index);
-            if turn.marks_terms && kind == EntryKind::Empty {
-                descriptor.crc = ((turn.random)() as u32).max(1);
-            }
-            // It does not know yet which of its entries are committed.
-            self.recent = Recent::since(index.0 - 1);
-        }
-        self.uncommitted_bytes += u64::from(descriptor.length);
-        let pointer = staged.as_ref().map(|staged| (staged.pointer, staged.bytes.clone()));
-        self.raw.mut_store().push(term, kind, descriptor, slices, pointer);
-        self.queue_entry(index, staged, turn);
-        self.place_entries(turn)
-    }
-
-    /// The kind, descriptor and payload of an entry that raft-rs has returned in a Ready.
-    fn take_apart(&mut self, entry: Entry) -> (EntryKind, Descriptor, Vec<Bytes>) {
-        if entry.entry_type() != EntryType::EntryNormal {
-            let length = entry.data.len() as u32;
-            let slices = if length == 0 { Vec::new() } else { vec![entry.data] };
-            return (EntryKind::Membership, Descriptor { length, ..Descriptor::default() }, slices);
-        }
-        if entry.data.is_empty() {
-            // A leader's first entry.
-            return (EntryKind::Empty, Descriptor::default(), Vec::new());
-        }
-        let (kind, descriptor) = entry::decode(&entry.data)
-            .expect("descriptors are our own or checked by the transport");
-        let payload = self.take_pending(entry.index, entry.term);
-        (kind, descriptor, payload.unwrap_or_default())
-    }
-
-    fn take_pending(&mut self, index: u64, term: u64) -> Option<Vec<Bytes>> {
-        // raft-rs returns entries in the order in which it got them. Entries that it has replaced
-        // meanwhile may still precede them here.
-        let matches = |pending: &Pending| (pending.index, pending.term) == (index, term);
-        let at = self.pending.iter().position(matches)?;
-        self.pending.remove(at).map(|pending| pending.payload)
     }
 
     /// Drops the entries that raft-rs has not returned by now, because it has replaced them.
     fn forget_pending(&mut self, effects: &mut Effects) {
+        let entries = &mut self.raw.raft.raft_log.unstable.entries;
+        assert!(entries.is_empty(), "the turn has written all entries");
+        if entries.capacity() == 0 && self.pending.capacity() == 0 {
+            return;
+        }
+        spares::ENTRIES.with(|spares| spares.keep(std::mem::take(entries)));
         let lost = self.pending.iter().filter(|pending| pending.proposed).map(|lost| lost.index);
         if let Some(first) = lost.min() {
             effects.calls.push((self.machine.clone(), Call::Truncated(Index(first))));
         }
-        self.pending.clear();
+        spares::PENDING.with(|spares| spares.keep(std::mem::take(&mut self.pending).into()));
         self.pending_bytes = 0;
     }
 
@@ -620,22 +485,23 @@ impl Group {
     // Becoming durable.
 
     /// A frame with records of this group is durable.
-    pub fn frame_durable(&mut self, frame: FrameNumber, bytes: &Bytes, effects: &mut Effects) {
+    pub fn frame_durable(
+        &mut self,
+        frame: FrameNumber,
+        bytes: &Bytes,
+        sending: &mut Sending,
+        effects: &mut Effects,
+    ) {
         self.raw.mut_store().frame_durable(frame, bytes);
         let durable = self.records.durable_with(frame);
-        let mut reported = None;
-        while self.in_flight.front().is_some_and(|unfinished| unfinished.record <= durable) {
-            reported = self.in_flight.pop_front().map(|unfinished| unfinished.number);
-        }
-        if let Some(number) = reported {
-            self.raw.on_persist_ready(number);
+        if self.report_durable(durable) {
             self.correct_persisted();
         }
         for waiting in [&mut self.vote_record, &mut self.truncation] {
             *waiting = waiting.filter(|waiting| *waiting > durable);
         }
         self.new_change = self.new_change.filter(|(record, _)| *record > durable);
-        self.held.release(durable, self.vote_record, &mut effects.messages);
+        self.release_held(durable, sending, effects);
         self.end_switch(durable, effects);
         while let Some((_, index)) =
             self.checkpoints.front().filter(|(written, _)| *written <= frame)
@@ -682,13 +548,13 @@ impl Group {
     }
 
     /// Passes committed entries to the machine, and applies the membership changes among them.
-    fn deliver(&mut self, entries: Vec<Entry>, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let Some(last) = entries.last().map(|last| last.index) else { return Ok(()) };
-        let mut committed = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let index = Index(entry.index);
+    fn deliver(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+        let Some(last) = self.to_deliver().next_back() else { return Ok(()) };
+        let mut committed = spares::COMMITTED.with(Spares::take);
+        for index in self.to_deliver().map(Index) {
             let slot = self.log().slot(index).expect("committed entries are above the checkpoint");
-            let (kind, descriptor, pointer) = (slot.kind, slot.descriptor, slot.pointer);
+            let (term, kind, descriptor) = (slot.term, slot.kind, slot.descriptor);
+            let pointer = slot.pointer.as_deref().copied();
             let location = slot.placed.expect("committed entries are durable here").location;
             self.uncommitted_bytes -= u64::from(descriptor.length);
             if kind == EntryKind::Membership {
@@ -698,7 +564,6 @@ impl Group {
             let sends = self.raw.raft.state == StateRole::Leader && !self.is_alone();
             let release = kind != EntryKind::Membership && !sends;
             let payload = self.raw.mut_store().payload(index, release);
-            let term = Term(entry.term);
             let committed_entry =
                 Committed { index, term, kind, descriptor, payload, pointer, location };
             committed.push(committed_entry);
@@ -749,6 +614,10 @@ impl Group {
     }
 
     // Getters and helpers.
+
+    pub fn prefetch_log(&self) {
+        self.log().prefetch_end();
+    }
 
     pub fn term_of(&self, index: Index) -> Option<Term> {
         self.log().term_of(index)

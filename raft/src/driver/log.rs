@@ -5,7 +5,7 @@
 //! durable frame, and finally only as a location in the write-ahead log, once nothing on this node
 //! needs the payload. Entries below the checkpoint are read from the archive (`fetched.rs`).
 //! Assumes: entries are added here in the order in which they are appended to the journal, and
-//! before raft-rs is told of them, because `advance_append_async` reads them. Invariants:
+//! before raft-rs drops its own copies, because it then reads them here. Invariants:
 //! `slots[i]` has index `checkpoint + 1 + i`; `terms.start() <= start <= checkpoint`.
 
 use std::cell::Cell;
@@ -24,11 +24,14 @@ use crate::snapshot::SnapshotHead;
 use crate::terms::Terms;
 use crate::{ArchiveRef, Payload, StagedBytes};
 
+/// A payload in two slices, such as the header of a batch and its records. Either may be empty.
+pub(crate) type Slices = [Bytes; 2];
+
 /// An entry's payload, or the part of it that is in memory.
 #[derive(Debug, Clone)]
 pub(crate) enum SlotPayload {
     /// Not durable yet: the proposer's slices.
-    Gathered(Vec<Bytes>),
+    Gathered(Slices),
     /// A slice of the durable frame, which keeps the memory that several frames share. A membership
     /// change has a copy instead, because it is never released.
     Durable(Bytes),
@@ -46,7 +49,7 @@ pub(crate) struct Slot {
     pub placed: Option<Placed>,
     pub payload: SlotPayload,
     /// Set if the payload is staged: the record in the log is then this pointer.
-    pub pointer: Option<Pointer>,
+    pub pointer: Option<Box<Pointer>>,
     /// The staged payload in memory, until its frame is durable.
     pub staged: Option<StagedBytes>,
     /// The payload bytes of all entries up to this one, counted since this replica was opened.
@@ -60,6 +63,8 @@ pub(crate) struct GroupLog {
     /// The last entry that cannot be sent to other replicas. Raft's log begins after it.
     start: Index,
     terms: Terms,
+    /// All entries from this one on have this term. raft-rs asks for it several times for each entry.
+    last_term: Option<(Index, Term)>,
     slots: VecDeque<Slot>,
     /// The number of leading slots that are known to be durable, so that their payload is no longer
     /// `Gathered`.
@@ -75,6 +80,8 @@ pub(crate) struct GroupLog {
     fetched: Fetched,
     /// The newest membership that was applied, with the index of its entry.
     membership: (Index, ConfState),
+    /// Its voter, if it has no other.
+    sole_voter: Option<u64>,
     /// No entry after this one changes the membership.
     last_change: Index,
     /// The state at recovery; raft-rs reads it once.
@@ -98,6 +105,7 @@ impl GroupLog {
             checkpoint,
             start: checkpoint,
             terms,
+            last_term: None,
             slots: VecDeque::new(),
             durable_slots: 0,
             passed_bytes: 0,
@@ -105,6 +113,7 @@ impl GroupLog {
             archive: None,
             wants_terms: Cell::new(false),
             fetched: Fetched::default(),
+            sole_voter: sole_voter(&membership.1),
             membership,
             last_change: checkpoint,
             hard_state,
@@ -117,7 +126,7 @@ impl GroupLog {
         self.slots.clear();
         self.durable_slots = 0;
         self.checkpoint = checkpoint;
-        self.terms = terms;
+        (self.terms, self.last_term) = (terms, None);
         // The archive still has the old data: the machine switches when the checkpoint is durable.
         self.start = checkpoint;
     }
@@ -127,7 +136,17 @@ impl GroupLog {
     }
 
     pub fn set_membership(&mut self, index: Index, membership: ConfState) {
+        self.sole_voter = sole_voter(&membership);
         self.membership = (index, membership);
+    }
+
+    pub fn sole_voter(&self) -> Option<u64> {
+        self.sole_voter
+    }
+
+    /// Loads the last slot into the CPU's caches. The next one usually follows it in memory.
+    pub fn prefetch_end(&self) {
+        self.slots.back().into_iter().for_each(rt::prefetch);
     }
 
     /// Adds an entry that recovery has found in the write-ahead log.
@@ -168,6 +187,11 @@ impl GroupLog {
         self.wants_terms.take() && self.lacks_terms()
     }
 
+    /// Whether raft-rs has asked for something that only the archive has.
+    pub fn needs_archive(&self) -> bool {
+        self.wants_terms.get() || self.fetched.is_wanted()
+    }
+
     /// The archive has read the terms of all entries that it has. The log reaches back to them after
     /// [`GroupLog::find_start`].
     pub fn complete_terms(&mut self, older: Vec<(Term, Index)>) -> bool {
@@ -200,9 +224,10 @@ impl GroupLog {
 
     /// The term of an entry of the log, including entries that only the archive has.
     pub fn term_of(&self, index: Index) -> Option<Term> {
-        match self.slot(index) {
-            Some(slot) => Some(slot.term),
-            None => self.terms.of(index).filter(|_| index <= self.checkpoint),
+        match (self.slot(index), self.last_term) {
+            (Some(_), Some((first, term))) if index >= first => Some(term),
+            (Some(slot), _) => Some(slot.term),
+            (None, _) => self.terms.of(index).filter(|_| index <= self.checkpoint),
         }
     }
 
@@ -222,6 +247,7 @@ impl GroupLog {
         let cut_bytes = self.bytes_between(from.previous(), self.last());
         self.slots.truncate(keep);
         self.terms.truncate(from);
+        self.last_term = None;
         self.durable_slots = self.durable_slots.min(keep);
         self.released = self.released.min(from.previous());
         cut_bytes
@@ -233,7 +259,7 @@ impl GroupLog {
         term: Term,
         kind: EntryKind,
         descriptor: Descriptor,
-        slices: Vec<Bytes>,
+        slices: Slices,
         staged: Option<(Pointer, StagedBytes)>,
     ) {
         let (pointer, staged) = staged.unzip();
@@ -245,7 +271,7 @@ impl GroupLog {
             descriptor,
             placed: None,
             payload: SlotPayload::Gathered(slices),
-            pointer,
+            pointer: pointer.map(Box::new),
             staged,
             end_bytes,
         });
@@ -254,7 +280,10 @@ impl GroupLog {
     /// An entry is about to follow the last one.
     fn note_entry(&mut self, term: Term, kind: EntryKind, descriptor: &Descriptor) {
         let index = self.last().next();
-        self.terms.push(index, term);
+        if self.last_term.is_none_or(|(_, last)| last != term) {
+            self.terms.push(index, term);
+            self.last_term = Some((index, term));
+        }
         if kind == EntryKind::Empty {
             self.terms.marks_mut().push(term, descriptor.crc);
         }
@@ -305,14 +334,17 @@ impl GroupLog {
     pub fn payload(&mut self, index: Index, release: bool) -> Payload {
         let at = self.place_of(index);
         let slot = &mut self.slots[at];
-        match &slot.payload {
+        if let SlotPayload::Durable(bytes) = &slot.payload {
+            // The machine reads the batch's header.
+            rt::prefetch(&bytes[..bytes.len().min(128)]);
+        }
+        match &mut slot.payload {
             SlotPayload::Logged { prefix } => Payload::Wal { prefix: prefix.clone() },
             SlotPayload::Gathered(slices) => Payload::Bytes(slices.concat().into()),
+            SlotPayload::Durable(bytes) if !release => Payload::Bytes(bytes.clone()),
             SlotPayload::Durable(bytes) => {
-                let payload = Payload::Bytes(bytes.clone());
-                if release {
-                    slot.payload = SlotPayload::Logged { prefix: Bytes::new() };
-                }
+                let payload = Payload::Bytes(std::mem::take(bytes));
+                slot.payload = SlotPayload::Logged { prefix: Bytes::new() };
                 payload
             }
         }
@@ -384,6 +416,11 @@ impl GroupLog {
     }
 }
 
+fn sole_voter(ConfState { voters, voters_outgoing, .. }: &ConfState) -> Option<u64> {
+    (voters.len() == 1 && (voters_outgoing.is_empty() || voters_outgoing == voters))
+        .then(|| voters[0])
+}
+
 /// The entry as raft-rs sees it. `data` is empty unless the entry will be sent.
 fn entry(index: u64, slot: &Slot, to_send: bool) -> Entry {
     let payload = || membership_data(slot);
@@ -433,8 +470,8 @@ impl Storage for GroupLog {
         Ok(RaftState::new(self.hard_state, self.membership.1.clone()))
     }
 
-    /// Entries for a message are limited by the bytes of their payloads. raft-rs also reads the
-    /// committed entries of a Ready and pending membership changes. It uses only their index and
+    /// Entries for a message are limited by the bytes of their payloads. raft-rs also
+    /// looks for pending membership changes. It uses only their index and
     /// type, so their data is left out. They are always above the checkpoint.
     fn entries(
         &self,
@@ -540,7 +577,7 @@ mod tests {
         }
         let (mut log, in_memory) = (log(), Arc::new(()));
         let descriptor = Descriptor { length: 3, ..Descriptor::default() };
-        log.push(Term(6), EntryKind::Membership, descriptor, vec![Bytes::from("abc")], None);
+        log.push(Term(6), EntryKind::Membership, descriptor, ["abc".into(), Bytes::new()], None);
         let location = Location { file: FileSequence(1), position: 0, length: 3 };
         log.place(Index(6), Placed { frame: FrameNumber(1), position: 0, location });
         let mut frame = Frame { bytes: [0; DESCRIPTOR_BYTES + 3], _held: in_memory.clone() };
@@ -555,7 +592,7 @@ mod tests {
     fn without_an_archive_terms_before_the_checkpoint_are_forgotten() {
         let mut log = log();
         for term in 6..=9 {
-            log.push(Term(term), EntryKind::Empty, Descriptor::default(), Vec::new(), None);
+            log.push(Term(term), EntryKind::Empty, Descriptor::default(), Slices::default(), None);
         }
         log.compact(Index(8));
         assert_eq!((log.first(), log.terms_up_to(Index(9)).count()), (Index(9), 2));

@@ -21,6 +21,7 @@ mod logger;
 mod receipts;
 mod recover;
 mod rest;
+mod sending;
 mod status;
 mod ticks;
 mod types;
@@ -29,7 +30,7 @@ mod wheel;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use raft_rs::eraftpb::ConfState;
+use raft_rs::eraftpb::{ConfState, MessageType};
 use rt::local::oneshot::Receiver;
 use wal::{
     Damage, FrameNumber, GroupId, HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId,
@@ -40,12 +41,14 @@ pub use effects::{
     Answer, Awaited, Call, Effects, Fetch, MachineRef, Outgoing, OutgoingPayload, TakeOver,
     TermsFetch,
 };
+pub(crate) use group::Pending;
 use group::{Group, Load, Turn, WantedEntries};
 pub(crate) use journal::WalJournal;
 pub use journal::{Journal, JournalError, Placed};
 pub(crate) use recover::known_membership;
 pub use recover::{is_voter, Fence};
 use rest::Absences;
+use sending::Sending;
 use ticks::Ticks;
 pub(crate) use ticks::FEW_GROUPS;
 pub use types::{
@@ -75,11 +78,12 @@ pub struct Driver {
     broken: Broken,
     members: Vec<Option<Member>>,
     free: Vec<usize>,
-    keys: BTreeMap<GroupId, usize>,
+    keys: rt::IdMap<GroupId, usize>,
     ready: Vec<usize>,
     touched: VecDeque<(FrameNumber, Vec<usize>)>,
     ticks: Ticks,
     effects: Effects,
+    pub(crate) sending: Sending,
     receipts: Vec<MachineRef>,
     /// The commit indexes that followers have lately reached before this leader's disk.
     pub(crate) overtaken: BTreeMap<GroupId, Index>,
@@ -121,11 +125,12 @@ impl Driver {
             broken: Broken::default(),
             members: Vec::new(),
             free: Vec::new(),
-            keys: BTreeMap::new(),
+            keys: rt::IdMap::default(),
             ready: Vec::new(),
             touched: VecDeque::new(),
             ticks: Ticks::default(),
             effects: Effects::default(),
+            sending: Sending::default(),
             receipts: Vec::new(),
             overtaken: BTreeMap::new(),
             waits: true,
@@ -284,13 +289,15 @@ impl Driver {
         };
         let options = DriverOptions { entry_max_bytes, ..self.options };
         let (key, group) = self.running(group).map_err(refusal)?;
+        rt::prefetch(group);
         group.check_disk(is_stalled)?;
         let placed = group.propose(proposal, &options, &mut load)?;
         if group.feeds_followers() {
             self.written_behind_bytes += load.uncommitted_bytes - self.load.uncommitted_bytes;
         }
         self.load = load;
-        self.wake(key);
+        self.end_rest(key);
+        self.queue_ordinary(key);
         Ok(placed)
     }
 
@@ -342,6 +349,7 @@ impl Driver {
     pub fn receive(&mut self, incoming: Incoming) -> Option<(Owner, Damage)> {
         let Incoming { group, message, payloads } = incoming;
         let Ok((key, group)) = self.running(group) else { return None };
+        rt::prefetch(group);
         let owner = group.owner();
         if message.to != owner.replica.0 {
             tracing::debug!(%owner, to = message.to, "message for another replica");
@@ -354,12 +362,13 @@ impl Driver {
         if let Some(damage) = group.proof_of_loss(&message) {
             return Some((owner, damage));
         }
-        let random = &mut self.random;
-        if group_at(&mut self.members, key).is_some_and(|it| it.step(message, payloads, random)) {
-            self.queue(key);
-        } else {
-            self.wake(key);
+        let is_append =
+            matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgAppendResponse);
+        group.is_unusual |= !is_append || message.reject;
+        if !group_at(&mut self.members, key)?.step(message, payloads, &mut self.random) {
+            self.end_rest(key);
         }
+        self.queue_ordinary(key);
         self.note_if_overtaken(key);
         None
     }
@@ -496,12 +505,13 @@ impl Driver {
             assert_eq!(touched, frame, "frame {touched} was not reported as durable");
             // Each machine will be told what is durable, and most of them what is committed.
             self.effects.calls.reserve(2 * keys.len());
-            for key in keys {
+            for (at, &key) in keys.iter().enumerate() {
+                self.prefetch(&keys[at..]);
                 // The group may have been removed and its key reused. The frame means nothing to
                 // the new group.
                 if let Some(Some(Member::Running(group))) = self.members.get_mut(key) {
-                    group.frame_durable(frame, bytes, &mut self.effects);
-                    self.queue(key);
+                    group.frame_durable(frame, bytes, &mut self.sending, &mut self.effects);
+                    self.queue_ordinary(key);
                 }
             }
         }
@@ -587,7 +597,9 @@ impl Driver {
     /// Writes the records of all ready groups to the journal, in one frame if they fit.
     pub fn turn(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
         let mut ready = std::mem::take(&mut self.ready);
-        for key in ready.drain(..) {
+        self.effects.calls.reserve(ready.len());
+        for (at, &key) in ready.iter().enumerate() {
+            self.prefetch(&ready[at..]);
             self.with(key, journal, |group, turn| {
                 group.queued = false;
                 group.handle_ready(turn)
@@ -595,6 +607,7 @@ impl Driver {
             self.place_in_wheel(key);
         }
         // The list keeps its memory.
+        ready.clear();
         ready.append(&mut self.ready);
         self.ready = ready;
         self.begin_fetches();
@@ -603,6 +616,7 @@ impl Driver {
 
     /// Takes the effects that the caller must carry out now.
     pub fn take_effects(&mut self) -> Effects {
+        self.sending.has_waiting = false;
         std::mem::take(&mut self.effects)
     }
 
@@ -658,12 +672,34 @@ impl Driver {
 
     /// Marks a group that had an event: the next turn handles it, and it ticks again.
     fn wake(&mut self, key: usize) {
-        let greeting = group_at(&mut self.members, key).and_then(Group::wake);
-        self.effects.messages.extend(greeting);
+        self.end_rest(key);
         self.queue(key);
     }
 
+    fn end_rest(&mut self, key: usize) {
+        if let Some(greeting) = group_at(&mut self.members, key).and_then(Group::wake) {
+            self.effects.messages.push(greeting);
+        }
+    }
+
+    /// The first of these groups is about to be handled. A log can be found once its group has arrived.
+    fn prefetch(&self, keys: &[usize]) {
+        let member = |at: usize| self.member(*keys.get(at)?);
+        if let Some(Member::Running(group)) = member(1) {
+            group.prefetch_log();
+        }
+        if let Some(Member::Running(group)) = member(2) {
+            rt::prefetch::<Group>(group);
+        }
+    }
+
     fn queue(&mut self, key: usize) {
+        group_at(&mut self.members, key).into_iter().for_each(|group| group.is_unusual = true);
+        self.queue_ordinary(key);
+    }
+
+    /// For the events of an ordinary append; see [`Group::is_unusual`].
+    fn queue_ordinary(&mut self, key: usize) {
         let Some(Some(Member::Running(group))) = self.members.get_mut(key) else { return };
         if !std::mem::replace(&mut group.queued, true) {
             self.ready.push(key);
@@ -683,6 +719,7 @@ impl Driver {
         let mut turn = Turn {
             journal,
             effects: &mut self.effects,
+            sending: &mut self.sending,
             random: &mut self.random,
             touched: &mut self.touched,
             waits: self.waits && !early,

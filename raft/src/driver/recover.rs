@@ -139,7 +139,7 @@ fn restore_entries(log: &mut GroupLog, replica: &RecoveredReplica) -> Result<(),
             descriptor,
             placed: Some(Placed { frame: FrameNumber(0), position: 0, location: found.location }),
             payload: SlotPayload::Logged { prefix },
-            pointer: staged.map(|(pointer, _)| pointer),
+            pointer: staged.map(|(pointer, _)| Box::new(pointer)),
             staged: None,
             end_bytes: 0,
         });

@@ -12,6 +12,10 @@ impl Driver {
         !self.ready.is_empty()
     }
 
+    pub(crate) fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
     pub fn status(&self, group: GroupId) -> Option<Status> {
         match self.member(*self.keys.get(&group)?)? {
             Member::Running(group) => Some(group.status()),

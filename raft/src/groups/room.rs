@@ -13,6 +13,8 @@ use crate::{entry, EntryKind};
 
 /// After this time a payload for which the staging area had no room is proposed again.
 const STAGING_PAUSE: Duration = Duration::from_millis(10);
+/// Messages cause a turn at once when this many groups wait for one, which are then still in the CPU's caches.
+const READY_MAX: usize = 16;
 
 /// Decides whether a follower accepts records of a group. The flag says that they are committed already.
 pub type AcceptsRecords = Box<dyn Fn(GroupId, bool) -> bool>;
@@ -28,7 +30,9 @@ impl Groups {
         }
         if self.inner.failed.borrow().is_none() && self.inner.has_room_for(&incoming) {
             let lost = self.inner.driver.borrow_mut().receive(incoming);
-            if is_oversized {
+            if is_oversized
+                || (lost.is_none() && self.inner.driver.borrow().ready_count() >= READY_MAX)
+            {
                 self.inner.write();
             }
             if let Some((owner, damage)) = lost {

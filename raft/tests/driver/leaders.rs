@@ -205,3 +205,27 @@ fn a_leader_that_hears_nobody_asks_another_one_to_campaign() {
         assert!(net.leader().is_some_and(|leader| leader != 1), "{:?}", net.leader());
     }
 }
+
+#[test]
+fn only_a_follower_that_acknowledges_new_entries_gets_no_heartbeats() {
+    let mut net = net_of(&[1, 2, 3]);
+    net.elect_first();
+    // Counts the heartbeats for each follower in ten intervals.
+    let heartbeats = |net: &mut Net, is_busy: bool| {
+        net.trace.clear();
+        for _ in 0..20 {
+            if is_busy {
+                net.propose(1, "a").expect("it still leads");
+                net.settle();
+            }
+            [1, 2].into_iter().for_each(|id| net.tick(id));
+            net.settle();
+        }
+        let count = |start| net.trace.iter().filter(|line| line.starts_with(start)).count();
+        (count("1->2 Heartbeat "), count("1->3 Heartbeat "))
+    };
+    assert_eq!(heartbeats(&mut net, false), (10, 10));
+    assert_eq!(heartbeats(&mut net, true), (0, 0));
+    net.isolated = vec![3];
+    assert_eq!(heartbeats(&mut net, true), (0, 10));
+}

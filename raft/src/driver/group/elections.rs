@@ -1,11 +1,14 @@
 //! When a replica campaigns: election timeouts, and what the caller knows of a group without a leader.
 
-use raft_rs::{StateRole, INVALID_ID};
+use raft_rs::eraftpb::MessageType;
+use raft_rs::{ProgressState, StateRole, INVALID_ID};
 
 use super::Group;
 
 /// How many more times a replica campaigns, one tick after the other, if it was told that there is no leader.
 const ATTEMPTS: u8 = 5;
+/// Heartbeats are omitted only if an election timeout has at least this many.
+const HEARTBEATS_MIN: usize = 5;
 
 impl Group {
     /// Called before a tick while messages may be late. It multiplies the timeouts that would depose
@@ -42,6 +45,9 @@ impl Group {
         }
         self.count_quiet();
         let something = self.raw.tick();
+        if something && self.is_leader() && self.raw.raft.heartbeat_elapsed() == 0 {
+            self.omit_heartbeats();
+        }
         if let Some(heir) = heir.filter(|_| !self.is_leader()) {
             // Others may still hear a leader that does not hear them, and would wait until its heartbeats are
             // overdue.
@@ -49,6 +55,27 @@ impl Group {
         }
         self.redraw(random);
         something
+    }
+
+    /// A follower needs no heartbeat if it has acknowledged an entry that is newer than the last
+    /// time when one was due. So it still hears from its leader in every other interval at least.
+    fn omit_heartbeats(&mut self) {
+        let raft = &mut self.raw.raft;
+        let last = std::mem::replace(&mut self.last_at_heartbeat, raft.raft_log.last_index());
+        let is_busy = last < self.last_at_heartbeat && last >= self.led.1 .0;
+        if !is_busy || raft.election_timeout() < HEARTBEATS_MIN * raft.heartbeat_timeout() {
+            return;
+        }
+        let mut messages = std::mem::take(&mut raft.msgs);
+        messages.retain(|message| {
+            let follower = raft.prs().get(message.to).filter(|it| it.recent_active);
+            // A context belongs to a read.
+            message.msg_type() != MessageType::MsgHeartbeat
+                || !message.context.is_empty()
+                || !follower
+                    .is_some_and(|it| it.state == ProgressState::Replicate && it.matched > last)
+        });
+        raft.msgs = messages;
     }
 
     /// Ends the leadership of a replica that does not hear from a majority.

@@ -48,27 +48,27 @@ impl Group {
 
     /// Whether the switch is written and not durable yet. Meanwhile raft-rs must not campaign.
     pub fn is_switching(&self) -> bool {
-        matches!(self.install, Some(Install { state: State::Switching(..), .. }))
+        matches!(self.install.as_deref(), Some(Install { state: State::Switching(..), .. }))
     }
 
-    /// Handles a snapshot that a leader offers. Returns the message if raft-rs can handle it at
+    /// Handles a snapshot that a leader offers. Returns whether raft-rs can handle it at
     /// once, because this replica already has the entries.
-    pub(super) fn offered(&mut self, mut message: Message) -> Option<Message> {
+    pub(super) fn offered(&mut self, message: &mut Message) -> bool {
         let log = &self.raw.raft.raft_log;
         let (index, term) = {
             let metadata = message.get_snapshot().get_metadata();
             (metadata.index, metadata.term)
         };
         if index <= log.committed || log.match_term(index, term) {
-            return Some(message);
+            return true;
         }
         if self.install.is_none() && message.term >= self.raw.raft.term {
             let Snapshot { data, metadata } = message.take_snapshot();
             let metadata = metadata.expect("the transport has checked the snapshot");
             let state = State::Offered(ReplicaId(message.from));
-            self.install = Some(Install { metadata, data, state });
+            self.install = Some(Box::new(Install { metadata, data, state }));
         }
-        None
+        false
     }
 
     /// Continues with a snapshot: lets the archive fetch it, or passes it to raft-rs when it is
@@ -121,7 +121,7 @@ impl Group {
         if raft.state != StateRole::Follower || raft.leader_id == 0 {
             return;
         }
-        let Some(Install { metadata, data, .. }) = &self.install else { return };
+        let Some(Install { metadata, data, .. }) = self.install.as_deref() else { return };
         let snapshot = Snapshot { data: data.clone(), metadata: Some(metadata.clone()) };
         let message = Message {
             msg_type: MessageType::MsgSnapshot as i32,
@@ -187,7 +187,7 @@ impl Group {
 
     /// Completes the switch if it is among the records up to `durable`, which are durable.
     pub(super) fn end_switch(&mut self, durable: RecordNumber, effects: &mut Effects) {
-        let switched = |install: &mut Install| match &install.state {
+        let switched = |install: &mut Box<Install>| match &install.state {
             State::Switching(number, _) => *number <= durable,
             _ => false,
         };

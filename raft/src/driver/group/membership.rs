@@ -23,9 +23,7 @@ use crate::{META_REPLICAS_MAX, REPLICAS_MAX};
 impl Group {
     /// Whether this replica is the only voter, so that it elects itself and commits alone.
     pub(super) fn is_sole_voter(&self) -> bool {
-        let own = [self.owner.replica.0];
-        let ConfState { voters, voters_outgoing, .. } = self.membership();
-        voters[..] == own && (voters_outgoing.is_empty() || voters_outgoing[..] == own)
+        self.log().sole_voter() == Some(self.owner.replica.0)
     }
 
     /// Whether this replica is the only one of its group, learners included.

@@ -1,115 +1,188 @@
 //! Decides when the messages of a group may be sent.
 //!
 //! - A leader's messages are sent at once, unless its own term and vote are not durable yet. That
-//!   happens because a sole voter becomes leader inside `campaign`, and because one Ready can
+//!   happens because a sole voter becomes leader inside `campaign`, and because one turn can
 //!   contain a whole election.
 //! - Votes and acknowledgements of entries are promises: they are sent when everything that the
 //!   group has written before them is durable.
 //! - All other messages of followers and candidates are sent as soon as their term is durable. So
 //!   heartbeats are usually answered at once, and a slow disk causes no election.
 
+use bytes::Bytes;
 use raft_rs::eraftpb::{Entry, EntryType, Message, MessageType};
+use smallvec::SmallVec;
 use wal::Index;
 
 use super::records::RecordNumber;
-use super::Group;
+use super::{Group, Turn};
 use crate::driver::effects::{Effects, Outgoing, OutgoingPayload};
 use crate::driver::log::SlotPayload;
+use crate::driver::sending::Sending;
+use crate::spares::{self, Spares};
 use crate::transport;
 
 /// Messages that must not be sent yet.
 #[derive(Default)]
 pub(super) struct Held {
-    /// Messages that wait for a record. Record numbers rise from front to back.
-    with_record: Vec<(RecordNumber, Outgoing)>,
+    /// These two wait for a record. Record numbers rise from front to back.
+    acknowledgements: SmallVec<[(RecordNumber, Acknowledgement); 2]>,
+    votes: Vec<(RecordNumber, Message)>,
     /// Messages that wait for the newest term and vote.
     with_vote: Vec<Outgoing>,
 }
 
+/// The fields of an append response that is no rejection.
+#[derive(Clone, Copy)]
+pub(super) struct Acknowledgement {
+    pub to: u64,
+    pub term: u64,
+    pub index: u64,
+    commit: u64,
+}
+
 impl Held {
     pub fn release_memory(&mut self) {
-        self.with_record.shrink_to_fit();
+        self.acknowledgements.shrink_to_fit();
+        self.votes.shrink_to_fit();
         self.with_vote.shrink_to_fit();
-    }
-
-    /// Releases the messages that may be sent now that all records up to `durable` are durable.
-    pub fn release(
-        &mut self,
-        durable: RecordNumber,
-        vote: Option<RecordNumber>,
-        messages: &mut Vec<Outgoing>,
-    ) {
-        if vote.is_none() {
-            messages.append(&mut self.with_vote);
-        }
-        let released = self.with_record.iter().take_while(|(with, _)| *with <= durable).count();
-        messages.extend(self.with_record.drain(..released).map(|(_, message)| message));
     }
 }
 
 impl Group {
-    /// Sends messages as soon as term and vote are durable.
-    pub(super) fn send(&mut self, messages: Vec<Outgoing>, effects: &mut Effects) {
-        match self.vote_record {
-            Some(_) => self.held.with_vote.extend(messages),
-            None => effects.messages.extend(messages),
+    /// Gives raft-rs a list for the messages that it is about to create.
+    pub(super) fn expect_messages(&mut self) {
+        if self.raw.raft.msgs.capacity() == 0 {
+            self.raw.raft.msgs = spares::MESSAGES.with(Spares::take);
         }
     }
 
-    /// Sends the messages of a follower or candidate; promises wait until `record` is durable.
-    pub(super) fn send_promises(
+    /// Sends the messages that raft-rs has created. Promises wait until `record` is durable.
+    pub(super) fn send_messages(&mut self, record: Option<RecordNumber>, turn: &mut Turn<'_>) {
+        let mut messages = std::mem::take(&mut self.raw.raft.msgs);
+        let (record, mut newest) = (record.filter(|_| !self.is_leader()), None);
+        for message in &mut messages {
+            if turn.is_stalled && self.is_silenced(message) {
+                continue;
+            }
+            self.correct(message);
+            let Message { to, term, index, commit, reject, .. } = *message;
+            match (message.msg_type(), record) {
+                (MessageType::MsgAppend, _) => self.send_append(message, turn),
+                (MessageType::MsgAppendResponse, Some(record))
+                    if !reject && index > self.raw.raft.raft_log.persisted =>
+                {
+                    let acknowledgement = Acknowledgement { to, term, index, commit };
+                    self.held.acknowledgements.push((record, acknowledgement));
+                    newest = Some(acknowledgement);
+                }
+                (
+                    MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse,
+                    Some(record),
+                ) => {
+                    self.held.votes.push((record, std::mem::take(message)));
+                }
+                _ => self.send(message, turn.sending, turn.effects),
+            }
+        }
+        spares::MESSAGES.with(|spares| spares.keep(messages));
+        // A driver that is stalled or closed may never write the entries.
+        if let Some(newest) = newest.filter(|_| turn.waits && !turn.is_stalled) {
+            self.send_receipt(newest, turn);
+        }
+    }
+
+    /// An append of a term that ended within this turn is dropped, because it may refer to truncated
+    /// entries. Raft handles that like a message lost by the network.
+    fn send_append(&mut self, message: &mut Message, turn: &mut Turn<'_>) {
+        if message.term != self.raw.raft.term {
+            return;
+        }
+        self.rejoin(message);
+        let max_bytes = self.message_max_bytes;
+        let mut send = |part: &mut Message| {
+            self.add_marks(part);
+            self.ask_for_receipt(part);
+            self.send(part, turn.sending, turn.effects);
+        };
+        match message.entries.len() > 1 && transport::payloads_length(message) > max_bytes {
+            true => transport::split_append(std::mem::take(message), max_bytes)
+                .iter_mut()
+                .for_each(send),
+            false => send(message),
+        }
+    }
+
+    /// Sends a message as soon as term and vote are durable.
+    pub(super) fn send(
         &mut self,
-        record: Option<RecordNumber>,
-        messages: Vec<Outgoing>,
+        message: &mut Message,
+        sending: &mut Sending,
         effects: &mut Effects,
     ) {
-        let Some(record) = record else { return self.send(messages, effects) };
-        let (promises, others): (Vec<_>, Vec<_>) =
-            messages.into_iter().partition(|outgoing| self.is_promise(&outgoing.message));
-        self.held.with_record.extend(promises.into_iter().map(|promise| (record, promise)));
-        self.send(others, effects);
-    }
-
-    /// Whether a message promises that more than its term is durable.
-    pub(super) fn is_promise(&self, message: &Message) -> bool {
-        match message.msg_type() {
-            MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse => true,
-            MessageType::MsgAppendResponse => {
-                !message.reject && message.index > self.raw.raft.raft_log.persisted
-            }
-            _ => false,
+        match self.vote_record {
+            Some(_) => self.held.with_vote.push(self.outgoing(message)),
+            None => self.send_now(message, sending, effects),
         }
     }
 
-    /// Selects and completes the messages of a Ready. Appends of a term that ended within this turn
-    /// are dropped, because they may refer to truncated entries. Raft handles that like a message
-    /// lost by the network.
-    pub(super) fn outgoing(&self, messages: Vec<Message>) -> Vec<Outgoing> {
-        if messages.is_empty() {
-            return Vec::new();
+    fn send_now(&self, message: &mut Message, sending: &mut Sending, effects: &mut Effects) {
+        let mut slices = SmallVec::<[&Bytes; 16]>::new();
+        let mut payloads = message.entries.iter().map(|entry| self.payload_to_send(entry));
+        let is_in_memory = payloads.all(|payload| payload.map(|it| slices.extend(it)).is_some());
+        if !(is_in_memory && sending.at_once(self.owner.group, message, &slices)) {
+            sending.later(self.outgoing(message), effects);
         }
-        let term = self.raw.raft.term;
-        let stands = |message: &Message| {
-            message.msg_type() != MessageType::MsgAppend || message.term == term
+    }
+
+    fn outgoing(&self, message: &mut Message) -> Outgoing {
+        let payload = |entry| match self.payload_to_send(entry) {
+            Some(slices) => OutgoingPayload::Memory(
+                slices.iter().filter(|it| !it.is_empty()).cloned().collect(),
+            ),
+            None => OutgoingPayload::Wal(Index(entry.index), wal::Term(entry.term)),
         };
-        let split = |message| transport::split_append(message, self.message_max_bytes);
-        let outgoing = |mut message: Message| {
-            let payloads =
-                message.entries.iter().map(|entry| self.payload_to_send(entry)).collect();
-            if message.msg_type() == MessageType::MsgAppend {
-                self.add_marks(&mut message);
-                self.ask_for_receipt(&mut message);
-            }
-            Outgoing { from: self.owner, payloads, message }
-        };
-        let standing = messages.into_iter().filter(stands).map(|message| self.correct(message));
-        standing.flat_map(split).map(outgoing).collect()
+        let payloads = message.entries.iter().map(payload).collect();
+        Outgoing { from: self.owner, payloads, message: std::mem::take(message) }
+    }
+
+    /// Sends the messages that have waited for the records up to `durable`. Of a leader's
+    /// acknowledgements, the last one says it all.
+    pub(super) fn release_held(
+        &mut self,
+        durable: RecordNumber,
+        sending: &mut Sending,
+        effects: &mut Effects,
+    ) {
+        if self.vote_record.is_none() {
+            self.held.with_vote.drain(..).for_each(|outgoing| sending.later(outgoing, effects));
+        }
+        while self.held.votes.first().is_some_and(|(record, _)| *record <= durable) {
+            let (_, mut vote) = self.held.votes.remove(0);
+            self.send_now(&mut vote, sending, effects);
+        }
+        let held = &self.held.acknowledgements;
+        let count = held.partition_point(|(record, _)| *record <= durable);
+        for run in held[..count]
+            .chunk_by(|(_, a), (_, b)| a.term == b.term && a.to == b.to && a.index <= b.index)
+        {
+            let (_, Acknowledgement { to, term, index, commit }) = run[run.len() - 1];
+            // Only the leader of a later term can have replaced the entry.
+            assert!(
+                index <= self.log().last_durable().0 || term < self.raw.raft.term,
+                "{}: entry {index} is acknowledged before it is durable",
+                self.owner
+            );
+            let (msg_type, from) = (MessageType::MsgAppendResponse as i32, self.owner.replica.0);
+            let mut message =
+                Message { msg_type, from, to, term, index, commit, ..Message::default() };
+            self.send_now(&mut message, sending, effects);
+        }
+        self.held.acknowledgements.drain(..count);
     }
 
     /// Corrects what raft-rs gets wrong in a message, and adds what it does not know.
-    fn correct(&self, mut message: Message) -> Message {
+    fn correct(&self, message: &mut Message) {
         match message.msg_type() {
-            MessageType::MsgAppend => self.rejoin(&mut message),
             kind @ MessageType::MsgHeartbeat => message.reject_hint = self.rest_offer(kind),
             kind @ MessageType::MsgHeartbeatResponse => {
                 message.index = self.installing();
@@ -124,7 +197,6 @@ impl Group {
         if is_answer {
             message.commit = self.with_changes_durable(message.commit);
         }
-        message
     }
 
     /// Corrects the position of an append. With `batch_append`, raft-rs adds entries to an append
@@ -141,22 +213,23 @@ impl Group {
         }
     }
 
-    fn payload_to_send(&self, entry: &Entry) -> OutgoingPayload {
-        let nothing = OutgoingPayload::Memory(Vec::new());
+    /// `None` if it must be read from the log.
+    fn payload_to_send(&self, entry: &Entry) -> Option<&[Bytes]> {
         if entry.entry_type() != EntryType::EntryNormal || entry.data.is_empty() {
-            return nothing;
+            return Some(&[]);
         }
         let index = Index(entry.index);
         let Some(slot) = self.log().slot(index) else {
             let payload = self.log().fetched().payload(index);
             let payload = payload.expect("raft-rs sends only entries of the log or of the archive");
-            return OutgoingPayload::Memory(vec![payload.clone()]);
+            return Some(std::slice::from_ref(payload));
         };
+        assert_eq!(slot.term.0, entry.term, "entry {index} is sent with its own payload");
         match &slot.payload {
-            _ if slot.descriptor.length == 0 => nothing,
-            SlotPayload::Gathered(slices) => OutgoingPayload::Memory(slices.clone()),
-            SlotPayload::Durable(bytes) => OutgoingPayload::Memory(vec![bytes.clone()]),
-            SlotPayload::Logged { .. } => OutgoingPayload::Wal(index, slot.term),
+            _ if slot.descriptor.length == 0 => Some(&[]),
+            SlotPayload::Gathered(slices) => Some(slices),
+            SlotPayload::Durable(bytes) => Some(std::slice::from_ref(bytes)),
+            SlotPayload::Logged { .. } => None,
         }
     }
 }

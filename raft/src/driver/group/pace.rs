@@ -47,37 +47,29 @@ impl Group {
         if is_leader {
             load.uncommitted_bytes = self.uncommitted_bytes + self.pending_bytes;
         }
-        if sends {
-            load.in_flight_bytes = self.others().map(|(_, other)| self.in_flight(other)).sum();
-            load.archived_bytes = self.others().map(|(_, other)| self.archived(other)).sum();
+        let (checkpoint, mut of_all) = (self.log().checkpoint(), Index(u64::MAX));
+        let mut unneeded = Index(self.raw.raft.raft_log.applied);
+        for (_, other) in sends.then(|| self.others()).into_iter().flatten() {
+            load.in_flight_bytes += self.in_flight(other);
+            load.archived_bytes += self.archived(other);
+            of_all = of_all.min(Index(other.matched));
+            // A follower that does not answer, or lacks older entries, must not keep payloads in memory
+            // for as long as it is away: each is a slice of a frame, and keeps the memory that several
+            // frames share. It is sent them from the log later.
+            if other.state == ProgressState::Replicate && Index(other.next_idx) > checkpoint {
+                unneeded = unneeded.min(Index(other.matched));
+            }
         }
         turn.load.replace(self.load, load);
         self.load = load;
-        let of_all = self.others().map(|(_, other)| Index(other.matched)).min();
-        self.fetches.forget_read(of_all.filter(|_| sends).unwrap_or(Index(u64::MAX)));
-        self.release_payloads(sends);
+        self.fetches.forget_read(of_all);
+        self.raw.mut_store().release_up_to(unneeded);
         if !sends {
             return false;
         }
         let is_full = turn.load.in_flight_bytes > turn.options.shard_in_flight_max_bytes;
         let is_near = load.in_flight_bytes > turn.options.in_flight_max_bytes / 2;
         (self.is_paced || is_full || is_near) && self.set_windows(is_full, turn.options)
-    }
-
-    /// Releases the payloads that every follower has that is being sent new entries. One that does not
-    /// answer, or lacks older entries, would otherwise keep them in memory for as long as it is away:
-    /// each is a slice of a frame, and keeps the memory that several frames share. It is sent
-    /// them from the log later.
-    fn release_payloads(&mut self, sends: bool) {
-        let checkpoint = self.log().checkpoint();
-        let follows = |other: &Progress| {
-            other.state == ProgressState::Replicate && Index(other.next_idx) > checkpoint
-        };
-        let following = self.others().filter(|(_, other)| sends && follows(other));
-        let needed = following.map(|(_, other)| Index(other.matched)).min();
-        let applied = Index(self.raw.raft.raft_log.applied);
-        let index = needed.map_or(applied, |index| index.min(applied));
-        self.raw.mut_store().release_up_to(index);
     }
 
     fn set_windows(&mut self, is_full: bool, options: &DriverOptions) -> bool {

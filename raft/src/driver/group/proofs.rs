@@ -60,7 +60,7 @@ impl Group {
             })
         };
         // Nobody has elected a sole voter, so it is the one that has forgotten. It sees that in the answer.
-        let replaced = || (self.membership().voters != [append.from]).then(replaced).flatten();
+        let replaced = || replaced().filter(|_| self.membership().voters != [append.from]);
         let term = other.map(|(term, _)| term).or_else(replaced)?;
         Some(Damage::Diverged { term: Term(term) })
     }

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use raft_rs::eraftpb::{Message, MessageType};
 use wal::{Index, Term};
 
-use super::Group;
-use crate::driver::effects::{MachineRef, Outgoing};
+use super::messages::Acknowledgement;
+use super::{Group, Turn};
+use crate::driver::effects::MachineRef;
 
 /// The `context` of an append that asks for a receipt, and of that receipt.
 const RECEIPT: &[u8] = &[1];
@@ -104,17 +105,15 @@ impl Group {
         }
     }
 
-    /// The receipt for the last of these acknowledgements that must wait for the disk.
-    pub(super) fn receipt_for(&self, responses: &[Outgoing]) -> Option<Outgoing> {
-        let response = responses.iter().map(|it| &it.message).rfind(|it| {
-            it.term == self.receipts.asked_in_term
-                && it.msg_type() == MessageType::MsgAppendResponse
-                && self.is_promise(it)
-        })?;
-        let Message { msg_type, from, to, term, index: reject_hint, .. } = *response;
-        let context = Bytes::from_static(RECEIPT);
-        let message =
-            Message { msg_type, from, to, term, reject_hint, context, ..Message::default() };
-        Some(Outgoing { from: self.owner, message, payloads: Vec::new() })
+    /// Sends the receipt for an acknowledgement that must wait for the disk, if its leader has asked.
+    pub(super) fn send_receipt(&mut self, waiting: Acknowledgement, turn: &mut Turn<'_>) {
+        let Acknowledgement { to, term, index: reject_hint, .. } = waiting;
+        if term == self.receipts.asked_in_term {
+            let (msg_type, from) = (MessageType::MsgAppendResponse as i32, self.owner.replica.0);
+            let context = Bytes::from_static(RECEIPT);
+            let mut message =
+                Message { msg_type, from, to, term, reject_hint, context, ..Message::default() };
+            self.send(&mut message, turn.sending, turn.effects);
+        }
     }
 }

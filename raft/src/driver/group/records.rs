@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use wal::{FrameNumber, HardState, Index, PayloadDurable, RecordRef, Tail};
 
 use super::super::effects::Awaited;
@@ -30,7 +31,7 @@ pub(super) struct Records {
     last: RecordNumber,
     durable: RecordNumber,
     /// The last record in each frame that is not durable.
-    frames: VecDeque<(FrameNumber, RecordNumber)>,
+    frames: SmallVec<[(FrameNumber, RecordNumber); 2]>,
     /// Records that the log does not have yet, in order. They are the newest ones.
     queued: VecDeque<Queued>,
     last_touched: FrameNumber,
@@ -40,6 +41,12 @@ struct Queued {
     number: RecordNumber,
     log_bytes: u64,
     what: What,
+}
+
+impl Queued {
+    fn must_wait(&self) -> bool {
+        matches!(&self.what, What::Entry(_, Some(pointer)) if !pointer.arrived)
+    }
 }
 
 enum What {
@@ -73,17 +80,17 @@ impl Records {
     }
 
     fn placed(&mut self, number: RecordNumber, frame: FrameNumber) {
-        match self.frames.back_mut() {
+        match self.frames.last_mut() {
             Some((last, newest)) if *last == frame => *newest = number,
-            _ => self.frames.push_back((frame, number)),
+            _ => self.frames.push((frame, number)),
         }
     }
 
     /// A frame is durable. Returns the last record up to which all are durable.
     pub fn durable_with(&mut self, frame: FrameNumber) -> RecordNumber {
-        while let Some((_, number)) = self.frames.front().filter(|(carrier, _)| *carrier <= frame) {
+        while let Some((_, number)) = self.frames.first().filter(|(carrier, _)| *carrier <= frame) {
             self.durable = *number;
-            self.frames.pop_front();
+            self.frames.remove(0);
         }
         self.durable
     }
@@ -110,7 +117,7 @@ impl Group {
         index: Index,
         staged: Option<Staged>,
         turn: &mut Turn<'_>,
-    ) {
+    ) -> Result<(), JournalError> {
         let pointer = staged.map(|Staged { edges, durable, .. }| {
             if !turn.waits {
                 return PointerTo { edges, durable, arrived: true };
@@ -125,19 +132,32 @@ impl Group {
             None => self.log().slot(index).map_or(0, |slot| slot.descriptor.length as usize),
         };
         let log_bytes = wal::format::record_bytes(beside + DESCRIPTOR_BYTES) as u64;
-        self.queue(What::Entry(index, pointer), log_bytes, turn);
+        self.queue(What::Entry(index, pointer), log_bytes, turn)
     }
 
     /// The state is the next record, behind the entries that are queued.
-    pub(super) fn queue_state(&mut self, state: HardState, turn: &mut Turn<'_>) {
+    pub(super) fn queue_state(
+        &mut self,
+        state: HardState,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), JournalError> {
         let log_bytes = wal::format::record_bytes(size_of::<u64>()) as u64;
-        self.queue(What::State(state), log_bytes, turn);
+        self.queue(What::State(state), log_bytes, turn)
     }
 
-    fn queue(&mut self, what: What, log_bytes: u64, turn: &mut Turn<'_>) {
+    fn queue(
+        &mut self,
+        what: What,
+        log_bytes: u64,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), JournalError> {
         *turn.waiting_bytes += log_bytes;
-        let number = self.records.next();
-        self.records.queued.push_back(Queued { number, log_bytes, what });
+        let queued = Queued { number: self.records.next(), log_bytes, what };
+        if self.records.queued.is_empty() && !queued.must_wait() {
+            return self.place(queued, turn);
+        }
+        self.records.queued.push_back(queued);
+        self.place_entries(turn)
     }
 
     /// The payload of an entry is written, or writing it has failed.
@@ -152,12 +172,8 @@ impl Group {
 
     /// Gives the log all records that need not wait.
     pub(super) fn place_entries(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
-        let must_wait = |queued: &Queued| match &queued.what {
-            What::Entry(_, Some(pointer)) => !pointer.arrived,
-            _ => false,
-        };
         while let Some(queued) = self.records.queued.pop_front() {
-            if turn.waits && must_wait(&queued) {
+            if turn.waits && queued.must_wait() {
                 self.records.queued.push_front(queued);
                 break;
             }
@@ -202,12 +218,14 @@ impl Group {
     ) -> Result<Placed, JournalError> {
         let (owner, term, journal) = (self.owner, slot.term, &mut *turn.journal);
         let encoded = entry::encode(slot.kind, &slot.descriptor);
-        if let Some((PointerTo { edges, durable, .. }, pointer)) = pointer.zip(slot.pointer) {
+        if let Some((PointerTo { edges, durable, .. }, &pointer)) =
+            pointer.zip(slot.pointer.as_deref())
+        {
             let prefix: &[&[u8]] = &[&encoded, &edges];
             let record = RecordRef::Pointer { owner, index, term, pointer, prefix };
             return journal.append_pointer(record, durable);
         }
-        let SlotPayload::Gathered(slices) = &slot.payload else {
+        let SlotPayload::Gathered([first, second]) = &slot.payload else {
             unreachable!("entry {index} is written only once")
         };
         // Only for its own proposals: a wrong checksum from another node would spoil the whole frame.
@@ -216,19 +234,8 @@ impl Group {
             bytes: slot.descriptor.length as usize - from,
             crc: slot.descriptor.crc,
         });
-        let mut append =
-            |body| journal.append(RecordRef::Append { owner, index, term, body, tail });
-        match &slices[..] {
-            [] => append(&[&encoded]),
-            [one] => append(&[&encoded, one]),
-            [header, records] => append(&[&encoded, header, records]),
-            many => {
-                let mut body: Vec<&[u8]> = Vec::with_capacity(many.len() + 1);
-                body.push(&encoded);
-                body.extend(many.iter().map(|slice| &slice[..]));
-                append(&body)
-            }
-        }
+        let body: &[&[u8]] = &[&encoded, first, second];
+        journal.append(RecordRef::Append { owner, index, term, body, tail })
     }
 
     fn placed(&mut self, number: RecordNumber, frame: FrameNumber, turn: &mut Turn<'_>) {

@@ -97,14 +97,13 @@ impl Group {
     pub fn release_memory(&mut self) {
         let applied = Index(self.raw.raft.raft_log.applied);
         self.raw.mut_store().release_up_to(applied);
-        self.pending.shrink_to_fit();
         self.in_flight.shrink_to_fit();
         self.checkpoints.shrink_to_fit();
         self.records.release_memory();
         self.held.release_memory();
         self.raw.mut_store().release_memory();
         let raft = &mut self.raw.raft;
-        raft.raft_log.unstable.entries.shrink_to_fit();
+        raft.msgs.shrink_to_fit();
         raft.maybe_free_inflight_buffers();
     }
 

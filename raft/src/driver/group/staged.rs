@@ -15,12 +15,12 @@ use crate::{Appending, PayloadRead, Staged, StagingRef};
 impl Group {
     /// Sets the staging area for long payloads.
     pub fn set_staging(&mut self, staging: StagingRef) {
+        self.staged_min_bytes = staging.min_bytes();
         self.staging = Some(staging);
     }
 
     pub fn is_long(&self, payload_bytes: usize) -> bool {
-        let least = self.staging.as_ref().map(|staging| staging.min_bytes() as usize);
-        least.is_some_and(|least| payload_bytes >= least)
+        self.staging.is_some() && payload_bytes >= self.staged_min_bytes as usize
     }
 
     /// Whether an entry that is proposed now, after a turn, would be staged.
@@ -36,14 +36,14 @@ impl Group {
     fn staging_for(&self, kind: EntryKind, descriptor: &Descriptor) -> Option<&StagingRef> {
         let wanted = kind == EntryKind::Data && self.truncation.is_none();
         let staging = self.staging.as_ref().filter(|_| wanted)?;
-        (descriptor.length >= staging.min_bytes()).then_some(staging)
+        (descriptor.length >= self.staged_min_bytes).then_some(staging)
     }
 
     /// Begins to read the payload of an entry, if it is staged.
     pub fn read_staged(&self, index: Index) -> Option<PayloadRead> {
         let slot = self.log().slot(index)?;
         let staging = self.staging.as_ref()?;
-        Some(staging.read(index, slot.placed?.location, slot.pointer?))
+        Some(staging.read(index, slot.placed?.location, **slot.pointer.as_ref()?))
     }
 
     /// Passes a long payload to the staging area, if there is one that accepts it.

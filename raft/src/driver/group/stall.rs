@@ -5,11 +5,10 @@
 //! heartbeats and entries only to that follower. If no follower takes over, the leader gets no more
 //! responses and steps down after an election timeout.
 
-use raft_rs::eraftpb::MessageType;
+use raft_rs::eraftpb::{Message, MessageType};
 use raft_rs::StateRole;
 
 use super::Group;
-use crate::driver::effects::Outgoing;
 use crate::driver::ProposeError;
 
 impl Group {
@@ -42,13 +41,11 @@ impl Group {
         heir.is_some()
     }
 
-    /// Removes the messages by which other replicas would recognise this one as a working leader.
-    pub(super) fn silence(&self, messages: &mut Vec<Outgoing>) {
-        let heir = self.raw.raft.lead_transferee;
-        messages.retain(|Outgoing { message, .. }| {
-            heir == Some(message.to)
-                || !matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat)
-        });
+    /// Whether other replicas would recognise this one as a working leader by this message.
+    pub(super) fn is_silenced(&self, message: &Message) -> bool {
+        self.is_leader()
+            && self.raw.raft.lead_transferee != Some(message.to)
+            && matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat)
     }
 
     /// Whether this leader checks in the next tick which replicas have responded for an election timeout.
