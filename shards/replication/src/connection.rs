@@ -12,7 +12,7 @@ use rt::{Either, Instant, Shard};
 
 use crate::config::{Limits, BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES, NOTICE_MAX_BYTES};
 use crate::frame::{
-    Batch, FrameError, Kind, HEADER_BYTES, NOTICE_HEADER_BYTES, REQUEST_HEADER_BYTES,
+    count_raft, Batch, FrameError, Kind, HEADER_BYTES, NOTICE_HEADER_BYTES, REQUEST_HEADER_BYTES,
 };
 use crate::hello::Purpose;
 use crate::outbox::{Outbox, Sender};
@@ -21,10 +21,8 @@ use crate::wire::{Ended, Reader, Wire};
 
 /// The bytes that are read before other tasks of the shard run.
 const TURN_MAX_BYTES: usize = 512 << 10;
-/// A short frame counts as this many bytes, and a byte of heartbeats as several: their cost is
-/// that of their messages.
-const FRAME_MIN_BYTES: usize = 1024;
-const BEATS_WEIGHT: usize = 8;
+/// A short message counts as this many bytes.
+const MESSAGE_MIN_BYTES: usize = 512;
 /// The longest frame with Raft messages on a heartbeat connection.
 pub(crate) const BEATS_MAX_BYTES: usize = 8 << 20;
 
@@ -78,8 +76,8 @@ impl Connection<'_> {
                 Err(ended) => return ended,
             };
             self.stats.received(self.purpose, HEADER_BYTES + body.len());
-            let weight = if self.purpose == Purpose::Heartbeat { BEATS_WEIGHT } else { 1 };
-            turn_bytes += FRAME_MIN_BYTES.max(weight * body.len());
+            let messages = if kind == Kind::Raft { count_raft(&body) } else { 1 };
+            turn_bytes += body.len().max((1 + messages) * MESSAGE_MIN_BYTES);
             sink.heard();
             let taken = match (kind, <[u8; 8]>::try_from(&body[..])) {
                 (Kind::Ping, Ok(ping)) => {

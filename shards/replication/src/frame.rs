@@ -150,14 +150,19 @@ impl Batch {
 pub fn split_raft(mut body: Bytes) -> Result<Vec<Bytes>, FrameError> {
     let mut messages = Vec::new();
     while !body.is_empty() {
-        let start: Option<&[u8; raft::transport::LENGTH_BYTES]> = body.first_chunk();
-        let length = start.map(|start| raft::transport::frame_bytes(*start));
-        match length.filter(|length| *length <= body.len()) {
-            Some(length) => messages.push(body.split_to(length)),
-            None => return Err(FrameError::Body(Kind::Raft)),
-        }
+        messages.push(body.split_to(first_raft_bytes(&body)?));
     }
     Ok(messages)
+}
+
+/// The length of the first of them.
+pub(crate) fn first_raft_bytes(body: &[u8]) -> Result<usize, FrameError> {
+    let length = body.first_chunk().map(|start| raft::transport::frame_bytes(*start));
+    length.filter(|length| *length <= body.len()).ok_or(FrameError::Body(Kind::Raft))
+}
+
+pub(crate) fn count_raft(mut body: &[u8]) -> usize {
+    std::iter::from_fn(|| body.split_off(..first_raft_bytes(body).ok()?)).count()
 }
 
 /// A request on the wire.

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft::eraftpb::Message;
 use raft::transport;
 use rt::{Notify, ShardId, Task};
 use wal::{shard_of, GroupId, NodeId, ReplicaId};
@@ -20,7 +21,7 @@ use wal::{shard_of, GroupId, NodeId, ReplicaId};
 use crate::admission::check_hello;
 use crate::config::{BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES};
 use crate::connection::{Connection, Sink};
-use crate::frame::{split_raft, FrameError, Kind, Notice, Request, Response, Status};
+use crate::frame::{first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status};
 use crate::hello::{Hello, Purpose};
 use crate::ids::Identity;
 use crate::incarnations::Process;
@@ -28,6 +29,7 @@ use crate::liveness::Liveness;
 use crate::network::Inner;
 use crate::outbox::{Outbox, QueuedFrame, Sender};
 use crate::peers::PeerView;
+use crate::raft_frame::{self, RaftMessage};
 use crate::refusal::Refusal;
 use crate::shard_messages::ShardMessage;
 use crate::stats::{add, Loss};
@@ -203,20 +205,20 @@ impl Inner {
     }
 
     /// Handles Raft messages of a peer for groups of this shard. An error closes the connection.
-    pub(crate) fn receive_raft(&self, from: NodeId, body: Bytes) -> Result<(), FrameError> {
-        for message in split_raft(body)? {
-            self.step(from, &message)?;
+    pub(crate) fn receive_raft(&self, from: NodeId, mut body: Bytes) -> Result<(), FrameError> {
+        while !body.is_empty() {
+            self.step(from, &mut body)?;
         }
         Ok(())
     }
 
-    /// Passes a message to its group.
-    pub(crate) fn step(&self, from: NodeId, message: &Bytes) -> Result<(), FrameError> {
-        let Some(member) = self.member() else { return Ok(()) };
-        let Ok(incoming) = transport::decode(message) else {
+    /// Removes the first of these messages, and passes it to its group.
+    pub(crate) fn step(&self, from: NodeId, messages: &mut Bytes) -> Result<(), FrameError> {
+        let Ok(incoming) = transport::decode_first(messages) else {
             self.stats.dropped(Loss::Malformed);
             return Err(FrameError::Body(Kind::Raft));
         };
+        let Some(member) = self.member() else { return Ok(()) };
         let sender = ReplicaId(incoming.message.from);
         match member.handlers.node_of(incoming.group, sender) {
             Some(node) if node != from => {
@@ -232,17 +234,23 @@ impl Inner {
     }
 
     /// Sends the answer to an append on the connection that brought the append.
-    pub(crate) fn send_answer(&self, node: NodeId, group: GroupId, message: Vec<Bytes>) {
+    pub(crate) fn send_answer(&self, node: NodeId, group: GroupId, message: &Message) {
         let Some(outbox) = self.inbound.of_group(node, group) else {
-            let answer = ShardMessage::Answer { node, group, message };
+            let answer = ShardMessage::Answer { node, group, message: Box::new(message.clone()) };
             let relay = self.relay_of_appends(node, group);
             if !relay.is_some_and(|relay| self.shard_queues.send(relay, answer)) {
                 self.stats.dropped(Loss::Disconnected);
             }
             return;
         };
-        if outbox.push(QueuedFrame::new(Kind::Raft, message, Sender::Nobody)).is_err() {
-            self.stats.dropped(Loss::QueueFull);
+        let bytes = raft_frame::size_bytes(message, 0);
+        match outbox.admit(bytes) {
+            true => outbox.join_raft(
+                RaftMessage { group, message, payloads: &[] },
+                bytes,
+                Sender::Nobody,
+            ),
+            false => self.stats.dropped(Loss::QueueFull),
         }
     }
 }
@@ -293,17 +301,17 @@ impl Drop for InboundSink<'_> {
 
 impl InboundSink<'_> {
     /// Passes Raft messages to the shards that have their groups.
-    fn distribute(&self, body: Bytes) -> Result<(), FrameError> {
+    fn distribute(&self, mut body: Bytes) -> Result<(), FrameError> {
         let (here, shards) = (self.net.shard.id(), self.net.shard.count());
         let from = self.from.node;
         let mut elsewhere: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
-        for message in split_raft(body)? {
-            let route = transport::route(&message).map_err(|_| FrameError::Body(Kind::Raft))?;
+        while !body.is_empty() {
+            let route = transport::route(&body).map_err(|_| FrameError::Body(Kind::Raft))?;
             let shard = shard_of(route.group, shards);
             if shard == here {
-                self.net.step(from, &message)?;
+                self.net.step(from, &mut body)?;
             } else {
-                elsewhere.entry(shard).or_default().push(message);
+                elsewhere.entry(shard).or_default().push(body.split_to(first_raft_bytes(&body)?));
             }
         }
         for (shard, messages) in elsewhere {

@@ -48,6 +48,7 @@ mod network;
 mod outbound;
 mod outbox;
 mod peers;
+mod raft_frame;
 mod refusal;
 mod relays;
 mod round_trips;

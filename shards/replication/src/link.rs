@@ -12,7 +12,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use raft::driver::{Outgoing, OutgoingPayload};
-use raft::transport;
 use wal::{GroupId, ReplicaId};
 
 use crate::calls::Calls;
@@ -22,15 +21,12 @@ use crate::dial::{Backoff, ConnectError, Destination};
 use crate::frame::{FrameError, Kind, Response};
 use crate::hello::Purpose;
 use crate::network::Inner;
-use crate::outbox::{Outbox, QueuedFrame, Sender};
+use crate::outbox::{Outbox, Sender};
 use crate::peers::PeerView;
+use crate::raft_frame::{self, RaftMessage};
 use crate::stats::{add, Loss};
 use crate::wire::Wire;
 
-/// Approximate memory of a message without its entries.
-const MESSAGE_BYTES: usize = 64;
-/// Approximate memory of an entry without its payload.
-const ENTRY_BYTES: usize = 64;
 /// The position of the payload's length in the descriptor of an entry (raft/FORMAT.md).
 const LENGTH_AT: std::ops::Range<usize> = 24..28;
 /// Concurrent reads of one append's payloads. Each entry takes a read, while a single write stores many of them, so
@@ -166,17 +162,27 @@ impl Link {
         net.shard.spawn(reading).detach();
     }
 
-    fn join(&self, held: HeldAppend) {
-        let HeldAppend { outgoing, bytes } = held;
-        let payloads: Vec<Vec<Bytes>> = outgoing.payloads.into_iter().map(slices).collect();
-        let (group, to) = (outgoing.from.group, ReplicaId(outgoing.message.to));
-        let body = transport::encode(group, &outgoing.message, &payloads);
-        self.outbox.join(QueuedFrame {
-            kind: Kind::Raft,
-            body,
+    /// Queues an append, unless it would overtake an earlier one of its group or there is no room.
+    pub(crate) fn append_at_once(&self, append: RaftMessage<'_>) -> bool {
+        let bytes = raft_frame::size_bytes(append.message, append.payload_bytes());
+        let is_queued = !self.held.borrow().contains_key(&append.group) && self.outbox.admit(bytes);
+        if is_queued {
+            self.queue(append, bytes);
+        }
+        is_queued
+    }
+
+    fn join(&self, HeldAppend { outgoing, bytes }: HeldAppend) {
+        let payloads = &Vec::from_iter(outgoing.payloads.iter().flat_map(slices));
+        self.queue(
+            RaftMessage { group: outgoing.from.group, message: &outgoing.message, payloads },
             bytes,
-            sender: Sender::Replica(group, to),
-        });
+        );
+    }
+
+    fn queue(&self, append: RaftMessage<'_>, bytes: usize) {
+        let sender = Sender::Replica(append.group, ReplicaId(append.message.to));
+        self.outbox.join_raft(append, bytes, sender);
     }
 
     /// Reads the payloads that the appends of a group need, one after the other, until no append
@@ -224,7 +230,7 @@ impl HeldAppend {
     }
 }
 
-fn slices(payload: OutgoingPayload) -> Vec<Bytes> {
+fn slices(payload: &OutgoingPayload) -> &[Bytes] {
     match payload {
         OutgoingPayload::Memory(slices) => slices,
         _ => unreachable!("payloads that were not in memory have been read back"),
@@ -241,8 +247,7 @@ fn size_bytes(outgoing: &Outgoing) -> usize {
             length.map_or(0, u32::from_le_bytes) as usize
         }
     });
-    let snapshot_bytes = outgoing.message.snapshot.as_ref().map_or(0, |offer| offer.data.len());
-    MESSAGE_BYTES + snapshot_bytes + payload_bytes.map(|bytes| ENTRY_BYTES + bytes).sum::<usize>()
+    raft_frame::size_bytes(&outgoing.message, payload_bytes.sum())
 }
 
 impl Inner {

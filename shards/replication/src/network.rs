@@ -267,7 +267,9 @@ impl Inner {
     fn take_shard_message(self: &Rc<Inner>, message: ShardMessage) {
         match message {
             ShardMessage::Call(start) => start(self),
-            ShardMessage::Answer { node, group, message } => self.send_answer(node, group, message),
+            ShardMessage::Answer { node, group, message } => {
+                self.send_answer(node, group, &message)
+            }
             ShardMessage::Connection(connection) => {
                 let (parked, hello) = *connection;
                 self.receive_connection(Wire::unpark(&self.shard, parked), hello);
@@ -275,10 +277,10 @@ impl Inner {
             ShardMessage::Beats { node, messages } => self.post(node, Kind::Raft, vec![messages]),
             ShardMessage::Notify { node, notice } => self.post(node, Kind::Notice, notice.encode()),
             ShardMessage::Raft { from, messages } => {
-                for message in messages {
+                for mut message in messages {
                     // Malformed messages are counted. The connection cannot be closed here: it
                     // belongs to another shard.
-                    let _ = self.step(from, &message);
+                    let _ = self.step(from, &mut message);
                 }
             }
             ShardMessage::Notified { from, notice } => {

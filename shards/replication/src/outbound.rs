@@ -7,15 +7,19 @@
 //! stay in order.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use raft::driver::Outgoing;
 use raft::eraftpb::{Message, MessageType};
 use raft::{transport, Outbound};
-use wal::{NodeId, ReplicaId};
+use wal::{GroupId, NodeId, ReplicaId};
 
 use crate::hello::Purpose;
+use crate::link::Link;
 use crate::network::Network;
+use crate::peers::PeerView;
+use crate::raft_frame::RaftMessage;
 use crate::stats::Loss;
 
 /// Collected messages are sent as soon as they have this many bytes.
@@ -44,7 +48,7 @@ impl Outbound for Network {
     fn send(&self, messages: Vec<Outgoing>) {
         let net = &self.inner;
         let Some(member) = net.member() else { return };
-        let mut beats: BTreeMap<NodeId, BytesMut> = BTreeMap::new();
+        let mut beats: BTreeMap<NodeId, Vec<u8>> = BTreeMap::new();
         for outgoing in messages {
             let (group, to) = (outgoing.from.group, ReplicaId(outgoing.message.to));
             let node = member.handlers.node_of(group, to);
@@ -52,31 +56,50 @@ impl Outbound for Network {
                 net.stats.dropped(Loss::NoRoute);
                 continue;
             };
-            let whole = |message| transport::encode(group, message, &[]);
             match Route::of(&outgoing.message) {
-                Route::Append => match peer.reached_now() {
-                    Some(reached) => {
-                        let shard = net.target_of_appends(group, reached.shards);
-                        peer.link(net, Purpose::Raft, shard).append(net, outgoing);
-                    }
+                Route::Append => match self.link_of_appends(&peer, group) {
+                    Some(link) => link.append(net, outgoing),
                     None => net.lost_append(&outgoing, Loss::Disconnected),
                 },
-                Route::Answer => net.send_answer(peer.node(), group, whole(&outgoing.message)),
+                Route::Answer => net.send_answer(peer.node(), group, &outgoing.message),
                 Route::Heartbeat => {
                     let collected = beats.entry(peer.node()).or_default();
-                    whole(&outgoing.message)
-                        .iter()
-                        .for_each(|part: &Bytes| collected.extend_from_slice(part));
+                    transport::encode_head(group, &outgoing.message, 0, collected);
                     if collected.len() >= BEATS_TOGETHER_BYTES {
-                        net.send_beats(peer.node(), collected.split().freeze());
+                        net.send_beats(peer.node(), std::mem::take(collected).into());
                     }
                 }
             }
         }
         for (node, messages) in beats {
             if !messages.is_empty() {
-                net.send_beats(node, messages.freeze());
+                net.send_beats(node, messages.into());
             }
         }
+    }
+
+    fn send_at_once(&self, group: GroupId, message: &Message, payloads: &[&Bytes]) -> bool {
+        let net = &self.inner;
+        // The controller knows the nodes of group 0, and its own proposal may have caused this turn.
+        let Some(member) = net.member().filter(|_| group != GroupId(0)) else { return false };
+        let node = member.handlers.node_of(group, ReplicaId(message.to));
+        let Some(peer) = node.and_then(|node| net.peer(node)) else { return false };
+        match Route::of(message) {
+            Route::Append => self
+                .link_of_appends(&peer, group)
+                .is_some_and(|link| link.append_at_once(RaftMessage { group, message, payloads })),
+            Route::Answer => {
+                net.send_answer(peer.node(), group, message);
+                true
+            }
+            Route::Heartbeat => false,
+        }
+    }
+}
+
+impl Network {
+    fn link_of_appends(&self, peer: &Rc<PeerView>, group: GroupId) -> Option<Rc<Link>> {
+        let shard = self.inner.target_of_appends(group, peer.reached_now()?.shards);
+        Some(peer.link(&self.inner, Purpose::Raft, shard))
     }
 }

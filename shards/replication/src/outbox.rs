@@ -13,6 +13,7 @@ use rt::Notify;
 use wal::{GroupId, ReplicaId};
 
 use crate::frame::{Batch, Kind};
+use crate::raft_frame::{RaftFrame, RaftMessage};
 
 /// Who is informed if a frame is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,18 +32,21 @@ pub(crate) struct QueuedFrame {
     pub(crate) body: Vec<Bytes>,
     /// The room that is reserved for it.
     pub(crate) bytes: usize,
-    pub(crate) sender: Sender,
+    /// One for each of its messages.
+    pub(crate) senders: Vec<Sender>,
 }
 
 impl QueuedFrame {
     pub(crate) fn new(kind: Kind, body: Vec<Bytes>, sender: Sender) -> QueuedFrame {
         let bytes = body.iter().map(Bytes::len).sum();
-        QueuedFrame { kind, body, bytes, sender }
+        QueuedFrame { kind, body, bytes, senders: vec![sender] }
     }
 }
 
 pub(crate) struct Outbox {
     queue: RefCell<VecDeque<QueuedFrame>>,
+    /// It follows all frames of `queue`.
+    open: RefCell<RaftFrame>,
     held_bytes: Cell<usize>,
     max_bytes: usize,
     /// The last ping that has not been answered. The answer is sent before all queued frames.
@@ -57,6 +61,7 @@ impl Outbox {
     pub(crate) fn new(max_bytes: usize) -> Outbox {
         Outbox {
             queue: RefCell::default(),
+            open: RefCell::default(),
             held_bytes: Cell::new(0),
             max_bytes,
             pong: Cell::new(None),
@@ -85,9 +90,29 @@ impl Outbox {
     }
 
     /// Queues a frame for which room was reserved.
-    pub(crate) fn join(&self, frame: QueuedFrame) {
+    fn join(&self, frame: QueuedFrame) {
+        self.close_frame();
         self.queue.borrow_mut().push_back(frame);
         self.filled.notify_one();
+    }
+
+    /// Queues a Raft message for which `bytes` were reserved.
+    pub(crate) fn join_raft(&self, message: RaftMessage<'_>, bytes: usize, sender: Sender) {
+        if !self.open.borrow().has_room(bytes) {
+            self.close_frame();
+        }
+        let mut open = self.open.borrow_mut();
+        if open.is_empty() {
+            self.filled.notify_one();
+        }
+        open.add(message, bytes, sender);
+    }
+
+    fn close_frame(&self) {
+        let mut open = self.open.borrow_mut();
+        if !open.is_empty() {
+            self.queue.borrow_mut().push_back(open.take());
+        }
     }
 
     /// Queues a frame, or returns it if there is no room.
@@ -125,16 +150,17 @@ impl Outbox {
         if let Some(ping) = self.pong.take() {
             batch.push(Kind::Pong, &[Bytes::copy_from_slice(&ping)]);
         }
+        self.close_frame();
         while batch.bytes() < max_bytes {
             let Some(frame) = self.queue.borrow_mut().pop_front() else { return };
             self.release(frame.bytes);
             batch.push(frame.kind, &frame.body);
-            written(frame.sender);
+            frame.senders.into_iter().for_each(&mut written);
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.borrow().is_empty() && self.pong.get().is_none()
+        self.queue.borrow().is_empty() && self.open.borrow().is_empty() && self.pong.get().is_none()
     }
 
     /// Resolves when there may be something to write.
@@ -147,7 +173,7 @@ impl Outbox {
     /// Removes a request for which nobody waits; false if it was already written.
     pub(crate) fn withdraw(&self, sender: Sender) -> bool {
         let mut queue = self.queue.borrow_mut();
-        let found = queue.iter().position(|frame| frame.sender == sender);
+        let found = queue.iter().position(|frame| frame.senders == [sender]);
         let Some(frame) = found.and_then(|at| queue.remove(at)) else { return false };
         drop(queue);
         self.release(frame.bytes);
@@ -157,10 +183,11 @@ impl Outbox {
     /// Empties the queue of a closed connection and returns the senders.
     pub(crate) fn clear(&self) -> Vec<Sender> {
         self.pong.set(None);
+        self.close_frame();
         let frames = std::mem::take(&mut *self.queue.borrow_mut());
-        let senders = frames.iter().map(|frame| {
+        let senders = frames.into_iter().flat_map(|frame| {
             self.release(frame.bytes);
-            frame.sender
+            frame.senders
         });
         senders.collect()
     }
@@ -184,7 +211,7 @@ mod tests {
         let outbox = Outbox::new(100);
         outbox.push(frame(60, 1)).expect("room");
         outbox.push(frame(40, 2)).expect("room");
-        assert_eq!(outbox.push(frame(1, 3)).expect_err("full").sender, Sender::Call(3));
+        assert_eq!(outbox.push(frame(1, 3)).expect_err("full").senders, [Sender::Call(3)]);
         let (mut batch, mut written) = (Batch::default(), Vec::new());
         outbox.fill(&mut batch, 1, |sender| written.push(sender));
         assert_eq!(written, [Sender::Call(1)], "as much as was asked for");
@@ -195,5 +222,27 @@ mod tests {
         assert_eq!(outbox.held_bytes(), 0);
         outbox.push(frame(1000, 5)).expect("a long one passes when nothing else waits");
         assert!(outbox.push(frame(0, 6)).is_err(), "and nothing beside it");
+    }
+
+    #[test]
+    fn raft_messages_share_a_frame_in_their_order_and_each_sender_hears_of_a_loss() {
+        let (outbox, message) = (Outbox::new(1 << 20), raft::eraftpb::Message::default());
+        let sender = |group| Sender::Replica(GroupId(group), ReplicaId(1));
+        let join = |group, bytes| {
+            assert!(outbox.admit(bytes));
+            let message = RaftMessage { group: GroupId(group), message: &message, payloads: &[] };
+            outbox.join_raft(message, bytes, sender(group));
+        };
+        (1..=3).for_each(|group| join(group, 1000));
+        let mut batch = Batch::default();
+        outbox.fill(&mut batch, usize::MAX, |_| {});
+        assert_eq!(batch.frames(), 1);
+        let body = Bytes::from(batch.take().concat()).split_off(crate::frame::HEADER_BYTES);
+        let messages = crate::frame::split_raft(body).expect("whole messages");
+        let groups = messages.iter().map(|it| raft::transport::route(it).expect("a route").group);
+        assert!(groups.eq([1, 2, 3].map(GroupId)));
+        (4..=6).for_each(|group| join(group, 15_000));
+        assert_eq!(outbox.clear(), [4, 5, 6].map(sender));
+        assert!(outbox.is_empty() && outbox.held_bytes() == 0);
     }
 }

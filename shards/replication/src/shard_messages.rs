@@ -37,7 +37,7 @@ pub(crate) enum ShardMessage {
     Answer {
         node: NodeId,
         group: GroupId,
-        message: Vec<Bytes>,
+        message: Box<raft::eraftpb::Message>,
     },
     /// A connection whose hello has been read, for the shard that will serve it.
     Connection(Box<(Parked, Hello)>),

@@ -67,9 +67,15 @@ pub struct Parts {
     pub nodes: Nodes,
 }
 
+/// So many routes fit into a table of 16,384 places, or 400 KiB. A full table is emptied, so a shard
+/// with more busy replicas looks them up in the image again.
+const ROUTES_MAX: usize = 14_000;
+
 pub(super) struct Inner {
     parts: Parts,
     pub(super) image: Rc<RefCell<Arc<Image>>>,
+    /// What [`Broker::node_of`] has found in that image. Each Raft message needs it.
+    pub(super) routes: RefCell<rt::IdMap<(GroupId, ReplicaId), NodeId>>,
     /// Groups that this node leads, on all shards, with their terms.
     pub(super) led: RefCell<BTreeMap<GroupId, Term>>,
     pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
@@ -122,6 +128,7 @@ impl Broker {
         let inner = Inner {
             allowances,
             measured: RefCell::default(),
+            routes: RefCell::default(),
             image,
             led: RefCell::new(BTreeMap::new()),
             topic_configs: RefCell::new(BTreeMap::new()),
@@ -396,9 +403,21 @@ impl Broker {
     /// The node that has a replica, as far as this shard knows.
     pub(crate) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         // While this node starts, it has applied metadata that no shard serves yet.
-        let controller = self.inner.parts.controller.as_ref().filter(|_| group == META_GROUP);
-        let image = controller.map_or_else(|| self.image(), Controller::image);
-        self.nodes().node_of(&image, group, replica)
+        if group == META_GROUP {
+            let controller = self.inner.parts.controller.as_ref();
+            let image = controller.map_or_else(|| self.image(), Controller::image);
+            return self.nodes().node_of(&image, group, replica);
+        }
+        let mut routes = self.inner.routes.borrow_mut();
+        if let Some(node) = routes.get(&(group, replica)) {
+            return Some(*node);
+        }
+        let node = self.with_image(|image| self.nodes().node_of(image, group, replica))?;
+        if routes.len() == ROUTES_MAX {
+            routes.clear();
+        }
+        routes.insert((group, replica), node);
+        Some(node)
     }
 
     pub fn port(&self) -> u16 {

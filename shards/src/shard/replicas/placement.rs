@@ -180,6 +180,7 @@ impl Broker {
         self.partition_table().storage().keeper.configure(&self.options().settings, &image);
         self.partition_table().storage().context().cordon(self.cordoned_directories(&image));
         self.inner.image.replace(image.clone());
+        self.inner.routes.borrow_mut().clear();
         self.inner.installed.notify_one();
         if old.format_level() != image.format_level() {
             self.use_format_level(image.format_level());
