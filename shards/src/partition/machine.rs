@@ -89,21 +89,26 @@ impl Machine for Partition {
         self.note_commits_elsewhere();
     }
 
-    fn committed(&mut self, entries: Vec<Committed>) {
+    fn committed(&mut self, mut entries: Vec<Committed>) {
+        self.drain_committed(&mut entries);
+    }
+
+    fn drain_committed(&mut self, entries: &mut Vec<Committed>) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
         if self.failure.is_some() {
             return;
         }
         assert!(last > self.committed_index, "the commit index never goes back");
+        self.log.prefetch();
         let mut starts = Vec::new();
-        for entry in &entries {
+        for entry in &*entries {
             match self.account_for(entry) {
                 Ok(start) => starts.extend(start),
                 // Skipping the entry would make this replica differ from the others.
                 Err(what) => return self.fail(format!("entry {} of its log: {what}", entry.index)),
             }
         }
-        self.log.commit(entries.into_iter().map(log_entry));
+        self.log.commit(entries.drain(..).map(log_entry));
         // After a restart, the records to which they refer may be among these entries.
         for start in starts {
             match start {
@@ -173,7 +178,12 @@ impl Partition {
         assert_eq!(header.base_offset, entry.descriptor.base_offset, "the batch has its offset");
         if let Some(info) = producer_of(&header, prefix(&entry.payload)) {
             let base_offset = entry.descriptor.base_offset;
-            self.producers.appended(&info, base_offset, entry.index, header.max_timestamp);
+            self.producers.appended_committed(
+                &info,
+                base_offset,
+                entry.index,
+                header.max_timestamp,
+            );
         }
         Ok(())
     }

@@ -223,6 +223,13 @@ struct Batch {
     index: Index,
 }
 
+impl Batch {
+    fn of(info: &BatchInfo, base_offset: i64, index: Index, max_timestamp: i64) -> Batch {
+        let BatchInfo { first_sequence, last_sequence, .. } = *info;
+        Batch { first_sequence, last_sequence, base_offset, max_timestamp, index }
+    }
+}
+
 impl ProducerStates {
     /// `first_index` is the index before the first entry of the log.
     pub fn new(first_index: Index) -> Self {
@@ -328,17 +335,27 @@ impl ProducerStates {
             return;
         }
         self.last_index = index;
-        let batch = Batch {
-            first_sequence: info.first_sequence,
-            last_sequence: info.last_sequence,
-            base_offset,
-            max_timestamp,
-            index,
-        };
+        let batch = Batch::of(info, base_offset, index, max_timestamp);
         let producer = self.producers.entry(info.producer_id).or_default();
         let status = Status::after(producer.status(), info.epoch, info.kind, &batch);
         producer.uncommitted.push_back(Uncommitted { status, kind: info.kind, batch });
         self.uncommitted.push_back((index, info.producer_id));
+    }
+
+    /// As [`Self::appended`] and then [`Self::committed`], without the lists of uncommitted batches.
+    pub(super) fn appended_committed(
+        &mut self,
+        info: &BatchInfo,
+        base_offset: i64,
+        index: Index,
+        max_timestamp: i64,
+    ) {
+        let is_new = index > self.last_index;
+        self.committed(index);
+        if is_new {
+            let batch = Batch::of(info, base_offset, index, max_timestamp);
+            self.commit(info.producer_id, info.epoch, info.kind, batch);
+        }
     }
 
     /// All entries up to `index` are committed.
@@ -349,11 +366,6 @@ impl ProducerStates {
             }
             self.uncommitted.pop_front();
             self.commit_next(producer_id);
-            // This depends only on the log, as everything here.
-            if let Some(excess) = self.by_last_use.len().checked_sub(self.producers_max + 1) {
-                let last = self.forgettable().take(excess + 1).last();
-                last.into_iter().for_each(|last| self.forget(last));
-            }
         }
         self.committed_index = self.committed_index.max(index);
         self.last_index = self.last_index.max(index);
@@ -367,9 +379,14 @@ impl ProducerStates {
             // Many producers send one batch, and this room would be most of their memory.
             producer.uncommitted.shrink_to_fit();
         }
+        self.commit(producer_id, status.epoch, kind, batch);
+    }
+
+    fn commit(&mut self, producer_id: i64, epoch: i16, kind: Kind, batch: Batch) {
+        let producer = self.producers.entry(producer_id).or_default();
         // The producer may have been forgotten since the append.
         let before = producer.committed.as_ref().map(|committed| committed.status);
-        let status = Status::after(before, status.epoch, kind, &batch);
+        let status = Status::after(before, epoch, kind, &batch);
         match (before.and_then(|before| before.open_since), kind) {
             (None, _) => self.open.extend(status.open_since),
             (Some(first_offset), Kind::Marker(marker, _)) => {
@@ -403,6 +420,11 @@ impl ProducerStates {
         }
         self.batches += committed.window.len();
         self.by_last_use.insert(batch.index, producer_id);
+        // This depends only on the log, as everything here.
+        if let Some(excess) = self.by_last_use.len().checked_sub(self.producers_max + 1) {
+            let last = self.forgettable().take(excess + 1).last();
+            last.into_iter().for_each(|last| self.forget(last));
+        }
     }
 
     /// The committed entry at `index` is this expiry. It must be reported in order with the

@@ -149,6 +149,8 @@ impl Reading<'_> {
             self.broker.call(shard, move |broker| async move {
                 for (item, index) in items.iter().zip(indexes) {
                     let Some(partition) = broker.partition(item.group) else { continue };
+                    rt::prefetch(&*partition);
+                    partition.borrow().log().prefetch();
                     partition.borrow_mut().subscribe(&watch, index);
                     follower_reads::note(&broker, &partition.borrow());
                 }

@@ -211,6 +211,8 @@ fn partition_for_append(
     terms: &Terms,
 ) -> Result<PartitionRef, PartitionAnswer> {
     let partition = partition_of(broker, group)?;
+    rt::prefetch(&*partition);
+    partition.borrow().log().prefetch();
     let message = if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
         "fewer replicas are in sync than min.insync.replicas asks for"
     } else if terms.origin.cannot_wait_for(broker, &partition) {
