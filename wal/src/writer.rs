@@ -26,7 +26,10 @@ pub(crate) async fn run(core: Rc<Core>) {
         match next(&core, &mut commits) {
             Next::Write(frame) => {
                 let Ok(commit) = write(&core, *frame).await else { return };
-                commits.done(core.last_written.get(), commit);
+                if commits.done_and_saturates(core.last_written.get(), commit) {
+                    // Its listener decides whether files are kept.
+                    core.pressure_bell.notify_one();
+                }
             }
             Next::WaitUntil(deadline) => {
                 rt::either(core.writer_bell.notified(), core.shard.sleep_until(deadline)).await;

@@ -13,6 +13,9 @@ use crate::Instant;
 const PAUSE_FACTOR_MAX: f64 = 8.0;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 const SAMPLE: Duration = Duration::from_millis(250);
+/// A sample ends early once it has this many bytes and this age, so that little of a burst is copied.
+const SAMPLE_BYTES: u64 = 16 << 20;
+const SAMPLE_MIN: Duration = Duration::from_millis(50);
 /// The disk is saturated if frames follow each other without a break for this part of the time, ...
 const BACK_TO_BACK: f64 = 0.5;
 /// ... if long frames take this part of the time, ...
@@ -52,6 +55,7 @@ pub struct Commits {
 struct Sample {
     began: Instant,
     committed_bytes: u64,
+    own_bytes: u64,
     back_to_back: Duration,
     long_frames: Duration,
     /// Whether the sample before it exceeded a limit.
@@ -90,9 +94,19 @@ impl Commits {
         if bytes >= LONG_FRAME_BYTES {
             self.sample.long_frames += took;
         }
-        if now >= self.sample.began + SAMPLE {
+        self.sample.own_bytes += bytes;
+        let length = if self.sample.own_bytes < SAMPLE_BYTES { SAMPLE } else { SAMPLE_MIN };
+        if now >= self.sample.began + length {
             self.end_sample(now);
         }
+    }
+
+    /// The same. Returns whether the disk has become saturated with this frame.
+    #[doc(hidden)]
+    pub fn done_and_saturates(&mut self, now: Instant, commit: Commit) -> bool {
+        let was_saturated = self.disk.device.meter.is_saturated(now);
+        self.done(now, commit);
+        !was_saturated && self.disk.device.meter.is_saturated(now)
     }
 
     fn end_sample(&mut self, now: Instant) {
