@@ -22,10 +22,13 @@ use rt::{uring, Shard};
 use shards::config::Options;
 use shards::metadata::NodeId;
 
+mod job;
 #[path = "allocation/large.rs"]
 mod large;
 #[path = "../broker/support/ports.rs"]
 mod ports;
+#[path = "allocation/replicated.rs"]
+mod replicated;
 
 /// Counts the allocations of threads that asked for it.
 struct Counting;
