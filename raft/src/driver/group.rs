@@ -168,8 +168,8 @@ pub(crate) struct Group {
     pub is_active: bool,
     /// Counts the calls of [`Group::be_patient`].
     patient_ticks: u8,
-    /// The last entry when heartbeats were last due.
-    last_at_heartbeat: u64,
+    /// The last entry at the previous tick of a leader.
+    last_at_tick: u64,
     /// It exchanges no heartbeats and needs no ticks.
     rests: bool,
     rest: Rest,
@@ -242,7 +242,7 @@ impl Group {
             lane: None,
             is_active: false,
             patient_ticks: 0,
-            last_at_heartbeat: u64::MAX,
+            last_at_tick: u64::MAX,
             rests: false,
             rest: Rest::new(absences),
             rest_ticks: options.rest_ticks,

@@ -45,7 +45,7 @@ impl Group {
         }
         self.count_quiet();
         let something = self.raw.tick();
-        if something && self.is_leader() && self.raw.raft.heartbeat_elapsed() == 0 {
+        if self.is_leader() {
             self.omit_heartbeats();
         }
         if let Some(heir) = heir.filter(|_| !self.is_leader()) {
@@ -57,13 +57,14 @@ impl Group {
         something
     }
 
-    /// A follower needs no heartbeat if it has acknowledged an entry that is newer than the last
-    /// time when one was due. So it still hears from its leader in every other interval at least.
+    /// A follower needs no heartbeat if it has acknowledged an entry that is newer than the previous
+    /// tick. So its leader is silent for at most one tick longer than the heartbeat interval.
     fn omit_heartbeats(&mut self) {
         let raft = &mut self.raw.raft;
-        let last = std::mem::replace(&mut self.last_at_heartbeat, raft.raft_log.last_index());
-        let is_busy = last < self.last_at_heartbeat && last >= self.led.1 .0;
-        if !is_busy || raft.election_timeout() < HEARTBEATS_MIN * raft.heartbeat_timeout() {
+        let last = std::mem::replace(&mut self.last_at_tick, raft.raft_log.last_index());
+        let is_busy = last < self.last_at_tick && last >= self.led.1 .0;
+        let has_margin = raft.election_timeout() >= HEARTBEATS_MIN * raft.heartbeat_timeout();
+        if !(is_busy && has_margin && raft.heartbeat_elapsed() == 0) {
             return;
         }
         let mut messages = std::mem::take(&mut raft.msgs);
