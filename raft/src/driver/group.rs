@@ -615,6 +615,10 @@ impl Group {
 
     // Getters and helpers.
 
+    pub fn has_machine(&self, machine: &MachineRef) -> bool {
+        std::rc::Rc::ptr_eq(&self.machine, machine)
+    }
+
     pub fn prefetch_log(&self) {
         self.log().prefetch_end();
     }

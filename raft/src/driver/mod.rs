@@ -252,6 +252,8 @@ impl Driver {
             self.waiting_bytes -= group.waiting_bytes();
             self.load.replace(group.load(), Load::default());
             self.effects.messages.extend(group.farewell());
+            // A turn may have left calls that the caller has not taken yet.
+            self.effects.calls.retain(|(machine, _)| !group.has_machine(machine));
         }
         self.members[key] = successor;
         self.ticks.remove(key);

@@ -229,3 +229,19 @@ fn only_a_follower_that_acknowledges_new_entries_gets_no_heartbeats() {
     net.isolated = vec![3];
     assert_eq!(heartbeats(&mut net, true), (0, 10));
 }
+
+#[test]
+fn a_fenced_replica_gets_no_call_from_an_earlier_turn() {
+    let calls = |is_fenced: bool| {
+        let mut net = net_of(&[1, 2, 3]);
+        net.elect_first();
+        let node = net.node(1);
+        node.driver.give_way(GROUP);
+        node.driver.turn(&mut node.journal).expect("the journal works");
+        if is_fenced {
+            node.driver.fence(crate::harness::owner(1), "a test".to_owned());
+        }
+        node.driver.take_effects().calls.len()
+    };
+    assert_eq!((calls(false), calls(true)), (1, 0));
+}
