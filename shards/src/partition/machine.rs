@@ -31,9 +31,7 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
-        // Until a consumer fetches from this follower. A new coordinator reads its whole log.
-        self.log
-            .set_unread(!change.is_leader && self.is_replicated() && !self.identity.is_internal());
+        self.expect_readers(change.is_leader);
         (self.write_caching, self.overtaken.committed) = Default::default();
         if term != had_term {
             self.admissions = Default::default();
@@ -140,6 +138,7 @@ impl Machine for Partition {
         let successor = successors.take(&application).expect("its archive has prepared it");
         let Successor { log, producers } = successor;
         std::mem::replace(&mut self.log, log).abandon();
+        self.expect_readers(false);
 
         self.producers = producers;
         self.overtaken = Default::default();
@@ -151,6 +150,11 @@ impl Machine for Partition {
 }
 
 impl Partition {
+    /// A follower counts as unread until a consumer fetches from it. A new coordinator reads its whole log.
+    fn expect_readers(&self, is_leader: bool) {
+        self.log.set_unread(!is_leader && self.is_replicated() && !self.identity.is_internal());
+    }
+
     /// Updates the producer states from the entry. Batches that this replica did not append itself
     /// are included: those after a restart, and those of a follower. Returns the new start, if
     /// the entry sets one.
