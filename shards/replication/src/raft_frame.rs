@@ -63,9 +63,13 @@ impl RaftFrame {
             let _ = copied.try_reclaim(FULL_BYTES);
         }
         transport::encode_head(added.group, added.message, added.payload_bytes(), head);
-        copy(head, copied, body);
-        head.clear();
-        head.shrink_to(COPY_MAX_BYTES);
+        if head.len() <= COPY_MAX_BYTES {
+            copy(head, copied, body);
+            head.clear();
+        } else {
+            close(copied, body);
+            body.push(std::mem::take(head).into());
+        }
         for &slice in added.payloads {
             if slice.len() <= COPY_MAX_BYTES {
                 copy(slice, copied, body);
@@ -89,7 +93,7 @@ impl RaftFrame {
 fn copy(bytes: &[u8], copied: &mut BytesMut, body: &mut Vec<Bytes>) {
     if copied.capacity() - copied.len() < bytes.len() {
         close(copied, body);
-        *copied = BytesMut::with_capacity(FULL_BYTES.max(bytes.len()));
+        *copied = BytesMut::with_capacity(FULL_BYTES);
     }
     copied.extend_from_slice(bytes);
 }
