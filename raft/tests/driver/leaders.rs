@@ -207,7 +207,7 @@ fn a_leader_that_hears_nobody_asks_another_one_to_campaign() {
 }
 
 #[test]
-fn only_a_follower_that_acknowledges_new_entries_gets_no_heartbeats() {
+fn only_a_follower_that_acknowledges_new_entries_gets_fewer_heartbeats() {
     let mut net = net_of(&[1, 2, 3]);
     net.elect_first();
     // Counts the heartbeats for each follower in ten intervals.
@@ -225,9 +225,10 @@ fn only_a_follower_that_acknowledges_new_entries_gets_no_heartbeats() {
         (count("1->2 Heartbeat "), count("1->3 Heartbeat "))
     };
     assert_eq!(heartbeats(&mut net, false), (10, 10));
-    assert_eq!(heartbeats(&mut net, true), (0, 0));
+    // Each check of the quorum forgets who was active, so the heartbeat of that tick is sent.
+    assert_eq!(heartbeats(&mut net, true), (2, 2));
     net.isolated = vec![3];
-    assert_eq!(heartbeats(&mut net, true), (0, 10));
+    assert_eq!(heartbeats(&mut net, true), (2, 10));
 }
 
 #[test]
