@@ -190,8 +190,7 @@ impl Group {
         let uncommitted_bytes = log.bytes_between(log.checkpoint(), log.last());
         let persisted = log.last();
         let logger = logger.new(slog::o!("group" => owner.group.0));
-        let config = config(owner.replica, applied, options);
-        let raw = RawNode::new(&config, log, &logger)
+        let raw = RawNode::new(&config(owner.replica, applied, options), log, &logger)
             .expect("recovery has checked everything that raft-rs could refuse");
         let mut group = Group {
             key,

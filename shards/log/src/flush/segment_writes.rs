@@ -230,15 +230,8 @@ async fn write_run(
             Target::Disk(_) => context.writes(&partition.identity).acquire(1).await,
             Target::Cache(_) => context.caching.acquire(1).await,
         };
-        // The writes may be short, but the cache's chunks must be long: a batch that crosses into
-        // the next chunk is copied for each reader, and interrupts a zero-copy send.
-        let most = (context.options.write_bytes as u64).next_multiple_of(BLOCK).max(BLOCK);
-        let (capacity, is_cached) =
-            ((end - position).min(most) as usize, !partition.is_unread.get());
-        let mut unwritten = match is_cached {
-            true => context.files.cache.buffer(capacity),
-            false => context.shard.bulk_buffer(capacity),
-        };
+        let is_cached = !partition.is_unread.get();
+        let mut unwritten = chunk_buffer(partition, end - position, is_cached);
         let mut chunk = unwritten.split_to(0);
         let chunk_position = position;
         let mut unpadded = 0;
@@ -281,6 +274,18 @@ async fn write_run(
         context.files.keep_written(&partition.identity, segment.base_offset, chunk_position, bytes);
     }
     Ok(())
+}
+
+/// The writes may be short, but the cache's chunks must be long: a batch that crosses into
+/// the next chunk is copied for each reader, and interrupts a zero-copy send.
+fn chunk_buffer(partition: &PartitionInner, left_bytes: u64, is_cached: bool) -> Buf {
+    let context = &partition.context;
+    let most = (context.options.write_bytes as u64).next_multiple_of(BLOCK).max(BLOCK);
+    let capacity = left_bytes.min(most) as usize;
+    match is_cached {
+        true => context.files.cache.buffer(capacity),
+        false => context.shard.bulk_buffer(capacity),
+    }
 }
 
 /// Copies the next pieces as long as they are in memory and fit.
