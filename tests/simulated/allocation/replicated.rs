@@ -94,5 +94,5 @@ fn a_replicated_batch_needs_few_allocations() {
     }
     let each = allocations as f64 / numbers.len() as f64 / f64::from(PARTITIONS);
     println!("a batch on three replicas: {each:.1} allocations");
-    assert!(each < 20.0, "a batch on three replicas needs {each:.1} allocations");
+    assert!(each < 18.0, "a batch on three replicas needs {each:.1} allocations");
 }

@@ -129,7 +129,8 @@ fn answers_return_on_the_connection_of_the_appends() {
                 net.send(groups.map(acknowledgement).collect());
                 let before = net.stats().traffic["raft"].frames_out;
                 shard.sleep(Duration::from_millis(100)).await;
-                assert_eq!(net.stats().traffic["raft"].frames_out - before, 4);
+                // The four answers share one frame for each shard of the leader.
+                assert_eq!(net.stats().traffic["raft"].frames_out - before, 2);
                 // One shard has the connection for heartbeats.
                 assert_eq!(net.stats().connections_made, u64::from(shard.id() == ShardId(1)));
             }
