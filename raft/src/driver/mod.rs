@@ -684,7 +684,7 @@ impl Driver {
         }
     }
 
-    /// The first of these groups is about to be handled. A log can be found once its group has arrived.
+    /// Prefetches for the groups after the first. The address of a log is in its group, so groups go first.
     fn prefetch(&self, keys: &[usize]) {
         let member = |at: usize| self.member(*keys.get(at)?);
         if let Some(Member::Running(group)) = member(1) {

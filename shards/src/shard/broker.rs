@@ -67,7 +67,7 @@ pub struct Parts {
     pub nodes: Nodes,
 }
 
-/// So many routes fit into a table of 16,384 places, or 400 KiB. A full table is emptied, so a shard
+/// This limit keeps the route cache at 16,384 buckets, or 400 KiB. A full cache is cleared, so a shard
 /// with more busy replicas looks them up in the image again.
 const ROUTES_MAX: usize = 14_000;
 

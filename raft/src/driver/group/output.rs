@@ -1,7 +1,7 @@
 //! Takes the output of raft-rs: what must be written, sent and applied.
 //!
 //! It is read in place. A `Ready` would copy every entry twice, into lists of its own. raft-rs still
-//! decides everything, and is told what is durable through the calls that a `Ready` would make.
+//! decides everything. The driver reports durable writes through the calls that a `Ready` would make.
 //! So `RawNode::ready` and its relatives must never be called: they would return the committed entries
 //! again. On the group's shard.
 
@@ -19,7 +19,7 @@ use crate::driver::journal::JournalError;
 use crate::driver::log::Slices;
 use crate::entry::{self, Descriptor, EntryKind};
 
-/// What raft-rs is told when `record` is durable.
+/// A write that the driver reports to raft-rs once `record` is durable.
 pub(super) struct InFlight {
     record: RecordNumber,
     written: Written,
