@@ -1,7 +1,7 @@
 //! TLS and SASL, without Kafka's protocol and without a broker.
 //!
-//! Owns everything that uses a cryptographic library for connections. It reads no file: callers pass
-//! the contents. Configurations are shared by all shards, and a connection stays on one.
+//! Owns everything that uses a cryptographic library for connections. Callers pass the contents of
+//! files, except for Kerberos. Configurations are shared by all shards, and a connection stays on one.
 
 pub mod sasl;
 pub mod tls;
@@ -10,11 +10,23 @@ use subtle::ConstantTimeEq;
 
 /// A password or a token. It is never printed, and it is compared in constant time.
 #[derive(Clone)]
-pub struct Secret(String);
+pub struct Secret(String, Option<std::sync::Arc<sasl::kerberos::Client>>);
 
 impl Secret {
     pub fn new(text: impl Into<String>) -> Secret {
-        Secret(text.into())
+        Secret(text.into(), None)
+    }
+
+    /// Stands for a keytab or a ticket. The released types of a client have no other place for one,
+    /// so a login with this secret uses GSSAPI whatever its [`sasl::Mechanism`]. Its text is empty.
+    #[doc(hidden)]
+    pub fn of_kerberos(client: sasl::kerberos::Client) -> Secret {
+        Secret(String::new(), Some(client.into()))
+    }
+
+    #[doc(hidden)]
+    pub fn kerberos(&self) -> Option<&sasl::kerberos::Client> {
+        self.1.as_deref()
     }
 
     pub fn reveal(&self) -> &str {

@@ -5,6 +5,8 @@
 
 mod credential;
 mod delegation;
+#[doc(hidden)]
+pub mod kerberos;
 mod oauth;
 mod scram;
 
@@ -12,6 +14,9 @@ pub use credential::{Credential, Hash, ITERATIONS};
 pub use delegation::TokenHmac;
 pub use oauth::{Issuer, KeySet};
 pub use scram::{ScramClient, ScramServer};
+
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use crate::Secret;
 
@@ -78,6 +83,41 @@ pub trait Users {
 
     /// A delegation token that is valid now.
     fn delegation(&self, id: &str, hash: Hash) -> Option<Account>;
+
+    /// The service for GSSAPI, if the listener with this name offers that.
+    #[doc(hidden)]
+    fn kerberos(&self, _listener: &str) -> Option<Arc<kerberos::Service>> {
+        None
+    }
+
+    /// The claim of an OAuth token that lists the groups of its user.
+    #[doc(hidden)]
+    fn groups_claim(&self) -> Option<&str> {
+        None
+    }
+
+    /// Whether a password for this name may be checked now. [`Users::note_check`] follows.
+    #[doc(hidden)]
+    fn may_check(&self, _: IpAddr, _name: &str) -> bool {
+        true
+    }
+
+    #[doc(hidden)]
+    fn note_check(&self, _: IpAddr, _name: &str, _was_right: bool) {}
+
+    /// Whether connections that have logged in with this must end.
+    #[doc(hidden)]
+    fn has_ended(&self, _: &Stored) -> bool {
+        false
+    }
+}
+
+/// What a login rests on, if the cluster stores that.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum Stored {
+    Password { user: String },
+    Token { id: String },
 }
 
 /// What a name in a SCRAM exchange stands for.

@@ -62,6 +62,17 @@ impl Issuer {
     /// Takes the client's first message. Returns the user and the time for which the token is still
     /// valid, or the reason for the log.
     pub fn verify(&self, message: &[u8], now_ms: i64) -> Result<(String, Duration), String> {
+        self.verify_with_groups(message, now_ms, None).map(|(user, left, _)| (user, left))
+    }
+
+    /// Also returns the groups in a claim, whose name may be a path such as `realm_access.roles`.
+    #[doc(hidden)]
+    pub fn verify_with_groups(
+        &self,
+        message: &[u8],
+        now_ms: i64,
+        groups_claim: Option<&str>,
+    ) -> Result<(String, Duration, Vec<String>), String> {
         let (authorization_id, token) = parts(message).ok_or("the message has no bearer token")?;
         let claims = self.claims(token)?;
         let ahead_ms = |name: &str| claims[name].as_f64().map(|time| time * 1e3 - now_ms as f64);
@@ -82,7 +93,10 @@ impl Issuer {
             .filter(|user| !user.is_empty())
             .ok_or_else(|| format!("the token has no `{}` claim", self.user_claim))?;
         match authorization_id.is_empty() || authorization_id.strip_prefix("a=") == Some(user) {
-            true => Ok((user.to_owned(), left)),
+            true => {
+                let groups = groups_claim.map(|name| groups(&claims, name)).transpose()?;
+                Ok((user.to_owned(), left, groups.unwrap_or_default()))
+            }
             false => Err("the authorization id is not the subject of the token".into()),
         }
     }
@@ -122,6 +136,20 @@ impl Issuer {
         }
         Err(Issuer::UNKNOWN_KEY.into())
     }
+}
+
+/// Sorted. A claim that cannot be read is an error, because its user would escape a Deny.
+fn groups(claims: &Value, name: &str) -> Result<Vec<String>, String> {
+    let nested = || name.trim_start_matches("$.").split('.').fold(claims, |it, part| &it[part]);
+    let groups: Option<Vec<&str>> = match claims.get(name).unwrap_or_else(nested) {
+        Value::Null => Some(Vec::new()),
+        Value::String(list) => Some(list.split(',').map(str::trim).collect()),
+        Value::Array(list) => list.iter().map(Value::as_str).collect(),
+        _ => None,
+    };
+    let mut groups = groups.ok_or_else(|| format!("the claim `{name}` is not a list of names"))?;
+    groups.sort_unstable();
+    Ok(groups.into_iter().map(str::to_owned).collect())
 }
 
 /// The field of the authorization id, and the token.
@@ -180,6 +208,16 @@ mod tests {
     use data_encoding::BASE64URL_NOPAD as BASE64;
     use ring::signature::{EcdsaKeyPair, KeyPair, ECDSA_P256_SHA256_FIXED_SIGNING as ES256};
     use serde_json::json;
+
+    #[test]
+    fn groups_come_from_a_list_a_text_or_a_nested_claim() {
+        let claims = json!({"a": ["y", "x"], "b": "x, y", "c": {"d": ["x", "y"]}, "e.f": "x,y"});
+        for name in ["a", "b", "c.d", "$.c.d", "e.f"] {
+            assert_eq!(groups(&claims, name).unwrap(), ["x", "y"], "{name}");
+        }
+        assert_eq!(groups(&claims, "a.b.c"), Ok(Vec::new()));
+        assert!(groups(&claims, "c").is_err());
+    }
 
     #[test]
     fn only_a_signed_current_token_of_the_issuer_for_this_audience_is_accepted() {

@@ -55,8 +55,25 @@ impl Authority {
         let (name, hosts, usages) = match role {
             Role::Server(hosts) => ("Chronik broker", hosts.to_vec(), vec![ServerAuth]),
             Role::Client(name) => (name, Vec::new(), vec![ClientAuth]),
-            Role::Node => ("Chronik node", vec![NODE_NAME.into()], vec![ServerAuth, ClientAuth]),
+            Role::Node => return self.issue_for_node(vec![NODE_NAME.into()], days),
         };
+        self.sign(name, hosts, usages, days)
+    }
+
+    /// The same for a node, with these DNS names instead of the one that all clusters share.
+    #[doc(hidden)]
+    pub fn issue_for_node(&self, names: Vec<String>, days: u32) -> Result<String, Error> {
+        use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+        self.sign("Chronik node", names, vec![ServerAuth, ClientAuth], days)
+    }
+
+    fn sign(
+        &self,
+        name: &str,
+        hosts: Vec<String>,
+        usages: Vec<ExtendedKeyUsagePurpose>,
+        days: u32,
+    ) -> Result<String, Error> {
         let mut parameters = self.parameters(name, hosts, days)?;
         parameters.is_ca = IsCa::ExplicitNoCa;
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -12,8 +12,9 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use x509_cert::der::Decode;
 
-use super::failure::Refusal;
+use super::failure::{Refusal, Rejected};
 use super::version_one::readable;
+use super::Policy;
 
 /// The longest chain, including the client's own certificate.
 pub(super) const CERTIFICATES_MAX: usize = 10;
@@ -25,6 +26,7 @@ const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
 pub(super) struct ClientVerifier {
     pub usual: Arc<dyn ClientCertVerifier>,
     pub trusted: Arc<[CertificateDer<'static>]>,
+    pub policy: Policy,
 }
 
 /// Whether the certificate is one of the trusted ones. Fails if it is, but not at this time, or if its key is weak.
@@ -52,8 +54,8 @@ pub(super) fn is_pinned(
     }
 }
 
-impl ClientCertVerifier for ClientVerifier {
-    fn verify_client_cert(
+impl ClientVerifier {
+    fn verify(
         &self,
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -62,10 +64,24 @@ impl ClientCertVerifier for ClientVerifier {
         if intermediates.len() >= CERTIFICATES_MAX {
             return Err(Refusal::ChainTooLong.into());
         }
+        if [own].into_iter().chain(intermediates).any(|it| self.policy.revokes(it)) {
+            return Err(Refusal::Revoked.into());
+        }
         match is_pinned(own, &self.trusted, now)? {
             true => Ok(ClientCertVerified::assertion()),
             false => self.usual.verify_client_cert(&readable(own), intermediates, now),
         }
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify(own, intermediates, now).map_err(|cause| Rejected::error(own, cause))
     }
 
     fn offer_client_auth(&self) -> bool {

@@ -13,18 +13,14 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 use x509_cert::der::Decode;
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::BasicConstraints;
 
 use super::chain::ClientVerifier;
 use super::server::{check_name, BrokerVerifier};
 use super::stores::{with_public_key, Store};
 use super::version_one::{algorithms, readable};
-use super::{p521, Transport};
+use super::{p521, Policy};
 use crate::Secret;
-
-/// The DNS name in the certificates of all nodes, unless the operator chooses another one.
-pub const NODE_NAME: &str = "node.chronik.internal";
 
 /// A private key with its chain of certificates.
 #[derive(Clone)]
@@ -67,6 +63,10 @@ impl Keystore {
         ServerName::try_from(host).is_ok_and(|name| check_name(&self.key.cert[0], &name).is_ok())
     }
 
+    pub(super) fn certificate(&self) -> &CertificateDer<'static> {
+        &self.key.cert[0]
+    }
+
     fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(CertifiedKey::clone(&self.key).into())
     }
@@ -97,6 +97,14 @@ impl Authorities {
             rustls_native_certs::load_native_certs().certs,
             "there are no certificate authorities to trust: install the package ca-certificates",
         )
+    }
+
+    /// These and those of this machine, if it has any. Blocks.
+    #[doc(hidden)]
+    pub fn with_those_of_machine(&self) -> io::Result<Authorities> {
+        let mut all = rustls_native_certs::load_native_certs().certs;
+        all.extend(self.certificates.iter().cloned());
+        Authorities::new(all, "there is no certificate that can be used")
     }
 
     fn new(certificates: Vec<CertificateDer<'static>>, if_none: &str) -> io::Result<Authorities> {
@@ -209,6 +217,15 @@ pub struct Acceptor {
 
 impl Acceptor {
     pub fn new(keystore: Keystore, clients: &ClientAuth) -> io::Result<Acceptor> {
+        Acceptor::with_policy(keystore, clients, &Policy::default())
+    }
+
+    #[doc(hidden)]
+    pub fn with_policy(
+        keystore: Keystore,
+        clients: &ClientAuth,
+        policy: &Policy,
+    ) -> io::Result<Acceptor> {
         let verifier = |trusted: &Authorities| {
             let mut provider = CryptoProvider::clone(&provider());
             provider.signature_verification_algorithms = algorithms();
@@ -223,9 +240,10 @@ impl Acceptor {
             }
             ClientAuth::Required(it) => (verifier(it).build(), it.certificates.clone()),
         };
-        let verifier = ClientVerifier { usual: usual.map_err(io::Error::other)?, trusted };
-        let mut config = ServerConfig::builder_with_provider(server_provider())
-            .with_safe_default_protocol_versions()
+        let usual = usual.map_err(io::Error::other)?;
+        let verifier = ClientVerifier { usual, trusted, policy: policy.clone() };
+        let mut config = ServerConfig::builder_with_provider(policy.restrict(&server_provider()))
+            .with_protocol_versions(&policy.versions)
             .map_err(io::Error::other)?
             .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(keystore.resolver());
@@ -237,59 +255,6 @@ impl Acceptor {
         }
         Ok(Acceptor { config: Arc::new(config), keystore, asks_for_certificates })
     }
-}
-
-/// Mutual TLS between nodes. Both certificates must contain one DNS name that all nodes share. So
-/// nodes may change their addresses, and a client with a certificate of the same authority is no node.
-#[derive(Clone)]
-pub struct NodeTls {
-    pub acceptor: Acceptor,
-    trust: Trust,
-    name: Arc<str>,
-}
-
-impl NodeTls {
-    pub fn new(own: Keystore, trusted: Authorities, name: &str) -> io::Result<NodeTls> {
-        if !has_exact_name(&own.key.cert[0], name) {
-            return Err(no_node(name));
-        }
-        let trust = Trust::of_brokers(&trusted, Some(&own))?;
-        let acceptor = Acceptor::new(own, &ClientAuth::Required(trusted))?;
-        Ok(NodeTls { acceptor, trust, name: name.into() })
-    }
-
-    pub async fn connect(&self, stream: rt::Stream) -> io::Result<Transport> {
-        self.of_node(Transport::connect(stream, &self.name, &self.trust).await?)
-    }
-
-    pub async fn accept(&self, stream: rt::Stream) -> io::Result<Transport> {
-        self.of_node(Transport::accept(stream, &self.acceptor).await?)
-    }
-
-    fn of_node(&self, transport: Transport) -> io::Result<Transport> {
-        if !transport.peer_certificate().is_some_and(|shown| has_exact_name(&shown, &self.name)) {
-            return Err(no_node(&self.name));
-        }
-        transport.lift_limit();
-        Ok(transport)
-    }
-}
-
-fn no_node(name: &str) -> io::Error {
-    io::Error::other(format!(
-        "its certificate is not that of a node, which must contain the DNS name {name} (raft.ssl_name)"
-    ))
-}
-
-/// A wildcard does not count: the authority may have given that to any web server.
-fn has_exact_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
-    let Ok(Some((_, SubjectAltName(names)))) = parsed.tbs_certificate().get_extension() else {
-        return false;
-    };
-    names
-        .iter()
-        .any(|it| matches!(it, GeneralName::DnsName(it) if it.as_str().eq_ignore_ascii_case(name)))
 }
 
 /// The key with its own certificate first.

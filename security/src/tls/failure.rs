@@ -15,6 +15,27 @@ pub(super) enum Refusal {
         "its RSA key has fewer than 2,048 bits; make a new one with `openssl req -newkey rsa:2048`"
     )]
     WeakKey,
+    #[error("its certificate is revoked (ssl_crl_location); issue a new one")]
+    Revoked,
+}
+
+/// Any refusal of a certificate, with its subject. The client has not proved that it has its key.
+#[derive(Debug, thiserror::Error)]
+#[error("{}; the subject is {subject:?}", of_error(.cause))]
+pub(super) struct Rejected {
+    subject: String,
+    cause: Error,
+}
+
+impl Rejected {
+    pub(super) fn error(certificate: &[u8], cause: Error) -> Error {
+        let rejected = Rejected { subject: Rejected::subject_of(certificate), cause };
+        Certificate::Other(rustls::OtherError(std::sync::Arc::new(rejected))).into()
+    }
+
+    pub(super) fn subject_of(certificate: &[u8]) -> String {
+        format!("{:.255}", super::principal::subject(certificate).unwrap_or_default())
+    }
 }
 
 impl From<Refusal> for Error {
@@ -25,19 +46,24 @@ impl From<Refusal> for Error {
 
 /// The reason and what to change. Other errors than those of TLS keep their text.
 pub fn explain(error: &io::Error) -> String {
-    let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
-        return error.to_string();
-    };
+    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    of_tls.map_or_else(|| error.to_string(), of_error)
+}
+
+fn of_error(error: &Error) -> String {
     let reason = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "it does not use TLS; configure TLS on both sides"
         }
         Error::NoCertificatesPresented => "it has shown no certificate; give it a keystore",
-        Error::InvalidCertificate(Certificate::Other(other)) if other.0.is::<Refusal>() => {
+        Error::InvalidCertificate(Certificate::Other(other)) if other.0.is::<Refusal>() || other.0.is::<Rejected>() => {
             return other.to_string()
         }
         Error::InvalidCertificate(fault) => of_certificate(fault),
-        Error::PeerIncompatible(_) => "it must offer TLS 1.2 or 1.3 with AES-GCM or ChaCha20",
+        Error::PeerIncompatible(_) => {
+ "it must offer TLS 1.2 or 1.3 with AES-GCM or ChaCha20, as far as ssl_enabled_protocols \
+             and ssl_cipher_suites allow them"
+},
         Error::AlertReceived(Alert::CertificateRequired) => {
             "it requires a certificate; set a keystore"
         }

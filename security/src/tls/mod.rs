@@ -10,7 +10,9 @@ mod der;
 mod failure;
 mod feed;
 mod jks;
+mod nodes;
 mod p521;
+mod policy;
 mod principal;
 mod server;
 mod stores;
@@ -18,8 +20,14 @@ mod stream;
 mod version_one;
 
 pub use authority::{Authority, Role};
-pub use config::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Trust, NODE_NAME};
+pub use config::{Acceptor, Authorities, ClientAuth, Keystore, Trust};
 pub use failure::explain;
+#[doc(hidden)]
+pub use nodes::{name_of_cluster, name_of_node};
+pub use nodes::{NodeTls, NODE_NAME};
+#[doc(hidden)]
+pub use policy::Policy;
+pub(crate) use principal::replacement_of_java;
 pub use principal::PrincipalRules;
 pub use stores::StoreError;
 pub use stream::{Detached, Transport};

@@ -53,9 +53,7 @@ impl PrincipalRules {
             };
             let pattern = RegexBuilder::new(&format!("^(?:{pattern})$")).unicode(false).build();
             let pattern = pattern.map_err(|error| error.to_string())?;
-            // In Java `$1_a` is group 1 and a text, and here it would be the name of a group.
-            let braced = |text: String, n| text.replace(&format!("${n}"), &format!("${{{n}}}"));
-            let replacement = (0..10).fold(replacement.replace("\\/", "/"), braced);
+            let replacement = replacement_of_java(&replacement.replace("\\/", "/"));
             rules.push(Rule::Replace { pattern, replacement, case });
             text = rest;
         }
@@ -72,6 +70,12 @@ impl PrincipalRules {
             }
         })
     }
+}
+
+/// In Java `$1_a` is group 1 and a text, and here it would be the name of a group.
+pub(crate) fn replacement_of_java(text: &str) -> String {
+    let braced = |text: String, n| text.replace(&format!("${n}"), &format!("${{{n}}}"));
+    (0..10).fold(text.to_owned(), braced)
 }
 
 /// Splits at the first slash that is not escaped.

@@ -1,0 +1,152 @@
+//! Mutual TLS between nodes, and the names in their certificates.
+//!
+//! The certificates of a cluster share a DNS name. So nodes may change their addresses, and neither
+//! a client nor another cluster of the same authority is a node. While that name changes, a node
+//! accepts several. The further name `node-ID.NAME` binds a certificate to one node id.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::pki_types::CertificateDer;
+use x509_cert::der::Decode;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::SubjectAltName;
+
+use super::failure::{Refusal, Rejected};
+use super::{Acceptor, Authorities, ClientAuth, Keystore, Policy, Transport, Trust};
+
+/// The name that all clusters had up to release 0.5.0, unless the operator chose another one.
+pub const NODE_NAME: &str = "node.chronik.internal";
+/// How the names end that identify a cluster among other names of a certificate.
+const SUFFIX: &str = ".chronik.internal";
+
+#[derive(Clone)]
+pub struct NodeTls {
+    pub acceptor: Acceptor,
+    trust: Trust,
+    /// Not empty, and in lower case.
+    names: Arc<[String]>,
+    policy: Policy,
+}
+
+impl NodeTls {
+    pub fn new(own: Keystore, trusted: Authorities, name: &str) -> io::Result<NodeTls> {
+        NodeTls::with_policy(own, trusted, &[name.to_owned()], &Policy::default())
+    }
+
+    /// Without `names`, those of its own certificate are accepted.
+    #[doc(hidden)]
+    pub fn with_policy(
+        own: Keystore,
+        trusted: Authorities,
+        names: &[String],
+        policy: &Policy,
+    ) -> io::Result<NodeTls> {
+        let names = match names {
+            [] => own.cluster_names()?.into(),
+            _ => names.iter().map(|name| name.to_ascii_lowercase()).collect(),
+        };
+        let trust = Trust::of_brokers_with_any_name(&trusted, Some(&own))?;
+        let acceptor = Acceptor::with_policy(own, &ClientAuth::Required(trusted), policy)?;
+        let tls = NodeTls { acceptor, trust, names, policy: policy.clone() };
+        tls.check_name(tls.acceptor.keystore.certificate())?;
+        Ok(tls)
+    }
+
+    /// The names that make a certificate that of a node.
+    #[doc(hidden)]
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    pub async fn connect(&self, stream: rt::Stream) -> io::Result<Transport> {
+        self.of_node(Transport::connect(stream, &self.names[0], &self.trust).await?)
+    }
+
+    pub async fn accept(&self, stream: rt::Stream) -> io::Result<Transport> {
+        self.of_node(Transport::accept(stream, &self.acceptor).await?)
+    }
+
+    /// The node ids to which the other side's certificate is bound. Empty if it is for any node.
+    #[doc(hidden)]
+    pub fn bound_ids(&self, transport: &Transport) -> Vec<i32> {
+        let names = transport.peer_certificate().map(|it| dns_names(&it)).unwrap_or_default();
+        names.iter().filter_map(|name| bound_id(name, &self.names)).collect()
+    }
+
+    fn of_node(&self, transport: Transport) -> io::Result<Transport> {
+        let shown = transport.peer_certificate().unwrap_or_else(|| Vec::new().into());
+        if self.policy.revokes(&shown) {
+            return Err(io::Error::other(Rejected::error(&shown, Refusal::Revoked.into())));
+        }
+        self.check_name(&shown)?;
+        transport.lift_limit();
+        Ok(transport)
+    }
+
+    fn check_name(&self, certificate: &CertificateDer<'_>) -> io::Result<()> {
+        let shown = dns_names(certificate);
+        if shown.iter().any(|name| self.names.contains(name)) {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "its certificate is not that of a node, which must contain the DNS name {} \
+             (raft.ssl_name); its subject is {:?}, and its names are {:.300}",
+            self.names.join(" or "),
+            Rejected::subject_of(certificate),
+            format!("{shown:?}"),
+        )))
+    }
+}
+
+impl Keystore {
+    /// The names by which this certificate belongs to a cluster: those below `chronik.internal`,
+    /// or else its only one.
+    #[doc(hidden)]
+    pub fn cluster_names(&self) -> io::Result<Vec<String>> {
+        let all = dns_names(self.certificate());
+        let mut names = all.clone();
+        names.retain(|name| bound_id(name, &all).is_none());
+        if names.len() > 1 {
+            names.retain(|name| name.ends_with(SUFFIX));
+        }
+        match names.is_empty() {
+            false => Ok(names),
+            true => Err(io::Error::other(format!(
+                "its certificate is not that of a node, which must contain only one DNS name, or \
+                 one that ends with {SUFFIX}; otherwise set raft.ssl_name to the name that all \
+                 nodes share"
+            ))),
+        }
+    }
+}
+
+/// The name that binds a certificate with the name `cluster` to a node.
+#[doc(hidden)]
+pub fn name_of_node(id: i32, cluster: &str) -> String {
+    format!("node-{id}.{cluster}")
+}
+
+/// A name for a new cluster.
+#[doc(hidden)]
+pub fn name_of_cluster(random: u64) -> String {
+    format!("cluster-{random:016x}{SUFFIX}")
+}
+
+fn bound_id(name: &str, clusters: &[String]) -> Option<i32> {
+    let (id, cluster) = name.strip_prefix("node-")?.split_once('.')?;
+    id.parse().ok().filter(|_| clusters.iter().any(|it| it == cluster))
+}
+
+/// In lower case. A wildcard does not count: the authority may have given that to any web server.
+fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return Vec::new() };
+    let Ok(Some((_, SubjectAltName(names)))) = parsed.tbs_certificate().get_extension() else {
+        return Vec::new();
+    };
+    let exact = names.iter().filter_map(|name| match name {
+        GeneralName::DnsName(it) if !it.as_str().contains('*') => Some(it.as_str()),
+        _ => None,
+    });
+    exact.map(str::to_ascii_lowercase).collect()
+}
