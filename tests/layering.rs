@@ -17,10 +17,11 @@ use text::{code_only, functions, line_of, mentions, shipped};
 const EDGES: &[(&str, &[&str])] = &[
     ("rt/dns", &[]),
     ("rt", &["dns"]),
+    ("rt/gssapi", &["rt"]),
     ("wal", &["rt"]),
     ("raft/proto", &[]),
     ("raft", &["rt", "wal", "raft-proto"]),
-    ("security", &["rt"]),
+    ("security", &["rt", "gssapi"]),
     ("net", &["rt", "security"]),
     ("net/client", &["rt", "security", "net"]),
     ("shards/admin", &["rt", "security", "net", "client", "metadata", "coordinators"]),
@@ -176,6 +177,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
     ("security/src/tls/version_one.rs", "LazyLock"),
     ("security/src/tls/p521.rs", "OnceLock"),
+    // The audit log belongs to the process, as the text log does. No result depends on it.
+    ("net/src/audit.rs", "OnceLock"),
     // Memory that is used again. No result depends on it.
     ("net/src/batch/one_shot.rs", "thread_local!"),
     ("raft/src/spares.rs", "thread_local!"),

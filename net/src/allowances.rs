@@ -7,6 +7,14 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
 
+use crate::holders::{Holder, Holders};
+
+/// A user holds little up to this part of a limit. With half of it, a team with one large group would
+/// not count; with twice, fewer teams would fit into the reserve.
+const LITTLE_DIVISOR: u64 = 32;
+/// Such users may exceed a limit by this part of it more than the others can.
+const LITTLE_RESERVE_DIVISOR: u64 = 8;
+
 /// The allowances of a node. They have no limits until those are set.
 #[derive(Clone)]
 pub struct Allowances {
@@ -20,32 +28,38 @@ pub struct Allowances {
 
 impl Allowances {
     pub fn of(shard: &rt::Shard) -> Allowances {
-        shard.common(|| Allowances {
-            partitions: Allowance::named(
+        shard.common(|| {
+let (holders, mut indexes) = (Holders::default(), 0..crate::holders::LIMITS);
+let mut named = |setting, remedy| {
+let index = indexes.next().expect("a holder has an amount for each allowance");
+Allowance::named(setting, remedy, (holders.clone(), index))
+};
+Allowances {
+            partitions: named(
                 "partitions_max",
                 "delete unused topics with `chronik-server topic delete`",
             ),
-            metadata: Allowance::named(
+            metadata: named(
                 "metadata_max_bytes",
                 "run `chronik-server topic delete`, `acl delete`, `user delete` or `quota delete`",
             ),
-            groups: Allowance::named(
+            groups: named(
                 "groups_max_bytes",
                 "delete unused groups with `chronik-server group delete`",
             ),
-            transactions: Allowance::named(
+            transactions: named(
                 "transactions_max_bytes",
                 "lower transactional_id_expiration_ms; `chronik-server transaction list` shows the ids",
             ),
-            producers: Allowance::named(
+            producers: named(
                 "producers_max",
                 "let applications reuse their producers; idle ones expire after ten minutes",
             ),
-            aborted: Allowance::named(
+            aborted: named(
                 "aborted_transactions_max",
                 "delete old records of transactional topics with `chronik-server topic trim`",
             ),
-        })
+}        })
     }
 
     pub fn all(&self) -> [&Allowance; 6] {
@@ -65,6 +79,9 @@ struct Counts {
     max: AtomicU64,
     used: AtomicU64,
     refusals: AtomicU64,
+    holders: Holders,
+    /// The place of this allowance among the amounts of a holder.
+    index: usize,
 }
 
 /// Who wants more.
@@ -77,14 +94,18 @@ pub enum Claimant {
 
 impl Default for Allowance {
     fn default() -> Allowance {
-        Allowance::named("", "")
+        Allowance::named("", "", Default::default())
     }
 }
 
 impl Allowance {
-    fn named(setting: &'static str, remedy: &'static str) -> Allowance {
+    fn named(
+        setting: &'static str,
+        remedy: &'static str,
+        (holders, index): (Holders, usize),
+    ) -> Allowance {
         let (max, used, refusals) = (u64::MAX.into(), 0.into(), 0.into());
-        Allowance(Arc::new(Counts { setting, remedy, max, used, refusals }))
+        Allowance(Arc::new(Counts { setting, remedy, max, used, refusals, holders, index }))
     }
 
     /// The name of the setting that gives the limit.
@@ -143,8 +164,28 @@ impl Allowance {
         false
     }
 
+    /// The same, with a further reserve if the user holds little. So no user takes a whole limit, and
+    /// one that is alone still gets all of it.
+    #[doc(hidden)]
+    pub fn admits_for(&self, more: usize, claimant: Claimant, holder: Option<&Holder>) -> bool {
+        let (max, after) = (self.max(), |now: u64| now.saturating_add(more as u64));
+        let holds_little = holder.is_some_and(|it| after(self.held_by(it)) <= max / LITTLE_DIVISOR);
+        let top = max.saturating_add(max / 4 + max / LITTLE_RESERVE_DIVISOR);
+        (holds_little && after(self.used()) <= top) || self.admits(more, claimant)
+    }
+
+    #[doc(hidden)]
+    pub fn holders(&self) -> &Holders {
+        &self.0.holders
+    }
+
+    #[doc(hidden)]
+    pub fn held_by(&self, holder: &Holder) -> u64 {
+        holder.amount(self.0.index)
+    }
+
     pub fn share(&self, amount: usize) -> Share {
-        let mut share = Share { of: self.clone(), amount: 0 };
+        let mut share = Share { of: self.clone(), amount: 0, held: Vec::new() };
         share.set(amount);
         share
     }
@@ -155,6 +196,8 @@ impl Allowance {
 pub struct Share {
     of: Allowance,
     amount: usize,
+    /// The parts of `amount` that users hold, the last one to act last. The rest is nobody's.
+    held: Vec<(Holder, usize)>,
 }
 
 impl Share {
@@ -171,8 +214,56 @@ impl Share {
         if amount != self.amount {
             let change = (amount as u64).wrapping_sub(self.amount as u64);
             self.of.0.used.fetch_add(change, Relaxed);
+            if !self.held.is_empty() {
+                self.divide(amount);
+            }
             self.amount = amount;
         }
+    }
+
+    /// The user for whom growth counts.
+    #[doc(hidden)]
+    pub fn holder(&self) -> Option<&Holder> {
+        self.held.last().map(|(holder, _)| holder)
+    }
+
+    /// From now on, growth counts for this user.
+    #[doc(hidden)]
+    pub fn grow_for(&mut self, holder: &Holder) {
+        let place = self.held.iter().position(|(known, _)| known.is(holder));
+        let own = place.map_or_else(|| (holder.clone(), 0), |place| self.held.remove(place));
+        self.held.retain(|(_, amount)| *amount > 0);
+        self.held.reserve_exact(1);
+        self.held.push(own);
+    }
+
+    /// The same, and so does the part that is nobody's.
+    #[doc(hidden)]
+    pub fn adopt(&mut self, holder: &Holder) {
+        self.grow_for(holder);
+        self.give_to_last(self.amount - self.held_amount());
+    }
+
+    /// Old state goes first, which is nobody's part and then that of the users who acted longest ago.
+    fn divide(&mut self, amount: usize) {
+        self.give_to_last(amount.saturating_sub(self.amount));
+        let mut excess = self.held_amount().saturating_sub(amount);
+        for (holder, own) in &mut self.held {
+            let taken = excess.min(*own);
+            holder.subtract(self.of.0.index, taken);
+            (*own, excess) = (*own - taken, excess - taken);
+        }
+    }
+
+    fn give_to_last(&mut self, more: usize) {
+        if let Some((holder, own)) = self.held.last_mut().filter(|_| more > 0) {
+            holder.add(self.of.0.index, more);
+            *own += more;
+        }
+    }
+
+    fn held_amount(&self) -> usize {
+        self.held.iter().map(|(_, amount)| amount).sum()
     }
 }
 
@@ -185,6 +276,25 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_who_holds_little_has_a_reserve_that_no_other_can_take() {
+        let allowance = Allowance::default();
+        allowance.set_max(320);
+        let [big, small] = ["big", "small"].map(|user| allowance.holders().named(user));
+        let mut share = allowance.share(20);
+        share.grow_for(&big);
+        share.set(400);
+        assert!(!allowance.admits_for(1, Claimant::Known, Some(&big)));
+        assert!(allowance.admits_for(10, Claimant::New, Some(&small)));
+        share.adopt(&small);
+        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [380, 20]);
+        assert!(!allowance.admits_for(1, Claimant::New, Some(&small)));
+        share.set(25);
+        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [5, 20]);
+        drop(share);
+        assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [0, 0]);
+    }
 
     #[test]
     fn shares_add_up_and_known_claimants_have_a_reserve() {

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{
     encode_request_header_into_buffer, Decodable, HeaderVersion, Request, StrBytes,
 };
-use security::sasl::{Hash, Mechanism, ScramClient};
+use security::sasl::{kerberos, Hash, Mechanism, ScramClient};
 use security::tls::Transport;
 use security::Secret;
 
@@ -121,7 +121,7 @@ impl Client {
                 self.log_in_salted(shard, hash, user, salted).await
             }
             Mechanism::OauthBearer => {
-                self.choose(mechanism).await?;
+                self.choose(mechanism.name()).await?;
                 let (error, lifetime_ms) = self
                     .send_token(format!("n,,\x01auth=Bearer {}\x01\x01", password.reveal()))
                     .await?;
@@ -129,7 +129,7 @@ impl Client {
                 error.is_empty().then_some(lifetime_ms).ok_or_else(refused)
             }
             Mechanism::Plain => {
-                self.choose(mechanism).await?;
+                self.choose(mechanism.name()).await?;
                 Ok(self.send_token(format!("\0{user}\0{}", password.reveal())).await?.1)
             }
         }
@@ -144,7 +144,7 @@ impl Client {
         user: &str,
         salted: impl FnOnce(&[u8], u32) -> Vec<u8>,
     ) -> Result<i64, ClientError> {
-        self.choose(Mechanism::Scram(hash)).await?;
+        self.choose(Mechanism::Scram(hash).name()).await?;
         let impostor = || ClientError::Login("the broker has not proved who it is".into());
         let (scram, first) = ScramClient::begin(hash, user, &crate::login::nonce(shard));
         let (salt, _) = self.send_token(first).await?;
@@ -153,11 +153,29 @@ impl Client {
         (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
     }
 
-    async fn choose(&mut self, mechanism: Mechanism) -> Result<(), ClientError> {
-        let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism.name().into());
+    /// The same with GSSAPI. `host` is the broker's name in its service principal.
+    #[doc(hidden)]
+    pub async fn log_in_with_kerberos(
+        &mut self,
+        kerberos: &kerberos::Client,
+        host: &str,
+    ) -> Result<i64, ClientError> {
+        let failed = |failure: kerberos::Failure| ClientError::Login(failure.to_string());
+        let (mut token, mut attempt) =
+            kerberos.attempt(host).take(Vec::new()).await.map_err(failed)?;
+        self.choose(kerberos::MECHANISM).await?;
+        loop {
+            let (answer, lifetime_ms) = self.send_token(token).await?;
+            let Some(next) = attempt else { return Ok(lifetime_ms) };
+            (token, attempt) = next.take(answer.into()).await.map_err(failed)?;
+        }
+    }
+
+    async fn choose(&mut self, name: &'static str) -> Result<(), ClientError> {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(name.into());
         let answer = self.call(&handshake, 1).await?;
         if answer.error_code != 0 {
-            let (name, offered) = (mechanism.name(), answer.mechanisms);
+            let offered = answer.mechanisms;
             return Err(ClientError::Login(format!(
                 "the listener refuses {name}; it offers {offered:?}"
             )));
@@ -166,7 +184,7 @@ impl Client {
     }
 
     /// Returns the broker's token and the lifetime of the session.
-    async fn send_token(&mut self, token: String) -> Result<(Bytes, i64), ClientError> {
+    async fn send_token(&mut self, token: impl Into<Bytes>) -> Result<(Bytes, i64), ClientError> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
         let answer = self.call(&request, 2).await?;
         match answer.error_code {

@@ -224,7 +224,8 @@ impl Connection {
 
     fn login(&self, listener: &Listener) -> Option<Box<Login>> {
         let sasl = listener.sasl.clone()?;
-        Some(Box::new(Login::new(&self.shard, &self.network, &self.context, sasl)))
+        let socket = Some(self.stream.socket().clone());
+        Some(Box::new(Login::new(&self.shard, &self.network, (&self.context, socket), sasl)))
     }
 
     async fn sniff(&self, frames: &mut FrameReader) -> Result<Speaks, Ended> {

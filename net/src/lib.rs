@@ -7,6 +7,8 @@
 
 pub mod allowances;
 pub mod api_versions;
+#[doc(hidden)]
+pub mod audit;
 pub mod batch;
 pub mod client;
 #[doc(hidden)]
@@ -17,10 +19,14 @@ pub mod error;
 pub mod flexible;
 mod frames;
 pub mod header;
+#[doc(hidden)]
+pub mod holders;
 pub mod http;
 pub mod limits;
 pub mod listener;
 mod login;
+#[doc(hidden)]
+pub mod logins;
 mod moving;
 #[doc(hidden)]
 pub mod phases;
@@ -61,3 +67,7 @@ pub use service::{
     Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request, Service, Software,
 };
 pub use stats::Stats;
+
+/// A tagged field of our DescribeUserScramCredentials response: the minimum length of a password, as one byte.
+#[doc(hidden)]
+pub const PASSWORD_MIN_TAG: i32 = 11_001;

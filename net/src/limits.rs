@@ -82,6 +82,8 @@ pub struct Network {
     pub clients: Rc<Clients>,
     #[doc(hidden)]
     pub phases: Rc<Phases>,
+    #[doc(hidden)]
+    pub logins: Rc<crate::logins::Logins>,
     pub memory: MemoryBudget,
     /// For answers that describe state, which may be far larger than their requests. They count in `memory` too
     /// while they are sent.
@@ -130,6 +132,7 @@ impl Network {
             stats: Rc::new(Stats::new()),
             clients: Rc::default(),
             phases: Rc::default(),
+            logins: Rc::default(),
             memory: MemoryBudget::new(memory_max_bytes),
             answers: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
             lingering: Pool::default(),

@@ -11,6 +11,7 @@ use security::sasl::{Issuer, Mechanism, Users};
 use security::tls::{explain, Acceptor, PrincipalRules, Transport};
 use security::Reloadable;
 
+use crate::audit::{self, json, Event, Kind};
 use crate::limits::Network;
 use crate::service::ConnectionContext;
 use crate::stats::add;
@@ -71,6 +72,8 @@ impl Listener {
             Either::Right(()) => "it has not completed the handshake in time".to_owned(),
         };
         add(&network.stats.tls_failures, 1);
+        let details = || json!({ "listener": &*self.name, "reason": reason });
+        audit::record(Kind::FailedLogin, || Event::new("TLS").from(context.peer).with(details()));
         if network.refusal_lines.allows(shard.now()) {
             let (peer, name) = (context.peer, &self.name);
             tracing::warn!(target: "audit", %peer, "TLS handshake with a client of {name} failed: {reason}");
@@ -95,6 +98,8 @@ impl Listener {
                 ))
             };
             context.set_user(&self.principal_rules.user(&subject).ok_or_else(unmatched)?);
+            let details = || json!({ "listener": &*self.name, "subject": subject });
+            audit::record(Kind::Login, || Event::new("TLS").by(context).with(details()));
         }
         transport.lift_limit();
         Ok(transport)

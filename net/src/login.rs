@@ -13,11 +13,16 @@ use bytes::Bytes;
 use kafka_protocol::messages::{
     ApiVersionsResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
-use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer};
+use security::sasl::{kerberos, Mechanism, ScramServer, Stored};
 
+use crate::audit::{self, json, Event, Kind};
 use crate::listener::Sasl;
 use crate::stats::add;
 use crate::{ApiKey, ConnectionContext, ErrorCode, Network, RequestKind, ResponseKind, StrBytes};
+
+mod mechanisms;
+
+use mechanisms::Failure;
 
 /// Slows down the guessing of passwords.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -29,6 +34,8 @@ pub(crate) struct Login {
     shard: rt::Shard,
     network: Network,
     context: Rc<ConnectionContext>,
+    /// None over HTTP, which limits failed logins and ends sessions by itself.
+    socket: Option<rt::Stream>,
     sasl: Rc<Sasl>,
     step: Step,
     /// Before the login, two are allowed: the first one may have an unknown version.
@@ -37,6 +44,8 @@ pub(crate) struct Login {
     has_bare_tokens: bool,
     /// The name that the client has claimed, for the log.
     claimed: String,
+    /// The name of the mechanism of the last handshake.
+    mechanism: &'static str,
     session: Option<Session>,
 }
 
@@ -44,7 +53,8 @@ pub(crate) struct Login {
 enum Step {
     Handshake,
     FirstToken(Mechanism),
-    Proof(Mechanism, Box<ScramServer>),
+    Proof(Box<ScramServer>),
+    Kerberos(Box<kerberos::Exchange>),
     /// The client must confirm that its bearer token was refused.
     Confirmation,
     Requests,
@@ -54,7 +64,8 @@ enum Step {
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     user: String,
-    mechanism: Mechanism,
+    mechanism: &'static str,
+    stored: Option<Stored>,
     began: rt::Instant,
     lifetime: Option<Duration>,
     is_renewed: bool,
@@ -64,18 +75,20 @@ impl Login {
     pub(crate) fn new(
         shard: &rt::Shard,
         network: &Network,
-        context: &Rc<ConnectionContext>,
+        (context, socket): (&Rc<ConnectionContext>, Option<rt::Stream>),
         sasl: Rc<Sasl>,
     ) -> Login {
         Login {
             shard: shard.clone(),
             network: network.clone(),
             context: context.clone(),
+            socket,
             sasl,
             step: Step::Handshake,
             version_requests: 0,
             has_bare_tokens: false,
             claimed: String::new(),
+            mechanism: "SASL",
             session: None,
         }
     }
@@ -85,9 +98,17 @@ impl Login {
         self.session.clone()
     }
 
-    /// Continues a session that has begun on another shard.
+    /// Continues a session that has just begun, or has begun on another shard.
     pub(crate) fn resume(&mut self, session: Session) {
         self.claimed = shortened(&session.user);
+        self.mechanism = session.mechanism;
+        if let Some((stored, socket)) = session.stored.clone().zip(self.socket.as_ref()) {
+            // It may have been deleted while the connection was moving, or its password was checked.
+            if self.sasl.users.has_ended(&stored) {
+                self.context.session_end.set(Some(self.shard.now()));
+            }
+            self.network.logins.add(stored, &self.context, socket);
+        }
         (self.step, self.session) = (Step::Requests, Some(session));
     }
 
@@ -156,8 +177,9 @@ impl Login {
         let response: ResponseKind = match body {
             RequestKind::SaslHandshake(request) => {
                 let code = self.handshake(&request.mechanism, version).code();
-                let names =
-                    self.sasl.mechanisms.iter().map(|it| StrBytes::from_static_str(it.name()));
+                let names = self.sasl.mechanisms.iter().map(|it| it.name());
+                let names = names.chain(self.kerberos().map(|_| kerberos::MECHANISM));
+                let names = names.map(StrBytes::from_static_str);
                 let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
                 response.with_error_code(code).into()
             }
@@ -167,6 +189,7 @@ impl Login {
                     Ok(token) => {
                         response.with_auth_bytes(token).with_session_lifetime_ms(self.lifetime_ms())
                     }
+                    Err(Failure::Limited) => return Err("its address has too many failed logins"),
                     Err(refused) => response
                         .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
                         .with_error_message(Some(refused.to_string().into())),
@@ -183,15 +206,19 @@ impl Login {
     }
 
     /// Takes a token of the client, and returns that of the broker.
-    pub(crate) async fn exchange(&mut self, token: &[u8]) -> Result<Bytes, Refused> {
+    pub(crate) async fn exchange(&mut self, token: &[u8]) -> Result<Bytes, Failure> {
         let outcome = self.advance(token).await;
-        if let Err(refused) = &outcome {
-            if *refused != Refused::BearerToken {
-                self.fail(&refused.to_string().escape_debug().to_string());
+        if let Err(failure) = &outcome {
+            if let Some(reason) = failure.for_log() {
+                self.fail(&reason.escape_debug().to_string());
             }
             self.shard.sleep(FAILURE_DELAY).await;
         }
         outcome.map(Bytes::from)
+    }
+
+    fn kerberos(&self) -> Option<std::sync::Arc<kerberos::Service>> {
+        self.sasl.users.kerberos(&self.context.listener)
     }
 
     fn handshake(&mut self, name: &str, version: i16) -> ErrorCode {
@@ -206,7 +233,13 @@ impl Login {
             }
         }
         let is_enabled = |mechanism: &Mechanism| self.sasl.mechanisms.contains(mechanism);
-        let Some(mechanism) = Mechanism::named(name).filter(is_enabled) else {
+        let usual =
+            Mechanism::named(name).filter(is_enabled).map(|it| (it.name(), Step::FirstToken(it)));
+        let of_kerberos = || {
+            let service = self.kerberos().filter(|_| name == kerberos::MECHANISM)?;
+            Some((kerberos::MECHANISM, Step::Kerberos(kerberos::Exchange::new(service))))
+        };
+        let Some((mechanism, step)) = usual.or_else(of_kerberos) else {
             self.fail(&format!(
                 "it cannot use the mechanism {:?}; see sasl_enabled_mechanisms",
                 shortened(name)
@@ -218,102 +251,49 @@ impl Login {
             self.fail("it cannot renew its session with another mechanism");
             return ErrorCode::None;
         }
-        (self.step, self.has_bare_tokens) = (Step::FirstToken(mechanism), version == 0);
+        (self.step, self.mechanism, self.has_bare_tokens) = (step, mechanism, version == 0);
         ErrorCode::None
-    }
-
-    async fn advance(&mut self, token: &[u8]) -> Result<String, Refused> {
-        let users = self.sasl.users.clone();
-        match std::mem::replace(&mut self.step, Step::Failed) {
-            Step::FirstToken(Mechanism::Plain) => {
-                let login = PlainLogin::parse(token, &*users)?;
-                self.claimed = shortened(&login.user);
-                let _turn = self.network.password_checks.acquire(1).await;
-                let verified = self.shard.blocking(move || login.verify()).await;
-                self.accept(verified.unwrap_or(Err(Refused::Password))?, Mechanism::Plain, None)?;
-                Ok(String::new())
-            }
-            Step::FirstToken(mechanism @ Mechanism::Scram(hash)) => {
-                let (server, answer) =
-                    ScramServer::begin(hash, token, &*users, &nonce(&self.shard))?;
-                self.claimed = shortened(&server.user);
-                self.step = Step::Proof(mechanism, Box::new(server));
-                Ok(answer)
-            }
-            Step::Proof(mechanism, server) => {
-                let (account, answer) = server.finish(token, &*users)?;
-                self.accept(account.user, mechanism, account.token_left)?;
-                self.context.has_delegation_token.set(account.token_left.is_some());
-                Ok(answer)
-            }
-            Step::FirstToken(Mechanism::OauthBearer) => self.take_bearer_token(token).await,
-            Step::Confirmation => Err(Refused::BearerToken),
-            Step::Handshake | Step::Requests | Step::Failed => Err(Refused::Missing("mechanism")),
-        }
-    }
-
-    async fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
-        let issuer = self.sasl.issuer.as_ref().ok_or(Refused::Missing("issuer"))?;
-        let mut verified = issuer.verify(token, self.shard.wall_ms());
-        if verified.as_ref().is_err_and(|reason| reason == Issuer::UNKNOWN_KEY) {
-            // Java's clients do not try again after a refusal.
-            (self.sasl.refresh_keys)().await;
-            verified = issuer.verify(token, self.shard.wall_ms());
-        }
-        match verified {
-            Ok((user, left)) => {
-                self.accept(user, Mechanism::OauthBearer, Some(left)).map(|()| String::new())
-            }
-            Err(reason) => {
-                // Logged now, because the client may leave without a confirmation.
-                self.fail(&shortened(&reason).escape_debug().to_string());
-                self.step = Step::Confirmation;
-                Ok(Refused::BearerToken.to_string())
-            }
-        }
-    }
-
-    /// `left` is the time for which the client's token is valid.
-    fn accept(
-        &mut self,
-        user: String,
-        mechanism: Mechanism,
-        left: Option<Duration>,
-    ) -> Result<(), Refused> {
-        if let Some(session) = self.session.as_ref().filter(|session| session.user != user) {
-            return Err(Refused::OtherUser { from: session.user.clone(), to: user });
-        }
-        tracing::debug!(target: "audit", peer = %self.context.peer, user, "logged in with {}", mechanism.name());
-        self.context.set_user(&user);
-        let (began, is_renewed) = (self.shard.now(), self.session.is_some());
-        let lifetime = self.sasl.session_max.into_iter().chain(left).min();
-        self.context.session_end.set(lifetime.map(|lifetime| began + lifetime));
-        self.session = Some(Session { user, mechanism, began, lifetime, is_renewed });
-        self.step = Step::Requests;
-        Ok(())
     }
 
     fn fail(&mut self, reason: &str) {
         self.step = Step::Failed;
         add(&self.network.stats.login_failures, 1);
+        audit::record(Kind::FailedLogin, || {
+            let ConnectionContext { peer, listener, .. } = &*self.context;
+            let details =
+                json!({ "listener": &**listener, "user": self.claimed, "reason": reason });
+            Event::new(self.mechanism).from(*peer).with(details)
+        });
         if self.network.refusal_lines.allows(self.shard.now()) {
             let ConnectionContext { peer, listener, .. } = &*self.context;
             tracing::warn!(target: "audit", %peer, user = self.claimed, "login on {listener} failed: {reason}");
         }
     }
 
+    /// A Kerberos ticket can be as long as an OAuth token, since both may list groups.
     pub(crate) fn expects_bearer_token(&self) -> bool {
-        matches!(self.step, Step::FirstToken(Mechanism::OauthBearer))
+        matches!(self.step, Step::FirstToken(Mechanism::OauthBearer) | Step::Kerberos(_))
     }
 
     fn is_exchanging(&self) -> bool {
-        matches!(self.step, Step::FirstToken(_) | Step::Proof(..) | Step::Confirmation)
+        matches!(
+            self.step,
+            Step::FirstToken(_) | Step::Proof(..) | Step::Kerberos(_) | Step::Confirmation
+        )
     }
 
     /// Zero if there is no limit, and while the exchange goes on.
     fn lifetime_ms(&self) -> i64 {
         let session = self.session.as_ref().filter(|_| self.is_authenticated());
         session.and_then(|session| session.lifetime).map_or(0, |time| time.as_millis() as i64)
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        if self.socket.is_some() {
+            self.network.logins.remove(&self.context);
+        }
     }
 }
 
@@ -327,8 +307,8 @@ pub async fn log_in(
     mechanism: Mechanism,
     token: &str,
 ) {
-    let mut login = Login::new(shard, network, context, sasl);
-    login.step = Step::FirstToken(mechanism);
+    let mut login = Login::new(shard, network, (context, None), sasl);
+    (login.step, login.mechanism) = (Step::FirstToken(mechanism), mechanism.name());
     if login.exchange(token.as_bytes()).await.is_ok() && !login.is_authenticated() {
         shard.sleep(FAILURE_DELAY).await;
     }

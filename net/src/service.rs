@@ -6,6 +6,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -19,11 +20,16 @@ use kafka_protocol::protocol::StrBytes;
 use rt::ShardId;
 
 use crate::clients::Account;
+use crate::holders::{Holder, Holders};
 use crate::moving::Affinity;
 use crate::produce::ProduceQueue;
 use crate::retry_order::RetryOrder;
 use crate::unsent::{length, Section};
 use crate::wire::COPY_MAX_BYTES;
+
+/// A connection remembers this many topics that it has read, and as many that it has written to.
+/// Beyond that, the audit log shows them again.
+const AUDITED_TOPICS_MAX: usize = 2000;
 
 /// A future on one shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -99,6 +105,12 @@ pub trait Service {
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;
 
+    /// The same, with all that identifies the sender.
+    #[doc(hidden)]
+    fn http_as(&self, request: HttpRequest, _: Proofs) -> LocalFuture<HttpAnswer> {
+        self.http(request)
+    }
+
     /// What answers the HTTP requests for this path, if [`Service::http`] does not.
     fn site(&self, _path: &str) -> Option<crate::http::site::Site> {
         None
@@ -136,6 +148,11 @@ pub struct ConnectionContext {
     pub delays_next_request: Cell<bool>,
     /// None until the client has authenticated.
     principal: OnceCell<String>,
+    /// The groups in its OAuth token, sorted.
+    groups: RefCell<Arc<[String]>>,
+    holder: OnceCell<Holder>,
+    /// The topics of which the audit log shows a read, and a write.
+    audited_topics: RefCell<[BTreeSet<Arc<str>>; 2]>,
     retry_order: Arc<RetryOrder>,
     /// Whether a batch was refused for lack of room since the last responses were written.
     pub(crate) was_refused: Cell<bool>,
@@ -153,6 +170,8 @@ pub(crate) struct Client {
     has_delegation_token: bool,
     session_end: Option<rt::Instant>,
     principal: OnceCell<String>,
+    groups: RefCell<Arc<[String]>>,
+    audited_topics: RefCell<[BTreeSet<Arc<str>>; 2]>,
     retry_order: Arc<RetryOrder>,
 }
 
@@ -172,6 +191,9 @@ impl ConnectionContext {
             delays_next_request: Cell::new(false),
             audited_commit: RefCell::default(),
             principal,
+            groups: RefCell::default(),
+            holder: OnceCell::new(),
+            audited_topics: RefCell::default(),
             retry_order: Arc::default(),
             was_refused: Cell::new(false),
             affinity: RefCell::default(),
@@ -232,6 +254,9 @@ impl ConnectionContext {
             delays_next_request: _,
             audited_commit: _,
             was_refused: _,
+            holder: _,
+            groups,
+            audited_topics,
             retry_order,
             software,
             muted_until,
@@ -245,6 +270,8 @@ impl ConnectionContext {
             has_delegation_token: has_delegation_token.get(),
             session_end: session_end.get(),
             principal: principal.clone(),
+            groups: groups.clone(),
+            audited_topics: audited_topics.clone(),
             retry_order: retry_order.clone(),
         }
     }
@@ -256,6 +283,8 @@ impl ConnectionContext {
             has_delegation_token,
             session_end,
             principal,
+            groups,
+            audited_topics,
             retry_order,
         } = client;
         ConnectionContext {
@@ -264,6 +293,8 @@ impl ConnectionContext {
             has_delegation_token: has_delegation_token.into(),
             session_end: session_end.into(),
             principal,
+            groups,
+            audited_topics,
             retry_order,
             ..self
         }
@@ -287,6 +318,46 @@ impl ConnectionContext {
     pub fn set_user(&self, user: &str) {
         self.principal.get_or_init(|| format!("User:{user}"));
     }
+
+    /// The groups in the OAuth token of its last login, sorted.
+    #[doc(hidden)]
+    pub fn groups(&self) -> std::cell::Ref<'_, Arc<[String]>> {
+        self.groups.borrow()
+    }
+
+    #[doc(hidden)]
+    pub fn set_groups(&self, sorted: &[String]) {
+        self.groups.replace(sorted.into());
+    }
+
+    /// For whom the state counts that this client makes the node keep. None if it is anonymous.
+    #[doc(hidden)]
+    pub fn holder(&self, holders: &Holders) -> Option<&Holder> {
+        self.is_authenticated().then(|| self.holder.get_or_init(|| holders.named(self.user())))
+    }
+
+    /// Notes a read or write of a topic, and returns whether it is the first of this connection.
+    #[doc(hidden)]
+    pub fn is_first_use(&self, topic: &Arc<str>, is_write: bool) -> bool {
+        let used = &mut self.audited_topics.borrow_mut()[usize::from(is_write)];
+        if used.contains(topic) {
+            return false;
+        }
+        if used.len() >= AUDITED_TOPICS_MAX {
+            used.pop_first();
+        }
+        used.insert(topic.clone())
+    }
+}
+
+/// What identifies the sender of an HTTP request. A [`crate::http::site::Visit`] has it as an extension.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Proofs {
+    /// The header `Authorization`.
+    pub authorization: Option<security::Secret>,
+    /// The user of the connection's client certificate.
+    pub certified: Option<String>,
 }
 
 /// The name and version that a client has sent (KIP-511). Copies, not slices.

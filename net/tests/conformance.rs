@@ -33,8 +33,8 @@ const ACLS: &str = "Hosts must be IP addresses or CIDR blocks. All invalid input
                     `INVALID_REQUEST`.";
 const TOKENS: &str = "A delegation token expires after one day, and can be renewed up to a \
                       lifetime of seven days.";
-const SASL: &str = "GSSAPI (Kerberos) is not supported. PLAIN authenticates against the SCRAM \
-                    credentials. Requests are limited to 12 KiB before authentication.";
+const SASL: &str = "PLAIN authenticates against the SCRAM credentials. \
+                    Requests are limited to 12 KiB before authentication.";
 const STREAMS: [&str; 2] = [
     "Streams groups require format level 7. A group without members accepts a changed topology. Metrics and the \
      audit log name this API ConsumerGroupHeartbeat.",

@@ -31,7 +31,10 @@ impl Credentials {
         };
         let mut client = Client::over(transport, self.client_id);
         if let Some((mechanism, user, password)) = &self.sasl {
-            client.log_in(shard, *mechanism, user, password).await?;
+            match password.kerberos() {
+                Some(kerberos) => client.log_in_with_kerberos(kerberos, host).await?,
+                None => client.log_in(shard, *mechanism, user, password).await?,
+            };
         }
         Ok(client)
     }

@@ -28,7 +28,7 @@ use crate::http::http_stream::HttpStream;
 use crate::http::site::{Body, BodyError, Page, Site, Visit};
 use crate::limits::{Charge, Network};
 use crate::listener::Listener;
-use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
+use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Proofs, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 
@@ -49,7 +49,7 @@ pub async fn serve(
     network: &Network,
     service: Rc<dyn Service>,
 ) {
-    serve_over(shard, stream.clone().into(), first, network, service).await;
+    serve_over(shard, (stream.clone().into(), None), first, network, service).await;
 }
 
 /// The same on a port that is only for HTTP, with the TLS of its listener.
@@ -62,13 +62,14 @@ pub async fn serve_on_listener(
 ) {
     let context = listener.context(&stream, network);
     if let Some(transport) = listener.greet(shard, stream, network, &context).await {
-        serve_over(shard, transport, Bytes::new(), network, service).await;
+        let certified = context.is_authenticated().then(|| context.user().to_owned());
+        serve_over(shard, (transport, certified), Bytes::new(), network, service).await;
     }
 }
 
 async fn serve_over(
     shard: &rt::Shard,
-    transport: Transport,
+    (transport, certified): (Transport, Option<String>),
     first: Bytes,
     network: &Network,
     service: Rc<dyn Service>,
@@ -81,16 +82,24 @@ async fn serve_over(
     let answering = service_fn(|request: hyper::Request<Incoming>| {
         let (service, network) = (Rc::clone(&service), network.clone());
         let activity = Rc::clone(&activity);
+        let proofs = proofs(&request, certified.clone());
         async move {
             add(&network.stats.http_requests, 1);
             if let Some(site) = service.site(request.uri().path()) {
-                let (head, body) = request.map(Body).into_parts();
+                let (mut head, body) = request.map(Body).into_parts();
+                head.extensions.insert(proofs);
                 let asked = Visit { host: host(&head), head, peer, is_admin_port, body };
                 return Ok(visit(site, asked, &activity).await);
             }
             let wants_gzip = gzip::is_wanted(&request);
+            let reads = request.method().is_safe();
             let mut response =
-                into_response(answer(request, peer, service, &network, &activity).await);
+                into_response(answer(request, (peer, proofs), service, &network, &activity).await);
+            if reads && response.status() == hyper::StatusCode::UNAUTHORIZED {
+                // Some clients send their password only after this challenge.
+                let challenge = HeaderValue::from_static("Basic realm=\"chronik\"");
+                response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+            }
             if wants_gzip && response.status().is_success() {
                 gzip::compress(shard, &mut response).await;
             }
@@ -177,7 +186,7 @@ async fn crowds_out(shard: &rt::Shard, network: &Network, activity: &Activity) {
 
 async fn answer(
     request: hyper::Request<Incoming>,
-    peer: std::net::SocketAddr,
+    (peer, proofs): (std::net::SocketAddr, Proofs),
     service: Rc<dyn Service>,
     network: &Network,
     activity: &Activity,
@@ -201,7 +210,7 @@ async fn answer(
         has_origin: head.headers.contains_key(header::ORIGIN),
         token: token(&head),
     };
-    activity.during(service.http(request)).await
+    activity.during(service.http_as(request, proofs)).await
 }
 
 async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response<Full<Bytes>> {
@@ -214,6 +223,11 @@ async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response.map(Full::new)
+}
+
+fn proofs(request: &hyper::Request<Incoming>, certified: Option<String>) -> Proofs {
+    let header = request.headers().get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
+    Proofs { authorization: header.map(security::Secret::new), certified }
 }
 
 fn token(head: &Parts) -> Option<security::Secret> {

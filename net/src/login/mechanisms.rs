@@ -1,0 +1,156 @@
+//! Takes the tokens of each SASL mechanism, and begins the session of a client that has proved who it is.
+//!
+//! The limit on failed logins is asked right before a password is checked, and told right after. So
+//! many connections cannot all pass it before the first failure counts.
+
+use std::time::Duration;
+
+use security::sasl::kerberos::{self, Progress};
+use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer, Stored};
+
+use super::{nonce, shortened, Login, Session, Step};
+use crate::audit::{self, json, Event, Kind};
+
+/// Why a login has failed. The client is told the text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    #[error("Authentication failed with SASL mechanism GSSAPI: {}", .0.advice)]
+    Kerberos(#[from] kerberos::Failure),
+    /// The connection closes without a response, because clients give up after a refusal.
+    #[error("its address has too many failed logins, so its password is not checked")]
+    Limited,
+}
+
+impl Failure {
+    /// None if it is logged already.
+    pub(super) fn for_log(&self) -> Option<String> {
+        match self {
+            Failure::Refused(Refused::BearerToken) => None,
+            Failure::Kerberos(failure) => Some(format!("{:.600}", failure.to_string())),
+            other => Some(other.to_string()),
+        }
+    }
+}
+
+impl Login {
+    pub(super) async fn advance(&mut self, token: &[u8]) -> Result<Vec<u8>, Failure> {
+        let users = self.sasl.users.clone();
+        match std::mem::replace(&mut self.step, Step::Failed) {
+            Step::FirstToken(Mechanism::Plain) => {
+                let login = PlainLogin::parse(token, &*users)?;
+                self.claimed = shortened(&login.user);
+                let _turn = self.network.password_checks.acquire(1).await;
+                let (name, checking) = (login.user.clone(), async || {
+                    let verified = self.shard.blocking(move || login.verify()).await;
+                    verified.unwrap_or(Err(Refused::Password))
+                });
+                let user = self.within_limit(&name, checking).await?;
+                self.accept(user, None, Some(Stored::Password { user: name }))?;
+                Ok(Vec::new())
+            }
+            Step::FirstToken(Mechanism::Scram(hash)) => {
+                let (server, answer) =
+                    ScramServer::begin(hash, token, &*users, &nonce(&self.shard))?;
+                self.claimed = shortened(&server.user);
+                self.step = Step::Proof(Box::new(server));
+                Ok(answer.into())
+            }
+            Step::Proof(server) => {
+                let name = server.user.clone();
+                let (account, answer) =
+                    self.within_limit(&name, async || server.finish(token, &*users)).await?;
+                let stored = match account.token_left {
+                    Some(_) => Stored::Token { id: name },
+                    None => Stored::Password { user: name },
+                };
+                self.accept(account.user, account.token_left, Some(stored))?;
+                self.context.has_delegation_token.set(account.token_left.is_some());
+                Ok(answer.into())
+            }
+            Step::FirstToken(Mechanism::OauthBearer) => {
+                Ok(self.take_bearer_token(token).await?.into())
+            }
+            Step::Kerberos(exchange) => match exchange.take(token.to_vec()).await? {
+                Progress::Continue(exchange, answer) => {
+                    self.step = Step::Kerberos(exchange);
+                    Ok(answer)
+                }
+                Progress::User(user) => Ok(self.accept(user, None, None).map(|()| Vec::new())?),
+            },
+            Step::Confirmation => Err(Refused::BearerToken.into()),
+            Step::Handshake | Step::Requests | Step::Failed => {
+                Err(Refused::Missing("mechanism").into())
+            }
+        }
+    }
+
+    async fn within_limit<T>(
+        &self,
+        name: &str,
+        check: impl AsyncFnOnce() -> Result<T, Refused>,
+    ) -> Result<T, Failure> {
+        let (users, address) =
+            (self.socket.as_ref().map(|_| &self.sasl.users), self.context.peer.ip());
+        if users.is_some_and(|users| !users.may_check(address, name)) {
+            return Err(Failure::Limited);
+        }
+        let outcome = check().await;
+        users.inspect(|users| users.note_check(address, name, outcome.is_ok()));
+        Ok(outcome?)
+    }
+
+    async fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
+        let sasl = self.sasl.clone();
+        let issuer = sasl.issuer.as_ref().ok_or(Refused::Missing("issuer"))?;
+        let verify = |now_ms| issuer.verify_with_groups(token, now_ms, sasl.users.groups_claim());
+        let mut verified = verify(self.shard.wall_ms());
+        if verified.as_ref().is_err_and(|reason| reason == Issuer::UNKNOWN_KEY) {
+            // Java's clients do not try again after a refusal.
+            (sasl.refresh_keys)().await;
+            verified = verify(self.shard.wall_ms());
+        }
+        match verified {
+            Ok((user, left, groups)) => {
+                self.accept(user, Some(left), None)?;
+                self.context.set_groups(&groups);
+                Ok(String::new())
+            }
+            Err(reason) => {
+                // Logged now, because the client may leave without a confirmation.
+                self.fail(&shortened(&reason).escape_debug().to_string());
+                self.step = Step::Confirmation;
+                Ok(Refused::BearerToken.to_string())
+            }
+        }
+    }
+
+    /// `left` is the time for which the client's token is valid.
+    fn accept(
+        &mut self,
+        user: String,
+        left: Option<Duration>,
+        stored: Option<Stored>,
+    ) -> Result<(), Refused> {
+        if let Some(session) = self.session.as_ref().filter(|session| session.user != user) {
+            return Err(Refused::OtherUser { from: session.user.clone(), to: user });
+        }
+        let (context, mechanism) = (&self.context, self.mechanism);
+        tracing::debug!(target: "audit", peer = %context.peer, user, "logged in with {mechanism}");
+        context.set_user(&user);
+        let (began, is_renewed) = (self.shard.now(), self.session.is_some());
+        audit::record(Kind::Login, || {
+            let details = json!({
+                "listener": &*context.listener,
+                "renewal": is_renewed,
+                "delegation_token": matches!(stored, Some(Stored::Token { .. })),
+            });
+            Event::new(mechanism).by(context).with(details)
+        });
+        let lifetime = self.sasl.session_max.into_iter().chain(left).min();
+        context.session_end.set(lifetime.map(|lifetime| began + lifetime));
+        self.resume(Session { user, mechanism, stored, began, lifetime, is_renewed });
+        Ok(())
+    }
+}
