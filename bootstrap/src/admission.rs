@@ -13,6 +13,7 @@ use founding::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
+use shards::config::protection::Protection;
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
@@ -29,6 +30,7 @@ use wal::{NodeId, ReplicaId};
 use crate::duplicates::{self, Applicants};
 use crate::formation::FormationError;
 use crate::places::Contacts;
+use crate::strictness;
 
 /// The time in which a member has to answer. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -91,12 +93,13 @@ pub async fn ask(
     let own = question.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
-    let mut taken = Taken::default();
+    let (mut taken, mut is_marked) = (Taken::default(), false);
     question.body = wish.question(false);
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
-            let reason = match network.ask(address, question.encode(), ASK_LIMIT).await {
+            let encoded = strictness::marked(question.encode(), is_marked);
+            let reason = match network.ask(address, encoded, ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Admitted { replica, members }) => {
                         return Ok(Admitted { replica, members });
@@ -109,6 +112,8 @@ pub async fn ask(
                     }
                     Ok(Body::OtherUuid { .. }) if is_duplicate => continue,
                     Ok(Body::Waits { reason }) => {
+                        is_marked |=
+                            reason == strictness::REASON && Protection::of(shard).is_strict;
                         (waits, taken) = (Some(reason), Taken::default());
                         break;
                     }
@@ -147,7 +152,7 @@ pub async fn ask(
 /// `waits` is the reason that a member has given, and `reasons` are those for which the others gave none.
 fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String {
     match waits {
-        Some(reason) if reason == UNTRUSTED => format!("the cluster does not admit this node: {reason}"),
+        Some(reason) if [UNTRUSTED, strictness::REASON].contains(&&*reason) => format!("the cluster does not admit this node: {reason}"),
         Some(reason) => format!(
             "the cluster knows node {own} with another data directory, and this node waits to take its place: {}",
             reason.replace(|it: char| it.is_control() && it != '\n', " ")
@@ -172,11 +177,11 @@ pub fn is_too_old(error: &AskError) -> bool {
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
     (broker, applicants): (Broker, Applicants),
-    (from, wish): (Sender, Wish),
+    (from, wish, is_strict): (Sender, Wish, bool),
     mut answer: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
-    let body = admit(&broker, &applicants, &from, wish).await;
+    let body = admit(&broker, &applicants, &from, (wish, is_strict)).await;
     let encoded = body.map(|body| {
         answer.body = body;
         answer.encode()
@@ -189,7 +194,7 @@ async fn admit(
     broker: &Broker,
     applicants: &Applicants,
     from: &Sender,
-    wish: Wish,
+    (wish, is_strict): (Wish, bool),
 ) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
@@ -213,6 +218,9 @@ async fn admit(
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }
         return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
+    }
+    if !known && !is_strict && strictness::is_demanded(broker) {
+        return Some(Body::Waits { reason: strictness::REASON.to_owned() });
     }
     if !known {
         if let Some(refusal) = make_room(broker, applicants, from, wish).await {

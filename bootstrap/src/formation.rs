@@ -65,6 +65,8 @@ pub enum Input {
     Answer(Message),
     /// Of another node.
     Question(Message, Asker),
+    /// The same of a new node that has the strict profile.
+    Marked(Message, Asker),
     /// A member knows this node's id with another UUID.
     Taken,
     /// A member of a cluster calls this node.
@@ -116,12 +118,17 @@ pub struct Inbox {
 }
 
 impl replication::Founding for Inbox {
-    fn answer(&self, _: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        let inbox = self.inputs.clone();
+    fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
+        let (inbox, node) = (self.inputs.clone(), from.node);
         Box::pin(async move {
-            let message = Message::decode(&question).ok()?;
+            let marked = question.strip_prefix(crate::strictness::MARK);
+            let input = if marked.is_some() { Input::Marked } else { Input::Question };
+            // A certificate may be bound to the id in the greeting.
+            let message = Message::decode(marked.unwrap_or(&question))
+                .ok()
+                .filter(|it| it.from.node == node)?;
             let (sender, receiver) = rt::oneshot();
-            inbox.send_now(Input::Question(message, sender)).ok()?;
+            inbox.send_now(input(message, sender)).ok()?;
             receiver.await.ok()?
         })
     }
@@ -500,7 +507,7 @@ impl Driver {
     }
 
     /// Has the metadata decide about a node that asks to be admitted.
-    fn admit(&self, message: Message, machine: &Founding, sender: Asker) {
+    fn admit(&self, message: Message, machine: &Founding, sender: Asker, is_strict: bool) {
         let wish = match message.body {
             Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
             _ => Wish { replaces: Replaces::Nobody, stands_by: false },
@@ -509,7 +516,7 @@ impl Driver {
         if let Some(broker) = self.broker.clone() {
             let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::answer(member, (message.from, wish), answer, sender))
+                .spawn(admission::answer(member, (message.from, wish, is_strict), answer, sender))
                 .detach();
         }
     }
@@ -525,9 +532,8 @@ impl Driver {
             Input::Question(
                 message @ Message { body: Body::Admit | Body::Apply { .. }, .. },
                 sender,
-            ) => {
-                self.admit(message, machine, sender);
-            }
+            ) => self.admit(message, machine, sender, false),
+            Input::Marked(message, sender) => self.admit(message, machine, sender, true),
             Input::Question(message, sender) => {
                 self.places.called(&message.from, self.shard.now());
                 if is_greeting(&message, self.node) {

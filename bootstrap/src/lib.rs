@@ -27,6 +27,7 @@ mod places;
 mod removal;
 mod replaced_founders;
 mod signs;
+mod strictness;
 mod validation;
 
 use std::convert::Infallible;
@@ -66,6 +67,8 @@ pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use membership::check_peers;
 pub use migration::{is_needed as needs_migration, MigrationError};
 #[doc(hidden)]
+pub use strictness::NotStrict;
+#[doc(hidden)]
 pub use validation::check_data_dirs;
 
 /// Between two reports of a node that waits for others.
@@ -101,7 +104,7 @@ pub enum StartError {
     Shard(#[from] lifecycle::StartError),
     #[error("metadata: {0}")]
     Submit(#[from] SubmitError),
-    #[error("the Kafka port cannot be bound: {0}")]
+    #[error("{what}{0}", what = if NotStrict::is_in(.0) { "" } else { "the Kafka port cannot be bound: " })]
     Port(io::Error),
     #[error("admin_port {port} cannot be bound: {error}; choose another port")]
     AdminPort { port: u16, error: io::Error },
@@ -394,11 +397,12 @@ async fn start_shard(
         membership,
     };
     let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
+    let sign_in = Rc::new(console::SignIn::default());
     #[cfg(feature = "schema-registry")]
-    let features: [Rc<dyn Feature>; 3] =
-        [backup, links, Rc::new(registry::Registry::new(shard, options))];
+    let features: [Rc<dyn Feature>; 4] =
+        [backup, links, sign_in, Rc::new(registry::Registry::new(shard, options))];
     #[cfg(not(feature = "schema-registry"))]
-    let features: [Rc<dyn Feature>; 2] = [backup, links];
+    let features: [Rc<dyn Feature>; 3] = [backup, links, sign_in];
     let broker = lifecycle::start_with(start, features.into()).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)
@@ -444,7 +448,10 @@ async fn enter_cluster(
 ) -> Result<bool, StartError> {
     let entering = async {
         let newly_founded = Box::pin(found(broker, broker.data(), prepared, reason)).await?;
+        strictness::check(broker)?;
         register(broker, &prepared.identity).await?;
+        // The metadata is now at least as new as the registration.
+        strictness::check(broker)?;
         while let Err(error) = broker.reserve_epochs().await {
             wait_after(broker, error).await?;
         }

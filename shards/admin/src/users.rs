@@ -75,6 +75,15 @@ pub async fn describe_newest<C: Cluster>(
     describe(cluster, names).await
 }
 
+/// The minimum number of characters in a password that the broker asks for.
+#[doc(hidden)]
+pub async fn password_min_chars<C: Cluster>(cluster: &C, user: &str) -> Result<usize, C::Error> {
+    let named = vec![UserName::default().with_name(text(user))];
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));
+    let fields = cluster.request(None, request).await?.unknown_tagged_fields;
+    Ok(fields.get(&net::PASSWORD_MIN_TAG).and_then(|it| it.first()).map_or(0, |it| (*it).into()))
+}
+
 pub async fn set<C: Cluster>(
     cluster: &C,
     user: &str,

@@ -20,6 +20,7 @@ use super::command::{Assignment, ConfigResource, Endpoint};
 use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
+use super::policy::Policy;
 use super::restore::Restore;
 use super::sizes;
 use super::stops::Stops;
@@ -54,6 +55,7 @@ pub struct Image {
     pub(super) links: Arc<Links>,
     pub(super) stops: Arc<Stops>,
     pub(super) balancing: Arc<Balancing>,
+    pub(super) policy: Arc<Policy>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
@@ -173,6 +175,7 @@ impl Image {
             links: Arc::default(),
             stops: Arc::default(),
             balancing: Arc::default(),
+            policy: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

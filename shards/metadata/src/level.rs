@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 10] = [
+const ENABLED: [&str; 11] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -25,6 +25,8 @@ const ENABLED: [&str; 10] = [
     "A node with a saturated disk can keep WAL files as data, and copy their records to segments later.",
     "The controller lets only one node or rack stop at a time, and can balance the cluster. Nodes have a \
      maintenance mode, and can be cordoned.",
+    "A cluster of strict nodes admits no weaker one. ACLs can apply to groups of users, and topics can have rules \
+     and be protected from deletion.",
 ];
 
 /// The level from which on the cluster heals.
@@ -58,6 +60,10 @@ pub const STOPS_LEVEL: u16 = 10;
 /// The level from which on the metadata has [`crate::balancing::Balancing`].
 #[doc(hidden)]
 pub const BALANCING_LEVEL: u16 = 10;
+
+/// The level from which on the metadata has a [`crate::policy::Policy`], and rules for topics.
+#[doc(hidden)]
+pub const POLICY_LEVEL: u16 = 11;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

@@ -23,6 +23,8 @@ mod leaving;
 mod level;
 mod links;
 mod log_command;
+#[doc(hidden)]
+pub mod policy;
 mod restore;
 mod shard_choice;
 pub mod sizes;
@@ -48,7 +50,8 @@ pub use image::{
 };
 pub use level::{
     enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL,
-    LINKS_LEVEL, OWNERSHIP_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL, STOPS_LEVEL,
+    LINKS_LEVEL, OWNERSHIP_LEVEL, POLICY_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
+    STOPS_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use log_command::LogCommand;

@@ -11,7 +11,8 @@ use super::balancing::BalanceStep;
 use super::codec::{DecodeError, Writer};
 use super::command::{Command, Outcome, COMMAND_VERSION};
 use super::error::MetaError;
-use super::level::{BALANCING_LEVEL, STOPS_LEVEL};
+use super::level::{BALANCING_LEVEL, POLICY_LEVEL, STOPS_LEVEL};
+use super::policy::PolicyStep;
 use super::state::State;
 use super::stops::StopStep;
 
@@ -19,6 +20,8 @@ use super::stops::StopStep;
 const STOP: u8 = 27;
 /// The kind of [`LogCommand::Balance`].
 const BALANCE: u8 = 28;
+/// The kind of [`LogCommand::Policy`].
+const POLICY: u8 = 29;
 
 /// One change of the metadata. Its proposer has chosen every id and time in it.
 #[doc(hidden)]
@@ -29,6 +32,7 @@ pub enum LogCommand {
     Base(Command),
     Stop(StopStep),
     Balance(BalanceStep),
+    Policy(PolicyStep),
 }
 
 impl LogCommand {
@@ -38,6 +42,7 @@ impl LogCommand {
             LogCommand::Base(command) => command.format_level(),
             LogCommand::Stop(_) => STOPS_LEVEL,
             LogCommand::Balance(_) => BALANCING_LEVEL,
+            LogCommand::Policy(_) => POLICY_LEVEL,
         }
     }
 
@@ -47,6 +52,7 @@ impl LogCommand {
             LogCommand::Base(command) => command.encode(now_ms),
             LogCommand::Stop(step) => encode_entry(STOP, now_ms, |body| step.write(body)),
             LogCommand::Balance(step) => encode_entry(BALANCE, now_ms, |body| step.write(body)),
+            LogCommand::Policy(step) => encode_entry(POLICY, now_ms, |body| step.write(body)),
         }
     }
 
@@ -55,6 +61,7 @@ impl LogCommand {
         decode_entry(bytes, |kind, body| match kind {
             STOP => StopStep::read(body).map(LogCommand::Stop),
             BALANCE => BalanceStep::read(body).map(LogCommand::Balance),
+            POLICY => PolicyStep::read(body).map(LogCommand::Policy),
             base => Command::decode_body(base, body).map(LogCommand::Base),
         })
     }
@@ -65,6 +72,7 @@ impl LogCommand {
             LogCommand::Base(command) => state.apply(command, now_ms),
             LogCommand::Stop(step) => Ok(state.take_stop_step(step)),
             LogCommand::Balance(step) => Ok(state.take_balance_step(step, now_ms)),
+            LogCommand::Policy(step) => Ok(state.take_policy_step(step)),
         }
     }
 }

@@ -35,6 +35,9 @@ impl Sizes {
         };
         sizes.bytes += image.links().by_name.values().map(|link| of_link(link)).sum::<usize>();
         sizes.bytes += image.links().mirrors.len() * MIRROR_BYTES;
+        let members = image.policy().groups.iter();
+        sizes.bytes +=
+            members.map(|(user, groups)| of_membership(user, groups.iter())).sum::<usize>();
         sizes
     }
 
@@ -95,6 +98,11 @@ impl Sizes {
 pub(crate) fn of_whole_topic(topic: &Topic) -> usize {
     let configs: usize = topic.configs.iter().map(of_config).sum();
     of_topic(&topic.name) + configs + topic.partitions.len() * PARTITION_BYTES
+}
+
+#[doc(hidden)]
+pub fn of_membership<'a>(user: &str, groups: impl Iterator<Item = &'a String>) -> usize {
+    THING_BYTES + user.len() + groups.map(|group| CONFIG_BYTES + group.len()).sum::<usize>()
 }
 
 fn of_link(link: &Link) -> usize {

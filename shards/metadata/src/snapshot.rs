@@ -22,7 +22,8 @@
 //!   option<restore>, mark (backup_mark.rs)                                  in version 7
 //!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   from version 8 on
 //!   grants and maintenance (stops.rs)                                       from version 9 on
-//!   manual topics, cordoned nodes and recent moves (balancing.rs)           in version 10
+//!   manual topics, cordoned nodes and recent moves (balancing.rs)           from version 10 on
+//!   strictness and groups of users (policy.rs)                              in version 11
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -46,13 +47,14 @@ use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
+use super::policy::Policy;
 use super::restore::Restore;
 use super::state::State;
 use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 10;
+pub const SNAPSHOT_VERSION: u32 = 11;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -72,6 +74,8 @@ const HAS_LINKS: u32 = 8;
 const HAS_STOPS: u32 = 9;
 /// It is written while [`Balancing`] holds anything, which also needs format level 10.
 const HAS_BALANCING: u32 = 10;
+/// It is written while the [`Policy`] holds anything, which needs format level 11.
+const HAS_POLICY: u32 = 11;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -82,6 +86,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if *self.image.policy != Policy::default() => HAS_POLICY,
             _ if *self.image.balancing != Balancing::default() => HAS_BALANCING,
             _ if *self.image.stops != Stops::default() => HAS_STOPS,
             _ if !self.image.links.by_name.is_empty() => HAS_LINKS,
@@ -117,6 +122,9 @@ impl State {
         }
         if version >= HAS_BALANCING {
             self.image.balancing.write(&mut body);
+        }
+        if version >= HAS_POLICY {
+            self.image.policy.write(&mut body);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -269,14 +277,26 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     if version >= HAS_LINKS {
         image.links = Arc::new(Links::read(r)?);
     }
+    decode_operations(r, version, &mut image)?;
+    let image = Arc::new(image);
+    Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })
+}
+
+fn decode_operations(
+    r: &mut Fields<'_>,
+    version: u32,
+    image: &mut Image,
+) -> Result<(), DecodeError> {
     if version >= HAS_STOPS {
         image.stops = Arc::new(Stops::read(r)?);
     }
     if version >= HAS_BALANCING {
         image.balancing = Arc::new(Balancing::read(r)?);
     }
-    let image = Arc::new(image);
-    Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })
+    if version >= HAS_POLICY {
+        image.policy = Arc::new(Policy::read(r)?);
+    }
+    Ok(())
 }
 
 fn read_broker(r: &mut Fields<'_>) -> Result<Broker, FieldError> {

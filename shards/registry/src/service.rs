@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net::audit::{record, Event};
 use net::ConnectionContext;
 use rt::Semaphore;
 use serde_json::json;
@@ -257,6 +258,11 @@ impl Service {
         };
         let (network, principal) = (self.broker.network(), request.context.principal());
         network.stats.denials.update(|count| count + 1);
+        record(net::audit::Kind::Denial, || {
+            let event =
+                Event::new(format!("{operation:?}")).by(&request.context).on("subject", subject);
+            event.with(serde_json::json!({ "reason": format!("no ACL allows {resource}") }))
+        });
         if network.denial_lines.allows(self.broker.shard().now()) {
             tracing::info!(target: "audit", peer = %request.context.peer, "{principal:?} is denied {resource} in the schema registry");
         }
@@ -301,7 +307,12 @@ impl Service {
                 continue;
             };
             let entry =
-                audit::Entry::of(&request.context, format!("{what:?}: {:?}", outcome.summary));
+                audit::Entry::of(&request.context, format!("{what:?}: {:?}", outcome.summary))
+                    .describing(|| {
+                        let event = Event::new(format!("HTTP {}", request.method))
+                            .on("schema_registry", &request.path);
+                        event.with(serde_json::json!({ "summary": outcome.summary }))
+                    });
             let turn = 2 * shard.now().saturating_since(began) + TURN_MARGIN;
             match place.append(broker, &outcome.records, turn).await {
                 Appended::Committed => {

@@ -134,6 +134,8 @@ impl Inner {
         };
         let deadline = shard.now() + limits.handshake;
         let answer = self.greet(&wire, address, deadline, destination).await?;
+        let bound = wire.check_id(&self.config, answer.identity.node);
+        bound.map_err(|error| ConnectError::Tls { address, error })?;
         self.verify(&answer, address, destination)?;
         Ok((wire, answer))
     }

@@ -112,7 +112,10 @@ impl Inner {
             }),
         };
         match hello {
-            Ok(hello) => self.hand_over(wire, hello),
+            Ok(hello) => match wire.check_id(&self.config, hello.identity.node) {
+                Ok(()) => self.hand_over(wire, hello),
+                Err(error) => self.report_certificate(wire.peer_addr(), &error),
+            },
             Err(stranger) => {
                 self.report_stranger(wire.peer_addr(), stranger);
                 self.explain_refusal(&wire, stranger).await;
@@ -128,16 +131,20 @@ impl Inner {
         match self.shard.timeout(self.config.limits.handshake, accepting).await {
             Ok(Ok(wire)) => return Some(wire),
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::Other => {
-                self.stats.stranger(Stranger::Unknown);
-                let reason = security::tls::explain(&error);
-                self.warn_rarely("certificate", || {
-                    format!("refused a connection from {peer} to the Raft port: {reason}")
-                });
+                self.report_certificate(peer, &error)
             }
             Ok(Err(_)) => self.report_stranger(peer, Stranger::Silent),
             Err(rt::Elapsed) => self.report_stranger(peer, Stranger::Slow),
         }
         None
+    }
+
+    fn report_certificate(&self, peer: SocketAddr, error: &std::io::Error) {
+        self.stats.stranger(Stranger::Unknown);
+        let reason = security::tls::explain(error);
+        self.warn_rarely("certificate", || {
+            format!("refused a connection from {peer} to the Raft port: {reason}")
+        });
     }
 
     /// Hands the connection to the shard that must serve it.

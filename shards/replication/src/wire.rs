@@ -43,6 +43,18 @@ impl Wire {
         }
     }
 
+    /// Fails if the other side's certificate is bound to another node id than this one.
+    pub(crate) fn check_id(&self, config: &Config, node: wal::NodeId) -> io::Result<()> {
+        let bound = config.tls.as_ref().map(|tls| tls.current().bound_ids(&self.0));
+        match bound.as_deref() {
+            Some(ids @ [id, ..]) if !ids.contains(&node.0) => Err(io::Error::other(format!(
+                "it says that it is node {node}, but its certificate is bound to node {id}; give it \
+                 the certificate of its node_id"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn park(self) -> io::Result<Parked> {
         self.0.detach().map(Parked)
     }

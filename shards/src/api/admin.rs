@@ -33,6 +33,12 @@ pub trait Admin {
         false
     }
 
+    /// Whether this node has the strict security profile.
+    #[doc(hidden)]
+    fn is_strict(&self) -> bool {
+        false
+    }
+
     /// The setting by which a feature of this node keeps its state in this topic, if one does.
     fn setting_that_uses(&self, _topic: &str) -> Option<&'static str> {
         None

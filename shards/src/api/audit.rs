@@ -1,4 +1,4 @@
-//! Writes who has changed what into the log target `audit`.
+//! Writes who has changed what into the log target `audit`, and as an event of [`net::audit`].
 //!
 //! An entry is begun before its change, and written when it is dropped. So a client cannot avoid it by closing its
 //! connection. It says `confirmed=false` if the change may or may not have been made; a refused change has no entry.
@@ -10,7 +10,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use net::{ConnectionContext, ErrorCode, Request, StrBytes};
+use metadata::access::Resource;
+use net::audit::{self, json, Event, Kind, Value};
+use net::{ApiKey, ConnectionContext, ErrorCode, Request, StrBytes};
 
 use super::audit_text::{described, TEXT_MAX_BYTES};
 use crate::shard::Broker;
@@ -26,11 +28,26 @@ pub struct Entry {
     /// None: nothing has changed.
     text: Option<String>,
     confirmed: bool,
+    /// Empty unless there is an audit log in JSON.
+    events: Vec<Event>,
 }
 
 impl Entry {
     pub fn new(peer: SocketAddr, principal: &str, text: String) -> Entry {
-        Entry { peer, principal: principal.to_owned(), text: Some(text), confirmed: false }
+        Entry {
+            peer,
+            principal: principal.to_owned(),
+            text: Some(text),
+            confirmed: false,
+            events: Vec::new(),
+        }
+    }
+
+    /// Adds what the audit log in JSON shows of the change.
+    #[doc(hidden)]
+    pub fn describing(mut self, event: impl FnOnce() -> Event) -> Entry {
+        self.events.extend(audit::is_on().then(event));
+        self
     }
 
     pub fn of(context: &ConnectionContext, text: String) -> Entry {
@@ -57,10 +74,27 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let Entry { peer, principal, text, confirmed } = &*self;
-        if let Some(text) = text {
-            tracing::info!(target: "audit", %peer, principal, confirmed, "{text}");
+        let Entry { peer, principal, text: Some(text), confirmed, events } = self else { return };
+        tracing::info!(target: "audit", %peer, principal, confirmed, "{text}");
+        for mut event in events.drain(..) {
+            event.details["confirmed"] = (*confirmed).into();
+            audit::record(Kind::Change, || Event {
+                principal: Some(principal.clone()),
+                ..event.from(*peer)
+            });
         }
+    }
+}
+
+/// The type of a resource in an event.
+pub(super) fn type_of(resource: Resource) -> &'static str {
+    match resource {
+        Resource::Topic => "topic",
+        Resource::Group => "group",
+        Resource::Cluster => "cluster",
+        Resource::TransactionalId => "transactional_id",
+        Resource::DelegationToken => "delegation_token",
+        Resource::User => "user",
     }
 }
 
@@ -75,11 +109,16 @@ fn is_uncertain(code: i16) -> bool {
 /// A name, and a partition or the type of a resource.
 type Key = (StrBytes, i32);
 
+/// As text, and as an object for each time that the request names the item.
+type Details = (String, Vec<Value>);
+
 /// The changes that a request asks for, each with its details.
 pub(super) struct Changes {
     /// Its text is what all entries begin with.
     common: Entry,
-    asked: BTreeMap<Key, String>,
+    api: ApiKey,
+    group: Option<String>,
+    asked: BTreeMap<Key, Details>,
     context: Rc<ConnectionContext>,
 }
 
@@ -87,11 +126,12 @@ impl Changes {
     /// None if the request changes nothing that is audited here. Users, ACLs, quotas and tokens are in `security`.
     pub fn of(broker: &Broker, request: &Request, body: &RequestKind) -> Option<Changes> {
         let mut asked = BTreeMap::new();
-        let mut note = |name: &StrBytes, number: i32, details: &dyn Debug| {
+        let mut note = |name: &StrBytes, number: i32, details: &dyn Debug, fields: Value| {
             // An item may be repeated with other details.
-            let known: &mut String = asked.entry((name.clone(), number)).or_default();
+            let (known, all): &mut Details = asked.entry((name.clone(), number)).or_default();
             if known.len() < TEXT_MAX_BYTES {
                 let details = Some(described(details)).filter(|it| it != "()");
+                all.extend(audit::is_on().then_some(fields));
                 known.extend(details.map(|it| format!(" {it}")));
             } else if !known.ends_with('…') {
                 known.push('…');
@@ -106,6 +146,8 @@ impl Changes {
         };
         (!asked.is_empty()).then(|| Changes {
             common: Entry::of(&request.context, text()),
+            api: request.api_key,
+            group: group.map(str::to_owned),
             asked,
             context: request.context.clone(),
         })
@@ -128,7 +170,7 @@ impl Changes {
         self.asked.clear();
     }
 
-    fn entry(&self, (name, number): &Key, details: &str) -> Entry {
+    fn entry(&self, (name, number): &Key, (details, fields): &Details) -> Entry {
         let Entry { peer, principal, text, .. } = &self.common;
         let mut text = text.clone().unwrap_or_default();
         if !name.is_empty() {
@@ -137,7 +179,25 @@ impl Changes {
         if *number >= 0 {
             text += &format!(" partition {number}");
         }
-        Entry::new(*peer, principal, text + details)
+        let kind = match self.api {
+            _ if *number < WHOLE => type_name((WHOLE - 1 - number) as i8),
+            ApiKey::DeleteGroups => "group",
+            ApiKey::LeaveGroup => "member",
+            _ if name.is_empty() => "cluster",
+            _ => "topic",
+        };
+        fields.iter().cloned().fold(
+            Entry::new(*peer, principal, text + details),
+            |entry, mut fields| {
+                self.group.iter().for_each(|group| fields["group"] = json!(group));
+                if *number >= 0 {
+                    fields["partition"] = json!(number);
+                }
+                entry.describing(|| {
+                    Event::new(format!("{:?}", self.api)).on(kind, name).with(fields)
+                })
+            },
+        )
     }
 }
 
@@ -163,7 +223,7 @@ fn type_name(resource_type: i8) -> &'static str {
     }
 }
 
-type Ask<'a> = dyn FnMut(&StrBytes, i32, &dyn Debug) + 'a;
+type Ask<'a> = dyn FnMut(&StrBytes, i32, &dyn Debug, Value) + 'a;
 type Tell<'a> = dyn FnMut(&StrBytes, i32, i16) + 'a;
 
 fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
@@ -175,7 +235,7 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
             note(
                 &it.name,
                 WHOLE,
-                &format_args!("partitions {partitions}, replicas {replicas}, {configs:?}"),
+                &format_args!("partitions {partitions}, replicas {replicas}, {configs:?}"),json!({ "partitions": partitions, "replication_factor": replicas, "configs": Vec::from_iter(it.configs.iter().map(|it| setting("set", &it.name, &it.value))) }),
             );
         }),
         Q::DeleteTopics(q) => {
@@ -191,21 +251,21 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 .filter_map(|it| it.name.clone().map(|name| name.0).or_else(|| by_id(it.topic_id)));
             names
                 .chain(q.topic_names.iter().map(|name| name.0.clone()))
-                .for_each(|name| note(&name, WHOLE, &()));
+                .for_each(|name| note(&name, WHOLE, &(), Value::Null));
         }
         Q::CreatePartitions(q) if !q.validate_only => {
-            q.topics.iter().for_each(|it| note(&it.name, WHOLE, &format_args!("to {}", it.count)));
+            q.topics.iter().for_each(|it| note(&it.name, WHOLE, &format_args!("to {}", it.count), json!({ "partitions": it.count })));
         }
         Q::DeleteRecords(q) => q.topics.iter().for_each(|topic| {
             for it in &topic.partitions {
-                note(&topic.name, it.partition_index, &format_args!("before offset {}", it.offset));
+                note(&topic.name, it.partition_index, &format_args!("before offset {}", it.offset), json!({ "offset": it.offset }));
             }
         }),
         Q::AlterPartitionReassignments(q) => q.topics.iter().for_each(|topic| {
             for it in &topic.partitions {
                 let nodes =
                     it.replicas.as_ref().map(|all| Vec::from_iter(all.iter().map(|node| node.0)));
-                note(&topic.name, it.partition_index, &format_args!("to nodes {nodes:?}"));
+                note(&topic.name, it.partition_index, &format_args!("to nodes {nodes:?}"), json!({ "replicas": nodes }));
             }
         }),
         Q::WriteTxnMarkers(q) => q.markers.iter().for_each(|marker| {
@@ -213,7 +273,7 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 (if marker.transaction_result { "commit" } else { "abort" }, marker.producer_id.0);
             for topic in &marker.topics {
                 let details = format_args!("{end} of producer {producer}");
-                topic.partition_indexes.iter().for_each(|it| note(&topic.name, *it, &details));
+                topic.partition_indexes.iter().for_each(|it| note(&topic.name, *it, &details, json!({ "marker": end, "producer_id": producer })));
             }
         }),
         _ => {}
@@ -228,7 +288,14 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
             let configs =
                 Vec::from_iter(it.configs.iter().map(|it| (&it.name, shown(&it.name, &it.value))));
             let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
-            note(&it.resource_name, of_type(it.resource_type), &details);
+            let fields =
+                Vec::from_iter(it.configs.iter().map(|it| setting("set", &it.name, &it.value)));
+            note(
+                &it.resource_name,
+                of_type(it.resource_type),
+                &details,
+                json!({ "configs": fields }),
+            );
         }),
         Q::IncrementalAlterConfigs(q) if !q.validate_only => q.resources.iter().for_each(|it| {
             let verb = |code| {
@@ -240,20 +307,42 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
                 .map(|it| (verb(it.config_operation), &it.name, shown(&it.name, &it.value)));
             let configs = Vec::from_iter(configs);
             let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
-            note(&it.resource_name, of_type(it.resource_type), &details);
+            let fields = Vec::from_iter(
+                it.configs.iter().map(|it| setting(verb(it.config_operation), &it.name, &it.value)),
+            );
+            note(
+                &it.resource_name,
+                of_type(it.resource_type),
+                &details,
+                json!({ "configs": fields }),
+            );
         }),
         Q::ElectLeaders(q) => {
             let kind = if q.election_type == 0 { "preferred" } else { "unclean" };
             let asked = |topics: &Vec<_>| Vec::from_iter(topics.iter().map(partitions_of));
             match q.topic_partitions.as_ref().map(asked) {
-                Some(asked) => note(nameless, WHOLE, &format_args!("{kind}, of {asked:?}")),
-                None => note(nameless, WHOLE, &format_args!("{kind}, of all partitions")),
+                Some(asked) => note(
+                    nameless,
+                    WHOLE,
+                    &format_args!("{kind}, of {asked:?}"),
+                    json!({ "election": kind, "partitions": Vec::from_iter(asked.iter().map(|it| (it.0.as_str(), &it.1))) }),
+                ),
+                None => note(
+                    nameless,
+                    WHOLE,
+                    &format_args!("{kind}, of all partitions"),
+                    json!({ "election": kind }),
+                ),
             }
         }
-        Q::UnregisterBroker(q) => note(nameless, WHOLE, &q.broker_id.0),
+        Q::UnregisterBroker(q) => {
+            note(nameless, WHOLE, &q.broker_id.0, json!({ "node_id": q.broker_id.0 }))
+        }
         Q::UpdateFeatures(q) if !q.validate_only => {
-            let levels = q.feature_updates.iter().map(|it| (&it.feature, it.max_version_level));
-            note(nameless, WHOLE, &Vec::from_iter(levels));
+            let levels =
+                q.feature_updates.iter().map(|it| (it.feature.as_str(), it.max_version_level));
+            let levels = Vec::from_iter(levels);
+            note(nameless, WHOLE, &levels, json!({ "features": levels }));
         }
         _ => {}
     }
@@ -263,6 +352,10 @@ fn partitions_of(
     topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions,
 ) -> (StrBytes, Vec<i32>) {
     (topic.topic.0.clone(), topic.partitions.clone())
+}
+
+fn setting(operation: &str, name: &str, value: &Option<StrBytes>) -> Value {
+    json!({ "operation": operation, "name": name, "value": shown(name, value) })
 }
 
 /// No setting here is a secret, but a client may send one of Kafka's.
@@ -285,10 +378,15 @@ fn asked_of_groups<'a>(
 ) -> Option<&'a str> {
     use RequestKind as Q;
     match body {
-        Q::DeleteGroups(q) => q.groups_names.iter().for_each(|it| note(it, WHOLE, &())),
+        Q::DeleteGroups(q) => {
+            q.groups_names.iter().for_each(|it| note(it, WHOLE, &(), Value::Null))
+        }
         Q::OffsetDelete(q) => {
             for topic in &q.topics {
-                topic.partitions.iter().for_each(|it| note(&topic.name, it.partition_index, &()));
+                topic
+                    .partitions
+                    .iter()
+                    .for_each(|it| note(&topic.name, it.partition_index, &(), Value::Null));
             }
             return Some(&q.group_id);
         }
@@ -299,13 +397,14 @@ fn asked_of_groups<'a>(
                         &topic.topic_name,
                         it.partition_index,
                         &format_args!("to {}", it.start_offset),
+                        json!({ "offset": it.start_offset }),
                     );
                 }
             }
             return Some(&q.group_id);
         }
         Q::DeleteShareGroupOffsets(q) => {
-            q.topics.iter().for_each(|it| note(&it.topic_name, WHOLE, &()));
+            q.topics.iter().for_each(|it| note(&it.topic_name, WHOLE, &(), Value::Null));
             return Some(&q.group_id);
         }
         Q::OffsetCommit(q) if q.generation_id_or_member_epoch < 0 => {
@@ -321,7 +420,8 @@ fn asked_of_groups<'a>(
                     note(
                         &topic.name,
                         WHOLE,
-                        &format_args!("to {:?}", BTreeMap::from_iter(offsets)),
+                        &format_args!("to {:?}", BTreeMap::from_iter(offsets.clone())),
+                        json!({ "offsets": Vec::from_iter(offsets) }),
                     );
                 }
             }
@@ -330,10 +430,20 @@ fn asked_of_groups<'a>(
         // Anybody who knows the id of a member can remove it.
         Q::LeaveGroup(q) => {
             for it in &q.members {
-                note(it.group_instance_id.as_ref().unwrap_or(&it.member_id), WHOLE, &());
+                note(
+                    it.group_instance_id.as_ref().unwrap_or(&it.member_id),
+                    WHOLE,
+                    &(),
+                    Value::Null,
+                );
             }
             if !q.member_id.is_empty() {
-                note(&StrBytes::default(), WHOLE, &q.member_id);
+                note(
+                    &StrBytes::default(),
+                    WHOLE,
+                    &q.member_id,
+                    json!({ "member_id": q.member_id.as_str() }),
+                );
             }
             return Some(&q.group_id);
         }

@@ -58,6 +58,10 @@ impl Admin for Broker {
         self.options().security.has_acls
     }
 
+    fn is_strict(&self) -> bool {
+        self.protection().is_strict
+    }
+
     fn image(&self) -> Arc<Image> {
         Broker::image(self)
     }
@@ -271,6 +275,10 @@ async fn first_leaders(broker: &Broker, before: &Image, topics: &[TopicId]) {
 impl Groups for Broker {
     fn visible_topics(&self, context: &net::ConnectionContext) -> Option<TopicFilter> {
         super::authorization::visible_topics(self, context)
+    }
+
+    fn holder(&self, context: &ConnectionContext) -> Option<net::holders::Holder> {
+        context.holder(self.allowances().groups.holders()).cloned()
     }
 
     fn on_coordinator<T, F, Fut>(&self, partition: GroupId, call: F) -> impl Future<Output = T>

@@ -23,6 +23,11 @@ impl Refusal {
         Refusal { code, message: None }
     }
 
+    /// A request breaks a rule for topics.
+    pub fn by_rule(message: String) -> Refusal {
+        Refusal::new(ErrorCode::PolicyViolation, message)
+    }
+
     pub fn text(&self) -> Option<StrBytes> {
         self.message.clone().map(StrBytes::from_string)
     }

@@ -33,6 +33,8 @@ pub mod transactions;
 pub use crate::compat::handlers::*;
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
 pub use authorization::{answer, visible_topics, Caller};
+#[doc(hidden)]
+pub use authorization::{explain, Explanation, Question};
 
 #[cfg(test)]
 mod tests;

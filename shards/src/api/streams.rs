@@ -101,8 +101,10 @@ async fn send_heartbeat(
         max_size: settings.limit("group.streams.max.size"),
     };
     let (home, partition) = home(broker, &group).map_err(|it| refusal(&group, it))?;
-    let outcome =
-        broker.on_coordinator(home, async move |it| it.streams_heartbeat(partition, beat).await);
+    let user = broker.holder(&request.context);
+    let outcome = broker.on_coordinator(home, async move |it| {
+        it.for_user(partition, user, it.streams_heartbeat(partition, beat)).await
+    });
     let outcome = outcome.await.map_err(|error| match error {
         StreamsError::Group(error) => refusal(&group, error),
         StreamsError::InvalidTopology(text) => {

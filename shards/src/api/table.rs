@@ -132,9 +132,9 @@ pub async fn answer_of_groups<G: Groups>(
         Q::SyncGroup(q) => R::SyncGroup(groups::sync_group::handle(broker, version, q).await),
         Q::Heartbeat(q) => R::Heartbeat(groups::heartbeat::handle(broker, q).await),
         Q::LeaveGroup(q) => R::LeaveGroup(groups::leave_group::handle(broker, version, q).await),
-        Q::OffsetCommit(q) => {
-            R::OffsetCommit(groups::offset_commit::handle(broker, version, q).await)
-        }
+        Q::OffsetCommit(q) => R::OffsetCommit(
+            groups::offset_commit::handle_as(broker, broker.holder(context), version, q).await,
+        ),
         Q::OffsetFetch(q) => R::OffsetFetch(groups::offset_fetch::handle(broker, version, q).await),
         Q::OffsetDelete(q) => R::OffsetDelete(groups::offset_delete::handle(broker, q).await),
         Q::ListGroups(q) => R::ListGroups(groups::list_groups::handle(broker, q).await),
@@ -166,9 +166,9 @@ async fn answer_of_transactions(
         Q::AddOffsetsToTxn(q) => {
             R::AddOffsetsToTxn(add_offsets_to_txn::handle(broker, version, q).await)
         }
-        Q::TxnOffsetCommit(q) => {
-            R::TxnOffsetCommit(txn_offset_commit::handle(broker, version, q).await)
-        }
+        Q::TxnOffsetCommit(q) => R::TxnOffsetCommit(
+            txn_offset_commit::handle_as(broker, broker.holder(context), version, q).await,
+        ),
         Q::EndTxn(q) => R::EndTxn(end_txn::handle(broker, version, q).await),
         Q::WriteTxnMarkers(q) => R::WriteTxnMarkers(write_txn_markers::handle(broker, q).await),
         Q::ListTransactions(q) => R::ListTransactions(list_transactions::handle(broker, q).await),

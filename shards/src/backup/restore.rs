@@ -10,8 +10,8 @@ use backup::format::MetadataHead;
 use backup::{history, Catalog, Error, Store};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{
-    AlteredResource, Command, ConfigChange, ConfigResource, Image, MorePartitions, NewTopic,
-    Outcome, Restore, RestoreStep, State, Topic,
+    AlteredResource, Command, ConfigChange, ConfigResource, Image, LogCommand, MorePartitions,
+    NewTopic, Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL,
 };
 use wal::GroupId;
 
@@ -150,6 +150,10 @@ struct Proposer<'a> {
 
 impl Proposer<'_> {
     async fn propose(&self, command: Command) -> Result<(), Setback> {
+        self.propose_any(LogCommand::Base(command)).await
+    }
+
+    async fn propose_any(&self, command: LogCommand) -> Result<(), Setback> {
         let (controller, refused) = (self.broker.controller(), |why: &dyn std::fmt::Display| {
             Setback::Metadata(why.to_string())
         });
@@ -167,7 +171,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// Users, ACLs, quotas, tokens, and all configurations but those of topics.
+    /// Users and their groups, ACLs, quotas, tokens, and all configurations but those of topics.
     async fn settings(&self, old: &Image) -> Result<(), Setback> {
         let image = self.broker.controller().image();
         let exists = |it: &ConfigResource| !matches!(it, ConfigResource::Broker(node) if image.member(*node).is_none());
@@ -185,6 +189,12 @@ impl Proposer<'_> {
             });
         for some in altered.collect::<Vec<_>>().chunks(ITEMS_AT_ONCE) {
             self.propose(Command::AlterConfigs { resources: some.to_vec() }).await?;
+        }
+        // The groups come first, so that no ACL allows what one for a group denies.
+        for step in old.policy().group_steps() {
+            let needed = image.require_level(POLICY_LEVEL, "a restore of groups of users");
+            needed.map_err(|error| Setback::Metadata(error.to_string()))?;
+            self.propose_any(LogCommand::Policy(step)).await?;
         }
         for some in old.access().as_changes().chunks(ITEMS_AT_ONCE) {
             self.propose(Command::ChangeAccess { changes: some.to_vec() }).await?;

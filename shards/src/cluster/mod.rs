@@ -7,4 +7,5 @@ pub(crate) mod membership;
 pub(crate) mod placement;
 #[doc(hidden)]
 pub mod stops;
+pub(crate) mod strictness;
 pub(crate) mod throttle;

@@ -21,7 +21,7 @@ use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
-use super::{balancing, dead_nodes, leader_racks, spare_replicas};
+use super::{balancing, dead_nodes, leader_racks, spare_replicas, topic_rules};
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -282,6 +282,8 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
         spare_replicas::BROKER_KEY,
         balancing::ENABLE,
         balancing::RATE,
+        topic_rules::REPLICAS_MIN,
+        topic_rules::PARTITIONS_MAX,
     ] {
         if one_broker && changed.contains_key(name) {
             return Err(ConfigError::AllBrokersOnly(name));

@@ -43,7 +43,7 @@ const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const TIERED: Effect =
     Effect::None("the options of the section object_store govern tiered storage");
-const KERBEROS: Effect = Effect::None("Kerberos is not supported");
+const KERBEROS: Effect = Effect::None("the broker needs no ticket of its own");
 const MAX: Option<&str> = Some("9223372036854775807");
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
@@ -197,6 +197,8 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide, "The maximum size of a buffer that the share coordinator caches for reuse.").without(Effect::None("the group coordinator stores the state of share groups")),
     row("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1024), ReadOnly, "The maximum size of a request. The broker closes a connection that sends a larger one."),
     row("spare.replicas", String, Some("new"), OneOf(&["new", "all", "none"]), ClusterWide, "Which topics with two replicas get a third one, so that they survive the failure of a node: new topics, all topics, or none. A topic's spare.replica overrides it. Specific to Chronik."),
+    row("topic.max.partitions", Int, None, AtLeast(1), ClusterWide, "The maximum number of partitions that a request can give a topic. Internal topics and restores are exempt. Specific to Chronik."),
+    row("topic.min.replication.factor", Short, None, AtLeast(1), ClusterWide, "The minimum replication factor that a request can give a partition. Internal topics and restores are exempt. Specific to Chronik."),
     row("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("1000"), AtLeast(1), ReadOnly, "The interval at which timed-out transactions are aborted. Apache Kafka's default is 10000."),
     row("transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly, "The maximum transaction timeout that a producer can request."),
     row("transaction.partition.verification.enable", Boolean, Some("true"), Any, ClusterWide, "Whether to verify that a partition was added to a transaction before appending transactional records to it.").without(Effect::None("partitions always check that")),

@@ -28,10 +28,13 @@ mod layers;
 pub mod leader_racks;
 mod link_sources;
 pub mod options;
+#[doc(hidden)]
+pub mod protection;
 mod security;
 pub(crate) mod spare_replicas;
 pub mod timings;
 pub mod topic;
+pub(crate) mod topic_rules;
 mod topic_table;
 
 pub use self::security::{ListenerOptions, LoginOptions, SecurityOptions};

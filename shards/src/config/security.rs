@@ -10,6 +10,7 @@ use security::sasl::{Issuer, Mechanism};
 use security::tls::{Acceptor, NodeTls, PrincipalRules};
 use security::{Reloadable, Secret};
 
+use super::protection::Protection;
 use super::Options;
 
 /// The default is a broker that is open to everybody.
@@ -103,16 +104,28 @@ impl SecurityOptions {
 impl Options {
     /// The admin port with this number, and what it demands of its clients.
     pub(crate) fn admin_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
-        let (name, tls) = ("the admin port".into(), self.security.admin_tls.clone());
-        let demands = net::listener::Listener { name, tls, ..net::listener::Listener::plaintext() };
+        let demands = self.http_listener("the admin port", self.security.admin_tls.clone());
         (SocketAddr::new(self.admin_addr.unwrap_or(self.bind_addr), port), demands)
     }
 
-    /// The same for the metrics port, which has no TLS.
-    pub(crate) fn metrics_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
-        let name = "the metrics port".into();
-        let demands = net::listener::Listener { name, ..net::listener::Listener::plaintext() };
+    /// The same for the metrics port.
+    pub(crate) fn metrics_listener(
+        &self,
+        shard: &rt::Shard,
+        port: u16,
+    ) -> (SocketAddr, net::listener::Listener) {
+        let demands =
+            self.http_listener("the metrics port", Protection::of(shard).metrics_tls.clone());
         (SocketAddr::new(self.metrics_addr.unwrap_or(self.bind_addr), port), demands)
+    }
+
+    fn http_listener(
+        &self,
+        name: &str,
+        tls: Option<Reloadable<Acceptor>>,
+    ) -> net::listener::Listener {
+        let principal_rules = self.security.principal_rules.clone();
+        net::listener::Listener { name: name.into(), tls, principal_rules, sasl: None }
     }
 
     /// There is at least one.

@@ -15,7 +15,7 @@ use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
-use super::{leader_racks, spare_replicas, Settings};
+use super::{leader_racks, spare_replicas, topic_rules, Settings};
 
 /// A mirror has the effective values of its source, whose defaults may differ. The other keys concern the cluster.
 pub const MIRRORED_KEYS: [&str; 14] = [
@@ -142,6 +142,7 @@ pub fn validate_on(
     let checked = check_all(configs)?;
     leader_racks::check_level(&checked, before, brokers.format_level())?;
     balancing::check_level(&checked, before, brokers.format_level())?;
+    topic_rules::check_level(&checked, before, brokers.format_level())?;
     bucket::check(&checked, before, brokers).map(|()| checked)
 }
 
@@ -201,8 +202,16 @@ impl Described {
         {
             return is_shown;
         }
-        let is_ours = [TOPIC_KEY, "backup.enable", leader_racks::KEY, super::WRITE_CACHING]
-            .contains(&self.definition.name);
+        let is_ours = [
+            TOPIC_KEY,
+            "backup.enable",
+            leader_racks::KEY,
+            super::WRITE_CACHING,
+            topic_rules::PROTECTION,
+            topic_rules::REPLICAS_MIN,
+            topic_rules::PARTITIONS_MAX,
+        ]
+        .contains(&self.definition.name);
         // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
         let is_throttle = [
             "follower.replication.throttled.rate",

@@ -1,4 +1,4 @@
-//! The topic configurations of Kafka, `auto.balance`, `backup.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
+//! The topic configurations of Kafka, `auto.balance`, `backup.enable`, `delete.protection.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -36,7 +36,7 @@ const FILES: Effect = Effect::None("the broker manages segment and index files i
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 42] = [
+pub static TOPIC_KEYS: [TopicKey; 43] = [
     row("auto.balance", Type::String, None, Rule::OneOf(&["true", "false"]), &[],
         "Whether the balancer may move the topic's replicas and leaders. By default it may, unless a user has assigned replicas of the topic. Specific to Chronik."),
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
@@ -51,6 +51,8 @@ pub static TOPIC_KEYS: [TopicKey; 42] = [
         "The compression codec of stored batches. 'producer' retains the producer's codec; with any other value, the broker recompresses batches that use a different codec."),
     row("compression.zstd.level", Type::Int, Some("3"), Rule::Between(-131_072, 22), &[same("compression.zstd.level")],
         "The compression level if the broker compresses this topic's records with zstd."),
+    row("delete.protection.enable", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Whether requests to delete the topic are refused. Specific to Chronik."),
     row("delete.retention.ms", Type::Long, Some("86400000"), Rule::AtLeast(0), &[same("log.cleaner.delete.retention.ms")],
         "How long a compacted topic retains tombstones."),
     row("errors.deadletterqueue.group.enable", Type::Boolean, Some("false"), Rule::Any, &[],

@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ProduceRequest;
 use metadata::access::Rate;
 use net::produce::{ProduceQueue, Reply, Start};
+use net::service::Proofs;
 use net::{streams, Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request};
 
 use crate::api;
@@ -65,6 +66,10 @@ impl net::Service for Service {
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         answer_http(&self.broker, request)
+    }
+
+    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+        Box::pin(crate::http::handle_as(self.broker.clone(), request, proofs))
     }
 
     fn site(&self, path: &str) -> Option<net::http::site::Site> {

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::http::site::{Page, Site};
+use net::service::Proofs;
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 use rt::{Instant, Shard, Task};
 use serde_json::json;
@@ -136,7 +137,11 @@ impl Service for Watched {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        let responding = self.service.http(request);
+        self.http_as(request, Proofs::default())
+    }
+
+    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+        let responding = self.service.http_as(request, proofs);
         Box::pin(self.activity.clone().during(responding, |response| Some(response.body.len())))
     }
 

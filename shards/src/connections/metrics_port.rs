@@ -1,9 +1,10 @@
 //! Restricts a service to what the metrics port offers: reading metrics and health checks.
 //!
-//! Nothing else reaches the service, so the port has no console, takes no change and checks no token.
+//! Nothing else reaches the service, so the port has no console, takes no change and checks no admin token.
 
 use std::rc::Rc;
 
+use net::service::Proofs;
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 
 use crate::http::{is_monitored, ALSO_MONITORED, MONITORED};
@@ -19,9 +20,13 @@ impl Service for MetricsOnly {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+        self.http_as(request, Proofs::default())
+    }
+
+    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
         let status = match is_monitored(&request.path) {
             true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
-                return self.0.http(request)
+                return self.0.http_as(HttpRequest { token: None, ..request }, proofs)
             }
             true => 405,
             false => 404,

@@ -1,14 +1,17 @@
 //! Connects the SASL mechanisms to the users in the metadata of this shard.
 
+use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::access::Change;
 use net::listener::{Listener, Sasl};
-use security::sasl::{Account, Credential, Hash, Mechanism, TokenHmac, Users};
+use security::sasl::{kerberos, Account, Credential, Hash, Mechanism, Stored, TokenHmac, Users};
 
 pub use super::keys::follow_keys;
 use crate::config::ListenerOptions;
+use crate::http::login_rate::LoginRate;
 use crate::shard::Broker;
 
 /// What a listener demands of the clients of this shard.
@@ -72,7 +75,7 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
             "no user has a password, and {user:?} is created only once: remove initial_password_file, \
              or set initial_user_again for one start"
         ),
-        None if security.issuer.is_some() => {}
+        None if security.issuer.is_some() || !broker.protection().kerberos.is_empty() => {}
         None => {
             tracing::warn!("no user has a password yet: set initial_password_file to create one")
         }
@@ -115,5 +118,34 @@ impl Users for Broker {
 
     fn decoy_key(&self) -> [u8; 16] {
         self.image().access().decoy_key.unwrap_or_default()
+    }
+
+    fn kerberos(&self, listener: &str) -> Option<Arc<kerberos::Service>> {
+        self.protection().kerberos.get(listener).cloned()
+    }
+
+    fn groups_claim(&self) -> Option<&str> {
+        self.protection().groups_claim.as_deref()
+    }
+
+    fn may_check(&self, address: IpAddr, name: &str) -> bool {
+        !self.protection().is_strict
+            || LoginRate::of_sasl(self, address, name).delay_seconds().is_none()
+    }
+
+    fn note_check(&self, address: IpAddr, name: &str, was_right: bool) {
+        match self.protection().is_strict.then(|| LoginRate::of_sasl(self, address, name)) {
+            Some(rate) if was_right => rate.note_success(),
+            Some(rate) => rate.note_failure(),
+            None => {}
+        }
+    }
+
+    fn has_ended(&self, stored: &Stored) -> bool {
+        self.protection().is_strict
+            && self.with_image(|image| match stored {
+                Stored::Password { user } => !image.access().users.contains_key(user),
+                Stored::Token { id } => !image.access().tokens.contains_key(id),
+            })
     }
 }

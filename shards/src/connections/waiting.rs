@@ -18,10 +18,11 @@ use serde_json::json;
 use super::http_port::HttpPort;
 use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
+use crate::config::protection::Protection;
 use crate::config::Options;
-use crate::http;
 use crate::http::login_rate::LoginRate;
 use crate::http::orders::{self, Order};
+use crate::http::{self, gate};
 use crate::shard::nodes::orders::Orders;
 
 /// Of each port. No request waits here, so few are enough.
@@ -57,7 +58,7 @@ impl WaitingRoom {
             ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), false));
         }
         if let Some(port) = options.metrics_port.filter(|port| *port > 0) {
-            let (addr, demands) = options.metrics_listener(port);
+            let (addr, demands) = options.metrics_listener(shard, port);
             ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), true));
         }
         if ports.is_empty() {
@@ -66,6 +67,10 @@ impl WaitingRoom {
         // Nobody has logged in here, and no Kafka request is served.
         let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
         let network = net::Network::new(limits, 1 << 20);
+        let (protection, unnamed) = (Protection::of(shard), Reason::default());
+        // No user can sign in yet.
+        unnamed.set("it starts, or waits for its cluster; its log says more");
+        let reason = if protection.is_strict { unnamed } else { reason };
         let answers = Rc::new(Answers {
             shard: shard.clone(),
             network,
@@ -178,17 +183,12 @@ impl net::Service for Answers {
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
-        let refusal = http::refusal(&request, &self.options, logins);
-        let entry = http::audited(
-            &self.shard,
-            &self.network,
-            &self.options.security,
-            &request,
-            refusal.as_ref(),
-        );
-        if let Some(refusal) = refusal {
-            return Box::pin(std::future::ready(refusal));
-        }
+        let token = Protection::of(&self.shard).admin_token(&self.options.security);
+        let verdict = gate::by_token(&request, &self.options, token, logins);
+        let entry = match gate::audited(&self.shard, &self.network, &request, verdict) {
+            Ok(entry) => entry,
+            Err(refusal) => return Box::pin(std::future::ready(refusal)),
+        };
         let answering: LocalFuture<_> = match Order::parse(&request) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
@@ -197,6 +197,6 @@ impl net::Service for Answers {
                 Box::pin(async move { orders::answer(order.carry_out(orders).await) })
             }
         };
-        Box::pin(async move { http::settled(entry, answering.await) })
+        Box::pin(async move { gate::settled(entry, answering.await) })
     }
 }

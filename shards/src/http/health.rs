@@ -100,6 +100,33 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
     super::json(code, &body)
 }
 
+/// What is left of a probe's response if it must show no names. The status stays.
+pub(super) fn for_stranger(answer: HttpAnswer) -> HttpAnswer {
+    if let Ok(Value::Object(mut body)) = serde_json::from_slice(&answer.body) {
+        let details = body["problem_details"].as_array().into_iter().flatten();
+        let kinds = Value::from_iter(details.clone().map(|it| it["kind"].clone()));
+        let details = Value::from_iter(details.map(|it| {
+            let remedy = "Sign in to see the details.";
+            json!({ "kind": it["kind"], "severity": it["severity"], "node_id": it["node_id"], "text": it["kind"], "remedy": remedy })
+        }));
+        body.retain(|key, _| ["status", "node_id", "cluster_id", "shards"].contains(&key.as_str()));
+        let mut body = Value::Object(body);
+        (body["damaged_partitions"], body["problems"], body["problem_details"]) =
+            (json!([]), kinds, details);
+        return super::json(answer.status, &body);
+    }
+    let text = String::from_utf8_lossy(&answer.body);
+    match (answer.status, text.split_once('\n').unwrap_or_default()) {
+        // Commands ask for a path that does not exist, and so learn that they need a user.
+        (404, _) => HttpAnswer::text(401, super::gate::USER_MISSING),
+        (409, _) => HttpAnswer::text(409, "this node should not stop now; sign in to see why\n"),
+        (status, (first, "")) => HttpAnswer::text(status, format!("{first}\n")),
+        (status, (first, _)) => {
+            HttpAnswer::text(status, format!("{first}\ndegraded: sign in to see why\n"))
+        }
+    }
+}
+
 fn is_stopping(broker: &Broker) -> bool {
     broker.is_stopping() || broker.is_draining(broker.node_id())
 }

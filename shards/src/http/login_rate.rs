@@ -6,6 +6,10 @@
 //!
 //! Repeating a wrong credential is no further guess. It draws only on a bucket of its own, so an
 //! application with a stale password does not lock out the others at its address.
+//!
+//! SASL logins have buckets of their own. SCRAM never shows a password, so there the user's name
+//! stands for the credential. A user who has logged in from an address before is exempt from the
+//! bucket of that address. No bucket belongs to a user alone, so failures elsewhere lock nobody out.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -34,6 +38,7 @@ pub struct LoginRate {
     rate: Rate,
     /// A salted hash of the address and the credential.
     credential: Option<u64>,
+    is_sasl: bool,
 }
 
 impl LoginRate {
@@ -49,7 +54,12 @@ impl LoginRate {
             address: address.to_canonical(),
             rate: Rate::within(None),
             credential: None,
+            is_sasl: false,
         }
+    }
+
+    pub(crate) fn of_sasl(broker: &Broker, address: IpAddr, user: &str) -> LoginRate {
+        LoginRate { is_sasl: true, ..LoginRate::of(broker, address) }.for_credential(user)
     }
 
     /// Names what is about to be checked. Without this, every failure counts as a new guess.
@@ -72,7 +82,9 @@ impl LoginRate {
     /// The whole seconds until the address may log in again. None if it may now.
     pub fn delay_seconds(&self) -> Option<u64> {
         let delay = self.with(|failures, now| {
-            match (failures.addresses.delay(self.address, self.rate, now), self.credential) {
+            let is_known = self.credential.is_some_and(|it| failures.known.0.contains_key(&it));
+            let of_address = failures.addresses.delay(self.address, self.rate, now);
+            match (if is_known { Duration::ZERO } else { of_address }, self.credential) {
                 (Duration::ZERO, Some(it)) => failures.credentials.delay(it, self.rate, now),
                 (delay, _) => delay,
             }
@@ -89,10 +101,16 @@ impl LoginRate {
         }
     }
 
+    pub(crate) fn note_success(&self) {
+        if let Some(credential) = self.credential {
+            self.with(|failures, now| failures.known.draw(credential, self.rate, now));
+        }
+    }
+
     fn with<T>(&self, action: impl FnOnce(&mut Failures, Instant) -> T) -> T {
-        let shared = self.shard.common(Arc::<Mutex<Failures>>::default);
+        let shared = self.shard.common(Arc::<Mutex<[Failures; 2]>>::default);
         let mut failures = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        action(&mut failures, self.shard.now())
+        action(&mut failures[usize::from(self.is_sasl)], self.shard.now())
     }
 }
 
@@ -100,6 +118,8 @@ impl LoginRate {
 struct Failures {
     addresses: Buckets<IpAddr>,
     credentials: Buckets<u64>,
+    /// The users that have logged in from an address. Only their presence counts.
+    known: Buckets<u64>,
     salt: Option<[u8; 16]>,
 }
 

@@ -7,12 +7,12 @@
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
 //!
-//! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, if
-//! a listener authenticates its clients, or if the console is read-only.
+//! `gate.rs` decides who may use a route.
 
 mod cluster_status;
 pub mod documents;
 mod exporter;
+pub(crate) mod gate;
 mod hardware_test;
 mod health;
 mod leader_requests;
@@ -22,35 +22,33 @@ mod member_requests;
 mod moves;
 pub mod orders;
 pub mod parameters;
+#[doc(hidden)]
+pub mod policy;
 mod rebalance;
 mod recovery;
 mod stops;
 mod upgrade;
 
+use std::convert::identity;
 use std::net::IpAddr;
 
 use net::http::router;
+use net::service::Proofs;
 use net::{HttpAnswer, HttpRequest};
-use security::Secret;
 
-use crate::api::audit;
 use crate::cluster::balancer;
-use crate::config::{Options, SecurityOptions};
+use crate::config::Options;
 use crate::metrics::scrape::{self, Detail};
-use crate::metrics::{clients, usage};
+use crate::metrics::{clients, holdings, usage};
 use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
 #[doc(hidden)]
 pub use health::why_not_ready;
-use login_rate::LoginRate;
 use orders::Order;
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const JSON: &str = "application/json";
-const TOKEN_MISSING: &str =
-    "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
-                             CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that monitors read.
 pub const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
@@ -65,55 +63,19 @@ pub(crate) fn is_monitored(path: &str) -> bool {
 }
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    let options = broker.options();
-    let refusal = refusal(&request, options, || LoginRate::of(&broker, request.peer.ip()));
-    let entry =
-        audited(broker.shard(), broker.network(), &options.security, &request, refusal.as_ref());
-    match refusal {
-        Some(refusal) => refusal,
-        None => settled(entry, route(broker, request).await),
-    }
+    handle_as(broker, request, Proofs::default()).await
 }
 
-/// Logs a refused change, within a rate, or begins the entry of an allowed one.
-pub(super) fn audited(
-    shard: &rt::Shard,
-    network: &net::Network,
-    security: &SecurityOptions,
-    request: &HttpRequest,
-    refusal: Option<&HttpAnswer>,
-) -> Option<audit::Entry> {
-    let HttpRequest { method, path, query, peer, token, body, .. } = request;
-    if ["GET", "HEAD"].contains(&method.as_str()) {
-        return None;
+pub(crate) async fn handle_as(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
+    let verdict = gate::admit(&broker, &request, &proofs).await;
+    let is_probe = request.path.starts_with("/health") && gate::reads(&request);
+    if is_probe && verdict.is_err() && gate::check_sender(&request, broker.options()).is_ok() {
+        return health::for_stranger(route(broker, request).await);
     }
-    let what =
-        format!("HTTP {method:.20} {path:.200}?{query} {:.200}", String::from_utf8_lossy(body));
-    let what = what.trim_end_matches([' ', '?']);
-    let Some(refusal) = refusal else {
-        let principal = if security.admin_token.is_some() { "admin token" } else { "anonymous" };
-        return Some(audit::Entry::new(*peer, principal, format!("{what:?}")));
-    };
-    network.stats.denials.update(|count| count + 1);
-    if network.refusal_lines.allows(shard.now()) {
-        let reason = match refusal.status {
-            401 if token.is_some() => "the admin token is wrong".into(),
-            401 => "it has no admin token".into(),
-            _ => String::from_utf8_lossy(&refusal.body),
-        };
-        tracing::warn!(target: "audit", %peer, "{what:?} is refused: {:.300}", reason.trim_end());
+    match gate::audited(broker.shard(), broker.network(), &request, verdict) {
+        Ok(entry) => gate::settled(entry, route(broker, request).await),
+        Err(refusal) => refusal,
     }
-    None
-}
-
-/// Ends the entry of a change. A request that was not understood has changed nothing.
-pub(super) fn settled(entry: Option<audit::Entry>, answer: HttpAnswer) -> HttpAnswer {
-    match entry {
-        Some(entry) if [400, 404, 405].contains(&answer.status) => entry.discard(),
-        Some(entry) if answer.status < 300 => entry.confirm(),
-        unconfirmed => drop(unconfirmed),
-    }
-    answer
 }
 
 const ROUTES: &[Route] = crate::routes! { broker, request;
@@ -142,6 +104,13 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     POST "/admin/rebalance" => rebalance::rebalance(&broker, &request).await;
     POST "/admin/hardware-test" => hardware_test::run(&broker, &request).await;
     POST "/admin/recover-partition" => recovery::recover(&broker, &request).await;
+    GET "/security/profile" => policy::profile(&broker).await;
+    POST "/security/profile" => policy::set_profile(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/groups" => policy::groups(&broker);
+    POST "/security/groups" => policy::change_groups(&broker, &request).await.unwrap_or_else(identity);
+    POST "/security/group-acls" => policy::switch(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/explain" => policy::explain(&broker, &request).unwrap_or_else(identity);
+    GET "/security/holdings" => document(holdings::of_cluster(&broker).await);
 };
 
 async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
@@ -186,42 +155,6 @@ pub fn unknown_host(options: &Options, host: Option<&str>) -> Option<String> {
     ))
 }
 
-/// Counts a wrong admin token as a failed login.
-pub(super) fn refusal(
-    request: &HttpRequest,
-    options: &Options,
-    login_rate: impl FnOnce() -> LoginRate,
-) -> Option<HttpAnswer> {
-    let is_checked = options.http_hosts_apply_to_all || !is_monitored(&request.path);
-    if let Some(text) = unknown_host(options, request.host.as_deref()).filter(|_| is_checked) {
-        return Some(HttpAnswer::text(421, text));
-    }
-    let reads = ["GET", "HEAD"].contains(&request.method.as_str());
-    let (status, text) = match (&options.security.admin_token, &request.token) {
-        _ if reads => return None,
-        _ if request.has_origin => (403, "requests with an Origin header can only read\n"),
-        (Some(token), Some(sent)) => return check_token(token, sent, login_rate()),
-        (Some(_), None) => (401, TOKEN_MISSING),
-        (None, _) if options.security.is_restricted() || options.console_read_only => {
-            (403, "changes need an admin token: set admin_token_file\n")
-        }
-        (None, _) => return None,
-    };
-    Some(HttpAnswer::text(status, text))
-}
-
-fn check_token(token: &Secret, sent: &Secret, rate: LoginRate) -> Option<HttpAnswer> {
-    let rate = rate.for_credential(sent.reveal());
-    if let Some(seconds) = rate.delay_seconds() {
-        let text = format!("too many failed logins from this address: try again in {seconds} s\n");
-        return Some(HttpAnswer::text(429, text));
-    }
-    (token != sent).then(|| {
-        rate.note_failure();
-        HttpAnswer::text(401, TOKEN_MISSING)
-    })
-}
-
 /// An IP address is safe: a page with that host was loaded from that address.
 fn is_known(host: &str, names: &[String]) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
@@ -262,7 +195,8 @@ mod tests {
                 has_origin,
                 token: None,
             };
-            refusal(&request, &options, || unreachable!("there is no token"))
+            gate::by_token(&request, &options, None, || unreachable!("there is no token"))
+                .err()
                 .map(|answer| answer.status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {

@@ -7,6 +7,8 @@ pub(crate) mod groups;
 #[doc(hidden)]
 pub mod hardware;
 mod health;
+#[doc(hidden)]
+pub mod holdings;
 pub(crate) mod io;
 mod lags;
 pub(crate) mod monitoring;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rt::Semaphore;
 
-use super::{clients, groups, hardware, lags, usage};
+use super::{clients, groups, hardware, holdings, lags, usage};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls::respond;
 use crate::shard::{positions, Broker, META_SHARD};
@@ -51,6 +51,7 @@ impl Feature for Monitoring {
             positions::POSITIONS, Meta => positions::respond(&broker, body).await;
             clients::CLIENTS, Meta => respond(&body, async |()| Some(clients::of_node(&broker).await)).await;
             usage::USAGE, Meta => respond(&body, async |()| Some(usage::of_node(&broker).await)).await;
+            holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
             groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
             hardware::TEST, Meta => respond(&body, async |test| hardware::respond(&broker, test).await).await;
             hardware::DISCARD, Any => Some(Bytes::new());

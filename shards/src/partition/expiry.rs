@@ -75,7 +75,7 @@ impl Partition {
         let now_ms = clock.since_ms.saturating_add(led_ms);
         let is_new = led < GRACE && led_ms < expiration_ms;
         let due = self.producers.expiry_due(now_ms, expiration_ms, is_new);
-        let gives_way = is_nearly_full(self.producers_share.allowance())
+        let gives_way = is_nearly_full(self.producers_share.borrow().allowance())
             && !self.groups.shard().is_mutated(AnyMutation::KeepEndedIds);
         let finished = gives_way.then(|| self.producers.finished_up_to(wall_ms - FINISHED_MS));
         let Some(up_to) = due.map(|due| due.up_to).max(finished.flatten()) else { return Ok(()) };

@@ -113,8 +113,8 @@ pub struct Partition {
     latecomers: Option<Latecomers>,
     open_since: OpenSince,
     /// What the node counts for `producers`.
-    producers_share: Share,
-    aborted_share: Share,
+    producers_share: RefCell<Share>,
+    aborted_share: RefCell<Share>,
     /// Known once the group runs.
     successors: Option<Successors>,
     /// The clock of the last term in which this replica was the leader.
@@ -180,8 +180,8 @@ impl Partition {
         let allowances = Allowances::of(groups.shard());
         log.set_mirror(config.link.is_some());
         Partition {
-            producers_share: allowances.producers.share(0),
-            aborted_share: allowances.aborted.share(0),
+            producers_share: allowances.producers.share(0).into(),
+            aborted_share: allowances.aborted.share(0).into(),
             groups: groups.clone(),
             is_imported: config.is_imported(),
             pending_deletions: Default::default(),

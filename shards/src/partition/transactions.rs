@@ -78,8 +78,10 @@ impl Partition {
     /// To be called when the producer states have changed.
     pub(super) fn count_producers(&mut self) {
         let forgotten = self.admissions.decided.len().saturating_sub(self.producers.len());
-        self.producers_share.set(self.producers.len() + forgotten / DECISIONS_PER_PRODUCER);
-        self.aborted_share.set(self.producers.aborted_count());
+        self.producers_share
+            .get_mut()
+            .set(self.producers.len() + forgotten / DECISIONS_PER_PRODUCER);
+        self.aborted_share.get_mut().set(self.producers.aborted_count());
     }
 
     /// Frees the last decisions of forgotten producers, once no repetition is expected any more.
@@ -100,16 +102,21 @@ impl Partition {
             info.kind == Kind::Transactional && status.is_none_or(|it| it.open_since.is_none());
         // Its transaction would leave a marker here in any case.
         let claimant = if begins { Claimant::Known } else { Claimant::New };
-        match status {
-            _ if self.identity.is_internal() => Ok(()),
-            None if !self.producers_share.allowance().admits(1, claimant) => {
-                Err(AppendError::NodeHasTooManyProducers)
-            }
-            _ if begins && !self.aborted_share.allowance().admits(1, Claimant::New) => {
-                Err(AppendError::TooManyAborted)
-            }
-            _ => Ok(()),
+        if self.identity.is_internal() || status.is_some() && !begins {
+            return Ok(());
         }
+        let (mut producers, mut aborted) =
+            (self.producers_share.borrow_mut(), self.aborted_share.borrow_mut());
+        let holder = producers.allowance().holders().of_producer(info.producer_id);
+        if status.is_none() && !producers.allowance().admits_for(1, claimant, holder.as_ref()) {
+            return Err(AppendError::NodeHasTooManyProducers);
+        }
+        if begins && !aborted.allowance().admits_for(1, Claimant::New, holder.as_ref()) {
+            return Err(AppendError::TooManyAborted);
+        }
+        holder.iter().for_each(|holder| producers.grow_for(holder));
+        holder.iter().filter(|_| begins).for_each(|holder| aborted.grow_for(holder));
+        Ok(())
     }
 
     /// Waits until the last stable offset exceeds `offset`.

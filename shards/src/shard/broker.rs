@@ -26,6 +26,7 @@ use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
 
+use crate::config::protection::Protection;
 use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
@@ -73,6 +74,7 @@ const ROUTES_MAX: usize = 14_000;
 
 pub(super) struct Inner {
     parts: Parts,
+    protection: Arc<Protection>,
     pub(super) image: Rc<RefCell<Arc<Image>>>,
     /// What [`Broker::node_of`] has found in that image. Each Raft message needs it.
     pub(super) routes: RefCell<rt::IdMap<(GroupId, ReplicaId), NodeId>>,
@@ -127,6 +129,7 @@ impl Broker {
         parts.options.kept.apply_to(&allowances);
         let inner = Inner {
             allowances,
+            protection: Protection::of(&parts.shard),
             measured: RefCell::default(),
             routes: RefCell::default(),
             image,
@@ -181,6 +184,11 @@ impl Broker {
 
     pub fn options(&self) -> &Arc<Options> {
         &self.inner.parts.options
+    }
+
+    #[doc(hidden)]
+    pub fn protection(&self) -> &Protection {
+        &self.inner.protection
     }
 
     pub(crate) fn timings(&self) -> &crate::config::Timings {

@@ -6,11 +6,13 @@
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use log::Offset;
 use net::http::site::Site;
+use net::service::Proofs;
 use net::{HttpAnswer, HttpRequest, LocalFuture};
 
 use super::health::Problem;
@@ -35,13 +37,19 @@ pub trait Feature: Any {
         &[]
     }
 
-    /// Its paths for operators; see [`crate::routes`]. The broker checks the host and the admin token, and audits changes.
+    /// Its paths for operators; see [`crate::routes`]. The broker checks the host and the sender, and audits changes.
     fn routes(&self) -> &'static [Route] {
         &[]
     }
 
     /// Takes a path for which the feature makes those checks itself.
     fn site(&self, _: &Broker, _path: &str) -> Option<Site> {
+        None
+    }
+
+    /// Identifies the sender of a request to a route: its user, and the groups in its OAuth token.
+    #[doc(hidden)]
+    fn sign_in(&self, _: &Broker, _peer: SocketAddr, _: &Proofs) -> Option<SigningIn> {
         None
     }
 
@@ -93,6 +101,9 @@ pub struct CompactionBounds {
     /// Delete horizons are set only below this offset.
     pub sealed: Offset,
 }
+
+#[doc(hidden)]
+pub type SigningIn = LocalFuture<Result<(String, Vec<String>), HttpAnswer>>;
 
 pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>>;
 

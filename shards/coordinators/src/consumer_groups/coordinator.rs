@@ -110,6 +110,8 @@ pub struct Coordinator {
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
     pub(super) catalog: Rc<dyn Catalog>,
     pub(super) allowance: Allowance,
+    /// The user whose request is being handled.
+    pub(super) actor: Option<net::holders::Holder>,
     /// The groups whose memory must be counted again, and whether their members may have changed.
     pub(super) touched: BTreeMap<Rc<str>, bool>,
     /// The groups without members and offsets, when they were last counted.
@@ -152,6 +154,7 @@ impl Coordinator {
             new_uuid,
             batch_max_bytes: usize::MAX,
             allowance: Allowance::default(),
+            actor: None,
             touched: BTreeMap::new(),
             deserted: BTreeSet::new(),
             readers: Readers::default(),

@@ -109,7 +109,9 @@ impl Coordinator {
             let windows = group.share_group.as_ref().map_or(0, |it| it.windows_bytes);
             let parts = first + windows + group.sizes.offsets + group.sizes.members;
             let bytes = GROUP_BYTES + id.len() + parts;
-            group.share.get_or_insert_with(|| self.allowance.share(0)).set(bytes);
+            let share = group.share.get_or_insert_with(|| self.allowance.share(0));
+            self.actor.iter().for_each(|actor| share.adopt(actor));
+            share.set(bytes);
         }
     }
 
@@ -129,9 +131,13 @@ impl Coordinator {
     }
 
     pub(super) fn check_room(&self, group: &str, more: usize) -> Result<(), GroupError> {
-        let is_admitted = match self.groups.contains_key(group) {
-            true => self.allowance.admits(more, Claimant::Known),
-            false => self.allowance.admits(GROUP_BYTES + group.len() + more, Claimant::New),
+        let known = self.groups.get(group);
+        let holder = self.actor.as_ref().or_else(|| known?.share.as_ref()?.holder());
+        let is_admitted = match known {
+            Some(_) => self.allowance.admits_for(more, Claimant::Known, holder),
+            None => {
+                self.allowance.admits_for(GROUP_BYTES + group.len() + more, Claimant::New, holder)
+            }
         };
         is_admitted.then_some(()).ok_or(GroupError::NodeIsFull)
     }

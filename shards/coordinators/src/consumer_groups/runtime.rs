@@ -15,10 +15,13 @@
 //! notification.
 
 use std::cell::RefCell;
+use std::future::{poll_fn, Future};
+use std::pin::pin;
 use std::rc::Rc;
 
 use net::allowances::Allowances;
 use net::builder::Marker;
+use net::holders::Holder;
 use rt::Shard;
 
 use super::consumer_protocol::{Catalog, ConsumerAnswer, ConsumerDescription, ConsumerHeartbeat};
@@ -156,6 +159,27 @@ impl Coordinators {
         if let Some((groups, reason)) = self.groups_of(partition).ok().zip(reason) {
             groups.coordinator_mut().explain(&reason);
         }
+    }
+
+    /// Runs a request to a group of this partition. The memory that it needs counts for this user.
+    #[doc(hidden)]
+    pub async fn for_user<T>(
+        &self,
+        partition: i32,
+        mut user: Option<Holder>,
+        request: impl Future<Output = T>,
+    ) -> T {
+        let mut request = pin!(request);
+        // A request changes its group before it first waits.
+        poll_fn(|context| {
+            let acting = user.take().and_then(|user| Some((user, self.groups_of(partition).ok()?)));
+            let Some((user, groups)) = acting else { return request.as_mut().poll(context) };
+            groups.set_actor(Some(user));
+            let polled = request.as_mut().poll(context);
+            groups.set_actor(None);
+            polled
+        })
+        .await
     }
 
     pub async fn join(&self, partition: i32, request: Join) -> JoinAnswer {

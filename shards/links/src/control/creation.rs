@@ -89,8 +89,8 @@ async fn store(
     Ok(())
 }
 
-/// Returns a warning.
-async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Option<String>, String> {
+/// Returns warnings.
+async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Vec<String>, String> {
     let Survey { broker, source, name, described, .. } = *survey;
     let image = broker.image();
     let syncing = image.links().by_name.keys().find(|it| acls::are_synced(&image, it));
@@ -102,16 +102,16 @@ async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Option<String>, 
             Err("--sync-acls ends with the first promotion: leave it out".to_owned())
         }
         (Some(own), false) if **own == *name => {
-            Ok(Some("without --sync-acls, the ACLs are no longer synced".to_owned()))
+            Ok(vec!["without --sync-acls, the ACLs are no longer synced".to_owned()])
         }
-        (_, false) => Ok(acls::warning(broker, source, name).await),
+        (_, false) => Ok(Vec::from_iter(acls::warning(broker, source, name).await)),
         (_, true) => {
             let planned = acls::plan(broker, source, described).await;
-            let count =
-                planned.map_err(|why| format!("--sync-acls is not possible: {why}"))?.deletions();
-            Ok((count > 0).then(|| {
+            let planned = planned.map_err(|why| format!("--sync-acls is not possible: {why}"))?;
+            let deletions = Some(planned.deletions()).filter(|count| *count > 0).map(|count| {
                 format!("--sync-acls deletes {} that the source lacks", counted(count, "ACL"))
-            }))
+            });
+            Ok(deletions.into_iter().chain(planned.idle_denial()).collect())
         }
     }
 }

@@ -11,10 +11,14 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ipnet::IpNet;
 
+use crate::policy::Policy;
 use crate::sizes;
 
 /// The name of the only resource of the type [`Resource::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
+/// How the principal of a group of users begins.
+#[doc(hidden)]
+pub const GROUP_PREFIX: &str = "Group:";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
@@ -125,10 +129,13 @@ pub struct Grant {
 }
 
 impl Grant {
-    fn covers(&self, client: Client<'_>, operation: Operation) -> bool {
+    fn covers(&self, who: Subject<'_>, operation: Operation) -> bool {
+        let client = who.client;
         let is_implied = self.allows && self.operation.implies(operation);
         (is_implied || self.operation == operation || self.operation == Operation::All)
-            && (self.principal == client.principal || self.principal == "User:*")
+            && (self.principal == client.principal
+                || self.principal == "User:*"
+                || who.is_in(&self.principal))
             && self.host.block.is_none_or(|block| block.contains(&client.address.to_canonical()))
     }
 }
@@ -162,6 +169,38 @@ pub struct Client<'a> {
     pub address: IpAddr,
 }
 
+/// A client with the groups whose ACLs apply to it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'a> {
+    pub client: Client<'a>,
+    /// Those in its OAuth token, sorted.
+    pub claimed: &'a [String],
+    pub stored: Option<&'a BTreeSet<String>>,
+}
+
+impl<'a> Subject<'a> {
+    /// It has no groups unless the policy lets their ACLs match.
+    pub fn of(client: Client<'a>, claimed: &'a [String], policy: &'a Policy) -> Subject<'a> {
+        if !policy.matches_groups {
+            return Subject::alone(client);
+        }
+        let stored = client.principal.strip_prefix("User:").and_then(|it| policy.groups.get(it));
+        Subject { client, claimed, stored: stored.map(Arc::as_ref) }
+    }
+
+    fn alone(client: Client<'a>) -> Subject<'a> {
+        Subject { client, claimed: &[], stored: None }
+    }
+
+    fn is_in(&self, principal: &str) -> bool {
+        principal.strip_prefix(GROUP_PREFIX).is_some_and(|group| {
+            self.claimed.binary_search_by(|it| it.as_str().cmp(group)).is_ok()
+                || self.stored.is_some_and(|stored| stored.contains(group))
+        })
+    }
+}
+
 type ByName = OrdMap<Arc<str>, Arc<BTreeSet<Grant>>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -177,6 +216,17 @@ impl Acls {
     pub fn decide(
         &self,
         client: Client<'_>,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Option<bool> {
+        self.decide_for(Subject::alone(client), operation, resource, name)
+    }
+
+    #[doc(hidden)]
+    pub fn decide_for(
+        &self,
+        client: Subject<'_>,
         operation: Operation,
         resource: Resource,
         name: &str,
@@ -200,18 +250,47 @@ impl Acls {
         resource: Resource,
         name: &str,
     ) -> Option<Acl> {
-        let of_name = |name| self.literal(resource, name).map(move |grant| (false, name, grant));
+        self.matching(Subject::alone(client), operation, resource, name).find(|it| !it.grant.allows)
+    }
+
+    /// The ACLs that allow or deny the operation.
+    #[doc(hidden)]
+    pub fn matching<'a>(
+        &'a self,
+        client: Subject<'a>,
+        operation: Operation,
+        resource: Resource,
+        name: &'a str,
+    ) -> impl Iterator<Item = Acl> + 'a {
+        let of_name = move |name: &'a str| {
+            self.literal(resource, name).map(move |grant| (false, name, grant))
+        };
         let of_prefixes = self
             .prefixes(resource, name)
             .flat_map(|(prefix, grants)| grants.iter().map(move |grant| (true, prefix, grant)));
-        let mut all = of_name(name).chain(of_prefixes).chain(of_name("*"));
-        let (is_prefix, name, grant) =
-            all.find(|(.., grant)| !grant.allows && grant.covers(client, operation))?;
-        Some(Acl { resource, is_prefix, name: name.to_owned(), grant: grant.clone() })
+        let all = of_name(name).filter(move |_| name != "*").chain(of_prefixes).chain(of_name("*"));
+        all.filter(move |(.., grant)| grant.covers(client, operation)).map(
+            move |(is_prefix, name, grant)| Acl {
+                resource,
+                is_prefix,
+                name: name.to_owned(),
+                grant: grant.clone(),
+            },
+        )
     }
 
     /// Whether the operation is allowed on some resource of this type, which need not exist (KIP-679).
     pub fn allows_any(&self, client: Client<'_>, operation: Operation, resource: Resource) -> bool {
+        self.allows_any_for(Subject::alone(client), operation, resource)
+    }
+
+    #[doc(hidden)]
+    pub fn allows_any_for(
+        &self,
+        client: Subject<'_>,
+        operation: Operation,
+        resource: Resource,
+    ) -> bool {
         let allows = |grant: &Grant| grant.allows && grant.covers(client, operation);
         let denies = |grant: &Grant| !grant.allows && grant.covers(client, operation);
         let mut all =

@@ -7,12 +7,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
-use metadata::access::{Client, Operation, Resource, CLUSTER_NAME};
+use metadata::access::{Client, Operation, Resource, Subject, CLUSTER_NAME};
 use metadata::Image;
+use net::audit::{self, json, Event, Kind};
 use net::{ApiKey, ConnectionContext, ErrorCode, Request};
 
 use super::table;
 use crate::api::topics::metadata::NO_OPERATIONS;
+use crate::config::SecurityOptions;
 use crate::shard::Broker;
 
 pub(super) const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
@@ -26,22 +28,41 @@ pub struct Caller {
     pub(super) image: Arc<Image>,
     pub(super) api: ApiKey,
     pub(super) version: i16,
-    context: Rc<ConnectionContext>,
+    pub(super) context: Rc<ConnectionContext>,
     pub(in crate::api) is_super_user: bool,
 }
 
 impl Caller {
     /// None if ACLs are not enabled.
     pub fn of(broker: &Broker, request: &Request) -> Option<Caller> {
+        Caller::of_context(broker, &request.context, request.api_key, request.version)
+    }
+
+    fn of_context(
+        broker: &Broker,
+        context: &Rc<ConnectionContext>,
+        api: ApiKey,
+        version: i16,
+    ) -> Option<Caller> {
         let security = &broker.options().security;
         security.has_acls.then(|| Caller {
             broker: broker.clone(),
             image: broker.image(),
-            api: request.api_key,
-            version: request.version,
-            context: request.context.clone(),
-            is_super_user: security.super_users.iter().any(|it| it == request.context.principal()),
+            api,
+            version,
+            context: context.clone(),
+            is_super_user: security.super_users.iter().any(|it| it == context.principal()),
         })
+    }
+
+    /// Whether a client over HTTP may perform an operation on the cluster. Nothing is logged.
+    pub(crate) fn may_administer(
+        broker: &Broker,
+        context: &Rc<ConnectionContext>,
+        operation: Operation,
+    ) -> bool {
+        let caller = Caller::of_context(broker, context, ApiKey::Metadata, 0);
+        caller.is_none_or(|it| it.has(operation, Resource::Cluster, CLUSTER_NAME))
     }
 
     /// The same caller with the present metadata; none if these have not changed.
@@ -82,17 +103,18 @@ impl Caller {
         let acls = &self.image.access().acls;
         // No resource has the empty name, so it stands for those without ACLs of their own.
         self.sees(resource, "")
-            || self.needs(resource).any(|it| acls.allows_any(self.client(), it, resource))
+            || self
+                .needs(resource)
+                .any(|it| self.as_subject(|who| acls.allows_any_for(who, it, resource)))
     }
 
     /// Whether the caller may perform this operation, whatever the API. Nothing is logged.
     pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
-        // Each of these would make everybody an administrator.
-        let is_open = self.broker.options().security.allows_without_acl
-            && !matches!(resource, Resource::Cluster | Resource::User | Resource::DelegationToken);
         let acls = &self.image.access().acls;
         self.is_super_user
-            || acls.decide(self.client(), operation, resource, name).unwrap_or(is_open)
+            || self
+                .as_subject(|who| acls.decide_for(who, operation, resource, name))
+                .unwrap_or_else(|| is_open(&self.broker.options().security, resource))
     }
 
     /// Clears the bits of the operations that the caller may not perform (KIP-430).
@@ -118,26 +140,44 @@ impl Caller {
         row.filter(move |(_, kind)| *kind == resource).map(|(operation, _)| *operation)
     }
 
-    fn client(&self) -> Client<'_> {
-        Client { principal: self.context.principal(), address: self.context.peer.ip() }
+    fn as_subject<T>(&self, ask: impl FnOnce(Subject<'_>) -> T) -> T {
+        let client =
+            Client { principal: self.context.principal(), address: self.context.peer.ip() };
+        ask(Subject::of(client, &self.context.groups(), self.image.policy()))
     }
 
     fn note_denial(&self, resource: Resource, name: &str) {
-        let network = self.broker.network();
+        let (network, api) = (self.broker.network(), self.api);
+        let operation = self.needs(resource).next().unwrap_or(Operation::All);
+        let rule = || {
+            let acls = &self.image.access().acls;
+            let denial = self.as_subject(|who| {
+                acls.matching(who, operation, resource, name).find(|it| !it.grant.allows)
+            });
+            denial.map_or("no ACL allows it".into(), |acl| format!("the ACL is {acl}"))
+        };
         network.stats.denials.update(|count| count + 1);
+        audit::record(Kind::Denial, || {
+            let event = Event::new(format!("{operation:?}")).by(&self.context);
+            let details = json!({ "api": format!("{api:?}"), "reason": rule() });
+            event.on(crate::api::audit::type_of(resource), name).with(details)
+        });
         if network.denial_lines.allows(self.broker.shard().now()) {
-            let (api, principal) = (self.api, self.context.principal());
-            let operation = self.needs(resource).next().unwrap_or(Operation::All);
-            let denial = self.image.access().acls.denial(self.client(), operation, resource, name);
-            let rule = denial.map_or("no ACL allows it".into(), |acl| format!("the ACL is {acl}"));
-            let name = format!("{name:.255}");
+            let (principal, name) = (self.context.principal(), format!("{name:.255}"));
             tracing::info!(
                 target: "audit", peer = %self.context.peer,
-                "{principal:?} is denied {operation:?} on {resource:?} {name:?} in {api:?}: \
-                 {rule:.600}"
+                "{principal:?} is denied {operation:?} on {resource:?} {name:?} in {api:?}: {:.600}",
+                rule()
             );
         }
     }
+}
+
+/// Whether everybody may use a resource of this type that has no ACL.
+pub(super) fn is_open(security: &SecurityOptions, resource: Resource) -> bool {
+    // Each of these would make everybody an administrator.
+    security.allows_without_acl
+        && !matches!(resource, Resource::Cluster | Resource::User | Resource::DelegationToken)
 }
 
 /// The topics that a client may describe, in a form that other shards can ask; `None` for all.
@@ -146,10 +186,11 @@ pub fn visible_topics(broker: &Broker, context: &ConnectionContext) -> Option<To
     if !security.has_acls || security.super_users.contains(&principal) {
         return None;
     }
-    let (access, address, is_open) =
-        (broker.image().shared_access(), context.peer.ip(), security.allows_without_acl);
+    let (access, policy) = broker.with_image(|it| (it.shared_access(), it.policy().clone()));
+    let (address, claimed) = (context.peer.ip(), context.groups().clone());
+    let is_open = security.allows_without_acl;
     Some(Arc::new(move |name| {
-        let client = Client { principal: &principal, address };
-        access.acls.decide(client, Operation::Describe, Resource::Topic, name).unwrap_or(is_open)
+        let who = Subject::of(Client { principal: &principal, address }, &claimed, &policy);
+        access.acls.decide_for(who, Operation::Describe, Resource::Topic, name).unwrap_or(is_open)
     }))
 }

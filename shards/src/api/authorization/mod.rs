@@ -30,6 +30,7 @@ macro_rules! amend {
 
 mod caller;
 mod cluster;
+mod explanation;
 mod groups;
 mod records;
 mod share;
@@ -38,6 +39,7 @@ mod topics;
 mod transactions;
 
 pub use caller::{visible_topics, Caller};
+pub use explanation::{explain, Explanation, Question};
 
 use net::{Answer, LocalFuture, Request, RequestKind, ResponseKind};
 

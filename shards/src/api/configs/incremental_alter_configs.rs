@@ -121,6 +121,7 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         let values = changes.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
         let values = values.collect();
         leader_racks::check_level(&values, set, image.format_level())?;
+        crate::config::topic_rules::check_level(&values, set, image.format_level())?;
         crate::config::balancing::check_level(&values, set, image.format_level())?;
     }
     let altered = AlteredResource { changes, resource, replace };

@@ -44,7 +44,7 @@ pub async fn handle<G: Groups>(
                 .collect()
         }),
     };
-    match send(groups, heartbeat).await {
+    match send(groups, groups.holder(context), heartbeat).await {
         Ok(answer) => shown(answer).with_member_id(Some(wire(member_id))),
         Err(error) => ConsumerGroupHeartbeatResponse::default()
             .with_error_code(code(error))
@@ -54,12 +54,13 @@ pub async fn handle<G: Groups>(
 
 async fn send<G: Groups>(
     groups: &G,
+    user: Option<net::holders::Holder>,
     heartbeat: ConsumerHeartbeat,
 ) -> Result<ConsumerAnswer, GroupError> {
     let (shard_group, partition) = home(groups, &heartbeat.group)?;
     groups
         .on_coordinator(shard_group, async move |it: Coordinators| {
-            it.consumer_heartbeat(partition, heartbeat).await
+            it.for_user(partition, user, it.consumer_heartbeat(partition, heartbeat)).await
         })
         .await
 }

@@ -46,10 +46,10 @@ pub async fn handle<G: Groups>(
     }
     let answer = match home(groups, &join.group) {
         Ok((shard_group, partition)) => {
-            let reason = owned_option(&request.reason);
+            let (reason, user) = (owned_option(&request.reason), groups.holder(context));
             let call = move |coordinators: coordinators::consumer_groups::runtime::Coordinators| async move {
                 coordinators.explain(partition, reason);
-                coordinators.join(partition, join).await
+                coordinators.for_user(partition, user, coordinators.join(partition, join)).await
             };
             groups.on_coordinator(shard_group, call).await
         }

@@ -45,6 +45,12 @@ pub trait Groups: Admin {
     /// The topics that a client may describe; `None` for all.
     fn visible_topics(&self, context: &ConnectionContext) -> Option<TopicFilter>;
 
+    /// The user for whom the groups of a client count.
+    #[doc(hidden)]
+    fn holder(&self, _: &ConnectionContext) -> Option<net::holders::Holder> {
+        None
+    }
+
     /// Runs `call` with the coordinators of the shard that owns the Raft group `partition`. The
     /// call has been sent when this returns. The coordinators check whether that shard leads the
     /// partition.

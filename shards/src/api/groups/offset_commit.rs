@@ -11,6 +11,7 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use net::holders::Holder;
 use net::ErrorCode;
 
 use super::{code, code_of, home, owned, owned_option, Groups};
@@ -72,19 +73,29 @@ pub async fn handle<G: Groups>(
     version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
+    handle_as(groups, None, version, request).await
+}
+
+pub(crate) async fn handle_as<G: Groups>(
+    groups: &G,
+    user: Option<Holder>,
+    version: i16,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     let topics = commit_topics!(
         groups.image(),
         request,
         version >= TOPIC_IDS_SINCE,
         OffsetCommitResponseTopic,
         OffsetCommitResponsePartition,
-        |offsets| commit(groups, version, &request, offsets)
+        |offsets| commit(groups, user, version, &request, offsets)
     );
     OffsetCommitResponse::default().with_topics(topics)
 }
 
 async fn commit<G: Groups>(
     groups: &G,
+    user: Option<Holder>,
     version: i16,
     request: &OffsetCommitRequest,
     offsets: Vec<CommittedOffset>,
@@ -100,7 +111,7 @@ async fn commit<G: Groups>(
     };
     let (shard_group, partition) = home(groups, &commit.group).map_err(code)?;
     let call = move |coordinators: Coordinators| async move {
-        coordinators.commit(partition, commit).await
+        coordinators.for_user(partition, user, coordinators.commit(partition, commit)).await
     };
     groups.on_coordinator(shard_group, call).await.map_err(code)
 }

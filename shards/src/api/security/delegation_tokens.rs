@@ -159,6 +159,11 @@ impl Asked<'_> {
         {
             return Err(ErrorCode::DelegationTokenAuthorizationFailed);
         }
+        // A session with the token would lack these groups, and so escape a Deny for them.
+        if self.broker.image().policy().matches_groups && !self.request.context.groups().is_empty()
+        {
+            return Err(ErrorCode::DelegationTokenRequestNotAllowed);
+        }
         let renewers = || request.renewers.iter();
         if renewers().any(|it| it.principal_type != USER)
             || (named.is_some() && request.owner_principal_type != Some(USER))

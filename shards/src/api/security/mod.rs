@@ -2,6 +2,7 @@
 
 pub mod acls;
 pub mod delegation_tokens;
+mod events;
 pub mod quotas;
 pub mod sasl;
 pub mod users;
@@ -32,7 +33,9 @@ pub async fn answer<A: Admin>(
         Q::DeleteAcls(q) => acls::delete(admin, context, q).await.into(),
         Q::DescribeClientQuotas(q) => quotas::describe(&admin.image(), q).into(),
         Q::AlterClientQuotas(q) => quotas::alter(admin, context, q).await.into(),
-        Q::DescribeUserScramCredentials(q) => users::describe(&admin.image(), q).into(),
+        Q::DescribeUserScramCredentials(q) => {
+            users::with_password_min(admin, users::describe(&admin.image(), q)).into()
+        }
         Q::AlterUserScramCredentials(q) => users::alter(admin, context, q).await.into(),
         // Only anonymous clients get here with these.
         Q::CreateDelegationToken(_)
@@ -54,7 +57,11 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     if changes.is_empty() {
         return;
     }
-    let entries = Vec::from_iter(changes.iter().map(|it| audit::Entry::of(context, described(it))));
+    let entries = Vec::from_iter(
+        changes
+            .iter()
+            .map(|it| audit::Entry::of(context, described(it)).describing(|| events::of(it))),
+    );
     let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
     if adds_user && admin.image().access().decoy_key.is_none() {
         changes.push(Change::SetDecoyKey(admin.entropy()));

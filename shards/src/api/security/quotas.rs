@@ -88,7 +88,7 @@ pub fn echo(entry: &Entry) -> Vec<altered::EntityData> {
         .collect()
 }
 
-fn key(rate: Rate) -> &'static str {
+pub(super) fn key(rate: Rate) -> &'static str {
     match rate {
         Rate::Produce => "producer_byte_rate",
         Rate::Fetch => "consumer_byte_rate",

@@ -23,6 +23,7 @@ use super::{carry_out, code_and_message, newest_image, Planned};
 use crate::api::errors::Refusal;
 use crate::api::names::text;
 use crate::api::Admin;
+use crate::config::protection::PASSWORD_MIN_CHARS;
 
 /// The salt is sent to everybody who claims the name.
 const SALT_MAX_BYTES: usize = 1024;
@@ -72,14 +73,26 @@ pub fn describe(
         .with_results(results.collect())
 }
 
+/// Only a client knows a password. Kafka's tools ignore the tagged field.
+pub(super) fn with_password_min<A: Admin>(
+    admin: &A,
+    mut response: DescribeUserScramCredentialsResponse,
+) -> DescribeUserScramCredentialsResponse {
+    let field = (net::PASSWORD_MIN_TAG, vec![PASSWORD_MIN_CHARS].into());
+    response.unknown_tagged_fields.extend(admin.is_strict().then_some(field));
+    response
+}
+
 pub async fn alter<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     request: &AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let (users, image) = (altered(request), newest_image(admin).await);
-    let mut items: Vec<_> =
-        users.iter().map(|(user, all)| plan(&*image.clone()?, user, all)).collect();
+    let mut items: Vec<_> = users
+        .iter()
+        .map(|(user, all)| plan(&*image.clone()?, user, all, admin.is_strict()))
+        .collect();
     carry_out(admin, context, &mut items).await;
     let results = users.into_keys().zip(&items).map(|(user, item)| {
         let (code, message) = code_and_message(item);
@@ -105,7 +118,7 @@ pub fn altered(
     users
 }
 
-fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>]) -> Planned {
+fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], is_strict: bool) -> Planned {
     let unacceptable = |message| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     if user.is_empty() {
         return unacceptable("Username must not be empty");
@@ -122,7 +135,12 @@ fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>]) -> Planned {
             .access()
             .credential(user, hash)
             .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, message))?;
-        return Ok(vec![Change::RemoveCredential(user.to_owned(), hash)]);
+        // With a token, a deleted user could still log in.
+        let is_deleted =
+            is_strict && image.access().users.get(user).is_some_and(|it| it.len() == 1);
+        let tokens = image.access().tokens.iter().filter(|(_, it)| is_deleted && it.owner == user);
+        let tokens = tokens.map(|(id, _)| Change::ExpireToken(id.clone(), None));
+        return Ok(tokens.chain([Change::RemoveCredential(user.to_owned(), hash)]).collect());
     };
     let iterations = u32::try_from(new.iterations).unwrap_or(0);
     if iterations < *ITERATIONS.start() {

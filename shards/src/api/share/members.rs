@@ -63,8 +63,10 @@ async fn send_heartbeat(
         max_size: config.limit("group.share.max.size"),
     };
     let (home, partition) = home(broker, group).map_err(|it| refusal(group, it))?;
-    let outcome =
-        broker.on_coordinator(home, async move |it| it.share_heartbeat(partition, heartbeat).await);
+    let user = broker.holder(&request.context);
+    let outcome = broker.on_coordinator(home, async move |it| {
+        it.for_user(partition, user, it.share_heartbeat(partition, heartbeat)).await
+    });
     let (epoch, assigned) = outcome.await.map_err(|it| refusal(group, it))?;
     let topic =
         |(id, numbers)| TopicPartitions::default().with_topic_id(id).with_partitions(numbers);

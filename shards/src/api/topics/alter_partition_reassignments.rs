@@ -25,7 +25,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{broker_ids, topic_name};
 use crate::config::spare_replicas::{is_marked, is_wanted, shown, unmarking, SHOWN_REPLICAS};
-use crate::config::BrokerView;
+use crate::config::{topic_rules, BrokerView};
 
 /// The group of a partition and the nodes that it is to have; no nodes take a move back.
 type Asked = (GroupId, Vec<NodeId>);
@@ -126,6 +126,9 @@ fn check(
             wanted.len()
         );
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+    }
+    if wanted.len() < replicas && !topic.is_internal() {
+        topic_rules::check_replicas(image, wanted.len()).map_err(Refusal::by_rule)?;
     }
     Ok((partition.group, wanted))
 }

@@ -22,8 +22,8 @@ use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::cluster::placement::Placer;
-use crate::config::spare_replicas::{is_marked, is_wanted};
-use crate::config::BrokerView;
+use crate::config::spare_replicas::{is_marked, is_wanted, shown};
+use crate::config::{topic_rules, BrokerView};
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -122,11 +122,17 @@ fn check(
             "The topic {name} currently has {now} partition(s); {count} would not be an increase."
         ));
     }
+    topic_rules::check_partitions(image, count as usize).map_err(Refusal::by_rule)?;
     let more = count as usize - now;
     let added = match &asked.assignments {
         Some(_) => manual(image, asked, more)?,
         None => placer.place(&topic.partitions, more, topic.replication_factor())?,
     };
+    // A topic that is older than the rule may grow with its own replication factor.
+    let factor = topic.partitions.first().map_or(0, |it| shown(topic, it, None).len());
+    for nodes in added.iter().filter(|nodes| nodes.len() < factor) {
+        topic_rules::check_replicas(image, nodes.len()).map_err(Refusal::by_rule)?;
+    }
     Ok(MorePartitions { topic: topic.id, expected: now as u32, added })
 }
 

@@ -24,7 +24,7 @@ use crate::api::names::{check_topic_name, text, METADATA_LOG};
 use crate::api::steps;
 use crate::cluster::placement::Placer;
 use crate::config::spare_replicas::{self, SHOWN_REPLICAS};
-use crate::config::{topic, BrokerConfig, BrokerView, ConfigError};
+use crate::config::{topic, topic_rules, BrokerConfig, BrokerView, ConfigError};
 
 /// The maximum number of new partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
@@ -151,8 +151,17 @@ fn check(
     } else {
         manual(image, topic)?
     };
+    if !metadata::is_internal(&topic.name) {
+        check_rules(image, &assignments)?;
+    }
     add_spares(placer, view, &mut assignments, &mut configs);
     Ok((assignments, configs.into_iter().collect()))
+}
+
+fn check_rules(image: &Image, assignments: &[Assignment]) -> Result<(), Refusal> {
+    topic_rules::check_partitions(image, assignments.len()).map_err(Refusal::by_rule)?;
+    let check = |nodes: &Assignment| topic_rules::check_replicas(image, nodes.len());
+    assignments.iter().try_for_each(check).map_err(Refusal::by_rule)
 }
 
 /// Gives a topic with two replicas its spare replicas, if there is a third node and the operator has not refused them.
@@ -393,6 +402,9 @@ fn default_topic<A: Admin>(
         _ => (-1, -1, Vec::new()),
     };
     let mut partitions = place(placer, config, partitions, replicas)?;
+    if internal.is_none() {
+        check_rules(image, &partitions)?;
+    }
     let mut configs: Configs = configs.into_iter().collect();
     if internal.is_none_or(|(_, replicas)| replicas as usize == SHOWN_REPLICAS) {
         add_spares(

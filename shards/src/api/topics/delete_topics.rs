@@ -19,7 +19,7 @@ use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::topic_name;
-use crate::config::BrokerConfig;
+use crate::config::{topic_rules, BrokerConfig};
 
 /// A topic as the client named it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,6 +137,7 @@ fn check_unused<A: Admin>(
     image: &Image,
     topic: Arc<Topic>,
 ) -> Result<Arc<Topic>, Refusal> {
+    topic_rules::check_deletion(image, &topic).map_err(Refusal::by_rule)?;
     let is_copy = image.mirror(topic.id).is_some() || image.is_restoring(&topic);
     let Some(setting) = admin.setting_that_uses(&topic.name).filter(|_| !is_copy) else {
         return Ok(topic);

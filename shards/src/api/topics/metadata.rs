@@ -138,7 +138,10 @@ async fn create_missing<A: Admin>(
     if missing.is_empty() || !BrokerConfig::resolve(admin.settings(), &image).auto_create_topics {
         return Refused::new();
     }
-    let entry = |name| audit::Entry::of(context, format!("Metadata creates {name:?}"));
+    let entry = |name: &&str| {
+        let event = || net::audit::Event::new("CreateTopics").on("topic", name);
+        audit::Entry::of(context, format!("Metadata creates {name:?}")).describing(event)
+    };
     let entries = Vec::from_iter(missing.iter().map(entry));
     let results = create_topics::ensure(admin, &missing).await;
     for (entry, result) in entries.into_iter().zip(&results) {

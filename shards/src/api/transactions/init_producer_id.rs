@@ -57,14 +57,19 @@ async fn init(
     let init = async move |broker: Broker, home, id: String| {
         // The reserve beyond `producers_max` is for the ids that exist.
         let producers = &broker.allowances().producers;
+        let user = principal.strip_prefix("User:").filter(|user| *user != "ANONYMOUS");
+        let holder = user.map(|user| producers.holders().named(user));
         let is_full = producers.used() >= producers.max();
         if is_full
             && broker.transactions().describe(home, &id).await?.is_none()
-            && !producers.admits(1, Claimant::New)
+            && !producers.admits_for(1, Claimant::New, holder.as_ref())
         {
             return Err(TransactionError::Unavailable);
         }
-        broker.transactions().init_as(home, (&id, &principal), timeout_ms, expected).await
+        let producer =
+            broker.transactions().init_as(home, (&id, &principal), timeout_ms, expected).await?;
+        holder.iter().for_each(|holder| producers.holders().note_producer(producer.id, holder));
+        Ok(producer)
     };
     on_coordinator(broker, id, init).await.map_err(|error| code(error, version >= 4))
 }

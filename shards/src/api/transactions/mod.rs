@@ -85,7 +85,8 @@ async fn has_room_for(broker: &Broker, producer: Producer, partitions: &[TopicPa
             replicas.filter(|it| it.borrow().producers().status(producer.id).is_none()).count(),
         )
     });
-    allowance.admits(unaware.await.into_iter().sum(), Claimant::Known)
+    let holder = allowance.holders().of_producer(producer.id);
+    allowance.admits_for(unaware.await.into_iter().sum(), Claimant::Known, holder.as_ref())
 }
 
 /// `knows_fenced`: the version of the request has PRODUCER_FENCED (KIP-588).

@@ -9,6 +9,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use net::holders::Holder;
 use net::ErrorCode;
 
 use super::admission_code;
@@ -27,19 +28,29 @@ pub async fn handle(
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
+    handle_as(broker, None, version, request).await
+}
+
+pub(crate) async fn handle_as(
+    broker: &Broker,
+    user: Option<Holder>,
+    version: i16,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
     let topics = commit_topics!(
         broker.image(),
         request,
         version >= TOPIC_IDS_SINCE,
         TxnOffsetCommitResponseTopic,
         TxnOffsetCommitResponsePartition,
-        |offsets| commit(broker, version, &request, offsets)
+        |offsets| commit(broker, user, version, &request, offsets)
     );
     TxnOffsetCommitResponse::default().with_topics(topics)
 }
 
 async fn commit(
     broker: &Broker,
+    user: Option<Holder>,
     version: i16,
     request: &TxnOffsetCommitRequest,
     offsets: Vec<CommittedOffset>,
@@ -68,9 +79,10 @@ async fn commit(
                 code => code.code(),
             },
         )?;
+        let committing = broker.coordinators().commit_in_transaction(number, producer, commit);
         broker
             .coordinators()
-            .commit_in_transaction(number, producer, commit)
+            .for_user(number, user, committing)
             .await
             .map_err(|error| code(error, version))
     };

@@ -18,6 +18,7 @@ use metadata::{
 use replication::{CallError, Place};
 use wal::Fields;
 
+use crate::config::topic_rules;
 use crate::shard::{Broker, META_SHARD};
 
 /// The kind of the call.
@@ -166,6 +167,12 @@ pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<LogCommand,
         ) if asked > FEATURE_LEVEL => {
             let current = image.feature_level();
             return Err(MetaError::FeatureLevel { asked, current, known: FEATURE_LEVEL }.into());
+        }
+        // The node that was asked may not know of a protection yet. It will when its client retries.
+        LogCommand::Base(Command::DeleteTopics { ref topics }) => {
+            for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+                topic_rules::check_deletion(&image, topic).map_err(SubmitError::Unavailable)?;
+            }
         }
         _ => image.require_level(command.format_level(), "this change of the metadata")?,
     }

@@ -25,6 +25,7 @@ mod failed_disk;
 mod faults;
 mod intruders;
 mod kinds;
+mod memberships;
 mod migration;
 mod mutations;
 mod neighbours;
@@ -270,10 +271,12 @@ impl Operator {
         if self.bucket().is_some() {
             self.begin_tiering()?;
         }
+        let mut memberships = memberships::Memberships::default();
         for _ in 0..self.stage.below(3, 6) {
             for _ in 0..self.stage.below(2, 5) {
                 events += self.disturb()?;
             }
+            self.change_membership(&mut memberships);
             if self.stage.below(0, 2) == 0 {
                 self.check_service()?;
             }
@@ -289,6 +292,7 @@ impl Operator {
         self.calm()?;
         events += self.drill()?;
         self.stage.settle()?;
+        self.check_memberships(&memberships)?;
         workers.drain(&self.stage)?;
         application.finish(&self.stage)?;
         schemas.map(|book| book.finish(&self.stage)).transpose()?;

@@ -103,6 +103,10 @@ impl PartitionGroups {
         self.alarm_moved.notify_one();
     }
 
+    pub(super) fn set_actor(&self, actor: Option<net::holders::Holder>) {
+        self.coordinator.borrow_mut().actor = actor;
+    }
+
     pub(super) fn look<T>(&self, getter: impl FnOnce(&Coordinator) -> T) -> T {
         getter(&self.coordinator.borrow())
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::ProduceRequest;
 use metadata::{Image, Topic, TopicId};
+use net::allowances::Allowances;
 use net::batch::BatchHeader;
 use net::produce::TOPIC_IDS_SINCE;
 use net::retry_order::Sent;
@@ -92,11 +93,22 @@ impl Checks {
             self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
         }
+        self.note_producer(broker, data);
         let produced = self.produced(&topic.name, config, data);
         match produced.needs_codec() {
             true => Checked::NeedsCodec(located.group, terms, topic.name.clone(), config.clone()),
             false => self.validated(located.group, terms, data, produced.run(&self.effort)),
         }
+    }
+
+    /// Tells the partition whose producer this is, if it may be new there, or if a limit may refuse it.
+    fn note_producer(&self, broker: &Broker, data: &PartitionProduceData) {
+        let Allowances { producers, aborted, .. } = broker.allowances();
+        let Some(holder) = self.context.holder(producers.holders()) else { return };
+        let is_crowded = || [producers, aborted].iter().any(|it| it.used() >= it.max());
+        let header = header_of(data)
+            .filter(|it| it.has_producer() && (it.base_sequence == 0 || is_crowded()));
+        header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 
     /// Completes the results that need a codec.

@@ -1,0 +1,90 @@
+//! Says why a user may or may not do something, by the rules of [`super::Caller`]. Any shard.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use metadata::access::{Client, Operation, Resource, Subject, CLUSTER_NAME};
+use metadata::policy::Policy;
+use serde::{Deserialize, Serialize};
+
+use super::caller::is_open;
+use crate::shard::Broker;
+
+/// Of each list in an explanation.
+const ACLS_MAX: usize = 100;
+
+/// The parameters of `/security/explain`.
+pub struct Question<'a> {
+    pub user: &'a str,
+    pub operation: &'a str,
+    pub resource_type: &'a str,
+    pub resource_name: &'a str,
+    /// If it is empty, only the ACLs for all hosts match.
+    pub host: &'a str,
+    /// Those that an OAuth token would list, separated by commas.
+    pub groups: &'a str,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Explanation {
+    pub allowed: bool,
+    pub reason: String,
+    pub groups: Vec<String>,
+    /// Those that allow or deny the operation.
+    pub acls: Vec<String>,
+    /// Those that would too if ACLs for groups were switched on.
+    pub inactive_acls: Vec<String>,
+}
+
+/// The error says what is wrong with the question.
+pub fn explain(broker: &Broker, question: &Question<'_>) -> Result<Explanation, String> {
+    let operation = named("operation", question.operation, |code| {
+        Operation::from_code(code).filter(|it| *it != Operation::All)
+    })?;
+    let resource = named("resource_type", question.resource_type, Resource::from_code)?;
+    let name = if resource == Resource::Cluster { CLUSTER_NAME } else { question.resource_name };
+    let user = question.user.strip_prefix("User:").unwrap_or(question.user);
+    if user.is_empty() || name.is_empty() {
+        return Err("name a `user` and a `resource_name`".into());
+    }
+    let address = match question.host {
+        "" => IpAddr::from(Ipv4Addr::UNSPECIFIED),
+        host => host.parse().map_err(|_| "`host` is an IP address")?,
+    };
+    let claimed = question.groups.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let mut claimed = Vec::from_iter(claimed.map(str::to_owned));
+    claimed.sort();
+    let (image, security, principal) =
+        (broker.image(), &broker.options().security, format!("User:{user}"));
+    let (client, acls) = (Client { principal: &principal, address }, &image.access().acls);
+    let switched_on = Policy { matches_groups: true, ..Policy::clone(image.policy()) };
+    let [now, then] = [&**image.policy(), &switched_on].map(|it| Subject::of(client, &claimed, it));
+    let matching =
+        |who| Vec::from_iter(acls.matching(who, operation, resource, name).take(ACLS_MAX));
+    let (active, mut inactive) = (matching(now), matching(then));
+    inactive.retain(|acl| !active.contains(acl));
+    let (allowed, reason) = match acls.decide_for(now, operation, resource, name) {
+        _ if !security.has_acls => (true, "ACLs are not enabled"),
+        _ if security.super_users.contains(&principal) => (true, "the user is in super_users"),
+        Some(true) => (true, "an ACL allows it, and none denies it"),
+        None if is_open(security, resource) => {
+            (true, "the resource has no ACL, and allow_everyone_if_no_acl_found is set")
+        }
+        _ if active.is_empty() => (false, "no ACL allows it"),
+        _ => (false, "an ACL denies it, which takes precedence over any that allows it"),
+    };
+    let groups = then.stored.into_iter().flatten().chain(&claimed).cloned().collect();
+    let [acls, inactive_acls] =
+        [active, inactive].map(|all| all.iter().map(ToString::to_string).collect());
+    Ok(Explanation { allowed, reason: reason.to_owned(), groups, acls, inactive_acls })
+}
+
+/// Case, dashes and underscores do not matter.
+fn named<T: std::fmt::Debug>(
+    field: &str,
+    text: &str,
+    of_code: fn(i8) -> Option<T>,
+) -> Result<T, String> {
+    let (all, wanted) = (|| (0..i8::MAX).filter_map(of_code), text.replace(['_', '-'], ""));
+    let found = all().find(|it| format!("{it:?}").eq_ignore_ascii_case(&wanted));
+    found.ok_or_else(|| format!("`{field}` is one of {:?}", Vec::from_iter(all())))
+}

@@ -1,0 +1,50 @@
+//! The changes of users, ACLs, quotas and tokens as events of the audit log. No secret is in one. Pure.
+
+use metadata::access::{Change, QuotaName};
+use net::audit::{json, Event};
+use security::sasl::Mechanism;
+
+pub(super) fn of(change: &Change) -> Event {
+    let of_user = |action, user, hash| {
+        Event::new(action)
+            .on("user", user)
+            .with(json!({ "mechanism": Mechanism::Scram(hash).name() }))
+    };
+    match change {
+        Change::AddAcl(acl) | Change::RemoveAcl(acl) => {
+            let action =
+                if matches!(change, Change::AddAcl(_)) { "CreateAcls" } else { "DeleteAcls" };
+            Event::new(action).on(crate::api::audit::type_of(acl.resource), &acl.name).with(json!({
+                "pattern": if acl.is_prefix { "prefixed" } else { "literal" },
+                "principal": acl.grant.principal,
+                "host": acl.grant.host.text(),
+                "operation": format!("{:?}", acl.grant.operation),
+                "permission": if acl.grant.allows { "allow" } else { "deny" },
+            }))
+        }
+        Change::SetCredential(user, it) => of_user("SetPassword", user, it.hash),
+        Change::RemoveCredential(user, hash) => of_user("DeletePassword", user, *hash),
+        Change::AddFirstUser(user, _) => Event::new("SetPassword").on("user", user),
+        Change::SetDecoyKey(_) => Event::new("SetDecoyKey"),
+        Change::SetQuota(entity, rate, limit) => {
+            let name = |name: &QuotaName| match name {
+                QuotaName::Exact(name) => json!(name),
+                QuotaName::Default => json!({ "default": true }),
+                QuotaName::Absent => json!(null),
+            };
+            Event::new("AlterClientQuotas").with(json!({
+                "user": name(&entity.user),
+                "client_id": name(&entity.client_id),
+                "ip": name(&entity.ip),
+                "quota": super::quotas::key(*rate),
+                "limit": limit.map(|it| it.per_second()),
+            }))
+        }
+        Change::AddToken(id, token) => Event::new("CreateDelegationToken")
+            .on("delegation_token", id)
+            .with(json!({ "owner": token.owner, "expires_ms": token.expires_ms })),
+        Change::ExpireToken(id, expires_ms) => Event::new("ExpireDelegationToken")
+            .on("delegation_token", id)
+            .with(json!({ "expires_ms": expires_ms })),
+    }
+}

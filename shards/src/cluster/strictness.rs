@@ -1,0 +1,67 @@
+//! Makes the cluster strict once all its members have the strict profile. On shard 0.
+//!
+//! A node with another profile does not start in a strict cluster. If one runs all the same, it has
+//! started while the controller was asking, or an administrator has allowed it. It then records that
+//! the cluster is not strict, so that the cluster becomes strict again when that node does.
+
+use std::time::Duration;
+
+use metadata::policy::{PolicyStep, Strictness};
+use metadata::{LogCommand, NodeId, POLICY_LEVEL};
+
+use crate::cluster::membership::decides;
+use crate::shard::feature::{Call, Feature};
+use crate::shard::nodes::json_calls::{ask, respond};
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the call that asks whether a node has the strict profile.
+const PROFILE: u16 = 65;
+const INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) struct Profiles;
+
+impl Feature for Profiles {
+    fn start(&self, broker: &Broker) {
+        if broker.shard().id() == META_SHARD {
+            broker.shard().spawn(follow(broker.clone())).detach();
+        }
+    }
+
+    fn calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            PROFILE, Meta => respond(&body, async |()| Some(broker.protection().is_strict)).await;
+        }
+    }
+}
+
+/// Whether each member has the strict profile. None if it does not respond, or runs an older release.
+pub(crate) async fn of_members(broker: &Broker) -> Vec<(NodeId, Option<bool>)> {
+    let one = async |node| (node, ask(broker, node, PROFILE, &(), INTERVAL).await);
+    rt::join_all(Vec::from_iter(broker.image().members().map(|it| one(it.node)))).await
+}
+
+async fn follow(broker: Broker) {
+    loop {
+        if let Some(step) = next_step(&broker).await {
+            // The next round repeats it if it fails.
+            if broker.submit_any(LogCommand::Policy(step)).await.is_ok() {
+                let state = broker.image().policy().strictness;
+                tracing::info!(target: "audit", "the cluster's strictness is now {state:?}");
+            }
+        }
+        broker.shard().sleep(INTERVAL).await;
+    }
+}
+
+async fn next_step(broker: &Broker) -> Option<PolicyStep> {
+    let (from, level) = broker.with_image(|it| (it.policy().strictness, it.format_level()));
+    let to = match (broker.protection().is_strict, from) {
+        (false, Strictness::Strict | Strictness::Relaxed) => Strictness::Off,
+        (true, Strictness::Off) if level >= POLICY_LEVEL && decides(broker) => {
+            let members = of_members(broker).await;
+            members.iter().all(|(_, it)| *it == Some(true)).then_some(Strictness::Strict)?
+        }
+        _ => return None,
+    };
+    Some(PolicyStep::Strictness { from: Some(from), to })
+}

@@ -1,0 +1,67 @@
+//! Which users hold how much of each limit on state, on every node. Any shard.
+
+use std::time::Duration;
+
+use net::allowances::Allowance;
+use serde::{Deserialize, Serialize};
+
+use crate::shard::nodes::json_calls::{ask_all, silence};
+use crate::shard::Broker;
+
+/// The kind of the call.
+pub(super) const HOLDINGS: u16 = 66;
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Of each limit on each node.
+const USERS_MAX: usize = 20;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Holdings {
+    pub limits: Vec<Limit>,
+    /// Sentences about what is missing.
+    pub notes: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Limit {
+    pub node_id: i32,
+    pub setting: String,
+    pub max: u64,
+    pub used: u64,
+    /// Those who hold most come first. The rest of `used` is not attributed.
+    pub users: Vec<Holding>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Holding {
+    pub user: String,
+    pub amount: u64,
+}
+
+pub(crate) async fn of_cluster(broker: &Broker) -> Holdings {
+    let mut all = Holdings::default();
+    for (node, limits) in ask_all::<Vec<Limit>>(broker, HOLDINGS, &(), PATIENCE).await {
+        all.notes.extend(limits.is_none().then(|| silence(node)));
+        all.limits.extend(limits.into_iter().flatten());
+    }
+    all
+}
+
+pub(super) fn of_node(broker: &Broker) -> Vec<Limit> {
+    let allowances = broker.allowances();
+    let holders = allowances.groups.holders().all();
+    let limit = |allowance: &Allowance| {
+        let mut held = Vec::from_iter(holders.iter().map(|it| (allowance.held_by(it), it.user())));
+        held.sort_by_key(|(amount, _)| std::cmp::Reverse(*amount));
+        let most = held.into_iter().take(USERS_MAX).filter(|(amount, _)| *amount > 0);
+        Limit {
+            node_id: broker.node_id().0,
+            setting: allowance.setting().to_owned(),
+            max: allowance.max(),
+            used: allowance.used(),
+            users: most
+                .map(|(amount, user)| Holding { user: format!("{user:.100}"), amount })
+                .collect(),
+        }
+    };
+    [&allowances.groups, &allowances.producers, &allowances.aborted].map(limit).into()
+}
