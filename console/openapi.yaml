@@ -446,6 +446,22 @@ paths:
       responses:
         '204': {description: It is done.}
         default: {$ref: '#/components/responses/Error'}
+  /acls/explain:
+    get:
+      operationId: explainAccess
+      summary: Says why a user may or may not perform an operation. It needs Describe on the cluster.
+      parameters:
+      - {name: user, in: query, required: true, schema: {type: string}}
+      - {name: operation, in: query, required: true, schema: {type: string}, description: 'As in an ACL, but not All.'}
+      - {name: resource_type, in: query, required: true, schema: {type: string}, description: As in an ACL.}
+      - {name: resource_name, in: query, schema: {type: string}, description: The cluster needs none.}
+      - {name: host, in: query, schema: {type: string}, description: 'The address of the client. Without it, only ACLs for all hosts match.'}
+      - {name: groups, in: query, schema: {type: string}, description: 'The groups in an OAuth token, separated by commas.'}
+      responses:
+        '200':
+          description: The answer.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}
+        default: {$ref: '#/components/responses/Error'}
   /quotas:
     get:
       operationId: quotas
@@ -1157,6 +1173,15 @@ components:
         items: {type: array, items: {$ref: '#/components/schemas/Acl'}}
         total: {type: integer, description: 'How many items match, on all pages.'}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
+    Explanation:
+      type: object
+      required: [allowed, reason, groups, acls, inactive_acls]
+      properties:
+        allowed: {type: boolean}
+        reason: {type: string}
+        groups: {type: array, items: {type: string}, description: The groups of the user.}
+        acls: {type: array, items: {type: string}, description: Up to 100 ACLs that allow or deny the operation.}
+        inactive_acls: {type: array, items: {type: string}, description: Those that would too if ACLs for groups were switched on.}
     EntityPart:
       type: object
       required: [type, name]

@@ -35,7 +35,8 @@ pub struct Client {
 
 impl Client {
     pub fn new(console: Console, identity: Identity, peer: std::net::SocketAddr) -> Client {
-        let context = execute::context(&console.broker, identity.user.as_deref(), peer);
+        let context =
+            execute::context(&console.broker, identity.user.as_deref(), &identity.groups, peer);
         let caller =
             Caller::of(&console.broker, &execute::blank_request(&context, ApiKey::Metadata));
         Client { console, context, identity, caller }
@@ -66,6 +67,7 @@ impl Client {
     async fn execute(&self, node: NodeId, key: i16, version: i16, body: BytesMut) -> Result<Bytes> {
         let question = Execute {
             user: self.identity.user.clone(),
+            groups: self.identity.groups.clone(),
             peer: self.context.peer.to_string(),
             api_key: key.into(),
             version: version.into(),

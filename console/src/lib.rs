@@ -25,6 +25,8 @@ use rt::Shard;
 use shards::shard::feature::{Call, Feature};
 use shards::{Broker, META_SHARD};
 
+#[doc(hidden)]
+pub use access::SignIn;
 pub use http::waiting::site as waiting_site;
 #[cfg(feature = "schema-registry")]
 pub use registry_port::open as open_registry;

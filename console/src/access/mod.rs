@@ -1,17 +1,20 @@
 //! Who has sent a request. On shard 0.
 //!
 //! If any listener authenticates, everybody must sign in, and the broker's SASL code checks the
-//! password or token. Otherwise the caller is anonymous, as on the Kafka port. The admin port may
+//! password or token, or a client certificate names the user. Otherwise the caller is anonymous, as on the Kafka port. The admin port may
 //! be open to more people than that one, so it demands the admin token if there is one.
 
 mod attempts;
+mod operators;
 mod sessions;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, COOKIE, ORIGIN};
+use net::audit::{self, Event, Kind};
 use net::http::site::Visit;
+use net::service::Proofs;
 use net::ConnectionContext;
 use rt::Instant;
 use security::sasl::{Credential, Mechanism, Users};
@@ -21,6 +24,7 @@ use shards::Broker;
 use crate::error::{Error, Result};
 use crate::Console;
 pub use attempts::Attempts;
+pub use operators::SignIn;
 pub use sessions::{cookie, sign_out, AboutSession, Sessions};
 
 const PASSWORD: &str = "password";
@@ -38,6 +42,8 @@ pub struct Visitor {
     api_path: String,
     authorization: Option<Secret>,
     session: Option<Secret>,
+    /// The user of its client certificate.
+    certified: Option<String>,
 }
 
 /// Somebody who may use the interface.
@@ -46,6 +52,9 @@ pub struct Identity {
     /// None for the anonymous user.
     #[prost(string, optional, tag = 1)]
     pub user: Option<String>,
+    /// Those in its OAuth token, sorted.
+    #[prost(string, repeated, tag = 2)]
+    pub groups: Vec<String>,
 }
 
 pub enum Proof {
@@ -59,6 +68,7 @@ pub struct Login {
     ends: Option<Instant>,
     /// What the password was checked against.
     credential: Option<Credential>,
+    admin_token: Option<Secret>,
 }
 
 impl Visitor {
@@ -79,7 +89,14 @@ impl Visitor {
             api_path: crate::http::proxy::api_path(broker.options(), visit),
             authorization: visit.header(AUTHORIZATION.as_str()).map(Secret::new),
             session: session.map(Secret::new),
+            certified: visit.head.extensions.get::<Proofs>().and_then(|it| it.certified.clone()),
         }
+    }
+
+    /// A password or a token comes before the certificate.
+    fn by_certificate(&self) -> Result<Identity> {
+        let user = self.certified.clone().ok_or_else(|| unknown(self))?;
+        Ok(Identity { user: Some(user), groups: Vec::new() })
     }
 }
 
@@ -107,18 +124,18 @@ pub async fn identify(console: &Console, visitor: &Visitor) -> Result<Identity> 
         return Ok(identity);
     }
     let proof = visitor.authorization.as_ref().and_then(|header| proof_in(header.reveal()));
-    Ok(verify(console, visitor, proof.ok_or_else(|| unknown(visitor))?).await?.identity)
+    let Some(proof) = proof else { return visitor.by_certificate() };
+    Ok(verify(console, visitor, proof).await?.identity)
 }
 
 /// The same for an application, which has no cookie and sends its proof with every request.
-#[cfg(feature = "schema-registry")]
 pub async fn identify_application(console: &Console, visitor: &Visitor) -> Result<Identity> {
     const REMEMBERED: std::time::Duration = std::time::Duration::from_secs(60);
     if visitor.ways.is_empty() {
         return Ok(Identity::default());
     }
-    let (broker, header) =
-        (&console.broker, visitor.authorization.as_ref().ok_or_else(|| unknown(visitor))?);
+    let Some(header) = &visitor.authorization else { return visitor.by_certificate() };
+    let broker = &console.broker;
     let proof = proof_in(header.reveal()).ok_or_else(|| unknown(visitor))?;
     // A remembered proof waits for its turn too, or concurrent guesses could find it uncounted.
     let recall_or_check = async {
@@ -174,14 +191,28 @@ async fn check(console: &Console, visitor: &Visitor, proof: &Proof) -> Result<Lo
             _ => "The user name or the password is wrong.",
         }));
     }
-    let identity = Identity { user: Some(context.user().to_owned()) };
-    Ok(Login { identity, ends: context.session_end.get(), credential })
+    let identity =
+        Identity { user: Some(context.user().to_owned()), groups: context.groups().to_vec() };
+    Ok(Login { identity, ends: context.session_end.get(), credential, admin_token: None })
+}
+
+fn admin_token(broker: &Broker) -> Option<Secret> {
+    broker.protection().admin_token(&broker.options().security)
 }
 
 fn verify_admin_token(broker: &Broker, visitor: &Visitor, token: &Secret) -> Result<Login> {
-    if broker.options().security.admin_token.as_ref() == Some(token) {
-        return Ok(Login { identity: Identity::default(), ends: None, credential: None });
+    let (admin_token, event) =
+        (admin_token(broker), || Event::new("admin token").from(visitor.peer));
+    if admin_token.as_ref() == Some(token) {
+        audit::record(Kind::Login, event);
+        return Ok(Login {
+            identity: Identity::default(),
+            ends: None,
+            credential: None,
+            admin_token,
+        });
     }
+    audit::record(Kind::FailedLogin, event);
     broker.network().stats.login_failures.update(|count| count + 1);
     if broker.network().refusal_lines.allows(broker.shard().now()) {
         tracing::warn!(target: "audit", peer = %visitor.peer, "login on the console failed: the admin token is wrong");

@@ -2,7 +2,8 @@
 //!
 //! A session is a random token in the memory of one node, so no copy of the metadata can forge one.
 //! The token names that node, and the others ask it: a load balancer may choose any of them.
-//! A session ends with its time, its node, a sign-out, or a change of its user's password.
+//! A session ends with its time, its node, a sign-out, or a change of its user's password or of the
+//! admin token.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -52,8 +53,9 @@ impl Sessions {
     pub fn keep(&self, broker: &Broker, token: Secret, login: Login, lifetime: Duration) {
         let (shard, mut all) = (broker.shard(), self.0.borrow_mut());
         all.retain(|session| session.is_valid(broker));
-        let own =
-            Vec::from_iter((0..all.len()).filter(|at| all[*at].login.identity == login.identity));
+        let own = Vec::from_iter(
+            (0..all.len()).filter(|at| all[*at].login.identity.user == login.identity.user),
+        );
         if own.len() >= SESSIONS_OF_USER_MAX {
             all.remove(own[0]);
         } else if all.len() >= SESSIONS_MAX {
@@ -66,9 +68,11 @@ impl Sessions {
 
 impl Session {
     fn is_valid(&self, broker: &Broker) -> bool {
-        let Login { identity, credential, .. } = &self.login;
+        let Login { identity, credential, admin_token, .. } = &self.login;
         let present = || broker.newest_credential(identity.user.as_ref()?);
-        broker.shard().now() < self.ends && (credential.is_none() || present() == *credential)
+        broker.shard().now() < self.ends
+            && (credential.is_none() || present() == *credential)
+            && (admin_token.is_none() || super::admin_token(broker) == *admin_token)
     }
 }
 

@@ -61,6 +61,12 @@ impl Call {
         self.console.aside(move || parse(&body)).await?
     }
 
+    /// For a change that no Kafka handler audits. Its outcome is not known yet.
+    fn note_change(&self, mut event: net::audit::Event) {
+        event.details["confirmed"] = false.into();
+        net::audit::record(net::audit::Kind::Change, || event.by(&self.context));
+    }
+
     /// A deletion asks for the name.
     fn confirm(&self) -> Result<()> {
         match self.query.text("confirm") == Some(&self.name) {

@@ -98,6 +98,7 @@ routes! {
     GET "/acls" "page per_page filter" acls::list;
     POST "/acls" "" acls::create;
     POST "/acls/delete" "" acls::delete;
+    GET "/acls/explain" "user operation resource_type resource_name host groups" acls::explain;
     GET "/quotas" "page per_page filter" quotas::list;
     PATCH "/quotas" "" quotas::change;
 }

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use admin::transactions::{self, Described, ONGOING};
+use net::audit::Event;
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
 use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -146,6 +147,7 @@ pub async fn abort(call: Call) -> Result<Reply> {
     // No handler audits this. The line comes first, because the outcome may stay unknown.
     let (peer, principal) = (call.context.peer, call.context.principal());
     tracing::info!(target: "audit", %peer, principal, "the console asks to abort the transaction {:?}", call.name);
+    call.note_change(Event::new("AbortTransaction").on("transactional_id", &call.name));
     nodes::ask(&call.console, node, Abort { id: call.name.clone(), started_ms }).await?;
     for _ in 0..ABORT_LOOKS {
         let found = transactions::describe(&call.client, node.0, &call.name).await?;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use net::schema::{self, newer};
 use net::{Answer, ApiKey, ConnectionContext, ErrorCode, Request, RequestKind, StrBytes};
+use prost::Message;
 use rt::Instant;
 use shards::metadata::access::Access;
 use shards::Broker;
@@ -39,6 +40,9 @@ pub struct Execute {
     pub version: i32,
     #[prost(bytes = "bytes", tag = 5)]
     pub body: Bytes,
+    /// Those in the user's OAuth token, sorted.
+    #[prost(string, repeated, tag = 6)]
+    pub groups: Vec<String>,
 }
 
 impl Question for Execute {
@@ -48,7 +52,7 @@ impl Question for Execute {
 
     fn is_bulky(&self) -> bool {
         let may_wait = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::ListOffsets];
-        self.body.len() > replication::CALL_MAX_BYTES / 2
+        self.encoded_len() > replication::CALL_MAX_BYTES / 2
             || may_wait.iter().all(|key| *key as i32 != self.api_key)
     }
 
@@ -71,7 +75,7 @@ impl Question for Execute {
                 .and_then(|_| newer::decode_request(api, version, &mut self.body)),
         };
         let body = body.map_err(|_| invalid())?;
-        let context = context(broker, self.user.as_deref(), peer);
+        let context = context(broker, self.user.as_deref(), &self.groups, peer);
         let muted = (self.user, api.key as i16);
         console.throttles.wait(broker, &muted).await?;
         let request = Request { version, body, size_bytes, ..blank_request(&context, api.key) };
@@ -99,10 +103,16 @@ impl Question for Execute {
 }
 
 /// What handlers would know of a connection of this user to the Kafka port.
-pub fn context(broker: &Broker, user: Option<&str>, peer: SocketAddr) -> Rc<ConnectionContext> {
+pub fn context(
+    broker: &Broker,
+    user: Option<&str>,
+    groups: &[String],
+    peer: SocketAddr,
+) -> Rc<ConnectionContext> {
     let listener = broker.options().listeners().swap_remove(0);
     let context = ConnectionContext::new(0, peer, listener.bind, listener.name.into());
     user.into_iter().for_each(|user| context.set_user(user));
+    context.set_groups(groups);
     Rc::new(context)
 }
 

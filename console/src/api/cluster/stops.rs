@@ -2,6 +2,7 @@
 //!
 //! The controller decides. A change needs what ElectLeaders needs, which also moves leaderships.
 
+use net::audit::Event;
 use net::ApiKey;
 use shards::metadata::access::{Resource, CLUSTER_NAME};
 use shards::metadata::NodeId;
@@ -47,6 +48,11 @@ fn changed_node(call: &Call, verb: &str) -> Result<NodeId> {
     let peer = call.context.peer;
     let principal = call.context.principal();
     tracing::info!(target: "audit", %peer, principal, "the console asks to {verb} the maintenance of node {node}");
+    call.note_change(
+        Event::new("Maintenance")
+            .on("broker", &node.to_string())
+            .with(serde_json::json!({ "step": verb })),
+    );
     Ok(node)
 }
 

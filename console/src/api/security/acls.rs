@@ -4,10 +4,10 @@
 
 use admin::acls::{self, Acl, Useless, ALLOW, DENY, LITERAL, PREFIXED};
 use admin::names::{self, USER_PREFIX};
-use net::ErrorCode;
+use net::{ApiKey, ErrorCode};
 use serde::Deserialize;
 use serde_json::json;
-use shards::metadata::access::{Operation, Resource};
+use shards::metadata::access::{Operation, Resource, CLUSTER_NAME, GROUP_PREFIX};
 
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
@@ -54,8 +54,11 @@ pub async fn list(call: Call) -> Result<Reply> {
 
 pub async fn create(call: Call) -> Result<Reply> {
     let acl = meant(read(&call).await?)?;
-    if !acl.principal.starts_with(USER_PREFIX) {
-        return Err(Error::invalid("This principal would match no client. Write User:NAME."));
+    let matches_groups = call.console.broker.image().policy().matches_groups;
+    if !(acl.principal.starts_with(USER_PREFIX)
+        || matches_groups && acl.principal.starts_with(GROUP_PREFIX))
+    {
+        return Err(Error::invalid("This principal would match no client. Write User:NAME, or Group:NAME after `chronik-server security group-acls on`."));
     }
     acl.check_new(!acl.name.ends_with('*')).map_err(|useless| {
         let remedy = match useless {
@@ -88,6 +91,18 @@ pub async fn delete(call: Call) -> Result<Reply> {
         }
     }
     Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such ACL."))
+}
+
+pub async fn explain(call: Call) -> Result<Reply> {
+    call.require(ApiKey::DescribeAcls, Resource::Cluster, CLUSTER_NAME)?;
+    let [user, operation, resource_type, resource_name, host, groups] =
+        ["user", "operation", "resource_type", "resource_name", "host", "groups"]
+            .map(|key| call.query.text(key).unwrap_or_default());
+    let question =
+        shards::api::Question { user, operation, resource_type, resource_name, host, groups };
+    let explanation =
+        shards::api::explain(&call.console.broker, &question).map_err(Error::invalid)?;
+    Ok(Reply::json(&json!(explanation)))
 }
 
 async fn read(call: &Call) -> Result<Acl> {

@@ -10,7 +10,7 @@ import { Notice } from "./states";
 import { toast } from "./Toast";
 
 const opened = new Store<ComponentChildren>(null);
-const close = () => opened.set(null);
+export const close = () => opened.set(null);
 
 export function DialogHost() {
   useLayoutEffect(() => close, []);
@@ -22,11 +22,13 @@ interface ActionProps {
   kind?: "primary" | "danger";
   /** Why the action is not possible. The button then says so, also to a finger or a keyboard. */
   denied?: string;
+  /** It works in a read-only console too. */
+  onlyReads?: boolean;
   dialog: ComponentChildren;
 }
 
-export function Action({ label, kind, denied: byCaller, dialog }: ActionProps) {
-  const denied = useSession().read_only ? "This console is read-only." : byCaller;
+export function Action({ label, kind, denied: byCaller, onlyReads, dialog }: ActionProps) {
+  const denied = useSession().read_only && !onlyReads ? "This console is read-only." : byCaller;
   return (
     <button
       class={kind}

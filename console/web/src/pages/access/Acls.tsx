@@ -11,35 +11,8 @@ import { Badge } from "../../ui/marks";
 import { Empty } from "../../ui/states";
 import type { Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
-
-/** The operations that have an effect on each type of resource. */
-const OPERATIONS: Record<Acl["resource_type"], [Acl["operation"], ...Acl["operation"][]]> = {
-  Topic: [
-    "Read",
-    "Write",
-    "Describe",
-    "Create",
-    "Delete",
-    "Alter",
-    "DescribeConfigs",
-    "AlterConfigs",
-    "All",
-  ],
-  Group: ["Read", "Describe", "Delete", "DescribeConfigs", "AlterConfigs", "All"],
-  Cluster: [
-    "Describe",
-    "Create",
-    "Alter",
-    "DescribeConfigs",
-    "AlterConfigs",
-    "ClusterAction",
-    "IdempotentWrite",
-    "All",
-  ],
-  TransactionalId: ["Describe", "Write", "TwoPhaseCommit", "All"],
-  DelegationToken: ["Describe", "All"],
-  User: ["DescribeTokens", "CreateTokens", "All"],
-};
+import { CheckAccess } from "./CheckAccess";
+import { OPERATIONS } from "./operations";
 
 export function Acls() {
   const denied = denial(useSession(), "Alter");
@@ -75,6 +48,7 @@ export function Acls() {
   return (
     <>
       <FilterBar label="Filter ACLs">
+        <Action label="Check access" onlyReads dialog={<CheckAccess />} />
         <Action label="Create ACL" kind="primary" denied={denied} dialog={<CreateAcl />} />
       </FilterBar>
       <List
@@ -121,7 +95,7 @@ function CreateAcl() {
       <Input
         label="Principal"
         required
-        hint="For example User:alice, or User:* for everybody."
+        hint="For example User:alice, Group:ops, or User:* for everybody."
         {...field("principal")}
       />
       <div class="fields">
