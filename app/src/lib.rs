@@ -4,6 +4,7 @@
 //! line, the configuration, exit codes. None of it serves a client, so release builds optimise it
 //! for size. Work for each record belongs in another crate, such as `net/lines`.
 
+mod audit_log;
 mod cli;
 mod closed_output;
 mod config;

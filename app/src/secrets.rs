@@ -1,4 +1,4 @@
-//! Reads the files that the security settings name, and reloads certificates while the broker runs.
+//! Reads the files that the security settings name, and reloads certificates and the admin token while the broker runs.
 //!
 //! A file is parsed completely before it replaces the old one, and only new connections use it. If it
 //! is invalid, the old one stays. Runs on the main thread, then on a thread of its own.
@@ -6,13 +6,16 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{mpsc, Arc};
 use std::time::{Duration, SystemTime};
 
 use net::http::document::Proxy;
-use security::sasl::{Issuer, KeySet};
-use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, StoreError};
+use security::sasl::{kerberos, Issuer, KeySet};
+use security::tls::{
+    Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Policy, StoreError, Trust, NODE_NAME,
+};
 use security::{Reloadable, Secret};
+use shards::config::protection::{Protection, PASSWORD_MIN_CHARS};
 use shards::config::{ListenerOptions, LoginOptions, SecurityOptions};
 
 use crate::config::{Config, Listener, Security};
@@ -25,25 +28,93 @@ const RELOAD_EVERY: Duration = Duration::from_secs(60);
 /// Nothing slows down the guessing of a token.
 const TOKEN_MIN_BYTES: usize = 16;
 
+pub const SHARED_NAME: &str =
+    "the nodes of any other cluster with the same CA and the name node.chronik.internal can join";
+pub const SHARED_NAME_ADVICE: &str = "give this cluster's node certificates a name of their own, as the manual's page Security describes";
+
 /// Reloads what was made from files, if these have changed.
 #[derive(Default)]
 pub struct Reloader(Vec<Box<dyn FnMut() + Send>>);
 
 /// The listeners have their configured addresses, in which the port may be 0. The gossip key is put
 /// into `config`.
-pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
+pub fn load(config: &mut Config) -> Result<(SecurityOptions, Protection, Reloader), Failure> {
     let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
     if let Some(path) = &config.gossip_key_file {
         config.gossip_key = Some(shared_key(path).map_err(usage)?.reveal().to_owned());
     }
-    Ok((options(config, &mut reloader).map_err(usage)?, reloader))
+    let protection = protection(config, &mut reloader).map_err(usage)?;
+    let admin_token = protection.admin_token.as_ref().map(Reloadable::current);
+    let options = options(config, &mut reloader).map_err(usage)?;
+    Ok((SecurityOptions { admin_token, ..options }, protection, reloader))
+}
+
+fn protection(config: &Config, reloader: &mut Reloader) -> Result<Protection, String> {
+    let set = &config.security;
+    let admin_token = set.admin_token_file.clone().map(|path| match path.is_file() {
+        true => reloader.watch(vec![path.clone()], move || token(&path)),
+        // A pipe can be read only once.
+        false => token(&path).map(Reloadable::new),
+    });
+    let offering = set.listeners.iter().filter(|it| it.has_sasl() && set.of(it).has_kerberos());
+    let services = offering.map(|it| Ok((it.name.clone(), kerberos_service(set.of(it))?)));
+    Ok(Protection {
+        is_strict: set.is_strict,
+        admin_token: admin_token.transpose()?,
+        metrics_tls: http_tls(set, set.metrics_stores(), reloader).transpose()?,
+        kerberos: services.collect::<Result<_, String>>()?,
+        groups_claim: set.groups_claim.clone(),
+    })
+}
+
+fn kerberos_service(set: &Security) -> Result<Arc<kerberos::Service>, String> {
+    let rules = kerberos::Rules::parse(&set.kerberos_rules);
+    let rules = rules.map_err(|why| format!("sasl_kerberos_principal_to_local_rules: {why}"))?;
+    kerberos::load().map_err(|why| format!("GSSAPI is enabled, and {why}"))?;
+    set.kerberos_keytab.iter().try_for_each(|path| check_private(path))?;
+    let keytab = set.kerberos_keytab.as_ref().map(|path| format!("FILE:{}", path.display()));
+    let credentials = kerberos::Credentials {
+        principal: set.kerberos_principal.clone(),
+        keytab,
+        ticket_cache: None,
+    };
+    let service = kerberos::Service::new(&set.kerberos_service, credentials, rules);
+    service.map(Arc::new).map_err(|why| format!("the keytab cannot be used ({why}); check sasl_kerberos_keytab and sasl_kerberos_principal"))
+}
+
+fn initial_password(set: &Security, path: &Path) -> Result<Secret, String> {
+    let password = secret(path)?;
+    match set.is_strict && password.reveal().chars().count() < PASSWORD_MIN_CHARS.into() {
+        true => Err(at(
+            path,
+            format!("write a password of {PASSWORD_MIN_CHARS} or more characters into it"),
+        )),
+        false => Ok(password),
+    }
+}
+
+/// Whether this node accepts the name that the nodes of all clusters once shared.
+pub fn has_shared_name(config: &Config) -> bool {
+    let tls = node_tls(config, &mut Reloader::default()).and_then(Result::ok);
+    tls.is_some_and(|tls| tls.current().names().iter().any(|name| name == NODE_NAME))
+}
+
+/// Trusts only the certificates in one of this node's own keystores.
+pub fn own_trust(
+    set: &Security,
+    (keystore, key): (&Option<PathBuf>, &Option<PathBuf>),
+) -> Option<Result<Trust, String>> {
+    let own = Stores::of(set, keystore, key)?;
+    let trust = |it| Trust::of_brokers_with_any_name(&it, None).map_err(|error| error.to_string());
+    Some(own.authorities(&own.certificates).and_then(trust))
 }
 
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
     let set = &config.security;
     let listeners = set.listeners.iter().map(|it| listener(config, it, reloader));
     let logins = set.listeners.iter().map(|it| Ok((it.name.clone(), login(set.of(it), it)?)));
-    let password = set.initial_password_file.as_deref().map(secret).transpose()?;
+    let password =
+        set.initial_password_file.as_deref().map(|it| initial_password(set, it)).transpose()?;
     Ok(SecurityOptions {
         listeners: listeners.collect::<Result<_, _>>()?,
         principal_rules: set.principal_rules()?,
@@ -58,8 +129,8 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         has_acls: set.has_acls(),
         super_users: set.super_users.clone(),
         allows_without_acl: set.allows_without_acl,
-        admin_token: set.admin_token_file.as_deref().map(token).transpose()?,
-        admin_tls: admin_tls(config, reloader).transpose()?,
+        admin_token: None,
+        admin_tls: http_tls(set, (&set.admin_keystore, &set.admin_key), reloader).transpose()?,
         node_tls: node_tls(config, reloader).transpose()?,
         trusts_network: set.trusts_network,
         creates_user_again: set.creates_user_again,
@@ -94,7 +165,7 @@ fn listener(
         } else {
             ClientAuth::Requested
         };
-        let host = host.clone();
+        let (host, policy) = (host.clone(), set.tls_policy()?);
         reloader.watch(own.files(trusted.as_deref()), move || {
             let trusted = trusted.as_deref().map(|it| own.authorities(it)).transpose()?;
             let keystore = own.keystore()?;
@@ -104,8 +175,12 @@ fn listener(
                     own.certificates.display()
                 );
             }
-            Acceptor::new(keystore, &trusted.map_or(ClientAuth::None, mode))
-                .map_err(|error| at(&own.certificates, error))
+            Acceptor::with_policy(
+                keystore,
+                &trusted.map_or(ClientAuth::None, mode),
+                &own.revoking(&policy)?,
+            )
+            .map_err(|error| at(&own.certificates, error))
         })
     });
     Ok(ListenerOptions {
@@ -149,21 +224,29 @@ fn node_tls(
 ) -> Option<Result<Reloadable<NodeTls>, String>> {
     let set = &config.security;
     let own = Stores::of(set, &set.node_keystore, &set.node_key)?;
-    let (trusted, name) = (set.node_truststore.clone()?, set.node_name.clone());
+    let (trusted, names) = (set.node_truststore.clone()?, set.node_names.clone());
     Some(reloader.watch(own.files(Some(&trusted)), move || {
-        NodeTls::new(own.keystore()?, own.authorities(&trusted)?, &name)
-            .map_err(|error| at(&own.certificates, error))
+        NodeTls::with_policy(
+            own.keystore()?,
+            own.authorities(&trusted)?,
+            &names,
+            &own.revoking(&Policy::default())?,
+        )
+        .map_err(|error| at(&own.certificates, error))
     }))
 }
 
-fn admin_tls(
-    config: &Config,
+fn http_tls(
+    set: &Security,
+    (keystore, key): (&Option<PathBuf>, &Option<PathBuf>),
     reloader: &mut Reloader,
 ) -> Option<Result<Reloadable<Acceptor>, String>> {
-    let set = &config.security;
-    let own = Stores::of(set, &set.admin_keystore, &set.admin_key)?;
-    Some(reloader.watch(own.files(None), move || {
-        Acceptor::new(own.keystore()?, &ClientAuth::None)
+    let (own, trusted, policy) =
+        (Stores::of(set, keystore, key)?, set.admin_truststore.clone(), set.tls_policy());
+    Some(reloader.watch(own.files(trusted.as_deref()), move || {
+        let trusted = trusted.as_deref().map(|it| own.authorities(it)).transpose()?;
+        let clients = trusted.map_or(ClientAuth::None, ClientAuth::Requested);
+        Acceptor::with_policy(own.keystore()?, &clients, &own.revoking(&policy.clone()?)?)
             .map_err(|error| at(&own.certificates, error))
     }))
 }
@@ -174,6 +257,7 @@ struct Stores {
     key: Option<PathBuf>,
     passwords: Vec<String>,
     password_files: Vec<PathBuf>,
+    revocations: Option<PathBuf>,
 }
 
 impl Stores {
@@ -187,12 +271,24 @@ impl Stores {
         };
         let (passwords, password_files) =
             (set.store_passwords.clone(), set.store_password_files.clone());
-        Some(Stores { certificates, key, passwords, password_files })
+        Some(Stores {
+            certificates,
+            key,
+            passwords,
+            password_files,
+            revocations: set.revocations.clone(),
+        })
     }
 
     fn files(&self, truststore: Option<&Path>) -> Vec<PathBuf> {
-        let own = [&self.certificates].into_iter().chain(&self.key).cloned();
+        let own =
+            [&self.certificates].into_iter().chain(&self.key).chain(&self.revocations).cloned();
         own.chain(truststore.map(Path::to_owned)).collect()
+    }
+
+    fn revoking(&self, policy: &Policy) -> Result<Policy, String> {
+        let read = |path| parsed(path, |file| policy.clone().revoking(file));
+        self.revocations.as_deref().map_or_else(|| Ok(policy.clone()), read)
     }
 
     fn passwords(&self) -> Result<Vec<Secret>, String> {
@@ -269,6 +365,10 @@ impl Reloader {
             })?;
         }
         Ok(sender)
+    }
+
+    pub fn add(&mut self, reload: impl FnMut() + Send + 'static) {
+        self.0.push(Box::new(reload));
     }
 
     fn watch<T: Clone + Send + Sync + 'static>(

@@ -39,6 +39,7 @@ mod releases;
 mod repair;
 mod retries;
 mod settings;
+mod strict;
 mod support;
 mod tools;
 mod versions;

@@ -4,15 +4,16 @@
 
 use std::error::Error;
 use std::fs::OpenOptions;
+use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use security::tls::{Authority, Role};
+use security::tls::{name_of_cluster, name_of_node, Authority, Keystore, Role, NODE_NAME};
 use serde_json::{json, Value};
 
-use super::output::format_flag;
+use super::output::{format_flag, note};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
@@ -21,6 +22,9 @@ use crate::secrets::since_1970;
 
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
+/// It ends the `ca.key` of every release that gives each cluster its own name.
+const MARK: &str = "Each directory with this key has its own node.name.\n";
+const NAME_FILE: &str = "node.name";
 const DAY_MS: i64 = 24 * 60 * amounts::MINUTE_MS;
 const DAYS_MAX: i64 = 3650;
 
@@ -47,6 +51,12 @@ pub fn command() -> Command {
         .arg(
             list("client")
                 .help("Clients to issue certificates for, each with the principal User:CN=NAME"),
+        )
+        .arg(
+            list("node")
+                .value_name("ID")
+                .value_parser(clap::value_parser!(i32).range(0..))
+                .help("Node ids to issue certificates for, each of which only that node can use"),
         )
         .arg(
             Arg::new("days")
@@ -122,6 +132,7 @@ fn init(folder: &Path, matches: &ArgMatches, files: &mut Vec<File>) -> Result<()
         }
         false => Authority::generate(since_1970())?,
     };
+    let names = cluster_names(folder)?;
     let mut write = |name: &str, mode, pem: String, purpose: &str| {
         let path = folder.join(name);
         let is_created = !path.exists();
@@ -134,13 +145,65 @@ fn init(folder: &Path, matches: &ArgMatches, files: &mut Vec<File>) -> Result<()
         std::io::Result::Ok(())
     };
     let issue = |role| authority.issue(role, days);
-    write("ca.key", PRIVATE, authority.key_pem(), "signs certificates; no broker needs it")?;
+    write("ca.key", PRIVATE, authority.key_pem() + MARK, "signs certificates; no broker needs it")?;
     write("ca.pem", PUBLIC, authority.certificate_pem()?, "the truststore of clients and nodes")?;
     write("server.pem", PRIVATE, issue(Role::Server(&hosts))?, "for ssl_keystore_location")?;
-    write("node.pem", PRIVATE, issue(Role::Node)?, "for raft.ssl_keystore_location")?;
+    write(
+        NAME_FILE,
+        PUBLIC,
+        names.join("\n") + "\n",
+        "the name of this cluster in its node certificates",
+    )?;
+    write(
+        "node.pem",
+        PRIVATE,
+        authority.issue_for_node(names.clone(), days)?,
+        "for raft.ssl_keystore_location",
+    )?;
+    for id in matches.get_many::<i32>("node").unwrap_or_default() {
+        let bound = names.iter().flat_map(|name| [name.clone(), name_of_node(*id, name)]);
+        let purpose = format!("for raft.ssl_keystore_location of node {id} alone");
+        write(
+            &format!("node-{id}.pem"),
+            PRIVATE,
+            authority.issue_for_node(bound.collect(), days)?,
+            &purpose,
+        )?;
+    }
     for name in list("client") {
         let purpose = format!("the keystore of User:CN={name}");
         write(&format!("client-{name}.pem"), PRIVATE, issue(Role::Client(name))?, &purpose)?;
     }
     Ok(())
+}
+
+/// A renewed certificate must have the name that the running nodes expect. Only a new cluster gets a new one.
+fn cluster_names(folder: &Path) -> Result<Vec<String>, Box<dyn Error>> {
+    let [file, certificate, key] = [NAME_FILE, "node.pem", "ca.key"].map(|name| folder.join(name));
+    if file.exists() {
+        let names = Vec::from_iter(
+            input::text::read(&file)?.split_whitespace().map(str::to_ascii_lowercase),
+        );
+        let is_legal = |name: &String| {
+            let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "-.".contains(it));
+            is_plain && name.ends_with(".chronik.internal")
+        };
+        return match !names.is_empty() && names.iter().all(is_legal) {
+            true => Ok(names),
+            false => Err(format!(
+                "write a name such as prod.chronik.internal on each line of {NAME_FILE}"
+            )
+            .into()),
+        };
+    }
+    Ok(match () {
+        _ if certificate.exists() => {
+            Keystore::open(&[&input::text::pem_or_binary(&certificate)?], &[])?.cluster_names()?
+        }
+        _ if key.exists() && !input::text::read(&key)?.contains(MARK.trim_end()) => {
+            note(&format!("warning: {}: if this is a new cluster, write another name into {NAME_FILE}, delete node.pem, and run this again", crate::secrets::SHARED_NAME));
+            vec![NODE_NAME.to_owned()]
+        }
+        _ => vec![name_of_cluster(RandomState::new().hash_one(since_1970()))],
+    })
 }

@@ -8,6 +8,7 @@ use shards::config::Method;
 
 use super::Config;
 
+const STRICT: &str = "everything but the health probes needs a login";
 const NETWORK: &str = "anybody on the network";
 
 /// A port that serves the console and the admin endpoints.
@@ -69,7 +70,11 @@ impl Config {
             }
         }
         all.extend(self.admin_port.zip(self.admin_http().map(|port| port.describe())));
-        let metrics = format!("HTTP: {} may read metrics and health", who(self.metrics_ip()));
+        let scheme = if set.metrics_stores().0.is_some() { "HTTPS" } else { "HTTP" };
+        let metrics = match set.is_strict {
+            true => format!("{scheme}: {STRICT}"),
+            false => format!("{scheme}: {} may read metrics and health", who(self.metrics_ip())),
+        };
         all.extend(self.metrics_port.map(|port| (port, metrics)));
         all.extend(self.schema_registry_port.map(|port| (port, self.access_to_schemas())));
         all.extend(self.access_between_nodes());
@@ -129,6 +134,10 @@ impl Config {
 
 impl HttpPort<'_> {
     fn describe(&self) -> String {
+        let scheme = if self.has_tls() { "HTTPS" } else { "HTTP" };
+        if self.config.security.is_strict {
+            return format!("{scheme}: {STRICT}");
+        }
         let (config, mut rights) = (self.config, vec!["read metrics and status"]);
         rights.extend(self.anonymous_rights());
         let is_limited = self.console_is_anonymous() && !config.is_anonymous_unlimited();
@@ -148,7 +157,7 @@ impl HttpPort<'_> {
             parts.push("admin requests are disabled".into());
         }
         parts.extend(self.exposed_secrets().map(|secrets| format!("{secrets} NOT ENCRYPTED")));
-        format!("{}: {}", if self.has_tls() { "HTTPS" } else { "HTTP" }, parts.join("; "))
+        format!("{scheme}: {}", parts.join("; "))
     }
 
     /// What a stranger on another machine may do here besides reading metrics and status.

@@ -26,6 +26,7 @@ mod round_trip;
 mod security;
 pub mod sizing;
 mod sources;
+mod strict;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};

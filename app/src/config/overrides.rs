@@ -6,7 +6,7 @@
 use super::listeners::Listener;
 use super::{reading, registry, Config, Key, Mistake, Origin, Resolver, Security, Target, Value};
 
-pub const OPTIONS: [&str; 13] = [
+pub const OPTIONS: [&str; 20] = [
     "ssl_keystore_location",
     "ssl_key_location",
     "ssl_keystore_password",
@@ -18,7 +18,14 @@ pub const OPTIONS: [&str; 13] = [
     "ssl_truststore_password_file",
     "ssl_client_auth",
     "ssl_principal_mapping_rules",
+    "ssl_enabled_protocols",
+    "ssl_cipher_suites",
+    "ssl_crl_location",
     "sasl_enabled_mechanisms",
+    "sasl_kerberos_service_name",
+    "sasl_kerberos_keytab",
+    "sasl_kerberos_principal",
+    "sasl_kerberos_principal_to_local_rules",
     REAUTH,
 ];
 
@@ -116,7 +123,9 @@ impl Override {
 
     fn applies_to(&self, listener: &Listener) -> bool {
         let is_named = self.listener.strip_prefix(&plain(&listener.name)).is_some_and(|rest| {
-            rest.is_empty() || (self.key.name == REAUTH && MECHANISMS.contains(&rest))
+            rest.is_empty()
+                || ((self.key.name == REAUTH || self.key.name.contains("kerberos"))
+                    && MECHANISMS.contains(&rest))
         });
         match self.key.name.starts_with("ssl_") {
             true => is_named && listener.has_tls(),

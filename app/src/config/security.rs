@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use security::sasl::Mechanism;
-use security::tls::PrincipalRules;
+use security::sasl::{kerberos, Mechanism};
+use security::tls::{Policy, PrincipalRules};
 
 use super::listeners::{self, Listener};
 use super::overrides::{self, Override};
@@ -51,7 +51,21 @@ pub struct Security {
     pub node_keystore: Option<PathBuf>,
     pub node_key: Option<PathBuf>,
     pub node_truststore: Option<PathBuf>,
-    pub node_name: String,
+    /// Empty: those in the node's own certificate.
+    pub node_names: Vec<String>,
+    pub is_strict: bool,
+    pub audit_file: Option<PathBuf>,
+    pub protocols: String,
+    pub cipher_suites: String,
+    pub revocations: Option<PathBuf>,
+    pub admin_truststore: Option<PathBuf>,
+    pub metrics_keystore: Option<PathBuf>,
+    pub metrics_key: Option<PathBuf>,
+    pub groups_claim: Option<String>,
+    pub kerberos_service: String,
+    pub kerberos_keytab: Option<PathBuf>,
+    pub kerberos_principal: Option<String>,
+    pub kerberos_rules: String,
 }
 
 impl Security {
@@ -77,11 +91,32 @@ impl Security {
         self.acls_enabled.unwrap_or(self.authenticates())
     }
 
+    pub fn has_kerberos(&self) -> bool {
+        self.mechanisms.split(',').any(|name| name.trim() == kerberos::MECHANISM)
+    }
+
+    /// Without revoked certificates.
+    pub fn tls_policy(&self) -> Result<Policy, String> {
+        let [protocols, suites] =
+            [&self.protocols, &self.cipher_suites].map(|it| Vec::from_iter(listeners::entries(it)));
+        Policy::new(&protocols, &suites)
+    }
+
+    /// The keystore of the metrics port, and its key.
+    pub fn metrics_stores(&self) -> (&Option<PathBuf>, &Option<PathBuf>) {
+        match self.is_strict && self.metrics_keystore.is_none() {
+            true => (&self.admin_keystore, &self.admin_key),
+            false => (&self.metrics_keystore, &self.metrics_key),
+        }
+    }
+
+    /// Without GSSAPI.
     pub fn mechanisms(&self) -> Result<Vec<Mechanism>, String> {
-        let named = self.mechanisms.split(',').map(|name| Mechanism::named(name.trim()));
+        let names = self.mechanisms.split(',').map(str::trim);
+        let named = names.filter(|name| *name != kerberos::MECHANISM).map(Mechanism::named);
         named.collect::<Option<_>>().ok_or_else(|| {
             let known: Vec<_> = Mechanism::ALL.iter().map(|it| it.name()).collect();
-            format!("sasl_enabled_mechanisms: choose from {}", known.join(", "))
+            format!("sasl_enabled_mechanisms: choose from {}, GSSAPI", known.join(", "))
         })
     }
 
@@ -160,6 +195,7 @@ pub fn resolve(
     found.extend(set.by_listener.values().chain([set]).find_map(|it| it.principal_rules().err()));
     found.extend(set.listeners.iter().filter_map(|it| incomplete_listener(it, set.of(it))));
     found.extend(incomplete(set, &is_set));
+    found.extend(super::strict::refusals(config));
     found
 }
 
@@ -201,7 +237,20 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (option("admin_addr"), has_http_port),
         (option("metrics_addr"), option("metrics_port")),
         (option("schema_registry_addr"), option("schema_registry_port")),
-        (option("admin_ssl_keystore_location"), has_http_port),
+        (
+            option("admin_ssl_keystore_location"),
+            (has_http_port.0 || set.is_strict && is_set("metrics_port"), "admin_port"),
+        ),
+        (
+            option("admin_ssl_truststore_location"),
+            (
+                set.admin_keystore.is_some() || set.metrics_keystore.is_some(),
+                "admin_ssl_keystore_location",
+            ),
+        ),
+        (option("metrics_ssl_keystore_location"), option("metrics_port")),
+        (option("metrics_ssl_key_location"), option("metrics_ssl_keystore_location")),
+        (option("sasl_oauthbearer_groups_claim_name"), oauth),
         (option("admin_ssl_key_location"), option("admin_ssl_keystore_location")),
         (option("initial_password_file"), sasl),
         (
@@ -290,7 +339,7 @@ pub(super) mod tests {
             ("listeners=SSL://:1 advertised_listeners=SSL://0.0.0.0:1", "clients can reach"),
             ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 bootstrap=true", "Raft or admin port"),
             ("sasl_enabled_mechanisms=OAUTHBEARER", "needs sasl_oauthbearer_jwks_endpoint_url"),
-            ("sasl_enabled_mechanisms=GSSAPI", "choose from PLAIN"),
+            ("sasl_enabled_mechanisms=DIGEST-MD5", "choose from PLAIN"),
             ("admin_addr=::1", "needs admin_port"),
             ("metrics_addr=::1", "needs metrics_port"),
             ("metrics_port=9092", "and so is kafka_port"),

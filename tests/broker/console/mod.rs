@@ -1,6 +1,6 @@
 //! The console's JSON interface, as a script uses it. `tests/console` has the tests in a browser.
 
-mod access;
+pub mod access;
 mod cluster;
 mod connections;
 mod exposure;
@@ -23,7 +23,7 @@ use crate::support::{output, Broker};
 
 /// A port, and the headers that say who calls.
 #[derive(Clone)]
-struct Api(u16, String);
+pub struct Api(pub u16, pub String);
 
 impl Api {
     fn at(port: u16) -> Api {
@@ -38,19 +38,19 @@ impl Api {
         send(self.0, method, &format!("/api/v1{path}"), &headers, &body)
     }
 
-    fn status(&self, line: &str) -> u16 {
+    pub fn status(&self, line: &str) -> u16 {
         self.raw(line, Value::Null).status
     }
 
     #[track_caller]
-    fn expect(&self, status: u16, line: &str, body: Value) -> Value {
+    pub fn expect(&self, status: u16, line: &str, body: Value) -> Value {
         let answer = self.raw(line, body);
         assert_eq!(answer.status, status, "{line}: {}", answer.body);
         serde_json::from_str(&answer.body).unwrap_or_default()
     }
 
     #[track_caller]
-    fn get(&self, path: &str) -> Value {
+    pub fn get(&self, path: &str) -> Value {
         self.expect(200, &format!("GET {path}"), Value::Null)
     }
 

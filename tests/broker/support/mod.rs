@@ -281,8 +281,13 @@ impl Broker {
 
     /// As [`Broker::restart`], with other flags from now on.
     pub fn restart_with(&mut self, arguments: &[&str]) {
-        self.arguments = arguments.iter().map(|argument| argument.to_string()).collect();
+        self.set_arguments(arguments);
         self.restart();
+    }
+
+    /// Has later starts use other flags.
+    pub fn set_arguments(&mut self, arguments: &[&str]) {
+        self.arguments = arguments.iter().map(|argument| argument.to_string()).collect();
     }
 
     /// Panics when the broker has ended by itself.

@@ -1,10 +1,11 @@
 //! The commands that secure a broker and change it while it runs.
 //!
-//! They use only Kafka's protocol. Each checks its whole command line before it changes anything.
+//! All but `security` and `acl explain` use Kafka's protocol. Each checks its whole command line before it changes anything.
 
-mod acl;
+pub(super) mod acl;
 mod broker;
 mod quota;
+mod security;
 mod user;
 
 use admin::names::BadName;
@@ -20,6 +21,7 @@ use crate::failure::{Exit, Failure};
 pub const COMMANDS: &[Entry] = &[
     (user::command, user::run),
     (acl::command, acl::run),
+    (security::command, security::run),
     (quota::command, quota::run),
     (broker::command, broker::run),
 ];

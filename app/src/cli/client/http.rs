@@ -1,22 +1,27 @@
 //! HTTP requests of commands to a broker, on its Kafka port or admin port.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::BASE64;
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST};
 use rt::Shard;
+use security::sasl::Mechanism;
 use security::tls::{explain, Authorities, Transport, Trust};
+use security::Secret;
 use serde::de::DeserializeOwned;
 
 use super::connect::{bootstrap, host_and_port, on_shard, CONNECT_LIMIT};
+use super::credentials;
 use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
 const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT";
 const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
                        the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
-                       its authority in SSL_CERT_FILE";
+                       its authority in --command-config or SSL_CERT_FILE";
 const WRONG_PORT: &str = "this command needs the admin port: name it with --bootstrap-server, as \
                           https://HOST:PORT if it has TLS. A node without one needs admin_port, \
                           unless its Kafka port serves HTTP";
@@ -78,47 +83,117 @@ pub fn ask(method: &'static str, path: String) -> Result<Answer, Failure> {
     on_shard(async move |shard| of_any(&shard, &bootstrap, method, &path).await)
 }
 
-/// Sends a request without a body. With `tls_name`, the authorities of this machine must vouch for that name.
-pub async fn request(
-    shard: &Shard,
-    address: SocketAddr,
-    tls_name: Option<&str>,
-    method: &str,
-    path: &str,
-) -> std::io::Result<Answer> {
-    let socket = shard.connect(address).await?;
-    let stream = match tls_name {
-        Some(name) => {
-            let trust = Trust::of_brokers(&Authorities::of_machine()?, None)?;
-            let connected = Transport::connect(socket, name, &trust).await;
-            connected.map_err(|error| std::io::Error::other(explain(&error)))?
+/// An HTTP port of a broker.
+pub struct Port<'a> {
+    pub shard: &'a Shard,
+    pub address: SocketAddr,
+    /// With the name that its certificate must have.
+    pub tls: Option<(String, Trust)>,
+}
+
+impl Port<'_> {
+    /// Sends a request without a body.
+    pub async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        authorization: Option<&Secret>,
+    ) -> io::Result<Answer> {
+        let (address, socket) = (self.address, self.shard.connect(self.address).await?);
+        let stream = match &self.tls {
+            Some((name, trust)) => {
+                let connected = Transport::connect(socket, name, trust).await;
+                connected.map_err(|error| io::Error::other(explain(&error)))?
+            }
+            None => socket.into(),
+        };
+        let mut request =
+            hyper::Request::builder().method(method).uri(path).header(HOST, address.to_string());
+        request = request.header(CONNECTION, "close").header(CONTENT_LENGTH, 0);
+        if let Some(value) = authorization {
+            request = request.header(AUTHORIZATION, value.reveal());
         }
-        None => socket.into(),
-    };
-    let mut request =
-        hyper::Request::builder().method(method).uri(path).header(HOST, address.to_string());
-    request = request.header(CONNECTION, "close").header(CONTENT_LENGTH, 0);
-    if let Some(value) = if method == "GET" { None } else { authorization()? } {
-        request = request.header(AUTHORIZATION, value);
+        let request = request.body(Bytes::new()).map_err(io::Error::other)?;
+        let response = net::http_client::ask(stream, request).await.map_err(|error| {
+            io::Error::other(format!("{address} does not respond to HTTP requests ({error})"))
+        })?;
+        Ok(Answer {
+            status: response.status().as_u16(),
+            body: String::from_utf8_lossy(response.body()).into_owned(),
+        })
     }
-    let request = request.body(Bytes::new()).map_err(std::io::Error::other)?;
-    let response = net::http_client::ask(stream, request).await.map_err(|error| {
-        std::io::Error::other(format!("{address} does not respond to HTTP requests ({error})"))
-    })?;
-    Ok(Answer {
-        status: response.status().as_u16(),
-        body: String::from_utf8_lossy(response.body()).into_owned(),
-    })
+
+    /// Tries each proof until one is not refused. A refused request has changed nothing.
+    async fn ask(
+        &self,
+        limit: Duration,
+        (method, path): (&str, &str),
+        proofs: &[Secret],
+    ) -> io::Result<Answer> {
+        let mut proofs = proofs.iter();
+        loop {
+            let asked = self.shard.timeout(limit, self.request(method, path, proofs.next())).await;
+            let answer = asked.map_err(|_| {
+                io::Error::other(format!("no response within {} s", limit.as_secs()))
+            })??;
+            if answer.status != 401 || proofs.len() == 0 {
+                return Ok(answer);
+            }
+        }
+    }
+
+    /// Returns the answer to a GET, or else that to a probe, with the proofs for the request. The probe
+    /// comes first, so that only an admin port receives a secret, and only one that it needs.
+    async fn begin(
+        &self,
+        (method, path): (&str, &str),
+        token: Option<Secret>,
+    ) -> io::Result<(Answer, Vec<Secret>)> {
+        let is_private = self.tls.is_some() || self.address.ip().is_loopback();
+        let mut proofs =
+            Vec::from_iter(user().filter(|_| is_private).into_iter().chain(token.clone()));
+        if method != "GET" || !proofs.is_empty() {
+            let probe = self.ask(CONNECT_LIMIT, ("GET", PROBE_PATH), &[]).await?;
+            if probe.status != 401
+                && !(path.starts_with("/security/") && probe.other_port().is_none())
+            {
+                proofs = Vec::from_iter(token.filter(|_| method != "GET"));
+            }
+            if method != "GET" {
+                return Ok((probe, proofs));
+            }
+        }
+        Ok((self.ask(CONNECT_LIMIT, (method, path), &proofs).await?, proofs))
+    }
 }
 
 /// The header with the admin token, if the environment or the profile names a file with one.
-fn authorization() -> std::io::Result<Option<String>> {
-    let Some(path) = super::target::admin_token_file() else {
-        return Ok(None);
-    };
-    let token = crate::secrets::token(path)
-        .map_err(|reason| std::io::Error::other(format!("the admin token: {reason}")))?;
-    Ok(Some(format!("Bearer {}", token.reveal())))
+fn token() -> Result<Option<Secret>, Failure> {
+    let token = super::target::admin_token_file().map(crate::secrets::token).transpose();
+    let token =
+        token.map_err(|why| Failure::new(Exit::Failed, format!("the admin token: {why}")))?;
+    Ok(token.map(|token| Secret::new(format!("Bearer {}", token.reveal()))))
+}
+
+/// The header with the password or the OAuth token of the client properties.
+pub fn user() -> Option<Secret> {
+    Some(Secret::new(match credentials::of_process().sasl.as_ref()? {
+        (.., secret) if secret.kerberos().is_some() => return None,
+        (Mechanism::OauthBearer, _, token) => format!("Bearer {}", token.reveal()),
+        (_, user, password) => {
+            format!("Basic {}", BASE64.encode(format!("{user}:{}", password.reveal()).as_bytes()))
+        }
+    }))
+}
+
+/// The authorities of this machine, and those and the certificate of the client properties.
+fn trust() -> io::Result<Trust> {
+    match credentials::PROPERTIES.get().filter(|_| credentials::of_process().tls.is_some()) {
+        Some(set) => set
+            .tls_with(|it, own| Trust::of_brokers(&it.with_those_of_machine()?, own))
+            .map_err(io::Error::other),
+        None => Trust::of_brokers(&Authorities::of_machine()?, None),
+    }
 }
 
 /// Sends a request to the first of the bootstrap brokers that answers HTTP. So one list can name the Kafka listener and
@@ -129,16 +204,13 @@ pub async fn of_any(
     method: &str,
     path: &str,
 ) -> Result<Answer, Failure> {
-    if method != "GET" {
-        // A token that cannot be read is not the fault of a broker.
-        authorization().map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-    }
+    // A token that cannot be read is not the fault of a broker, and most reads need none.
+    let token = token().or_else(|failure| if method == "GET" { Ok(None) } else { Err(failure) })?;
     let mut tried = Failure::new(Exit::Failed, "no broker has responded").hint(NO_BROKER);
     for place in bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty()) {
         let secure = place.strip_prefix("https://");
         let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
         let (host, port) = host_and_port(bare.trim_end_matches('/'))?;
-        let tls_name = secure.map(|_| host.as_str());
         let addresses = match shard.resolve(&host, port).await {
             Ok(addresses) => addresses,
             Err(error) => {
@@ -151,31 +223,28 @@ pub async fn of_any(
                 tried = tried.detail(format!("{place}: {reason}"));
                 continue;
             }
-            let limit = if method == "GET" { CONNECT_LIMIT } else { ANSWER_LIMIT };
-            let ask = async |method: &str, path: &str| {
-                let asked = shard.timeout(limit, request(shard, address, tls_name, method, path));
-                let silence =
-                    |_| std::io::Error::other(format!("no response within {} s", limit.as_secs()));
-                asked.await.map_err(silence)?
+            let begun = async {
+                let tls = secure.map(|_| trust()).transpose()?.map(|trust| (host.clone(), trust));
+                let port = Port { shard, address, tls };
+                io::Result::Ok((port.begin((method, path), token.clone()).await?, port))
             };
-            // Probe first, so that a metrics or registry port never receives the admin token.
-            match ask("GET", if method == "GET" { path } else { PROBE_PATH }).await {
-                Ok(answer) => match answer.other_port() {
+            let (proofs, port) = match begun.await {
+                Ok(((answer, proofs), port)) => match answer.other_port() {
                     Some(port) => {
                         tried.message = "no admin port has responded".into();
                         tried = tried.detail(format!("{place} is {port}")).hint(WRONG_PORT);
                         break;
                     }
                     None if method == "GET" => return Ok(answer),
-                    None => {}
+                    None => (proofs, port),
                 },
                 Err(error) => {
                     tried = tried.detail(format!("{place}: {error}")).hint(NO_HTTP);
                     break;
                 }
-            }
+            };
             // From here on the request may take effect, so no other broker is asked.
-            match ask(method, path).await {
+            match port.ask(ANSWER_LIMIT, (method, path), &proofs).await {
                 Ok(answer) if answer.body.starts_with(WAITS) => {
                     tried = tried.detail(format!("{place}: {}", answer.body.trim_end()));
                     break;
@@ -194,9 +263,9 @@ pub async fn of_any(
     Err(tried)
 }
 
-async fn reach(shard: &Shard, address: SocketAddr) -> std::io::Result<()> {
+async fn reach(shard: &Shard, address: SocketAddr) -> io::Result<()> {
     let connected = shard.timeout(CONNECT_LIMIT, shard.connect(address)).await;
-    connected.map_err(|_| std::io::Error::other("no response"))?.map(drop)
+    connected.map_err(|_| io::Error::other("no response"))?.map(drop)
 }
 
 /// The document at a path, if a broker returns it.

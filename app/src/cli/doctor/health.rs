@@ -123,7 +123,7 @@ fn judge(problems: Vec<String>, otherwise: &str) -> Check {
 /// The broker that uses the folder; `in_use` says that there is one.
 fn ask_broker(config: &Config, in_use: &str) -> Check {
     let answer = match ready::http_address(config) {
-        Some(address) => health(address),
+        Some(address) => health(config, address),
         None => Err("its port is not configured".to_owned()),
     };
     match answer {
@@ -136,8 +136,8 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 }
 
 /// The problems that a broker names.
-fn health(address: SocketAddr) -> Result<Vec<String>, String> {
-    let body = ready::ask(address).map_err(|failure| failure.message)?.body;
+fn health(config: &Config, address: SocketAddr) -> Result<Vec<String>, String> {
+    let body = ready::ask(config, address).map_err(|failure| failure.message)?.body;
     let problems = ready::problems(&body);
     // `repair` is no remedy for any other problem.
     let marks = [" is offline: ", " has records that cannot be read: ", " partitions are damaged"];

@@ -8,6 +8,7 @@ mod check;
 mod health;
 pub(super) mod machine;
 mod ready;
+mod security;
 mod sockets;
 
 use std::path::{Path, PathBuf};
@@ -49,6 +50,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if matches.get_flag("ready") {
         return ready::run(matches);
     }
+    if matches.get_flag("stoppable") {
+        return ready::stoppable(matches);
+    }
     let Resolved { config, warnings, sizing, .. } = options::resolve(&options::sources(matches))?;
     for warning in &warnings {
         note(&format!("warning: {warning}"));
@@ -65,6 +69,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
     checks.extend(folder(&config, backend.ok().filter(|_| can_run).map(|it| it.kind())));
+    checks.extend(security::checks(&config));
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
     let json = json!({
         "checks": checks.iter().map(Check::json).collect::<Value>(),

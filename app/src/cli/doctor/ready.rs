@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const DECISION_LIMIT: Duration = Duration::from_secs(20);
 
 pub fn with_flags(command: Command) -> Command {
     let ready = Arg::new("ready").long("ready").action(ArgAction::SetTrue).help(
@@ -31,7 +32,29 @@ pub fn with_flags(command: Command) -> Command {
         .value_parser(value_parser!(u32))
         .requires("ready")
         .help("Read the flags from this process, if it is a broker; in a container, use PID 1");
-    command.arg(ready).arg(flags_of)
+    let stoppable =
+        Arg::new("stoppable").long("stoppable").action(ArgAction::SetTrue).conflicts_with("ready");
+    let stoppable = stoppable
+        .help("Only ask the local broker whether it may stop; exit with code 1 if it says no");
+    command.arg(ready).arg(flags_of).arg(stoppable)
+}
+
+/// For a `preStop` hook. Only a refusal fails, so that a broker that hangs can be stopped.
+pub fn stoppable(matches: &ArgMatches) -> Result<(), Failure> {
+    let config = options::resolve(&options::sources(matches))?.config;
+    let address = http_address(&config).ok_or_else(|| {
+        Failure::new(Exit::Usage, "the broker has no HTTP port to ask").hint("set metrics_port")
+    })?;
+    let (is_refused, text) = match get(&config, address, "/health/stoppable", DECISION_LIMIT) {
+        Ok(Answer { status, body }) => (status == 409, body),
+        Err(failure) => (false, format!("{}\n", failure.message)),
+    };
+    let json = json!({ "stoppable": !is_refused, "response": text.trim_end() });
+    Format::of(matches).show(if is_refused { "" } else { &text }, &json);
+    match is_refused {
+        true => Err(Failure::new(Exit::Failed, format!("{address}: {}", text.trim_end()))),
+        false => Ok(()),
+    }
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -41,7 +64,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let config =
         options::resolve(&options::sources(of_process.as_ref().unwrap_or(matches)))?.config;
     let (address, answer) = match http_address(&config) {
-        Some(address) => (address, ready(address)),
+        Some(address) => (address, ready(&config, address)),
         None => {
             let address = local(config.bind_addr, config.kafka_port);
             (address, connect(address))
@@ -62,8 +85,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// The answer of a broker that is ready.
-fn ready(address: SocketAddr) -> Result<String, Failure> {
-    match ask(address)? {
+fn ready(config: &Config, address: SocketAddr) -> Result<String, Failure> {
+    match ask(config, address)? {
         Answer { status: 200, body } => Ok(body),
         Answer { body, .. } => {
             Err(Failure::new(Exit::Failed, format!("{address}: {}", body.trim_end())))
@@ -76,7 +99,7 @@ pub fn problems(body: &str) -> impl Iterator<Item = &str> {
     body.lines().filter_map(|line| line.strip_prefix("degraded: "))
 }
 
-/// Where the broker with this configuration answers HTTP, if it does so on a known port and without TLS.
+/// Where the broker with this configuration answers HTTP, if it does so on a known port. With TLS, only the metrics port counts.
 pub fn http_address(config: &Config) -> Option<SocketAddr> {
     let admin = config.admin_port.filter(|_| config.security.admin_keystore.is_none());
     let admin = admin.map(|port| local(config.admin_ip(), port));
@@ -86,10 +109,26 @@ pub fn http_address(config: &Config) -> Option<SocketAddr> {
 }
 
 /// `GET /health/ready`.
-pub fn ask(address: SocketAddr) -> Result<Answer, Failure> {
+pub fn ask(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
+    get(config, address, "/health/ready", ANSWER_LIMIT)
+}
+
+fn get(
+    config: &Config,
+    address: SocketAddr,
+    path: &'static str,
+    limit: Duration,
+) -> Result<Answer, Failure> {
+    let (set, is_metrics) = (&config.security, config.metrics_port == Some(address.port()));
+    let trust = is_metrics.then(|| crate::secrets::own_trust(set, set.metrics_stores())).flatten();
+    let tls = trust
+        .transpose()
+        .map_err(|why| Failure::new(Exit::Failed, why))?
+        .map(|it| ("localhost".to_owned(), it));
     on_shard(move |shard| async move {
-        let request = http::request(&shard, address, None, "GET", "/health/ready");
-        answered(address, shard.timeout(ANSWER_LIMIT, request).await)
+        let port = http::Port { shard: &shard, address, tls };
+        let request = port.request("GET", path, None);
+        answered(address, shard.timeout(limit, request).await)
     })
 }
 

@@ -104,6 +104,12 @@ async fn copy_acls(
             "warning: an ACL of `{principal}` on `{name}` never matches, because `{host}` is no IP address; its copy has the host 0.0.0.0"
         )));
     }
+    let denied = BTreeSet::from_iter(
+        wanted.iter().filter(|it| it.permission == DENY).map(|it| &it.principal),
+    );
+    for limit in denied.into_iter().filter_map(|it| crate::cli::access::acl::limit_of(it)) {
+        note(&format!("warning: a Deny of the source may deny nothing here: {limit}"));
+    }
     wanted = wanted.into_iter().map(Acl::with_valid_host).collect();
     if !wanted.is_empty() {
         let known = acls::list(target).await?;

@@ -113,14 +113,9 @@ impl Login {
     ) -> Result<Result<Secret, &'static str>, Failure> {
         let own = property(|it| Ok(it.value(&USER_INFO)?.map(|it| basic(word::unquoted(it)))))?;
         let (header, needs_tls) =
-            match (own, &credentials::of_process().sasl, target::admin_token_file()) {
+            match (own, crate::cli::client::http::user(), target::admin_token_file()) {
                 (Some(own), ..) => (own, self.file_has_https.unwrap_or(self.has_tls)),
-                (_, Some((security::sasl::Mechanism::OauthBearer, _, token)), _) => {
-                    (Secret::new(format!("Bearer {}", token.reveal())), self.has_tls)
-                }
-                (_, Some((_, user, password)), _) => {
-                    (basic(&format!("{user}:{}", password.reveal())), self.has_tls)
-                }
+                (_, Some(user), _) => (user, self.has_tls),
                 (.., Some(path)) if is_broker => {
                     let token = crate::secrets::token(path);
                     let token = token.map_err(|why| {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use bootstrap::{FormationError, StartError};
 use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
+use shards::config::protection::Protection;
 use shards::config::{
     Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
     Settings,
@@ -28,6 +29,7 @@ use super::screen::Screen;
 use super::signals::{self, Signals, StopSwitch};
 use super::systemd;
 use super::validation::{choose_node_id, identity_options, validate, Validated};
+use crate::audit_log::AuditLog;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
 use crate::config::{Config, Resolved, Sources};
@@ -36,6 +38,7 @@ use crate::folder::{self, DataFolder};
 use crate::host::{causes, cgroup, memory};
 use crate::logging::Logging;
 use crate::offline_dirs::{self, Probe};
+use crate::secrets::Reloader;
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
@@ -77,7 +80,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let Validated { mut security, reloader, bucket, backend, warnings } =
+    let Validated { mut security, protection, mut reloader, bucket, backend, warnings } =
         validate(&mut config, Probe::Write)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
@@ -95,6 +98,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
+    let (audit, protection) = (audit_log(&config, &mut reloader)?, Arc::new(protection));
     let stop = StopSwitch::default();
     signals.handle(signals::handler(stop.clone(), logging, sources, reloader)?);
     let switch = stop.clone();
@@ -110,15 +114,31 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
-        let cache = cache.clone();
-        let start = Start { options, stop: stop.clone(), screen, ports: ports.clone(), cache };
-        match serve(attempt.backend.kind(), launch, start) {
+        let (cache, protection) = (cache.clone(), protection.clone());
+        let start =
+            Start { options, protection, stop: stop.clone(), screen, ports: ports.clone(), cache };
+        let served = serve(attempt.backend.kind(), launch, start);
+        audit.iter().for_each(AuditLog::flush);
+        match served {
             Ok(()) => return Ok(()),
             Err(setback) => attempt
                 .retreat(setback)
                 .map_err(|failure| causes::explain(failure, attempt.config.data_dirs()))?,
         }
     }
+}
+
+fn audit_log(config: &Config, reloader: &mut Reloader) -> Result<Option<AuditLog>, Failure> {
+    let file = config.security.audit_file.clone();
+    if file.is_none() && !config.security.is_strict {
+        return Ok(None);
+    }
+    let log = AuditLog::start(file)
+        .map_err(|error| machine("audit_log_file cannot be opened", &error))?;
+    let reopened = log.clone();
+    reloader.add(move || reopened.reopen());
+    net::audit::install(Box::new(log.clone()));
+    Ok(Some(log))
 }
 
 /// Starts to watch the free memory. Returns the budget of the cache beyond its tail, unless its
@@ -246,6 +266,7 @@ fn security_facts(config: &Config, security: &SecurityOptions) -> Vec<(&'static 
 #[derive(Clone)]
 struct Start {
     options: Arc<Options>,
+    protection: Arc<Protection>,
     stop: StopSwitch,
     screen: Screen,
     /// Held until every shard listens.
@@ -284,7 +305,8 @@ fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(),
 /// Runs one shard from its start to its stop.
 async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let stop = start.stop.subscribe();
-    let Start { options, screen, ports, stop: all, cache } = start;
+    let Start { options, protection, screen, ports, stop: all, cache } = start;
+    shard.common(|| protection);
     if let Some(budget) = cache {
         shard.common(|| budget);
     }
@@ -535,6 +557,7 @@ fn warn_of_unknown_name(host: Option<String>, port: u16) {
 
 pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
     let exit = match error {
+        StartError::Port(cause) if bootstrap::NotStrict::is_in(cause) => Exit::Usage,
         StartError::Port(_)
         | StartError::AdminPort { .. }
         | StartError::MetricsPort { .. }

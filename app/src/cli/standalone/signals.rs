@@ -148,7 +148,7 @@ pub(super) fn handler(
             }
         },
         Signal::Hangup => {
-            // Without certificates nobody receives this.
+            // Without files to reload, nobody receives this.
             let _ = reload.send(());
             reload_filter(&logging, &sources);
         }

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 
 use rt::preflight::Severity;
+use shards::config::protection::Protection;
 use shards::config::{BucketOptions, Options, SecurityOptions};
 use shards::metadata::NodeId;
 
@@ -22,6 +23,7 @@ use crate::{further_folders, logging};
 /// What a start needs, and gets only from [`validate`].
 pub(super) struct Validated {
     pub security: SecurityOptions,
+    pub protection: Protection,
     pub reloader: Reloader,
     pub bucket: Option<BucketOptions>,
     pub backend: Backend,
@@ -55,8 +57,10 @@ pub(crate) fn dry_run(mut config: Config) -> Result<Vec<String>, Failure> {
 
 pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, Failure> {
     logging::check(&config.log_filter)?;
-    let ((security, reloader), bucket) = (secrets::load(config)?, config.open_bucket()?);
+    let ((security, protection, reloader), bucket) =
+        (secrets::load(config)?, config.open_bucket()?);
     check_settings(config, &security)?;
+    config.security.audit_file.iter().try_for_each(|path| crate::audit_log::check(path))?;
     if config.force_bootstrap {
         force::own_peer(config)?;
     }
@@ -64,8 +68,11 @@ pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, F
     preflight()?;
     port::check(config)?;
     offline_dirs::leave_out_unusable(config, probe);
-    let warnings = further_folders::check(config)?;
-    Ok(Validated { security, reloader, bucket, backend, warnings })
+    let mut warnings = further_folders::check(config)?;
+    if protection.is_strict && secrets::has_shared_name(config) {
+        warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
+    }
+    Ok(Validated { security, protection, reloader, bucket, backend, warnings })
 }
 
 fn check_settings(config: &Config, security: &SecurityOptions) -> Result<(), Failure> {

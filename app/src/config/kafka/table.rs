@@ -72,14 +72,9 @@ const ROWS: &[Row] = &[
                 || (node.has_tls() && JAVA_TLS.iter().any(|it| options.contains(it)))
         },
         "Java options and JAAS files are not read, so remove it. With SASL, set initial_password_file \
-         for the first user, and run `chronik-server user create` for the others",
+         for the first user, and run `chronik-server user create` for the others. With Kerberos, set sasl_kerberos_keytab",
     ),
-    row(
-        "sasl.kerberos.service.name",
-        |_, node| node.has_sasl() && !node.has_anywhere("sasl_enabled_mechanisms"),
-        "Kerberos is not supported, so name other mechanisms in sasl.enabled.mechanisms",
-    ),
-    harmless("sasl.kerberos.*", "Kerberos is not supported"),
+    harmless("sasl.kerberos.*", "the broker needs no ticket of its own"),
     row(
         "sasl.server.callback.handler.class sasl.oauthbearer.jwt.validator.class",
         |class, node| node.has_sasl() && (!is_of_kafka(class) || class.contains("Unsecured")),
@@ -94,7 +89,7 @@ const ROWS: &[Row] = &[
     harmless("sasl.oauthbearer.jwks.*", "the keys of the issuer are refreshed every minute"),
     harmless("sasl.oauthbearer.allow.*", "the issuer and the audience of a token are always verified"),
     harmless("sasl.oauthbearer.scope.claim.name", "ACLs, not scopes, authorize requests"),
-    harmless("sasl.server.max.receive.size", "requests before authentication are limited to 12 KiB, or 64 KiB with OAuth"),
+    harmless("sasl.server.max.receive.size", "requests before authentication are limited to 12 KiB, or 64 KiB with OAuth or Kerberos"),
     row(
         "connection.failed.authentication.delay.ms",
         |millis, node| node.authenticates() && millis.parse().is_ok_and(|it: u64| it > 100),
@@ -138,16 +133,6 @@ const ROWS: &[Row] = &[
         "ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates",
         |_, node| node.has_tls(),
         "move the PEM text into a file, and name that in ssl.keystore.location or ssl.truststore.location",
-    ),
-    row(
-        "ssl.enabled.protocols",
-        |versions, node| node.has_tls() && !versions.contains("TLSv1.2"),
-        "listeners always offer TLS 1.2 and 1.3, so remove it",
-    ),
-    row(
-        "ssl.cipher.suites",
-        |_, node| node.has_tls(),
-        "listeners always offer AES-GCM and ChaCha20 with forward secrecy, so remove it",
     ),
     row("ssl.engine.factory.class ssl.provider security.providers", |_, node| node.has_tls(), NO_JAVA),
     harmless("ssl.protocol ssl.*manager.algorithm ssl.secure.random.*", "listeners offer TLS 1.2 and 1.3 with safe ciphers"),

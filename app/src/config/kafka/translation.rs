@@ -5,7 +5,7 @@
 use super::table::{self, Row};
 use super::{last, upgraded, Entry};
 use crate::config::{listeners, overrides, reading, registry, Key, Kind, Mistake, Origin, KEYS};
-use crate::input::properties::ESCAPE_ADVICE;
+use crate::input::properties::{jaas_option, ESCAPE_ADVICE};
 use crate::input::{amounts, word};
 
 /// Kafka's name, our option, and the unit of a number. They yield to our option's own name, and to earlier rows.
@@ -34,11 +34,19 @@ const OF_IMAGES: [(&str, &str); 5] = [
 const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Kafka has these for each listener. A node has one issuer, so here they apply to all.
-const OF_ISSUER: [&str; 4] = [
+const OF_ISSUER: [&str; 5] = [
+    "sasl_oauthbearer_groups_claim_name",
     "sasl_oauthbearer_jwks_endpoint_url",
     "sasl_oauthbearer_sub_claim_name",
     "sasl_oauthbearer_expected_issuer",
     "sasl_oauthbearer_expected_audience",
+];
+
+/// The options of Java's login module, and ours.
+const OF_KERBEROS: [(&str, &str); 3] = [
+    ("keyTab", "sasl_kerberos_keytab"),
+    ("principal", "sasl_kerberos_principal"),
+    ("serviceName", "sasl_kerberos_service_name"),
 ];
 
 /// The authorizers that only check ACLs.
@@ -97,6 +105,7 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
         let is_new = of_listener.is_some()
             || (option.is_some() && upgraded::was_ignored(name))
             || OF_IMAGES.iter().any(|it| it.0 == name);
+        let is_kerberos = name.ends_with("sasl.jaas.config") && value.contains("Krb5LoginModule");
         match (option, of_listener) {
             _ if entry.word().is_empty() && name == "log.cleanup.policy" => result.skip(entry),
             _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
@@ -106,7 +115,8 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
             _ if is_of_controllers(name, controllers) => result.notes.push(format!(
                 "{origin}: {name} has no effect: the Raft port takes the place of this listener"
             )),
-            _ if is_upgraded && is_new => result.held_back.push(origin.clone()),
+            _ if is_upgraded && (is_new || is_kerberos) => result.held_back.push(origin.clone()),
+            _ if is_kerberos => result.set_kerberos(value, entry),
             (Some((_, key, unit)), _) => {
                 result.set(key, spelled(key, name, value, unit, controllers), entry)
             }
@@ -209,6 +219,20 @@ impl Translation {
             [(key, text), (more_key, more)].into_iter().filter(|it| !it.1.trim().is_empty())
         {
             self.settings.push(Setting { key, listener: None, text, origin: origin.clone() });
+        }
+    }
+
+    /// The broker's own login in a JAAS line.
+    fn set_kerberos(&mut self, line: &str, entry: &Entry) {
+        let listener = entry
+            .name
+            .strip_prefix("listener.name.")
+            .and_then(|it| it.strip_suffix(".sasl.jaas.config"));
+        for (in_jaas, option) in OF_KERBEROS {
+            let (key, listener) =
+                (registry::find(option).expect("it is an option"), listener.map(overrides::plain));
+            let setting = |text| Setting { key, listener, text, origin: entry.origin.clone() };
+            self.settings.extend(jaas_option(line, in_jaas).map(setting));
         }
     }
 

@@ -24,8 +24,12 @@ impl Resolver {
                 false => self.warnings.push(skipped.note()),
             }
         }
-        let found =
-            [self.lacks_authorizer(), self.lacks_client_auth(), self.serves_controller_listener()];
+        let found = [
+            self.lacks_authorizer(),
+            self.lacks_client_auth(),
+            self.lacks_mechanisms(),
+            self.serves_controller_listener(),
+        ];
         self.unmet.extend(found.into_iter().flatten());
     }
 
@@ -39,6 +43,15 @@ impl Resolver {
         Some(format!(
             "{origin}: clients authenticate, and authorizer.class.name is not set, so Kafka would check no ACLs; \
              set acls_enabled=false for the same, or acls_enabled=true with super.users"
+        ))
+    }
+
+    fn lacks_mechanisms(&self) -> Option<String> {
+        let is_open = Node(self).has_sasl() && !Node(self).has_anywhere("sasl_enabled_mechanisms");
+        let entry = last(&self.kafka_entries, "sasl.kerberos.service.name").filter(|_| is_open)?;
+        Some(format!(
+            "{}: GSSAPI is not the default mechanism here; set sasl.enabled.mechanisms=GSSAPI",
+            entry.origin
         ))
     }
 

@@ -12,8 +12,11 @@ use crate::config::{Origin, Resolved, Sources};
 const MARK: &str = "all-kafka-settings";
 
 /// The starts of the names that release 0.2.0 ignored, besides the variables in `translation::OF_IMAGES`.
-const NEWLY_APPLIED: [&str; 7] = [
+const NEWLY_APPLIED: [&str; 10] = [
     "listener.name.",
+    "sasl.kerberos.",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
     "log.cleanup.policy",
     "log.cleaner.delete.retention.ms",
     "log.cleaner.min.",

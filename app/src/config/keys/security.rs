@@ -8,13 +8,32 @@ use crate::config::value::Kind;
 pub const KEYS: &[Key] = &[
     key(
         Section::Security,
+        "security_profile",
+        Kind::Choice(&["default", "strict"]),
+        Default::Is("default"),
+        "With strict, the node refuses to start while anything is open, every HTTP route except \
+         the probes needs a user, the audit log is on, failed SASL logins are limited, and the \
+         connections of a deleted user end.",
+        |config, value| config.security.is_strict = value.text() == "strict",
+    ),
+    key(
+        Section::Security,
+        "audit_log_file",
+        Kind::Path,
+        Default::Unset("standard error under the strict profile, and otherwise no audit log in JSON"),
+        "The file to which the audit log is appended in JSON lines. It is opened again every \
+         minute and on SIGHUP, so it can be rotated.",
+        |config, value| config.security.audit_file = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
         "listeners",
         Kind::Text,
         Default::Unset("one plaintext listener at bind_addr and kafka_port"),
         "A comma-separated list of client listeners, each as NAME://ADDRESS:PORT. The names \
          PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL imply that security protocol. The first \
          listener overrides bind_addr and kafka_port. listener.name.NAME.OPTION sets an ssl_ option, \
-         sasl_enabled_mechanisms or connections_max_reauth_ms for one listener.",
+         a sasl_kerberos_ option, sasl_enabled_mechanisms or connections_max_reauth_ms for one listener.",
         |config, value| config.security.listeners_text = value.text(),
     ),
     key(
@@ -124,6 +143,32 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "ssl_enabled_protocols",
+        Kind::Text,
+        Default::Unset("TLSv1.2 and TLSv1.3"),
+        "A comma-separated list of the TLS versions that the listeners and HTTP ports accept.",
+        |config, value| config.security.protocols = value.text(),
+    ),
+    key(
+        Section::Security,
+        "ssl_cipher_suites",
+        Kind::Text,
+        Default::Unset("all suites with AES-GCM or ChaCha20 and forward secrecy"),
+        "A comma-separated list of the cipher suites that the listeners and HTTP ports accept, \
+         with Java's names. Suites that are not implemented are left out.",
+        |config, value| config.security.cipher_suites = value.text(),
+    ),
+    key(
+        Section::Security,
+        "ssl_crl_location",
+        Kind::Path,
+        Default::Unset("no certificate is revoked"),
+        "A PEM or DER file with certificate revocation lists (CRLs), for the certificates of \
+         clients and of nodes. It is reloaded like a truststore.",
+        |config, value| config.security.revocations = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
         "ssl_principal_mapping_rules",
         Kind::Text,
         Default::Is("DEFAULT"),
@@ -137,9 +182,43 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         Default::Is("SCRAM-SHA-512"),
         "A comma-separated list of the SASL mechanisms to enable: PLAIN, SCRAM-SHA-256, \
-         SCRAM-SHA-512 or OAUTHBEARER. PLAIN and SCRAM both authenticate against the SCRAM \
+         SCRAM-SHA-512, OAUTHBEARER or GSSAPI. PLAIN and SCRAM both authenticate against the SCRAM \
          credentials that `user create` sets.",
         |config, value| config.security.mechanisms = value.text(),
+    ),
+    key(
+        Section::Security,
+        "sasl_kerberos_service_name",
+        Kind::Text,
+        Default::Is("kafka"),
+        "The first component of the broker's Kerberos principal, for GSSAPI.",
+        |config, value| config.security.kerberos_service = value.text(),
+    ),
+    key(
+        Section::Security,
+        "sasl_kerberos_keytab",
+        Kind::Path,
+        Default::Unset("the default keytab of the system's Kerberos library"),
+        "The keytab with the broker's keys. Each login reads it, so a new key takes effect at \
+         once.",
+        |config, value| config.security.kerberos_keytab = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "sasl_kerberos_principal",
+        Kind::Text,
+        Default::Unset("any principal of the service in the keytab"),
+        "The broker's Kerberos principal, such as kafka/node1.example.com@EXAMPLE.COM.",
+        |config, value| config.security.kerberos_principal = Some(value.text()),
+    ),
+    key(
+        Section::Security,
+        "sasl_kerberos_principal_to_local_rules",
+        Kind::Text,
+        Default::Is("DEFAULT"),
+        "The rules that map a client's Kerberos principal to a user name, as in Kafka. DEFAULT \
+         uses the first component of a principal in the default realm.",
+        |config, value| config.security.kerberos_rules = value.text(),
     ),
     key(
         Section::Security,
@@ -158,6 +237,15 @@ pub const KEYS: &[Key] = &[
         Default::Is("sub"),
         "The claim of an OAUTHBEARER token that contains the principal name.",
         |config, value| config.security.user_claim = value.text(),
+    ),
+    key(
+        Section::Security,
+        "sasl_oauthbearer_groups_claim_name",
+        Kind::Text,
+        Default::Unset("tokens give their users no groups"),
+        "The claim of an OAUTHBEARER token that lists the groups of its user, such as groups or \
+         realm_access.roles.",
+        |config, value| config.security.groups_claim = Some(value.text()),
     ),
     key(
         Section::Security,
@@ -195,7 +283,8 @@ pub const KEYS: &[Key] = &[
         Kind::Millis { min: 0, max: INT },
         Default::Is("0"),
         "The maximum lifetime of a SASL session, after which the client must re-authenticate. 0 \
-         sets no limit, so a deleted user's existing connections stay open.",
+         sets no limit, so a deleted user's existing connections stay open, except under the \
+         strict profile.",
         |config, value| config.security.reauth_ms = value.number(),
     ),
     key(
@@ -274,6 +363,32 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "admin_ssl_truststore_location",
+        Kind::Path,
+        Default::Unset("the HTTP ports ask for no client certificate"),
+        "A truststore with the CA certificates that verify client certificates on the HTTP ports. \
+         ssl_principal_mapping_rules maps them to users. A client without one signs in otherwise.",
+        |config, value| config.security.admin_truststore = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "metrics_ssl_keystore_location",
+        Kind::Path,
+        Default::Unset("the admin listener's keystore under the strict profile, and otherwise plain HTTP"),
+        "The TLS keystore of the metrics port, in any format that ssl_keystore_location accepts.",
+        |config, value| config.security.metrics_keystore = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "metrics_ssl_key_location",
+        Kind::Path,
+        Default::Unset("the key is in the keystore"),
+        "A PEM file with the metrics port's TLS private key, if metrics_ssl_keystore_location \
+         contains only certificates.",
+        |config, value| config.security.metrics_key = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
         "admin_token_file",
         Kind::Path,
         Default::Unset(
@@ -281,7 +396,7 @@ pub const KEYS: &[Key] = &[
              enabled",
         ),
         "A file with the admin token. HTTP requests that modify the cluster send it as \
-         `Authorization: Bearer TOKEN`.",
+         `Authorization: Bearer TOKEN`. It is reloaded every minute and on SIGHUP.",
         |config, value| config.security.admin_token_file = Some(value.text().into()),
     ),
     key(
@@ -331,10 +446,11 @@ pub const KEYS: &[Key] = &[
     key(
         Section::Security,
         "raft.ssl_name",
-        Kind::Host,
-        Default::Is(security::tls::NODE_NAME),
-        "The DNS name that identifies a node certificate. Every node certificate must contain it, \
-         and client certificates must not. It does not need to resolve.",
-        |config, value| config.security.node_name = value.text(),
+        Kind::Text,
+        Default::Unset("the names in this node's own certificate"),
+        "The DNS name that identifies a node certificate of this cluster, or a comma-separated \
+         list during a change of name. Every node certificate must contain one, and no other \
+         certificate may. It does not need to resolve.",
+        |config, value| config.security.node_names = crate::config::listeners::entries(&value.text()).map(Into::into).collect(),
     ),
 ];

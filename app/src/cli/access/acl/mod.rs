@@ -4,6 +4,7 @@
 //! so it never deletes one that was created while it waited for the answer.
 
 mod entry;
+mod explain;
 mod flags;
 mod selection;
 
@@ -11,6 +12,7 @@ use admin::acls::{self, Acl, LITERAL, MATCH};
 use admin::names::USER_PREFIX;
 use clap::{ArgMatches, Command};
 use net::text::counted;
+use shards::metadata::access::GROUP_PREFIX;
 
 use self::entry::{document, table};
 use self::flags::with_flags;
@@ -52,8 +54,12 @@ pub fn command() -> Command {
         .arg(switch("all", "Delete all ACLs if no filter flag is given"))
         .arg(switch("if-exists", "Succeed if no ACL matches"))
         .arg(confirm::flag("Delete without confirmation").aliases(["force", "no-confirm"]));
-    family("acl", "Create, list and delete access control lists (ACLs)")
-        .subcommands([create, list, delete])
+    family("acl", "Create, list and delete access control lists (ACLs)").subcommands([
+        create,
+        list,
+        delete,
+        explain::command(),
+    ])
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -76,6 +82,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             }
             in_session(move |session| delete(session, own, filter))
         }
+        "explain" => explain::run(matches),
         other => unreachable!("clap knows no such subcommand: {other}"),
     }
 }
@@ -83,13 +90,25 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 async fn create(session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Result<(), Failure> {
     let (mut created, results) = (Vec::new(), acls::create(&session, &acls).await?);
     let outcome = keep_done(&acls, results, &mut created);
-    if let Some(acl) = created.iter().find(|acl| !acl.principal.starts_with(USER_PREFIX)) {
-        let principal = net::text::line(&acl.principal);
-        note(&format!(
-            "warning: {principal} matches no client of Chronik, which knows only `User:`"
-        ));
+    if let Some(limit) = created.iter().find_map(|acl| limit_of(&acl.principal)) {
+        note(&format!("warning: {limit}"));
     }
     report_change(&matches, &created, "created", outcome)
+}
+
+/// Why an ACL for this principal may match nobody.
+pub(crate) fn limit_of(principal: &str) -> Option<String> {
+    let shown = net::text::line(principal);
+    match principal.starts_with(GROUP_PREFIX) {
+        _ if principal.starts_with(USER_PREFIX) => None,
+        true => Some(format!(
+            "{shown} matches its members only while `chronik-server security group-acls` is on; \
+             `chronik-server security groups` shows that, and the members"
+        )),
+        false => Some(format!(
+            "{shown} matches no client of Chronik, which knows only `User:` and `Group:`"
+        )),
+    }
 }
 
 async fn list(session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {

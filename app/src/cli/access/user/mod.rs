@@ -49,7 +49,7 @@ pub fn command() -> Command {
         .about("List users and their SCRAM mechanisms")
         .arg(users().num_args(1..).help("The users to show [default: all]"));
     let delete = Command::new("delete")
-        .about("Delete users; their ACLs, quotas and open connections are unaffected")
+        .about("Delete users; their ACLs and quotas stay, and only strict nodes close their connections")
         .arg(users().num_args(1..).required(true).help("The users to delete"))
         .arg(mechanisms("Delete only the credential of this mechanism [default: both]"))
         .arg(switch("if-exists", "Succeed if a user does not exist"))
@@ -156,6 +156,11 @@ async fn set_password(
     }
     let is_generated = given.is_none();
     let password = given.unwrap_or_else(|| Secret::new(password::random_text(session.shard())));
+    let min = users::password_min_chars(&session, user).await?;
+    if password.reveal().chars().count() < min {
+        let message = format!("the cluster demands a password of at least {min} characters");
+        return Err(usage(message).hint("give a longer one, or none to generate one"));
+    }
     for (done, (hash, before)) in all.iter().enumerate() {
         let iterations = matches.get_one("iterations").copied().unwrap_or(*before);
         let salted = Salted::new(&password, *hash, iterations, session.shard().entropy());

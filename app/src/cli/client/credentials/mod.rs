@@ -197,10 +197,17 @@ impl Properties {
     }
 
     fn path(&self, names: &[&str]) -> Result<Option<PathBuf>, String> {
-        let Some(written) = self.value(names)?.filter(|it| !it.is_empty()) else { return Ok(None) };
+        Ok(self.value(names)?.filter(|it| !it.is_empty()).map(|it| self.located(it)))
+    }
+
+    fn located(&self, written: &str) -> PathBuf {
         let named = path::meant(written);
         let (first, beside) = (self.folder.join(&named), self.file.with_file_name("").join(&named));
-        Ok(Some(if !first.exists() && beside.exists() { beside } else { first }))
+        if !first.exists() && beside.exists() {
+            beside
+        } else {
+            first
+        }
     }
 
     /// The advice, after the line of the key if the file has it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use data_encoding::BASE64;
 use percent_encoding::{utf8_percent_encode, NON_ALPHANUMERIC};
-use security::sasl::Mechanism;
+use security::sasl::{kerberos, Mechanism};
 use security::tls::{explain, Trust};
 use security::Secret;
 
@@ -26,15 +26,34 @@ const CLIENT_SECRET: &[&str] =
     &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
 const SCOPE: &[&str] = &["sasl.oauthbearer.scope"];
 const ISSUER_CA: &[&str] = &["https.ca.location", "https.ca.pem"];
+const SERVICE: &[&str] = &["sasl.kerberos.service.name"];
+const KEYTAB: &[&str] = &["sasl.kerberos.keytab"];
+const PRINCIPAL: &[&str] = &["sasl.kerberos.principal"];
 
-pub(super) const KEYS: &[&[&str]] =
-    &[MECHANISM, JAAS, USER, PASSWORD, ENDPOINT, CLIENT_ID, CLIENT_SECRET, SCOPE, ISSUER_CA];
+pub(super) const KEYS: &[&[&str]] = &[
+    MECHANISM,
+    JAAS,
+    USER,
+    PASSWORD,
+    ENDPOINT,
+    CLIENT_ID,
+    CLIENT_SECRET,
+    SCOPE,
+    ISSUER_CA,
+    SERVICE,
+    KEYTAB,
+    PRINCIPAL,
+];
 
 /// The options of a JAAS line that have an effect, each with Strimzi's name for it.
 const JAAS_OPTIONS: &[&[&str]] = &[
     &["username"],
     &["password"],
     &["tokenauth"],
+    &["serviceName"],
+    &["keyTab"],
+    &["principal"],
+    &["ticketCache"],
     &["clientId", "oauth.client.id"],
     &["clientSecret", "oauth.client.secret"],
     &["scope", "oauth.scope"],
@@ -63,7 +82,17 @@ pub(super) fn selects_oauth(property: &properties::Property) -> bool {
 
 impl Properties {
     pub(super) fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
-        let advice = "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+        // It is the default of other clients.
+        let is_implied =
+            self.find(SERVICE).is_some() || self.value(JAAS)?.is_some_and(|it| it.contains("Krb5"));
+        if self
+            .word(MECHANISM)?
+            .map_or(is_implied, |it| it.eq_ignore_ascii_case(kerberos::MECHANISM))
+        {
+            return Ok((Mechanism::Plain, String::new(), Secret::of_kerberos(self.kerberos()?)));
+        }
+        let advice =
+            "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
         let mechanism = self.word(MECHANISM)?.and_then(|it| Mechanism::named(&it.to_uppercase()));
         let mechanism = mechanism.ok_or_else(|| self.at(MECHANISM, advice))?;
         if self.option(&[], "tokenauth")?.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
@@ -87,6 +116,26 @@ impl Properties {
         }
         let user = self.required(USER, "username")?;
         Ok((mechanism, user, Secret::new(self.required(PASSWORD, "password")?)))
+    }
+
+    /// With a keytab, the tickets stay in this process. Otherwise they come from `kinit`.
+    fn kerberos(&self) -> Result<kerberos::Client, String> {
+        kerberos::load().map_err(|why| self.at(MECHANISM, &why))?;
+        let keytab = self.path(KEYTAB)?.or(self.option(&[], "keyTab")?.map(|it| self.located(&it)));
+        if let Some((path, Err(error))) = keytab.as_ref().map(|it| (it, std::fs::File::open(it))) {
+            return Err(format!("the keytab {}: {error}", path.display()));
+        }
+        let keytab = keytab.map(|path| format!("FILE:{}", path.display()));
+        let principal = self.option(PRINCIPAL, "principal")?;
+        let own = keytab
+            .as_ref()
+            .map(|it| format!("MEMORY:{}", BASE64.encode(format!("{it}{principal:?}").as_bytes())));
+        let ticket_cache = own.or(self.option(&[], "ticketCache")?);
+        let service_name = self.option(SERVICE, "serviceName")?.unwrap_or("kafka".into());
+        Ok(kerberos::Client {
+            service_name,
+            credentials: kerberos::Credentials { principal, keytab, ticket_cache },
+        })
     }
 
     /// From a file, or with the client credentials grant (RFC 6749, 4.4).

@@ -1,0 +1,23 @@
+//! The checks of `doctor` for what is still open on this node. They only warn.
+
+use super::check::{Check, Verdict};
+use crate::config::Config;
+use crate::secrets;
+
+const WHAT: &str = "security";
+
+pub(super) fn checks(config: &Config) -> Vec<Check> {
+    let open = |found: &str, change: &str| Check::bad(WHAT, Verdict::Warn, found, change);
+    let mut checks = Vec::from_iter(config.openings().iter().map(|it| open(&it.found, it.change)));
+    if secrets::has_shared_name(config) {
+        checks.push(open(secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
+    }
+    checks.push(match config.security.is_strict {
+        true => Check::ok(WHAT, "the profile is strict"),
+        false => open(
+            "the profile is not strict, so HTTP shows strangers the names of topics, groups and users",
+            "set security_profile = \"strict\" when nothing else is open",
+        ),
+    });
+    checks
+}

@@ -1,0 +1,103 @@
+//! What the settings leave open. The strict profile refuses it, and `doctor` lists it. Pure.
+
+use std::net::IpAddr;
+
+use super::Config;
+
+/// Something that is open, and how to close it.
+pub struct Opening {
+    pub found: String,
+    pub change: &'static str,
+}
+
+impl Config {
+    pub fn openings(&self) -> Vec<Opening> {
+        let (set, mut all) = (&self.security, Vec::new());
+        let mut check = |is_open: bool, found: &str, change| {
+            all.extend(is_open.then(|| Opening { found: found.to_owned(), change }));
+        };
+        let listen = "use SASL_SSL in listeners, or SSL with ssl_client_auth = \"required\"";
+        check(
+            set.listeners.is_empty(),
+            "the Kafka port has neither TLS nor authentication",
+            listen,
+        );
+        for it in &set.listeners {
+            check(!it.has_tls(), &format!("the listener {} has no TLS", it.name), listen);
+            check(
+                set.admits_anonymous(it),
+                &format!("the listener {} admits anonymous clients", it.name),
+                listen,
+            );
+        }
+        check(!set.has_acls(), "there are no ACLs", "set acls_enabled = true, and super_users");
+        check(
+            set.allows_without_acl,
+            "every user may use what has no ACL",
+            "create ACLs, and remove allow_everyone_if_no_acl_found",
+        );
+        check(
+            set.super_users.iter().any(|it| it == "User:ANONYMOUS"),
+            "anonymous clients are super users",
+            "remove User:ANONYMOUS from super_users",
+        );
+        // On loopback, a proxy with TLS may be in front.
+        let is_exposed = |port: Option<u16>, ip: IpAddr| {
+            port.is_some() && !ip.is_loopback() && set.admin_keystore.is_none()
+        };
+        let tls = "set admin_ssl_keystore_location";
+        check(is_exposed(self.admin_port, self.admin_ip()), "the admin port has no TLS", tls);
+        check(
+            is_exposed(self.schema_registry_port, self.schema_registry_ip()),
+            "the schema registry has no TLS",
+            tls,
+        );
+        check(
+            is_exposed(self.metrics_port, self.metrics_ip()) && set.metrics_keystore.is_none(),
+            "the metrics port has no TLS",
+            "set metrics_ssl_keystore_location",
+        );
+        check(
+            self.cluster().is_some() && set.node_keystore.is_none(),
+            "the Raft port has no TLS",
+            "set raft.ssl_keystore_location and raft.ssl_truststore_location",
+        );
+        check(
+            self.has_gossip() && !self.has_gossip_key(),
+            "gossip has no key",
+            "set gossip.key_file",
+        );
+        all
+    }
+}
+
+pub(super) fn refusals(config: &Config) -> impl Iterator<Item = String> {
+    let openings = config.security.is_strict.then(|| config.openings()).into_iter().flatten();
+    openings.map(|it| format!("security_profile is strict, and {}; {}", it.found, it.change))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::security::tests::with;
+
+    #[test]
+    fn the_strict_profile_refuses_whatever_is_open() {
+        let closed = "security_profile=strict ssl_keystore_location=a";
+        for (more, expected) in [
+            ("listeners=SASL_SSL://:1 admin_port=2 admin_addr=::1", None),
+            ("listeners=SASL_SSL://:1 metrics_port=2 admin_ssl_keystore_location=a", None),
+            ("listeners=SSL://:1", Some("SSL admits anonymous")),
+            ("listeners=SASL_SSL://:1,SASL_PLAINTEXT://:2", Some("SASL_PLAINTEXT has no TLS")),
+            ("listeners=SASL_SSL://:1 acls_enabled=false", Some("no ACLs")),
+            ("listeners=SASL_SSL://:1 allow_everyone_if_no_acl_found=true", Some("has no ACL")),
+            ("listeners=SASL_SSL://:1 super_users=User:ANONYMOUS", Some("super users")),
+            ("listeners=SASL_SSL://:1 admin_port=2", Some("admin port has no TLS")),
+            ("listeners=SASL_SSL://:1 metrics_port=2", Some("metrics port has no TLS")),
+            ("listeners=SASL_SSL://:1 bootstrap=true", Some("Raft port has no TLS")),
+        ] {
+            let mistake = with(&format!("{closed} {more}")).err();
+            assert_eq!(mistake.is_some(), expected.is_some(), "{more}: {mistake:?}");
+            assert!(mistake.iter().all(|it| it.contains(expected.unwrap())), "{more}: {mistake:?}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Which nodes a cluster admits: by the names in their certificates, and by their profile.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::{basic, words};
+use crate::cluster::Cluster;
+use crate::commands::printed;
+use crate::console::access::{secret_file, PASSWORD};
+use crate::support::http::{request_with, try_get};
+use crate::support::{chronik, eventually, output, ports, Broker};
+
+fn certs(folder: &Path, flags: &str) {
+    printed(output(chronik().args(words(&format!("certs init {flags}"))).current_dir(folder)));
+}
+
+/// A second directory of certificates from the same authority.
+fn copy_authority(folder: &Path, to: &str) {
+    std::fs::create_dir(folder.join(to)).unwrap();
+    for name in ["ca.pem", "ca.key"] {
+        std::fs::copy(folder.join("certs").join(name), folder.join(to).join(name)).unwrap();
+    }
+}
+
+#[test]
+fn only_a_new_cluster_gets_a_new_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name);
+    let name = |of: &str| std::fs::read_to_string(at(of).join("node.name")).unwrap();
+    certs(folder.path(), "--dir certs");
+    let first = name("certs");
+    for lost in ["certs/node.pem", "certs/node.name"] {
+        std::fs::remove_file(at(lost)).unwrap();
+        certs(folder.path(), "--dir certs");
+        assert_eq!(name("certs"), first);
+    }
+    ["new", "old"].iter().for_each(|to| copy_authority(folder.path(), to));
+    // The key of an earlier release, whose node.pem was deleted for a renewal.
+    let key = std::fs::read_to_string(at("old/ca.key")).unwrap();
+    std::fs::write(at("old/ca.key"), &key[..key.rfind('-').unwrap() + 2]).unwrap();
+    ["--dir new", "--dir old"].iter().for_each(|flags| certs(folder.path(), flags));
+    assert!(name("new") != first && name("old") == "node.chronik.internal\n");
+}
+
+#[test]
+fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
+    let (mut cluster, password) = (Cluster::new(), secret_file());
+    let (folder, admin) = (cluster.folder().to_owned(), [(); 4].map(|()| ports::reserve()));
+    certs(&folder, "--node 1,2,3");
+    copy_authority(&folder, "staging");
+    certs(&folder, "--dir staging");
+    let kafka = [cluster.port(1), cluster.port(2), cluster.port(3), ports::reserve()];
+    let flags = |node: usize, certificate: &str, profile: &str| {
+        format!(
+            "--listeners SASL_SSL://127.0.0.1:{} --admin-port {} --super-users User:admin \
+             --initial-password-file {} --ssl-keystore-location {at}/certs/server.pem --security-profile {profile} \
+             --raft-ssl-keystore-location {at}/{certificate}.pem --raft-ssl-truststore-location {at}/certs/ca.pem",
+            kafka[node - 1], admin[node - 1], password.path().display(), at = folder.display()
+        )
+    };
+    let of_member = |node, profile| flags(node, &format!("certs/node-{node}"), profile);
+    for node in 1..=3 {
+        cluster.begin_at(
+            node,
+            Box::new(|_| {}),
+            tempfile::tempdir().unwrap(),
+            &words(&of_member(node, "default")),
+        );
+    }
+    cluster.wait_until_ready();
+    let profile = |method, query: &str| {
+        let body = request_with(
+            admin[0],
+            method,
+            &format!("/security/profile{query}"),
+            &basic("admin", PASSWORD),
+        )
+        .body;
+        serde_json::from_str::<Value>(&body).unwrap_or_default()["cluster"].clone()
+    };
+    let switch = |cluster: &mut Cluster, node: usize, profile| {
+        let file = folder.join(format!("{node}.toml"));
+        cluster.node(node).terminate();
+        cluster.node(node).set_arguments(&words(&format!(
+            "--cluster-config {} {}",
+            file.display(),
+            of_member(node, profile)
+        )));
+        cluster.node(node).try_restart()
+    };
+    for node in 1..=3 {
+        assert_eq!(
+            (profile("GET", ""), switch(&mut cluster, node, "strict")),
+            ("off".into(), None)
+        );
+    }
+    eventually("it is strict", || profile("GET", "") == "strict");
+    let raft = [cluster.raft_ports[0], ports::reserve()];
+    let join = |certificate, profile| {
+        let line = format!(
+            "--node-id 4 --shards 1 --join 127.0.0.1:{} --raft-port {} {}",
+            raft[0],
+            raft[1],
+            flags(4, certificate, profile)
+        );
+        Broker::begin_in(&folder, &words(&line))
+    };
+    let refusals = [
+        ("staging/node", "strict", "not that of a node"),
+        ("certs/node", "default", "the cluster is strict"),
+    ];
+    for (certificate, profile, said) in refusals {
+        join(certificate, profile).wait_for_line(said);
+    }
+    let impostor = join("certs/node-2", "strict");
+    cluster.node(1).wait_for_line("its certificate is bound to node 2");
+    assert_eq!(try_get(admin[3], "/health/ready").unwrap().status, 503);
+    drop(impostor);
+    let mut fourth = join("certs/node", "strict");
+    fourth.wait_until_ready();
+    assert_eq!(switch(&mut cluster, 3, "default").and_then(|it| it.code()), Some(2));
+    eventually("it is relaxed", || profile("POST", "?strict=false") == "relaxed");
+    cluster.node(3).restart();
+    eventually("it records that it is not strict", || profile("GET", "") == "off");
+    assert_eq!(switch(&mut cluster, 3, "strict"), None);
+    eventually("it is strict again", || profile("GET", "") == "strict");
+}
