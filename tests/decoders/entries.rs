@@ -62,6 +62,8 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("connection", worlds::connection),
     ("login", logins::login),
     ("key_set", logins::key_set),
+    ("kerberos_rules", logins::kerberos_rules),
+    ("revocations", logins::revocations),
     #[cfg(feature = "schema-registry")]
     ("schema", formats::schema),
 ];

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use net::listener::{Listener, Sasl};
 use net::{Answer, ApiKey, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
-use security::sasl::{Account, Credential, Hash, Issuer, KeySet, Mechanism, Users};
+use security::sasl::{kerberos, Account, Credential, Hash, Issuer, KeySet, Mechanism, Users};
 use security::Reloadable;
 
 pub const KEY_SET: &[u8] = br#"{"keys":[{"kty":"RSA","kid":"k","n":"AQAB","e":"AQAB"}]}"#;
@@ -33,6 +33,19 @@ pub fn login(bytes: &[u8]) {
 /// What the server of an OAuth issuer answers.
 pub fn key_set(bytes: &[u8]) {
     let _ = KeySet::parse(bytes);
+}
+
+/// A line of `sasl.kerberos.principal.to.local.rules`, and a line with a principal.
+pub fn kerberos_rules(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let (rules, principal) = text.split_once('\n').unwrap_or((&text, "a/b@R"));
+    let user = kerberos::Rules::parse(rules).ok().and_then(|rules| rules.user(principal, "R"));
+    assert!(user.is_none_or(|user| !user.is_empty() && !user.contains(['/', '@'])));
+}
+
+/// The file of `ssl_crl_location`.
+pub fn revocations(bytes: &[u8]) {
+    let _ = security::tls::Policy::default().revoking(bytes);
 }
 
 /// Every user exists, and nobody knows a password.

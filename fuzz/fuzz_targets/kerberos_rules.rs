@@ -1,0 +1,4 @@
+//! See `kerberos_rules` in `tests/decoders/logins.rs`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::logins::kerberos_rules(bytes));
