@@ -28,8 +28,17 @@ export function CheckAccess() {
       <form class="stack" onSubmit={onSubmit}>
         <Input label="User" required {...field("user")} />
         <div class="fields">
-          <Select label="Resource type" options={Object.keys(OPERATIONS)} {...field("resource_type")} />
-          <Select label="Operation" options={operations} {...field("operation")} value={operation} />
+          <Select
+            label="Resource type"
+            options={Object.keys(OPERATIONS)}
+            {...field("resource_type")}
+          />
+          <Select
+            label="Operation"
+            options={operations}
+            {...field("operation")}
+            value={operation}
+          />
         </div>
         {values.resource_type !== "Cluster" && (
           <Input label="Resource name" required {...field("resource_name")} />

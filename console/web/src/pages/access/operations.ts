@@ -29,4 +29,3 @@ export const OPERATIONS: Record<Acl["resource_type"], [Acl["operation"], ...Acl[
   DelegationToken: ["Describe", "All"],
   User: ["DescribeTokens", "CreateTokens", "All"],
 };
-
