@@ -6,13 +6,13 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{mpsc, Arc};
+use std::sync::{mpsc, Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use net::http::document::Proxy;
 use security::sasl::{kerberos, Issuer, KeySet};
 use security::tls::{
-    Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Policy, StoreError, Trust, NODE_NAME,
+    Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Policy, StoreError, NODE_NAME,
 };
 use security::{Reloadable, Secret};
 use shards::config::protection::{Protection, PASSWORD_MIN_CHARS};
@@ -84,7 +84,7 @@ fn kerberos_service(set: &Security) -> Result<Arc<kerberos::Service>, String> {
 
 fn initial_password(set: &Security, path: &Path) -> Result<Secret, String> {
     let password = secret(path)?;
-    match set.is_strict && password.reveal().chars().count() < PASSWORD_MIN_CHARS.into() {
+    match set.is_strict && is_short(&password) {
         true => Err(at(
             path,
             format!("write a password of {PASSWORD_MIN_CHARS} or more characters into it"),
@@ -93,20 +93,14 @@ fn initial_password(set: &Security, path: &Path) -> Result<Secret, String> {
     }
 }
 
+pub fn is_short(password: &Secret) -> bool {
+    password.reveal().chars().count() < PASSWORD_MIN_CHARS.into()
+}
+
 /// Whether this node accepts the name that the nodes of all clusters once shared.
 pub fn has_shared_name(config: &Config) -> bool {
     let tls = node_tls(config, &mut Reloader::default()).and_then(Result::ok);
     tls.is_some_and(|tls| tls.current().names().iter().any(|name| name == NODE_NAME))
-}
-
-/// Trusts only the certificates in one of this node's own keystores.
-pub fn own_trust(
-    set: &Security,
-    (keystore, key): (&Option<PathBuf>, &Option<PathBuf>),
-) -> Option<Result<Trust, String>> {
-    let own = Stores::of(set, keystore, key)?;
-    let trust = |it| Trust::of_brokers_with_any_name(&it, None).map_err(|error| error.to_string());
-    Some(own.authorities(&own.certificates).and_then(trust))
 }
 
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
@@ -225,14 +219,19 @@ fn node_tls(
     let set = &config.security;
     let own = Stores::of(set, &set.node_keystore, &set.node_key)?;
     let (trusted, names) = (set.node_truststore.clone()?, set.node_names.clone());
+    let in_use = Mutex::new(Vec::new());
     Some(reloader.watch(own.files(Some(&trusted)), move || {
-        NodeTls::with_policy(
-            own.keystore()?,
-            own.authorities(&trusted)?,
-            &names,
-            &own.revoking(&Policy::default())?,
-        )
-        .map_err(|error| at(&own.certificates, error))
+        let (keystore, policy) = (own.keystore()?, own.revoking(&Policy::default())?);
+        let tls = NodeTls::with_policy(keystore, own.authorities(&trusted)?, &names, &policy)
+            .map_err(|error| at(&own.certificates, error))?;
+        let mut in_use = in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        if !in_use.is_empty() && !tls.names().iter().any(|name| in_use.contains(name)) {
+            let advice = "so the other nodes would refuse it; to change the name, give it both";
+            let why = format!("it lacks the cluster's name {}, {advice}", in_use.join(" or "));
+            return Err(at(&own.certificates, why));
+        }
+        *in_use = tls.names().to_vec();
+        Ok(tls)
     }))
 }
 

@@ -152,7 +152,9 @@ pub async fn ask(
 /// `waits` is the reason that a member has given, and `reasons` are those for which the others gave none.
 fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String {
     match waits {
-        Some(reason) if [UNTRUSTED, strictness::REASON].contains(&&*reason) => format!("the cluster does not admit this node: {reason}"),
+        Some(reason) if [UNTRUSTED, strictness::REASON].contains(&&*reason) => {
+            format!("the cluster does not admit this node: {reason}")
+        }
         Some(reason) => format!(
             "the cluster knows node {own} with another data directory, and this node waits to take its place: {}",
             reason.replace(|it: char| it.is_control() && it != '\n', " ")

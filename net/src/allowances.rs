@@ -12,8 +12,6 @@ use crate::holders::{Holder, Holders};
 /// A user holds little up to this part of a limit. With half of it, a team with one large group would
 /// not count; with twice, fewer teams would fit into the reserve.
 const LITTLE_DIVISOR: u64 = 32;
-/// Such users may exceed a limit by this part of it more than the others can.
-const LITTLE_RESERVE_DIVISOR: u64 = 8;
 
 /// The allowances of a node. They have no limits until those are set.
 #[derive(Clone)]
@@ -28,13 +26,16 @@ pub struct Allowances {
 
 impl Allowances {
     pub fn of(shard: &rt::Shard) -> Allowances {
-        shard.common(|| {
-let (holders, mut indexes) = (Holders::default(), 0..crate::holders::LIMITS);
-let mut named = |setting, remedy| {
-let index = indexes.next().expect("a holder has an amount for each allowance");
-Allowance::named(setting, remedy, (holders.clone(), index))
-};
-Allowances {
+        shard.common(Allowances::unlimited)
+    }
+
+    fn unlimited() -> Allowances {
+        let (holders, mut indexes) = (Holders::default(), 0..crate::holders::LIMITS);
+        let mut named = |setting, remedy| {
+            let index = indexes.next().expect("a holder has an amount for each allowance");
+            Allowance::named(setting, remedy, (holders.clone(), index))
+        };
+        Allowances {
             partitions: named(
                 "partitions_max",
                 "delete unused topics with `chronik-server topic delete`",
@@ -59,7 +60,7 @@ Allowances {
                 "aborted_transactions_max",
                 "delete old records of transactional topics with `chronik-server topic trim`",
             ),
-}        })
+        }
     }
 
     pub fn all(&self) -> [&Allowance; 6] {
@@ -170,8 +171,15 @@ impl Allowance {
     pub fn admits_for(&self, more: usize, claimant: Claimant, holder: Option<&Holder>) -> bool {
         let (max, after) = (self.max(), |now: u64| now.saturating_add(more as u64));
         let holds_little = holder.is_some_and(|it| after(self.held_by(it)) <= max / LITTLE_DIVISOR);
-        let top = max.saturating_add(max / 4 + max / LITTLE_RESERVE_DIVISOR);
-        (holds_little && after(self.used()) <= top) || self.admits(more, claimant)
+        let fits =
+            |sixteenths: u64| after(self.used()) <= max.saturating_add(max / 16 * sixteenths);
+        let has_hoarder = || self.holders().all().iter().any(|it| self.held_by(it) > max / 2);
+        // New state leaves room for known state, of which a hoarder may have taken the usual reserve.
+        let is_reserved = || match claimant {
+            Claimant::Known => fits(6),
+            Claimant::New => fits(2) || (fits(5) && has_hoarder()),
+        };
+        (holds_little && is_reserved()) || self.admits(more, claimant)
     }
 
     #[doc(hidden)]
@@ -294,6 +302,15 @@ mod tests {
         assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [5, 20]);
         drop(share);
         assert_eq!([&big, &small].map(|it| allowance.held_by(it)), [0, 0]);
+    }
+
+    #[test]
+    fn new_state_of_many_small_users_leaves_room_for_known_state() {
+        let allowance = Allowance::default();
+        allowance.set_max(320);
+        let (small, _others) = (allowance.holders().named("small"), allowance.share(360));
+        assert!(!allowance.admits_for(1, Claimant::New, Some(&small)));
+        assert!(allowance.admits(40, Claimant::Known));
     }
 
     #[test]

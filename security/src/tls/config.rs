@@ -173,13 +173,24 @@ impl Trust {
         Trust::verifying(trusted, own, false)
     }
 
+    /// Accepts any certificate. Only for a request without a secret to a port of this machine.
+    #[doc(hidden)]
+    pub fn unverified() -> io::Result<Trust> {
+        let (roots, trusted) = (Arc::new(rustls::RootCertStore::empty()), Vec::new().into());
+        Trust::by(BrokerVerifier { roots, trusted, checks_issuer: false, checks_name: false }, None)
+    }
+
     fn verifying(
         trusted: &Authorities,
         own: Option<&Keystore>,
         checks_name: bool,
     ) -> io::Result<Trust> {
         let (roots, trusted) = (trusted.issuers(), trusted.certificates.clone());
-        let verifier = Arc::new(BrokerVerifier { roots, trusted, checks_name });
+        Trust::by(BrokerVerifier { roots, trusted, checks_issuer: true, checks_name }, own)
+    }
+
+    fn by(verifier: BrokerVerifier, own: Option<&Keystore>) -> io::Result<Trust> {
+        let verifier = Arc::new(verifier);
         let builder = client_builder()?.dangerous().with_custom_certificate_verifier(verifier);
         Ok(Trust::showing(builder, own))
     }

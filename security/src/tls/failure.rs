@@ -56,14 +56,16 @@ fn of_error(error: &Error) -> String {
             "it does not use TLS; configure TLS on both sides"
         }
         Error::NoCertificatesPresented => "it has shown no certificate; give it a keystore",
-        Error::InvalidCertificate(Certificate::Other(other)) if other.0.is::<Refusal>() || other.0.is::<Rejected>() => {
+        Error::InvalidCertificate(Certificate::Other(other))
+            if other.0.is::<Refusal>() || other.0.is::<Rejected>() =>
+        {
             return other.to_string()
         }
         Error::InvalidCertificate(fault) => of_certificate(fault),
         Error::PeerIncompatible(_) => {
- "it must offer TLS 1.2 or 1.3 with AES-GCM or ChaCha20, as far as ssl_enabled_protocols \
+            "it must offer TLS 1.2 or 1.3 with AES-GCM or ChaCha20, as far as ssl_enabled_protocols \
              and ssl_cipher_suites allow them"
-},
+        }
         Error::AlertReceived(Alert::CertificateRequired) => {
             "it requires a certificate; set a keystore"
         }

@@ -133,9 +133,10 @@ pub fn name_of_cluster(random: u64) -> String {
     format!("cluster-{random:016x}{SUFFIX}")
 }
 
+/// Below another domain, `node-1` may just be the name of a host.
 fn bound_id(name: &str, clusters: &[String]) -> Option<i32> {
     let (id, cluster) = name.strip_prefix("node-")?.split_once('.')?;
-    id.parse().ok().filter(|_| clusters.iter().any(|it| it == cluster))
+    id.parse().ok().filter(|_| cluster.ends_with(SUFFIX) && clusters.iter().any(|it| it == cluster))
 }
 
 /// In lower case. A wildcard does not count: the authority may have given that to any web server.

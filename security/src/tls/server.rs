@@ -21,6 +21,7 @@ use super::version_one::{algorithms, readable};
 pub(super) struct BrokerVerifier {
     pub roots: Arc<RootCertStore>,
     pub trusted: Arc<[CertificateDer<'static>]>,
+    pub checks_issuer: bool,
     pub checks_name: bool,
 }
 
@@ -50,7 +51,7 @@ impl ServerCertVerifier for BrokerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !is_pinned(own, &self.trusted, now)? {
+        if self.checks_issuer && !is_pinned(own, &self.trusted, now)? {
             let (own, all) = (readable(own), algorithms().all);
             let own = ParsedCertificate::try_from(&own)?;
             verify_server_cert_signed_by_trust_anchor(&own, &self.roots, intermediates, now, all)?;

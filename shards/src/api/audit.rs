@@ -232,11 +232,14 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
         Q::CreateTopics(q) if !q.validate_only => q.topics.iter().for_each(|it| {
             let configs = Vec::from_iter(it.configs.iter().map(|it| (&it.name, &it.value)));
             let (partitions, replicas) = (it.num_partitions, it.replication_factor);
-            note(
-                &it.name,
-                WHOLE,
-                &format_args!("partitions {partitions}, replicas {replicas}, {configs:?}"),json!({ "partitions": partitions, "replication_factor": replicas, "configs": Vec::from_iter(it.configs.iter().map(|it| setting("set", &it.name, &it.value))) }),
-            );
+            let set = it.configs.iter().map(|it| setting("set", &it.name, &it.value));
+            let fields = json!({
+                "partitions": partitions,
+                "replication_factor": replicas,
+                "configs": Vec::from_iter(set),
+            });
+            let details = format_args!("partitions {partitions}, replicas {replicas}, {configs:?}");
+            note(&it.name, WHOLE, &details, fields);
         }),
         Q::DeleteTopics(q) => {
             let image = broker.image();
@@ -253,19 +256,22 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 .chain(q.topic_names.iter().map(|name| name.0.clone()))
                 .for_each(|name| note(&name, WHOLE, &(), Value::Null));
         }
-        Q::CreatePartitions(q) if !q.validate_only => {
-            q.topics.iter().for_each(|it| note(&it.name, WHOLE, &format_args!("to {}", it.count), json!({ "partitions": it.count })));
-        }
+        Q::CreatePartitions(q) if !q.validate_only => q.topics.iter().for_each(|it| {
+            let fields = json!({ "partitions": it.count });
+            note(&it.name, WHOLE, &format_args!("to {}", it.count), fields);
+        }),
         Q::DeleteRecords(q) => q.topics.iter().for_each(|topic| {
             for it in &topic.partitions {
-                note(&topic.name, it.partition_index, &format_args!("before offset {}", it.offset), json!({ "offset": it.offset }));
+                let details = format_args!("before offset {}", it.offset);
+                note(&topic.name, it.partition_index, &details, json!({ "offset": it.offset }));
             }
         }),
         Q::AlterPartitionReassignments(q) => q.topics.iter().for_each(|topic| {
             for it in &topic.partitions {
                 let nodes =
                     it.replicas.as_ref().map(|all| Vec::from_iter(all.iter().map(|node| node.0)));
-                note(&topic.name, it.partition_index, &format_args!("to nodes {nodes:?}"), json!({ "replicas": nodes }));
+                let details = format_args!("to nodes {nodes:?}");
+                note(&topic.name, it.partition_index, &details, json!({ "replicas": nodes }));
             }
         }),
         Q::WriteTxnMarkers(q) => q.markers.iter().for_each(|marker| {
@@ -273,7 +279,10 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
                 (if marker.transaction_result { "commit" } else { "abort" }, marker.producer_id.0);
             for topic in &marker.topics {
                 let details = format_args!("{end} of producer {producer}");
-                topic.partition_indexes.iter().for_each(|it| note(&topic.name, *it, &details, json!({ "marker": end, "producer_id": producer })));
+                for it in &topic.partition_indexes {
+                    let fields = json!({ "marker": end, "producer_id": producer });
+                    note(&topic.name, *it, &details, fields);
+                }
             }
         }),
         _ => {}
@@ -321,12 +330,11 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
             let kind = if q.election_type == 0 { "preferred" } else { "unclean" };
             let asked = |topics: &Vec<_>| Vec::from_iter(topics.iter().map(partitions_of));
             match q.topic_partitions.as_ref().map(asked) {
-                Some(asked) => note(
-                    nameless,
-                    WHOLE,
-                    &format_args!("{kind}, of {asked:?}"),
-                    json!({ "election": kind, "partitions": Vec::from_iter(asked.iter().map(|it| (it.0.as_str(), &it.1))) }),
-                ),
+                Some(asked) => {
+                    let all = Vec::from_iter(asked.iter().map(|it| (it.0.as_str(), &it.1)));
+                    let fields = json!({ "election": kind, "partitions": all });
+                    note(nameless, WHOLE, &format_args!("{kind}, of {asked:?}"), fields);
+                }
                 None => note(
                     nameless,
                     WHOLE,

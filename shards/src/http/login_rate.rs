@@ -103,7 +103,12 @@ impl LoginRate {
 
     pub(crate) fn note_success(&self) {
         if let Some(credential) = self.credential {
-            self.with(|failures, now| failures.known.draw(credential, self.rate, now));
+            // With a long interval, a full table forgets only the oldest login.
+            let rate = Rate { interval: Duration::from_secs(30 * 86_400), ..self.rate };
+            self.with(|failures, now| {
+                failures.known.0.remove(&credential);
+                failures.known.draw(credential, rate, now);
+            });
         }
     }
 

@@ -77,7 +77,7 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
             }
             Err(Obstacle::Temporary) => {
                 if pause == RETRY_MAX {
-                    queue.queues.counts.warn(queue, "dead letters of a share group wait: check that the partitions of the dead-letter topic accept writes");
+                    queue.queues.counts.warn(queue, "dead letters of a share group wait: check that the dead-letter topic can be created, and that its partitions accept writes");
                 }
                 queue.broker.shard().sleep(pause).await;
                 pause = (2 * pause).min(RETRY_MAX);
@@ -132,8 +132,9 @@ async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
     }
     if creates && broker.image().topic(&name).is_none() {
         match (queue.queues.create_topic)(broker.clone(), name.clone()).await {
-            // Too few nodes may be up for a while.
-            Err(code) if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => {
+            Err(code) if code.is_retriable() => return Err(Obstacle::Temporary),
+            // Too few nodes may be up for a while, and a rule for topics must not cost records.
+            Err(ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation) => {
                 return Err(Obstacle::Temporary)
             }
             // This shard may not have the new metadata yet.

@@ -136,7 +136,7 @@ impl Port<'_> {
             let answer = asked.map_err(|_| {
                 io::Error::other(format!("no response within {} s", limit.as_secs()))
             })??;
-            if answer.status != 401 || proofs.len() == 0 {
+            if ![401, 403].contains(&answer.status) || proofs.len() == 0 {
                 return Ok(answer);
             }
         }

@@ -138,6 +138,9 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 /// The problems that a broker names.
 fn health(config: &Config, address: SocketAddr) -> Result<Vec<String>, String> {
     let body = ready::ask(config, address).map_err(|failure| failure.message)?.body;
+    if ready::problems(&body).any(|problem| problem.starts_with("sign in")) {
+        return Err("it has problems that it shows only to a user".into());
+    }
     let problems = ready::problems(&body);
     // `repair` is no remedy for any other problem.
     let marks = [" is offline: ", " has records that cannot be read: ", " partitions are damaged"];

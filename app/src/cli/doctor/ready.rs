@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use security::tls::Trust;
 use serde_json::json;
 
 use crate::cli::client::connect::on_shard;
@@ -120,11 +121,10 @@ fn get(
     limit: Duration,
 ) -> Result<Answer, Failure> {
     let (set, is_metrics) = (&config.security, config.metrics_port == Some(address.port()));
-    let trust = is_metrics.then(|| crate::secrets::own_trust(set, set.metrics_stores())).flatten();
-    let tls = trust
-        .transpose()
-        .map_err(|why| Failure::new(Exit::Failed, why))?
-        .map(|it| ("localhost".to_owned(), it));
+    // The broker may not have loaded a renewed certificate yet, so its files cannot vouch for it.
+    let trust = (is_metrics && set.metrics_stores().0.is_some()).then(Trust::unverified);
+    let trust = trust.transpose().map_err(|why| Failure::new(Exit::Failed, why.to_string()))?;
+    let tls = trust.map(|it| ("localhost".to_owned(), it));
     on_shard(move |shard| async move {
         let port = http::Port { shard: &shard, address, tls };
         let request = port.request("GET", path, None);

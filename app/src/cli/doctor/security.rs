@@ -12,6 +12,13 @@ pub(super) fn checks(config: &Config) -> Vec<Check> {
     if secrets::has_shared_name(config) {
         checks.push(open(secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
+    let initial = config.security.initial_password_file.as_deref().filter(|it| it.is_file());
+    if initial.is_some_and(|path| secrets::secret(path).is_ok_and(|it| secrets::is_short(&it))) {
+        checks.push(open(
+            "initial_password_file has a short password",
+            "give the user a longer one, and remove the setting once the user exists",
+        ));
+    }
     checks.push(match config.security.is_strict {
         true => Check::ok(WHAT, "the profile is strict"),
         false => open(

@@ -451,6 +451,10 @@ pub const KEYS: &[Key] = &[
         "The DNS name that identifies a node certificate of this cluster, or a comma-separated \
          list during a change of name. Every node certificate must contain one, and no other \
          certificate may. It does not need to resolve.",
-        |config, value| config.security.node_names = crate::config::listeners::entries(&value.text()).map(Into::into).collect(),
+        |config, value| {
+            let text = value.text();
+            config.security.node_names =
+                crate::config::listeners::entries(&text).map(Into::into).collect();
+        },
     ),
 ];

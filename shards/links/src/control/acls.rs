@@ -158,10 +158,11 @@ pub(super) fn write_restrictions(broker: &Broker, topics: &[String]) -> BTreeMap
 impl Difference {
     /// A warning if a new Deny is for another principal than a user, and so may deny nothing here.
     pub fn idle_denial(&self) -> Option<String> {
+        let is_idle = |acl: &Acl| !acl.grant.allows && !acl.grant.principal.starts_with("User:");
         self.0.iter().find_map(|change| match change {
-            Change::AddAcl(acl) if !acl.grant.allows && !acl.grant.principal.starts_with("User:") => Some(format!(
-                "a Deny of the source may deny nothing here ({acl}): only one for a Group: can match, \
-                 after `security group-acls on`"
+            Change::AddAcl(acl) if is_idle(acl) => Some(format!(
+                "a Deny of the source may deny nothing here ({acl}): only one for a Group: can \
+                 match, after `security group-acls on`"
             )),
             _ => None,
         })
