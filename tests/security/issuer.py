@@ -222,6 +222,39 @@ class Issuer(unittest.TestCase):
         time.sleep(max(0, now + 12 - time.time()))
         self.assertEqual(self.get("/api/v1/topics", cookie)[0], 401)
 
+    def test_acls_for_the_groups_in_a_token_apply_only_after_the_switch(self):
+        self.start(more="--super-users User:root --sasl-oauthbearer-groups-claim-name realm_access.roles")
+        root, member = self.token("first", sub="root"), self.token("first", realm_access={"roles": ["staff", "interns"]})
+
+        def run(token, words, port=self.port):
+            pathlib.Path("client").write_text(f"""security.protocol=SASL_PLAINTEXT
+                sasl.mechanism=OAUTHBEARER
+                sasl.jaas.config=Module required oauth.access.token="{token}";""")
+            command = [BINARY, *words.split(), "--command-config=client", "-b", f"127.0.0.1:{port}"]
+            return subprocess.run(command, stdout=subprocess.PIPE, text=True, env={}, timeout=60, check=True).stdout
+
+        def access(token):
+            """The topics on the listener and in the console, and the status of a route that needs Describe on the cluster."""
+            bearer = {"Authorization": f"Bearer {token}"}
+            shown = self.get("/api/v1/topics", bearer)[1]
+            in_console = [name for name in ("plans", "wages") if f'"{name}"' in shown]
+            return run(token, "topic list").split(), in_console, self.get("/security/groups", bearer)[0]
+
+        run(root, "topic create plans wages")
+        run(root, "acl create --operation describe --principal alice --topic wages")
+        run(root, "acl create --operation describe --principal Group:staff --topic plans --cluster")
+        run(root, "acl create --operation describe --principal Group:interns --topic wages --deny")
+        as_user = (["wages"], ["wages"], 403)
+        self.assertRegex(run(root, "security group-acls on --dry-run", self.admin_port), "(?s)3 ACLs would begin.*realm_access.roles")
+        self.assertEqual(access(member), as_user)
+        run(root, "security group-acls on --yes", self.admin_port)
+        self.assertEqual(access(member), (["plans"], ["plans"], 200))
+        self.assertEqual(access(self.token("first", groups=["staff"])), as_user)
+        # Its user would escape the Deny.
+        self.assertFalse(self.logs_in("first", realm_access={"roles": {"interns": True}}))
+        run(root, "security group-acls off --yes", self.admin_port)
+        self.assertEqual(access(member), as_user)
+
     def test_a_node_without_keys_is_not_healthy(self):
         key = self.issuer.keys.pop()
         self.start()
