@@ -3,7 +3,8 @@
 #
 #   check-removed.bash HOST…
 #
-# It reads each pod's metrics, which need no credentials.
+# It reads each pod's metrics, which need no credentials. Strict pods demand TLS and a user, so with SUPER_USER it asks for the
+# cluster's status instead. That needs sign-in.sh before this script.
 set -u
 
 metrics() (
@@ -12,20 +13,33 @@ metrics() (
     timeout 10 cat <&3
 )
 
-# Fails, and prints why, unless the pod can be deleted.
-is_removed() {
+# Prints `member` or `removed`, or nothing if the pod does not respond.
+state_by_metrics() {
     local found
     # Only a response that has reached this metric is long enough to show a member.
-    if ! found=$(metrics "$1") || [[ $found != "HTTP/1.1 200"*'raft_is_leader{topic="__meta"'* ]]; then
-        echo "does not respond. If it is no member, set forceUpgrade=true."
-        return 1
-    fi
+    found=$(metrics "$1") && [[ $found == "HTTP/1.1 200"*'raft_is_leader{topic="__meta"'* ]] || return
     # Releases before 0.5.0 lack the first metric, but show their replicas.
     # A here-string would need a writable file system.
-    if echo "$found" | grep -qP '^(chronik_node_stands_by 0|raft_is_leader\{topic="(?!__meta"))'; then
-        echo "is still a member. Raise the value of replicas, or run 'chronik-server cluster remove' first."
-        return 1
-    fi
+    echo "$found" | grep -qP '^(chronik_node_stands_by 0|raft_is_leader\{topic="(?!__meta"))' && echo member || echo removed
+}
+
+state_by_status() {
+    local found mechanism
+    mechanism=$(CHRONIK_BOOTSTRAP_SERVER=$1:9092 choose_mechanism) || return
+    found=$(as_super_user "$mechanism" cluster status -b "$1:9092,https://$1:9094" --output json | tr -d ' \n')
+    # Only the admin port reports the format level, and which nodes stand by.
+    [[ $found == *'"format_level":'[0-9]* ]] || return
+    echo "$found" | grep -qP '\{(?=[^{}]*"address":"\Q'"$1"'\E[.:])[^{}]*"stands_by":true' && echo removed || echo member
+}
+
+# Fails, and prints why, unless the pod can be deleted.
+is_removed() {
+    case $(if [ -n "${SUPER_USER:-}" ]; then state_by_status "$1"; else state_by_metrics "$1"; fi) in
+    removed) return ;;
+    member) echo "is still a member. Raise the value of replicas, or run 'chronik-server cluster remove' first." ;;
+    *) echo "does not respond. If it is no member, set forceUpgrade=true." ;;
+    esac
+    return 1
 }
 
 for host; do

@@ -1,5 +1,5 @@
 # With these defaults and the release name `chronik`, the chart renders deploy/kubernetes/chronik.yaml.
-# The chart creates no Secrets. Create those that you name here in the namespace of the release.
+# The chart creates no passwords or certificates. Create the Secrets that you name here in the namespace of the release.
 
 # Replaces the release name (RELEASE below) in the names of all objects. In a subchart, set it if the
 # parent also names objects after the release. A later change starts a new cluster on empty volumes.
@@ -23,12 +23,22 @@ storage:
   size: 100Gi
   className: ""
 
+# `strict` sets security_profile (docs/security.md). It needs tls.secret, tls.nodeSecret and sasl.secret,
+# whose passwords must have at least 12 characters. All HTTP ports then use the certificate of tls.secret,
+# and only the probes need no user. The HTTP API and the console are at https://RELEASE.NAMESPACE.svc:9094.
+# A release that has these three Secrets adopts it with a rolling restart.
+# Before you return to `default`, run `chronik-server security profile --relax`.
+securityProfile: default
+
 tls:
   # A Secret with tls.crt and tls.key. Port 9092 then accepts only TLS, and the HTTP API moves to localhost:9094 in each pod.
   # The certificate needs the names RELEASE.NAMESPACE.svc and *.RELEASE.NAMESPACE.svc.
   secret: ""
   # A Secret with tls.crt, tls.key and ca.crt, for mutual TLS between the brokers.
-  # The certificate needs the name node.chronik.internal, and must permit server and client authentication.
+  # The certificate must permit server and client authentication. It needs one DNS name that no other cluster
+  # uses, such as orders-prod.chronik.internal; `chronik-server certs init` generates one. Keep it when you renew.
+  # The shared name node.chronik.internal admits the nodes of other clusters with the same CA, so a new
+  # strict installation rejects it. An upgrade accepts it.
   # Brokers with and without it cannot communicate: if you set it later, delete all pods at once after the upgrade.
   nodeSecret: ""
 
@@ -40,7 +50,7 @@ sasl:
   # none. It trusts ca.crt in tls.secret, or else the public certificate authorities. Its pod has
   # the label app=RELEASE-users, and the common labels and annotations.
   # Give the users ACLs with `chronik-server acl create`, or add them to settings.super_users.
-  # The commands `cluster`, `backup` and `link` also need settings.admin_token_file.
+  # The commands `cluster`, `backup` and `link` also need settings.admin_token_file, unless securityProfile is strict.
   secret: ""
   # The user as whom the Job logs in; `admin` by default. The Secret must contain it.
   # Change its password with `chronik-server user alter` first, and then in the Secret.
@@ -79,7 +89,8 @@ bucket:
   # For workload identity, set serviceAccountName instead.
   credentialsSecret: ""
 
-# Serves the schema registry at RELEASE.NAMESPACE.svc:8081. It uses HTTPS only if `settings` has admin_ssl_keystore_location.
+# Serves the schema registry at RELEASE.NAMESPACE.svc:8081. It uses HTTPS only if securityProfile is strict,
+# or if `settings` has admin_ssl_keystore_location.
 schemaRegistry: false
 
 # Requires the Prometheus Operator.
@@ -88,6 +99,9 @@ serviceMonitor:
   interval: 15s
   # The labels by which your Prometheus selects ServiceMonitors.
   labels: {}
+  # If securityProfile is strict, Prometheus trusts ca.crt in tls.secret, and signs in as this user; `prometheus` by default.
+  # Put its password in sasl.secret, without a line break at the end. The Job allows it Describe on the cluster.
+  user: ""
 
 # Broker settings (docs/reference/settings.md). They override those that `tls` and `bucket` generate.
 # http_hosts and super_users are added to the chart's own.
@@ -99,6 +113,7 @@ settings: {}
 # A Secret whose keys become files in /run/chronik/files.
 filesSecret: ""
 # Further entries of the broker container's `env` and `envFrom`.
+# GSSAPI needs {name: KRB5RCACHEDIR, value: /dev/shm}, and an image with libgssapi-krb5-2.
 extraEnvVars: []
 extraEnvFrom: []
 

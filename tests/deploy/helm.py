@@ -3,7 +3,9 @@
     helm.py BINARY        helm and kubernetes-validate are on PATH
 """
 
+import base64
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -48,6 +50,7 @@ EVERY_VALUE = {
     "externalAccess": {"domain": "example.test", "annotations": {"balancer": TEXT}, "sourceRanges": ["10.0.0.0/8"]},
     "rackAwareness": True,
 }
+STRICT = {"securityProfile": "strict", "tls": {"secret": "server", "nodeSecret": "node"}, "sasl": {"secret": "users"}}
 # Each error must name the value.
 MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"replica": 5}, "replica"),
@@ -80,12 +83,40 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"externalAccess": {"addresses": ["a:1", "a:2"]}}, "fewer entries than replicas"),
     ({"externalAccess": {"addresses": ["a:1", "a:1", "a:1"], "type": "ClusterIP"}}, "addresses"),
     ({"externalAccess": {"addresses": ["a:1", "b:1", "c:1"], "type": "NodePort"}}, "node ports must differ"),
+    ({"securityProfile": True}, "securityProfile"),
+    ({"settings": {"security_profile": "strict"}}, "set securityProfile instead"),
+    ({"settings": {"metrics_ssl_keystore_location": "/a"}}, "the chart determines settings.metrics_ssl_keystore_location"),
+    (STRICT | {"sasl": {}}, "needs sasl.secret"),
+    (STRICT | {"tls": {"nodeSecret": "a"}}, "needs tls.secret"),
+    (STRICT | {"tls": {"secret": "a"}, "settings": {"raft.trusted_network": True}}, "needs tls.nodeSecret"),
+    (STRICT | {"settings": {"acls_enabled": False}}, "acls_enabled = false"),
+    (STRICT | {"settings": {"super_users": "User:a;User:ANONYMOUS"}}, "super_users"),
+    (STRICT | {"settings": {"admin_port": 1}}, "the chart determines settings.admin_port"),
+    (STRICT | {"extraEnvVars": [{"name": "CHRONIK_ALLOW_EVERYONE_IF_NO_ACL_FOUND", "value": "yes"}]}, "allow_everyone_if_no_acl_found"),
 ]
 
 
-def template(values: dict[str, Any], release: str = "chronik", *flags: str) -> subprocess.CompletedProcess[str]:
-    command = ["helm", "template", release, str(DEPLOY / "helm"), "--namespace=kafka", "--values=-", *flags]
+def template(values: dict[str, Any], release: str = "chronik", *flags: str, chart: Path = DEPLOY / "helm") -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", release, str(chart), "--namespace=kafka", "--values=-", *flags]
     return subprocess.run(command, input=json.dumps(values, ensure_ascii=False), capture_output=True, text=True, check=False)
+
+
+def template_beside(live: dict[str, Any], values: dict[str, Any], *flags: str) -> subprocess.CompletedProcess[str]:
+    """Renders a copy of the chart in which `lookup` finds these objects, by their kind."""
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(DEPLOY / "helm", Path(folder, "chart"))
+        for file in (chart / "templates").iterdir():
+            file.write_text(re.sub(r'lookup "\S+" ("\w+") \S+ \S+', r"dig \1 dict .Values.global", file.read_text()))
+        return template(values | {"global": live}, "chronik", *flags, chart=chart)
+
+
+def replicas_check(before: dict[str, Any], values: dict[str, Any]) -> dict[str, Any]:
+    """The hook of an upgrade from the values `before`, whose pods are all ready."""
+    live = render(before)["StatefulSet"]
+    live["status"] = dict.fromkeys(["replicas", "readyReplicas", "updatedReplicas"], live["spec"]["replicas"])
+    done = template_beside({"StatefulSet": live}, values, "--is-upgrade", "--show-only=templates/upgrade.yaml")
+    assert done.returncode == 0, done.stderr
+    return yaml.safe_load(done.stdout)
 
 
 def by_kind(text: str) -> dict[str, Any]:
@@ -104,6 +135,11 @@ def render(values: dict[str, Any], release: str = "chronik", *flags: str) -> dic
 
 def equal(found: object, expected: object) -> None:
     assert found == expected, f"\nfound    {found}\nexpected {expected}"
+
+
+def validate(folder: Path, *parts: dict[str, Any]) -> None:
+    (folder / "all.yaml").write_text(yaml.safe_dump_all(parts))
+    subprocess.run(["kubernetes-validate", "--strict", "-k", "1.37", folder / "all.yaml"], check=True)
 
 
 def check_default() -> None:
@@ -132,8 +168,7 @@ def check_subchart(folder: Path) -> None:
 def check_every_value(folder: Path) -> None:
     parts = render(EVERY_VALUE, "orders")
     monitor = parts.pop("ServiceMonitor")
-    (folder / "all.yaml").write_text(yaml.safe_dump_all(parts.values()))
-    subprocess.run(["kubernetes-validate", "--strict", "-k", "1.37", folder / "all.yaml"], check=True)
+    validate(folder, *parts.values())
 
     spec = parts["StatefulSet"]["spec"]
     pod, claim = spec["template"]["spec"], spec["volumeClaimTemplates"][0]["spec"]
@@ -190,6 +225,29 @@ def check_schema_registry() -> None:
     assert "chronik.$(POD_NAMESPACE).svc" in hosts.split(","), hosts
 
 
+def check_strict(folder: Path) -> None:
+    values = EVERY_VALUE | {"securityProfile": "strict", "serviceMonitor": {"enabled": True, "user": "1"}}
+    parts = render(values)
+    [endpoint] = parts.pop("ServiceMonitor")["spec"]["endpoints"]
+    equal([endpoint["basicAuth"]["password"], endpoint["tlsConfig"]["ca"]["secret"]["name"]], [{"name": "off", "key": "1"}, "true"])
+    # The hook signs in if the running pods are strict, whatever the new profile is.
+    hooks = [replicas_check(before, after | {"replicas": 4}) for before, after in [(values, EVERY_VALUE), (EVERY_VALUE, values)]]
+    equal(["volumes" in it["spec"]["template"]["spec"] for it in hooks], [True, False])
+    validate(folder, *parts.values(), *hooks)
+
+
+def check_node_name(binary: str, folder: Path) -> None:
+    """Only a new strict installation needs a name of its own."""
+    for name in ["node", "my-node"]:
+        (certs := folder / name / "certs").mkdir(parents=True)
+        (certs / "node.name").write_text(f"{name}.chronik.internal")
+        subprocess.run([binary, "certs", "init"], cwd=certs.parent, check=True, capture_output=True)
+        live = {"Secret": {"data": {"tls.crt": base64.b64encode((certs / "node.pem").read_bytes()).decode()}}}
+        equal("a name of its own" in template_beside(live, STRICT).stderr, name == "node")
+        equal(template_beside(live, STRICT, "--is-upgrade").returncode, 0)
+        equal(template_beside(live, STRICT | {"securityProfile": "default"}).returncode, 0)
+
+
 def check_mistakes() -> None:
     for done, named in [(template(values), named) for values, named in MISTAKES] + [(template({}, "a.b"), "release name")]:
         assert done.returncode == 1 and named in done.stderr, f"expected an error with {named!r}, found {done.stderr!r}"
@@ -203,4 +261,6 @@ if __name__ == "__main__":
         check_every_value(Path(temporary))
         check_settings(sys.argv[1], Path(temporary))
         check_schema_registry()
+        check_strict(Path(temporary))
+        check_node_name(sys.argv[1], Path(temporary))
         check_mistakes()

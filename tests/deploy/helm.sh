@@ -4,7 +4,7 @@
 #   tests/deploy/helm.sh BINARY
 #
 # Needs root and micromamba; exits with 77 without them. Installs, when missing: Helm and SeaweedFS from conda-forge,
-# kubernetes-validate from PyPI, and Debian's curl, dnsmasq-base, iproute2, openssl and socat.
+# kubernetes-validate from PyPI, and Debian's curl, dnsmasq-base, iproute2, openssl, prometheus and socat.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/clients/lib.sh
@@ -20,6 +20,7 @@ need curl curl
 need dnsmasq dnsmasq-base
 need ip iproute2
 need openssl openssl
+need prometheus prometheus
 need socat socat
 need_python kubernetes-validate kubernetes-validate==1.37.0
 "$here/../backup/install.sh" weed >"$out" || { cat "$out"; exit 1; }
@@ -39,6 +40,6 @@ for version in 3.14.4 4.2.0; do
     run "${with_tools[@]}" python "$here/helm.py" "$binary"
 done
 
-check "three pods use the rendered settings for TLS, users, a bucket, external access, racks and the registry"
+check "three pods use the rendered settings for TLS, users, a bucket, external access, racks, the registry and the strict profile"
 run "${alone[@]}" "${with_tools[@]}" python "$here/helm_pods.py" "$binary"
 summary "Helm chart"

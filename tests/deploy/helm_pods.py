@@ -1,10 +1,11 @@
 """Runs the binary as the pods of the chart, with their variables and volumes, on the network and DNS of tests/discovery.
 
-    helm_pods.py BINARY        helm is on PATH
+    helm_pods.py BINARY [SCENARIO…]        helm is on PATH
 
 It must run as root, in namespaces of its own for network, mounts and process ids: it changes all three.
 """
 
+import base64
 import errno
 import json
 import os
@@ -13,21 +14,23 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from pathlib import Path
 from typing import Any
 
 import yaml
-from helm import equal, render
+from helm import STRICT, equal, render, replicas_check
 
 sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ["discovery", "backup", "."]]
 import run as discovery
 import stores
 from harness import World
-from launcher import wait_until
+from launcher import Process, wait_until
 
 BINARY = discovery.BINARY = sys.argv[1]
 PASSWORD = "password-of-admin"
+ADMIN = f"security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 sasl.username=admin sasl.password={PASSWORD}"
 # The DNS name of a pod, and the address of the host on the pods' network.
 FIRST, HOST = "chronik-0.chronik.kafka.svc", discovery.Dns.RESOLVER
 TLS = {"secret": "server", "nodeSecret": "node"}
@@ -54,9 +57,9 @@ def make_secrets(world: World) -> Secrets:
 def mount_volumes(parts: dict[str, Any], secrets: Secrets, kind: str = "StatefulSet") -> None:
     """As the kubelet does: read-only, and readable by all users. /run is private to this process and its children."""
     pod = parts[kind]["spec"]["template"]["spec"]
-    paths = {mount["name"]: Path(mount["mountPath"]) for mount in pod["containers"][0]["volumeMounts"]}
+    paths = {mount["name"]: Path(mount["mountPath"]) for mount in pod["containers"][0].get("volumeMounts", [])}
     maps = {parts["ConfigMap"]["metadata"]["name"]: parts["ConfigMap"]["data"]}
-    for volume in pod["volumes"]:
+    for volume in pod.get("volumes", []):
         files = secrets[volume["secret"]["secretName"]] if "secret" in volume else maps[volume["configMap"]["name"]]
         path = paths[volume["name"]]
         assert path.is_relative_to("/run"), path
@@ -83,12 +86,18 @@ def start_pods(folder: str, dns: discovery.Dns, values: dict[str, Any], secrets:
     kubernetes.publish(dns, pods, ready=[])
     for pod in pods:
         pod.start(entrypoint=container.get("command"))
-    probe = container["readinessProbe"]["httpGet"]
-    [port] = [it["containerPort"] for it in container["ports"] if it["name"] == probe["port"]]
     for pod in pods:
-        url = f"http://{pod.address}:{port}{probe['path']}"
-        wait_until(url, lambda pod=pod, url=url: pod.process.must_run() or urllib.request.urlopen(url, timeout=5), OSError)
+        await_probes(container, pod)
     return pods
+
+
+def await_probes(container: dict[str, Any], pod: discovery.Node) -> None:
+    """The kubelet has no credentials, and verifies no certificate."""
+    ports = {it["name"]: it["containerPort"] for it in container["ports"]}
+    for probe in (container[it]["httpGet"] for it in ["livenessProbe", "readinessProbe"]):
+        url = f"{probe.get('scheme', 'HTTP').lower()}://{pod.address}:{ports[probe['port']]}{probe['path']}"
+        command = ["curl", "-fsk", "-m5", "-o/dev/null", "--noproxy", "*", url]
+        wait_until(url, lambda command=command: pod.process.must_run() or not subprocess.call(command))
 
 
 def handshake(world: World, port: int, name: str) -> None:
@@ -118,7 +127,7 @@ def tls_and_bucket(folder: str, dns: discovery.Dns) -> None:
         bucket = {"name": stores.BUCKET, "endpoint": f"http://{HOST}:9000", "prefix": "east", "credentialsSecret": "keys"}
         pods = start_pods(folder, dns, {"tls": TLS, "bucket": bucket}, make_secrets(world))
         handshake(world, 9092, "chronik.kafka.svc")
-        handshake(world, 9093, "node.chronik.internal")
+        handshake(world, 9093, (world.folder / "certs/node.name").read_text().strip())
         round_trip(world, "security.protocol=SSL")
         verify = "backup verify --deep --output json", store.variables | {"S3_PREFIX": "east"}
         wait_until("the bucket has the record", lambda: json.loads(world.command(*verify))["verified_bytes"], AssertionError)
@@ -136,15 +145,29 @@ def passwords(folder: str, dns: discovery.Dns) -> None:
     }
     with World(BINARY) as world:
         start_pods(folder, dns, {"tls": TLS, "filesSecret": "passwords", "settings": settings}, make_secrets(world))
-        round_trip(world, f"security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 sasl.username=admin sasl.password={PASSWORD}")
+        round_trip(world, ADMIN)
 
 
-def run_job(values: dict[str, Any], secrets: Secrets) -> int:
-    parts = render(values)
+def run_job(values: dict[str, Any], secrets: Secrets, job: dict[str, Any] | None = None, **more: str) -> tuple[int, str]:
+    """Runs this Job, or else the one that creates the users. Returns its exit code and its standard output."""
+    parts = render(values) | ({"Job": job} if job else {})
     mount_volumes(parts, secrets, "Job")
     [container] = parts["Job"]["spec"]["template"]["spec"]["containers"]
-    variables = {it["name"]: it["value"] for it in container["env"]} | {"PATH": os.environ["PATH"]}
-    return subprocess.run(container["command"], env=variables, check=False, timeout=300).returncode
+    variables = {it["name"]: it["value"] for it in container.get("env", [])} | {"PATH": os.environ["PATH"]} | more
+    done = subprocess.run(container["command"] + container.get("args", []), env=variables, stdout=subprocess.PIPE, text=True, check=False, timeout=300)
+    return done.returncode, done.stdout
+
+
+def resolve_service(pod: discovery.Node) -> None:
+    """The test's DNS has no record for the Service itself. This file is private to the namespace."""
+    with open("/etc/hosts", "a") as hosts:
+        hosts.write(f"{pod.address} chronik.kafka.svc\n")
+
+
+def keeps_member(values: dict[str, Any], secrets: Secrets, replicas: int) -> None:
+    """The hook waits until its shell is a minute old."""
+    code, output = run_job(values, secrets, replicas_check(values, values | {"replicas": replicas}), SECONDS="60")
+    assert code == 1 and "is still a member" in output, output
 
 
 def forward_node_ports(world: World, parts: dict[str, Any], pods: list[discovery.Node]) -> None:
@@ -176,10 +199,8 @@ def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
         secrets = make_secrets(world) | {"users": users}
         pods = start_pods(folder, dns, values, secrets)
         forward_node_ports(world, render(values), pods)
-        # The test's DNS has no record for the Service itself. This file is private to the namespace.
-        with open("/etc/hosts", "a") as hosts:
-            hosts.write(f"{pods[1].address} chronik.kafka.svc\n")
-        equal(run_job(values, secrets), 0)
+        resolve_service(pods[1])
+        equal(run_job(values, secrets)[0], 0)
         wait_until("the user can log in", lambda: as_shop("topic list", "first-password").returncode == 0)
         brokers = json.loads(as_shop("cluster status --output json", "first-password").stdout)["nodes"]
         equal([it["address"] for it in brokers], [f"localhost:{it}" for it in ports])
@@ -193,7 +214,7 @@ def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
         users |= {"empty": "", "shop": "second-password"}
         # The super user has no credential for a mechanism that is added later.
         values["settings"]["sasl_enabled_mechanisms"] = "SCRAM-SHA-256,SCRAM-SHA-512"
-        equal(run_job(values, secrets), 1)
+        equal(run_job(values, secrets)[0], 1)
         wait_until("the old password fails", lambda: as_shop("topic list", "first-password").returncode)
         equal(sorted(as_shop("consume orders --from-beginning --until-end", "second-password").stdout.split()), sorted(records.split() * 3))
 
@@ -203,14 +224,108 @@ def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
 
 
 def registry(folder: str, dns: discovery.Dns) -> None:
-    start_pods(folder, dns, {"schemaRegistry": True, "settings": {"http_hosts": "schemas.example.test"}}, {})
+    values = {"schemaRegistry": True, "settings": {"http_hosts": "schemas.example.test"}}
+    start_pods(folder, dns, values, {})
+    keeps_member(values, {}, 2)
     for host in ["chronik", "chronik.kafka", "chronik.kafka.svc", "schemas.example.test"]:
         request = urllib.request.Request(f"http://{FIRST}:8081/schemas/types", headers={"Host": f"{host}:8081"})
         assert "AVRO" in json.load(urllib.request.urlopen(request, timeout=60))
+
+
+def scrape(world: World, parts: dict[str, Any], secrets: Secrets, pods: list[discovery.Node]) -> None:
+    """Prometheus gets the job that the operator would make of the ServiceMonitor."""
+    [endpoint] = parts["ServiceMonitor"]["spec"]["endpoints"]
+    own = {key: base64.b64decode(text).decode() for key, text in parts["Secret"]["data"].items()}
+    secrets = secrets | {parts["Secret"]["metadata"]["name"]: own}
+    authority = endpoint["tlsConfig"]["ca"]["secret"]
+    (world.folder / "ca.crt").write_text(secrets[authority["name"]][authority["key"]])
+    job = {
+        "job_name": "chronik",
+        "scheme": endpoint["scheme"],
+        "tls_config": {"ca_file": "ca.crt", "server_name": endpoint["tlsConfig"]["serverName"]},
+        "basic_auth": {field: secrets[it["name"]][it["key"]] for field, it in endpoint["basicAuth"].items()},
+        "static_configs": [{"targets": [f"{pod.address}:9404" for pod in pods]}],
+    }
+    (world.folder / "prometheus.yml").write_text(json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": [job]}))
+    flags = [f"--config.file={world.folder}/prometheus.yml", f"--storage.tsdb.path={world.folder}/tsdb", "--web.listen-address=127.0.0.1:9090"]
+    with Process(["prometheus", *flags], world.folder / "prometheus.log"):
+        query = "http://127.0.0.1:9090/api/v1/query?query=chronik_topics"
+        wait_until("all pods are scraped", lambda: len(json.load(urllib.request.urlopen(query, timeout=5))["data"]["result"]) == len(pods), OSError)
+
+
+def pre_stop_seconds(container: dict[str, Any], pod: discovery.Node, limit_seconds: int) -> float:
+    """Runs the hook beside the broker, which is not process 1 here."""
+    *shell, script, _ = container["lifecycle"]["preStop"]["exec"]["command"]
+    command = ["ip", "netns", "exec", pod.space, *shell, script.replace("-USR1 1", f"-USR1 {pod.process.pid}"), str(limit_seconds)]
+    start = time.monotonic()
+    subprocess.run(command, env=pod.environment | {"PATH": os.environ["PATH"]}, check=True, timeout=limit_seconds + 60)
+    return time.monotonic() - start
+
+
+def as_admin(world: World, words: str) -> str:
+    done = client(world, words, ADMIN, server=f"{FIRST}:9092,https://{FIRST}:9094")
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def await_strict(world: World) -> None:
+    wait_until("the cluster is strict", lambda: "the cluster is strict" in as_admin(world, "security profile"), AssertionError)
+
+
+def strict(folder: str, dns: discovery.Dns) -> None:
+    values = STRICT | {"replicas": 4, "schemaRegistry": True, "serviceMonitor": {"enabled": True}}
+    parts = render(values)
+    [container] = parts["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    with World(BINARY) as world:
+        secrets = make_secrets(world) | {"users": {"admin": PASSWORD}}
+        pods = start_pods(folder, dns, values, secrets)
+        resolve_service(pods[1])
+        await_strict(world)
+        equal(run_job(values, secrets)[0], 1)
+        secrets["users"]["prometheus"] = "password-of-prometheus"
+        # Each upgrade runs the Job again.
+        equal([run_job(values, secrets)[0] for _ in range(2)], [0, 0])
+        scrape(world, parts, secrets, pods)
+        curl = ["curl", "-so/dev/null", "-w%{http_code}", "--noproxy", "*", "--cacert", world.folder / "certs/ca.pem"]
+        for place in ["9404/metrics", "9094/cluster/status", "8081/subjects"]:
+            for host in [FIRST, "chronik.kafka.svc"]:
+                equal([subprocess.check_output([*curl, *user, f"https://{host}:{place}"]) for user in ([], [f"-uadmin:{PASSWORD}"])], [b"401", b"200"])
+
+        keeps_member(values, secrets, 3)
+        as_admin(world, "cluster remove 4")
+        equal(pods[3].process.wait(60), 0)
+        pods[3].start()
+        equal(run_job(values, secrets, replicas_check(values, values | {"replicas": 3}))[0], 0)
+
+        assert pre_stop_seconds(container, pods[0], 60) < 55 and pods[0].says("this node may stop"), "the first pod has got no grant"
+        assert pre_stop_seconds(container, pods[1], 8) > 7, "the second pod has not waited for the first"
+
+
+def adoption(folder: str, dns: discovery.Dns) -> None:
+    """A release with the shared name in its node certificate becomes strict, one pod at a time."""
+    with World(BINARY) as world:
+        (world.folder / "certs").mkdir()
+        (world.folder / "certs/node.name").write_text("node.chronik.internal")
+        secrets = make_secrets(world) | {"users": {"admin": PASSWORD}}
+        pods = start_pods(folder, dns, STRICT | {"securityProfile": "default"}, secrets)
+        round_trip(world, ADMIN)
+        parts = render(STRICT, "chronik", "--is-upgrade")
+        [container] = parts["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+        Path(discovery.MANIFESTS).write_text(yaml.safe_dump_all(parts.values()))
+        mount_volumes(parts, secrets)
+        for number, pod in reversed([*enumerate(pods)]):
+            pod.process.terminate()
+            pod.process.wait(60)
+            pod.environment |= discovery.Kubernetes().environment(number)
+            pod.start()
+            await_probes(container, pod)
+        await_strict(world)
+        equal(client(world, "consume orders --from-beginning --until-end", ADMIN).stdout, "precious\n")
 
 
 with tempfile.TemporaryDirectory() as programs:
     # As in the image.
     Path(programs, "chronik-server").symlink_to(BINARY)
     os.environ["PATH"] = f"{programs}:{os.environ['PATH']}"
-    discovery.inside([tls_and_bucket, passwords, external_users_and_racks, registry])
+    scenarios = [tls_and_bucket, passwords, external_users_and_racks, registry, strict, adoption]
+    discovery.inside([{it.__name__: it for it in scenarios}[name] for name in sys.argv[2:]] or scenarios)

@@ -2,6 +2,8 @@
 {{- define "chronik.config" }}
   {{- $settings := dict }}
   {{- $fixed := list "node_id" "discovery_srv" "bootstrap_expect" "data_dir" "kafka_port" "metrics_port" "http_hosts" "shards" }}
+  {{- /* The probes and hooks depend on these. */}}
+  {{- $fixed = concat $fixed (list "security_profile" "metrics_ssl_keystore_location") }}
   {{- $protocol := include "chronik.protocol" . }}
   {{- if ne $protocol "PLAINTEXT" }}
     {{- $_ := set $settings "listeners" (print $protocol "://:9092") }}
@@ -30,6 +32,14 @@
     {{- $_ := set $settings "raft.ssl_keystore_location" "/run/chronik/node-tls" }}
     {{- $_ := set $settings "raft.ssl_truststore_location" "/run/chronik/node-tls/ca.crt" }}
   {{- end }}
+  {{- if include "chronik.isStrict" . }}
+    {{- include "chronik.checkStrict" . }}
+    {{- $_ := set $settings "security_profile" "strict" }}
+    {{- /* The metrics port and the schema registry use this keystore too. The check of `replicas` needs the admin port. */}}
+    {{- $_ := set $settings "admin_ssl_keystore_location" "/run/chronik/tls" }}
+    {{- $_ := unset $settings "admin_addr" }}
+    {{- $fixed = concat $fixed (list "admin_addr" "admin_port" "admin_ssl_keystore_location" "listener_security_protocol_map") }}
+  {{- end }}
   {{- if .Values.schemaRegistry }}
     {{- $_ := set $settings "schema_registry_addr" "0.0.0.0" }}
     {{- $_ := set $settings "schema_registry_port" 8081 }}
@@ -45,7 +55,9 @@
     {{- end }}
   {{- end }}
   {{- range $key, $value := omit (default dict .Values.settings) "http_hosts" }}
-    {{- if has $key $fixed }}
+    {{- if eq $key "security_profile" }}
+      {{- fail "settings.security_profile would not adapt the probes and hooks: set securityProfile instead" }}
+    {{- else if has $key $fixed }}
       {{- fail (printf "the chart determines settings.%s: remove it" $key) }}
     {{- end }}
     {{- $_ := set $settings $key $value }}

@@ -72,3 +72,26 @@ securityContext: {{ include "chronik.overlay" (list $context .Values.containerSe
   {{- end }}
   {{- toJson $addresses }}
 {{- end }}
+
+{{/* The variables of sign-in.sh. */}}
+{{- define "chronik.signIn.env" }}
+  {{- $enabled := default "SCRAM-SHA-512" (.Values.settings).sasl_enabled_mechanisms | toString | upper }}
+  {{- $mechanisms := regexFindAll "SCRAM-SHA-(256|512)|PLAIN" $enabled -1 | join " " -}}
+- {name: PROTOCOL, value: {{ include "chronik.protocol" . }}}
+- {name: MECHANISMS, value: {{ required "sasl.secret needs SCRAM or PLAIN in settings.sasl_enabled_mechanisms" $mechanisms }}}
+- {name: SUPER_USER, value: {{ default "admin" .Values.sasl.superUser | toJson }}}
+{{- end }}
+
+{{/* The files of sign-in.sh. This ends the only container of a pod, and has the indentation of the pod's fields. */}}
+{{- define "chronik.signIn.volumes" }}
+    volumeMounts:
+      - {name: users, mountPath: /run/chronik/users, readOnly: true}
+      {{- if .Values.tls.secret }}
+      - {name: trust, mountPath: /run/chronik/trust, readOnly: true}
+      {{- end }}
+volumes:
+  - {name: users, secret: {secretName: {{ toJson .Values.sasl.secret }}}}
+  {{- with .Values.tls.secret }}
+  - {name: trust, secret: {secretName: {{ toJson . }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}}
+  {{- end }}
+{{- end }}

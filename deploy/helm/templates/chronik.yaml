@@ -9,9 +9,12 @@
 {{- $name := toJson $app }}
 {{- $config := include "chronik.config" . }}
 {{- $external := include "chronik.externalAddresses" . | fromJsonArray }}
+{{- $isStrict := include "chronik.isStrict" . }}
+{{- $scheme := $isStrict | empty | ternary "" ", scheme: HTTPS" }}
 {{- $service := print $app ".$(POD_NAMESPACE).svc" }}
 {{- $hosts := list (print "$(POD_NAME)." $service ".cluster.local") }}
-{{- if .Values.schemaRegistry }}
+{{- if $isStrict }}{{ $hosts = append $hosts (print "$(POD_NAME)." $service) }}{{ end }}
+{{- if or .Values.schemaRegistry $isStrict }}
   {{- $hosts = concat $hosts (list $app (print $app ".$(POD_NAMESPACE)") $service (print $service ".cluster.local")) }}
 {{- end }}
 {{- with (.Values.settings).http_hosts }}{{ $hosts = append $hosts . }}{{ end }}
@@ -40,6 +43,9 @@ spec:
     - {name: kafka, port: 9092}
     - {name: chronik-raft, port: 9093}
     - {name: metrics, port: 9404}
+    {{- if $isStrict }}
+    - {name: admin, port: 9094}
+    {{- end }}
     {{- if .Values.schemaRegistry }}
     - {name: schemas, port: 8081}
     {{- end }}
@@ -133,13 +139,13 @@ spec:
             - {name: external, containerPort: 9095}
             {{- end }}
           livenessProbe:
-            httpGet: {path: /health/live, port: metrics}
+            httpGet: {path: /health/live, port: metrics{{ $scheme }}}
             initialDelaySeconds: 10
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12
           readinessProbe:
-            httpGet: {path: "/health/synced?current=true", port: metrics}
+            httpGet: {path: "/health/synced?current=true", port: metrics{{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           lifecycle:
@@ -149,10 +155,17 @@ spec:
                   - bash
                   - -c
                   - |
+                    {{- if $isStrict }}
+                    while [ $SECONDS -lt "$0" ] && kill -USR1 1 && sleep 1; do
+                      chronik-server doctor --stoppable
+                      [ $? = 1 ] || break
+                    done
+                    {{- else }}
                     while [ $SECONDS -lt "$0" ] && kill -USR1 1 && sleep 1 && exec 3<>/dev/tcp/127.0.0.1/9404; do
                       printf 'GET /health/stoppable HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n' >&3
                       read -rt 20 _ status _ <&3 && [ "$status" = 409 ] || break
                     done
+                    {{- end }}
                   - {{ quote $wait }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
@@ -186,6 +199,14 @@ metadata: {{- include "chronik.metadata" (list $ dict) | trim | nindent 2 }}
 {{- end }}
 data: {{- toYaml $files | nindent 2 }}
 {{- end }}
+{{- with include "chronik.monitorUser" . }}
+---
+# A ServiceMonitor takes even the name of its user only from a Secret.
+apiVersion: v1
+kind: Secret
+metadata: {{- include "chronik.metadata" (list $ (dict "name" (print $app "-monitor-user"))) | trim | nindent 2 }}
+data: {username: {{ b64enc . | toJson }}}
+{{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -197,6 +218,15 @@ spec:
   endpoints:
     - port: metrics
       interval: {{ toJson .Values.serviceMonitor.interval }}
+      {{- with include "chronik.monitorUser" . }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ printf "%s.%s.svc" $app $.Release.Namespace | toJson }}
+        ca: {secret: {name: {{ toJson $.Values.tls.secret }}, key: ca.crt}}
+      basicAuth:
+        username: {name: {{ $app }}-monitor-user, key: username}
+        password: {name: {{ toJson $.Values.sasl.secret }}, key: {{ toJson . }}}
+      {{- end }}
       # The alert rules and dashboards need one job per cluster, with a name that starts with `chronik`.
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ printf "chronik/%s/%s" .Release.Namespace $app | toJson }}}

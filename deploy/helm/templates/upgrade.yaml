@@ -11,6 +11,9 @@
 {{- if and (gt $ready 0) (lt $ready $staying) (eq (int $live.status.updatedReplicas) (int $live.status.replicas)) }}
   {{- fail (printf "only %d of %d pods are ready, and an upgrade would stop another: repair them first, or set forceUpgrade=true" $ready $staying) }}
 {{- end }}
+{{- /* The check meets the running pods, whose profile may differ from the new one. Only strict pods have HTTPS probes. */}}
+{{- $probe := (first $live.spec.template.spec.containers).livenessProbe }}
+{{- $signsIn := and (eq (toString (($probe).httpGet).scheme) "HTTPS") (.Values.sasl).secret }}
 {{- with untilStep (int .Values.replicas) (int $live.spec.replicas) 1 }}
 {{- /* Helm reports only the name of a failed hook, so the name says what is wrong. The pod's log has the remedy. */}}
 {{- $name := print (trunc 36 $app) "-replicas-keeps-all-members" }}
@@ -32,7 +35,7 @@ spec:
       containers:
         - name: check
           {{- include "chronik.container" $ | nindent 10 }}
-          command: [bash, -c, {{ $.Files.Get "check-removed.bash" | toJson }}, check]
+          command: [bash, -c, {{ print ($.Files.Get "sign-in.sh") ($.Files.Get "check-removed.bash") | toJson }}, check]
           args:
             {{- range . }}
             - {{ printf "%s-%d.%s.%s.svc" $app . $app $.Release.Namespace | toJson }}
@@ -40,5 +43,9 @@ spec:
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {cpu: "1", memory: 128Mi}
+          {{- if $signsIn }}
+          env: {{- include "chronik.signIn.env" $ | nindent 12 }}
+      {{- include "chronik.signIn.volumes" $ | trimPrefix "\n" | nindent 6 }}
+          {{- end }}
 {{- end }}
 {{- end }}

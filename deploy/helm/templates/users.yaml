@@ -3,8 +3,6 @@
 {{- if not (or .Values.tls.nodeSecret (eq (get $settings "raft.trusted_network" | toString) "true")) }}
   {{- fail "the Raft port would bypass sasl.secret: set tls.nodeSecret, or restrict port 9093 with a NetworkPolicy and set raft.trusted_network in settings" }}
 {{- end }}
-{{- $enabled := default "SCRAM-SHA-512" $settings.sasl_enabled_mechanisms | toString | upper }}
-{{- $mechanisms := regexFindAll "SCRAM-SHA-(256|512)|PLAIN" $enabled -1 | join " " }}
 {{- $app := include "chronik.name" . }}
 {{- /* A Job is immutable, so each upgrade gets a new one. As a hook, it would run only once a parent chart's pods are ready, which may need its users. */}}
 {{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
@@ -26,25 +24,17 @@ spec:
       containers:
         - name: users
           {{- include "chronik.container" . | nindent 10 }}
-          command: [sh, -c, {{ .Files.Get "create-users.sh" | toJson }}]
+          command: [sh, -c, {{ print (.Files.Get "sign-in.sh") (.Files.Get "create-users.sh") | toJson }}]
           env:
             - {name: CHRONIK_BOOTSTRAP_SERVER, value: {{ printf "%s.%s.svc:9092" $app .Release.Namespace | toJson }}}
-            - {name: PROTOCOL, value: {{ include "chronik.protocol" . }}}
-            - {name: MECHANISMS, value: {{ required "sasl.secret needs SCRAM or PLAIN in settings.sasl_enabled_mechanisms" $mechanisms }}}
-            - {name: SUPER_USER, value: {{ default "admin" .Values.sasl.superUser | toJson }}}
+            {{- include "chronik.signIn.env" . | nindent 12 }}
+            {{- with include "chronik.monitorUser" . }}
+            - {name: MONITOR_USER, value: {{ toJson . }}}
+            {{- end }}
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {cpu: "1", memory: 128Mi}
-          volumeMounts:
-            - {name: users, mountPath: /run/chronik/users, readOnly: true}
-            {{- if .Values.tls.secret }}
-            - {name: trust, mountPath: /run/chronik/trust, readOnly: true}
-            {{- end }}
-      volumes:
-        - {name: users, secret: {secretName: {{ toJson .Values.sasl.secret }}}}
-        {{- with .Values.tls.secret }}
-        - {name: trust, secret: {secretName: {{ toJson . }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}}
-        {{- end }}
+      {{- include "chronik.signIn.volumes" . | trimPrefix "\n" | nindent 6 }}
 {{- else if (.Values.sasl).superUser }}
   {{- fail "sasl.secret is empty, so clients would not be authenticated: set it, or remove sasl.superUser" }}
 {{- end }}
