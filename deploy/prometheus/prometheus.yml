@@ -9,6 +9,16 @@ rule_files:
 
 scrape_configs:
   - job_name: chronik
+    # With `security_profile = "strict"`, every job needs the five lines below, and a user who may describe the cluster.
+    # The metrics port does not accept the admin token.
+    #   chronik-server user create prometheus --password-file chronik.password
+    #   chronik-server acl create --principal prometheus --operation describe --cluster
+    # If the certificate lacks the names of the targets, as with service records, add `server_name` to `tls_config`.
+    # scheme: https
+    # tls_config: {ca_file: chronik-ca.pem}
+    # basic_auth:
+    #   username: prometheus
+    #   password_file: chronik.password
     static_configs:
       # Each broker, with `metrics_port = 9404`. If `http_hosts` is set, it must list these names.
       - targets:
