@@ -40,6 +40,7 @@ RECIPES = {
         "performance#A capped volume": 1,
         "performance#Three replicas": 1,
         "performance#Many partitions": 1,
+        "performance#The production workload": 1,
     },
     "It contacts no broker.": {"command-line#Help, man pages and shell completion": 1},
 }

@@ -84,8 +84,13 @@ class Host(Shell):
         line = [*self.prefix, "systemctl", "supervise", command]
         self.service = Process(line, WORK / f"{self.name}.log", env=self.variables)
 
+    def metrics_port(self):
+        """Returns its URL."""
+        is_strict = "security_profile" in (self.directory / "chronik.toml").read_text()
+        return f"{'https' if is_strict else 'http'}://{self.name}:9404"
+
     def await_health(self, state="synced"):
-        probe = ["curl", "-fso/dev/null", f"{self.name}:9404/health/{state}"]
+        probe = ["curl", "-fso/dev/null", "--cacert", self.directory / "certs/ca.pem", f"{self.metrics_port()}/health/{state}"]
         wait_until(f"{self.name} is {state}", lambda: self.service.must_run() or not subprocess.call(probe, env=ENVIRONMENT))
 
     def is_running(self):

@@ -1,5 +1,6 @@
 """One topic of each kind, named kind-NAME, with a consumer group of that name. The user `app` writes and reads them."""
 
+import re
 from typing import NamedTuple
 
 from confluent_kafka import Producer
@@ -63,8 +64,8 @@ def create(cluster):
     kinds["kind-compacted"] = Kind(["a" * 40, "c" * 40, "d"], recent[2])
     wait_until("the topic is compacted", lambda: cluster.values("kind-compacted") == kinds["kind-compacted"].values)
     cluster.await_backup()
-    sizes = "curl node{1,2,3}:9404/metrics | awk '/^chronik_partition_size_bytes.*kind-tiered/ { print $2 }'"
-    wait_until("only the bucket has the tiered records", lambda: cluster.run(sizes).split() == ["0"] * 3)
+    sizes = re.compile(r"^chronik_partition_size_bytes.*kind-tiered.* (\S+)$", re.MULTILINE)
+    wait_until("only the bucket has the tiered records", lambda: sizes.findall(cluster.metrics()) == ["0"] * 3)
     assert cluster.partition("kind-spare")["spare"]
     for topic in kinds:
         cluster.ask(f"group reset-offsets {topic} --topic {topic} --to 1")

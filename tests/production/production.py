@@ -1,4 +1,4 @@
-"""The production cluster: the manual's secured cluster with backup, racks, quotas, and two disks and shards on each node."""
+"""The production cluster: the manual's strict cluster with backup, racks, quotas, and two disks and shards on each node."""
 
 import json
 import re
@@ -43,9 +43,9 @@ class Cluster(Shell):
 
     def __init__(self, address, hosts):
         super().__init__(Path(tempfile.mkdtemp(dir=WORK)))
-        self.address, self.host = address, address.split(":")[0]
+        self.address, self.host, self.names = address, address.split(":")[0], [it.name for it in hosts]
         recipe = manual.Recipe(SECURITY, self)
-        recipe.step({"node1,node2,node3": ",".join(it.name for it in hosts)})
+        recipe.step({"node1,node2,node3": ",".join(self.names)})
         recipe.run()
         self.run(next(it for it in manual.commands("security#Secure a single node") if it.startswith("cat >")))
         self.run("".join(manual.blocks(VARIABLES)).replace("node1:9092", address).replace("node1", self.host))
@@ -81,7 +81,7 @@ class Cluster(Shell):
         return "".join(f"{name}={value}\n" for name, value in self.client(user).items())
 
     def netrc(self, user="admin"):
-        return f"machine {self.host} login {user} password {self.passwords[user]}\n"
+        return "".join(f"machine {name} login {user} password {self.passwords[user]}\n" for name in self.names)
 
     def shell(self, user="admin"):
         """Returns a new shell in a new directory. Only the administrator has the admin token."""
@@ -132,12 +132,12 @@ class Cluster(Shell):
 
 
 class Source(Cluster):
-    """Another cluster, of one node. No credential of the production cluster works on it, or the reverse."""
+    """Another cluster, of one node with the default profile. No credential of the production cluster works on it, or the reverse."""
 
     def __init__(self, host, port=9093):
         super().__init__(f"{host.name}:{port}", [host])
         host.erase()
-        settings = re.sub(r"(?m)^(peers|raft\.).*\n", "", self.settings).replace(":9092", f":{port}")
+        settings = re.sub(r"(?m)^(peers|raft\.|security_profile).*\n", "", self.settings).replace(":9092", f":{port}")
         self.install(host, settings + f'advertised_addr = "{host.name}"\nsasl_enabled_mechanisms = "SCRAM-SHA-256,SCRAM-SHA-512"\n')
         host.start()
         host.await_health("ready")
@@ -151,6 +151,10 @@ class Production(Cluster):
         *exports, start, status = manual.commands(BACKUP)
         for number, node in self.nodes.items():
             settings = self.settings if number < 4 else re.sub("peers = .*", 'node_id = 4\njoin = "node1"', self.settings)
+            if last_release and number == 2:
+                # That release has no profiles, and expects the shared name unless it is told another.
+                name = (self.directory / "certs/node.name").read_text().strip()
+                settings = re.sub("security_profile = .*", f'raft.ssl_name = "{name}"', settings)
             self.install(node, settings + f'advertised_addr = "{node.name}"\nrack = "{RACKS[number]}"\nobject_store.interval_ms = 1000\n')
             node.run("".join(exports) + "CHRONIK_CONFIG=chronik.toml")
         if last_release:
@@ -158,12 +162,28 @@ class Production(Cluster):
         for number in (1, 2, 3):
             self.nodes[number].start(start)
         self.await_sync()
+        self.await_level()
         self.ask("quota create --default-client-id --producer-byte-rate 20MB --consumer-byte-rate 20MB")
         self.add_user("app", "--producer --consumer --topic kind- --group kind- --transactional-id kind- --prefixed")
         assert "s3://kafka-backup" in self.run(status)
 
+    def await_level(self):
+        """Raises the format level, because a new cluster stays at 0 if node 2 lacks the highest one."""
+        level = self.nodes[2].ask("version")["format_level_max"]
+        wait_until("the format level is raised", lambda: self.ask(f"cluster upgrade --level {level} --yes"), AssertionError)
+
     def running(self):
         return [node for node in self.nodes.values() if node.is_running()]
+
+    def metrics(self):
+        return "".join(self.run(f"curl {node.metrics_port()}/metrics") for node in self.running())
+
+    def run_job(self, program, script, variables, arguments="", code=0):
+        """Runs a script of the chart as its Job does."""
+        return self.shell().run(f"""mkdir -p /run/chronik/{{users,trust}}; cp certs/ca.pem /run/chronik/trust/ca.crt
+            cp certs/admin.password /run/chronik/users/admin
+            env -i PATH=$PATH CHRONIK_BOOTSTRAP_SERVER=node1:9092 PROTOCOL=SASL_SSL MECHANISMS=SCRAM-SHA-512 SUPER_USER=admin {variables} \\
+                {program} -c "$(cat deploy/helm/{{sign-in.sh,{script}}})" job {arguments}""", code)
 
     def members(self):
         return {it["id"]: it for it in self.get("/cluster/status")["nodes"] if it["joined"]}

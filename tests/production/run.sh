@@ -8,6 +8,6 @@ set -u
 here=$(cd "$(dirname "$0")/../clients" && pwd)
 # shellcheck source=../clients/lib.sh
 . "$here/lib.sh"
-for program in curl jq openssl rsync; do need $program $program; done
+for program in curl jq openssl prometheus rsync; do need $program $program; done
 need_python_clients
 PYTHONPATH=$here/..:$here/../backup in_namespaces "$venv/bin/python" -B "$here/../production/main.py" "$@"

@@ -56,8 +56,8 @@ def profiles(cluster, recipe):
 @check(scripts=["helm/create-users.sh"])
 def chart_users(cluster):
     cluster.passwords["carol"] = "from-the-secret"
-    cluster.shell().run("""mkdir -p /run/chronik/{users,trust}; cp certs/ca.pem /run/chronik/trust/ca.crt
-        cp certs/admin.password /run/chronik/users/admin; echo from-the-secret >/run/chronik/users/carol
-        env -i PATH=$PATH CHRONIK_BOOTSTRAP_SERVER=node1:9092 PROTOCOL=SASL_SSL MECHANISMS=SCRAM-SHA-512 SUPER_USER=admin \\
-            sh deploy/helm/create-users.sh""")
-    cluster.shell("carol").run(LOGIN)
+    cluster.run("mkdir -p /run/chronik/users; echo from-the-secret >/run/chronik/users/carol")
+    cluster.run_job("sh", "create-users.sh", "MONITOR_USER=carol")
+    carol = cluster.shell("carol")
+    carol.run(LOGIN)
+    contains(carol.run("curl https://node1:9404/metrics"), "chronik_topics")

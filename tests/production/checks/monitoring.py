@@ -4,7 +4,7 @@ import json
 import re
 import time
 
-from harness import contains, equal, now_ms, wait_until
+from harness import Process, contains, equal, now_ms, wait_until
 
 from checks import check
 
@@ -21,6 +21,22 @@ def health(cluster, recipe, clients):
 
 
 @check(mixed=False)
+def prometheus(cluster):
+    """It runs with the commented lines of deploy/prometheus/prometheus.yml, and with the user that they create."""
+    shell, url = cluster.shell(), "https://node1:9404/metrics"
+    for options in ("", '-H "Authorization: Bearer $(cat certs/admin-token)"'):
+        equal(shell.run(f"curl -q -so/dev/null -w '%{{http_code}}' {options} {url}"), "401", "the status without a user")
+    text = (shell.directory / "deploy/prometheus/prometheus.yml").read_text()
+    shell.run("openssl rand -hex 16 >chronik.password; cp certs/ca.pem chronik-ca.pem; cp deploy/prometheus/chronik.rules.yml .")
+    shell.run("\n".join(re.findall("chronik-server .*", text)))
+    shell.write("prometheus.yml", re.sub(r"(?m)^    # (?= *\w+:)", "    ", text).replace(".example.com", "").replace("15s", "2s"))
+    command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--web.listen-address=127.0.0.1:9090"]
+    with Process(command, shell.directory / "prometheus.log", cwd=shell.directory):
+        query = "curl 127.0.0.1:9090/api/v1/query?query=chronik_topics"
+        wait_until("all nodes are scraped", lambda: len(json.loads(shell.run(query))["data"]["result"]) == 3, AssertionError)
+
+
+@check(mixed=False)
 def lag(cluster):
     """The command and the console run as a user who has only a consumer's and a producer's rights."""
     app, deadline = cluster.shell("app"), time.monotonic() + 60
@@ -31,7 +47,7 @@ def lag(cluster):
 
 
 def wrong_lags(cluster, app):
-    metrics = "".join(cluster.run(f"curl {node.name}:9404/metrics") for node in cluster.running())
+    metrics = cluster.metrics()
     for topic, kind in cluster.kinds.items():
         series = re.findall(rf'^chronik_consumer_lag_seconds{{.*group="{topic}".*}} (\S+)', metrics, re.MULTILINE)
         api = f"curl https://node1:9094/api/v1/groups/{topic}"

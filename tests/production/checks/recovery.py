@@ -68,6 +68,7 @@ def lost_cluster(cluster, restore, reclaim):
         node.erase()
     for number in (1, 2, 3):
         cluster.nodes[number].start()
+    cluster.await_level()
     wait_until("the nodes have found the backup", lambda: cluster.get("/backup/status")["owner"] == old_id, AssertionError)
     contains(restore.step(), *cluster.kinds)
     restore.step()

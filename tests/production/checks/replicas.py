@@ -100,7 +100,7 @@ def decommission(cluster, recipe):
     cluster.ask("cluster remove 3 --no-wait")
     wait_until("node 3 is leaving", lambda: cluster.members()[3].get("leaving"))
     # The script waits until its shell is a minute old.
-    contains(recipe.shell.run("env SECONDS=60 bash deploy/helm/check-removed.bash node3", code=1), "is still a member")
+    contains(cluster.run_job("bash", "check-removed.bash", "SECONDS=60", "node3", code=1), "is still a member")
     recipe.step()
     wait_until("node 3 stays", lambda: not cluster.members()[3].get("leaving"))
     cluster.ask("topic delete bulk")

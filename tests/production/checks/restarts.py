@@ -53,13 +53,30 @@ def rolling_restart(cluster, recipe):
         for address in ("node2:9404", "http://node2:9094"):
             contains(shell.run(f"PATIENCE=1 deploy/rolling-restart false {address}", code=1), "admin_port")
         contains(shell.run("SSL_CERT_FILE= deploy/rolling-restart false node2:9094", code=1), "SSL_CERT_FILE")
+        shell.write("wrong-token", "this-is-not-the-token")
+        for token in ("", "wrong-token"):
+            contains(shell.run(f"CHRONIK_ADMIN_TOKEN_FILE={token} deploy/rolling-restart false node1:9094", code=1), "needs valid credentials")
         shell.run("deploy/rolling-restart 'exit 7' node1:9094", code=7)
     shell.run("unset ${!CHRONIK_@} SSL_CERT_FILE")
     contains(recipe.step(), "restarted 3 brokers; all replicas are in sync\n")
     equal(before & {it.pid() for it in cluster.running()}, set(), "the brokers that were not restarted")
     for public in (seen, (shell.directory / "arguments").read_bytes()):
-        assert b"/cluster/status" in public
+        assert b"/health/port" in public
         assert (cluster.directory / "certs/admin-token").read_bytes().strip() not in public, "the token was exposed"
+
+
+@check()
+def restart_as_user(cluster):
+    """The user is in .curlrc, and has no admin token."""
+    cluster.add_user("operator")
+    shell, restart = cluster.shell("operator"), "deploy/rolling-restart 'ssh $HOST systemctl restart chronik' node3:9094"
+    shell.write(".curlrc", "netrc")
+    contains(shell.run(restart, code=1), "needs an ACL that allows Describe")
+    cluster.ask("acl create --principal operator --operation describe,alter --cluster")
+    wait_until("the ACL applies", lambda: shell.run("curl -fs https://node3:9094/cluster/status"), AssertionError)
+    with packets() as seen:
+        contains(shell.run(restart), "restarted 1 brokers")
+    assert b"/health/port" in seen and b"Authorization" not in seen, "the password was exposed"
 
 
 class Gateway(stubs.Stub):
@@ -69,7 +86,7 @@ class Gateway(stubs.Stub):
 
 @check()
 def client_certificate(cluster):
-    """The admin port never asks for one, so a stub stands for a proxy that does."""
+    """The admin port never demands one, so a stub stands for a proxy that does."""
     shell, certs = cluster.shell(), cluster.directory / "certs"
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certs / "ca.pem")
     context.load_cert_chain(certs / "server.pem")

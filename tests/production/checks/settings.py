@@ -64,7 +64,7 @@ def leader_racks(cluster, topology, placement):
     cluster.ask("broker config unset leader.racks")
 
 
-@check("upgrading#Format levels")
+@check("upgrading#Format levels", mixed=False)
 def format_level(cluster, recipe):
     """A new cluster has the highest level already. tests/releases/upgrade raises a lower one."""
     version = cluster.ask("version")

@@ -66,7 +66,7 @@ def migration(cluster, variables, create, access, wait, readers, producers, fini
         old.create(topic, records=2)
     old.add_user("alice", "--producer --topic orders,invoices")
     old.ask("group reset-offsets shop --topic orders --to 1")
-    old.passwords["link"], cluster.passwords["alice"] = "for-the-link", "for-alice"
+    old.passwords["link"], cluster.passwords["alice"] = "for-the-link", "password-for-alice"
     shell.write("link.password", old.passwords["link"])
     shell.write("alice.password", cluster.passwords["alice"])
     shell.write("admin.properties", old.properties())
