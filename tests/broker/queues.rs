@@ -178,6 +178,23 @@ fn dead_letters_are_written_after_a_crash_without_a_worker() {
 }
 
 #[test]
+fn dead_letters_wait_while_a_rule_refuses_their_topic() {
+    let subject = Subject::open(&["--errors-deadletterqueue-auto-create-topics-enable", "true"]);
+    prepare(&subject);
+    say(&subject, "group config workers errors.deadletterqueue.topic.name=dlq.jobs");
+    let (mut worker, _) = Worker::join(&subject.broker);
+    worker.take();
+    say(&subject, "broker config set topic.min.replication.factor=2");
+    worker.acknowledge(&[(0, REJECT)]);
+    subject.broker.wait_for_line("dead letters of a share group wait");
+    say(&subject, "broker config set topic.min.replication.factor=1");
+    eventually("the dead letter is written", || {
+        subject.json(&["group", "describe", "workers"])["partitions"][0]["offset"] == 1
+    });
+    assert_eq!(say(&subject, "consume dlq.jobs --from-beginning -e").lines().count(), 1);
+}
+
+#[test]
 fn a_backlog_neither_starves_other_partitions_nor_delays_their_start() {
     let subject = Subject::open(&[]);
     say(&subject, "topic create jobs --partitions 2");

@@ -201,7 +201,11 @@ fn cluster_names(folder: &Path) -> Result<Vec<String>, Box<dyn Error>> {
             Keystore::open(&[&input::text::pem_or_binary(&certificate)?], &[])?.cluster_names()?
         }
         _ if key.exists() && !input::text::read(&key)?.contains(MARK.trim_end()) => {
-            note(&format!("warning: {}: if this is a new cluster, write another name into {NAME_FILE}, delete node.pem, and run this again", crate::secrets::SHARED_NAME));
+            note(&format!(
+                "warning: {}: if this is a new cluster, write another name into {NAME_FILE}, \
+                 delete node.pem, and run this again",
+                crate::secrets::SHARED_NAME
+            ));
             vec![NODE_NAME.to_owned()]
         }
         _ => vec![name_of_cluster(RandomState::new().hash_one(since_1970()))],

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::Config;
+use super::{Config, Listener};
 
 /// Something that is open, and how to close it.
 pub struct Opening {
@@ -11,6 +11,20 @@ pub struct Opening {
 }
 
 impl Config {
+    /// The strict profile allows this, but then only the admin token works over HTTP.
+    pub fn lack_of_http_users(&self) -> Option<Opening> {
+        let set = &self.security;
+        let signs_in = |it: &Listener| {
+            it.has_sasl() && set.of(it).mechanisms().is_ok_and(|all| !all.is_empty())
+        };
+        let has_users = set.admin_truststore.is_some() || set.listeners.iter().any(signs_in);
+        let has_port = self.admin_port.or(self.metrics_port).is_some();
+        (has_port && !has_users && !set.listeners.is_empty()).then(|| Opening {
+            found: "no user can sign in over HTTP, so a strict node shows no metrics".into(),
+            change: "set admin_ssl_truststore_location, or offer SCRAM or OAuth on a listener",
+        })
+    }
+
     pub fn openings(&self) -> Vec<Opening> {
         let (set, mut all) = (&self.security, Vec::new());
         let mut check = |is_open: bool, found: &str, change| {

@@ -70,8 +70,17 @@ impl NodeTls {
     /// The node ids to which the other side's certificate is bound. Empty if it is for any node.
     #[doc(hidden)]
     pub fn bound_ids(&self, transport: &Transport) -> Vec<i32> {
-        let names = transport.peer_certificate().map(|it| dns_names(&it)).unwrap_or_default();
-        names.iter().filter_map(|name| bound_id(name, &self.names)).collect()
+        transport.peer_certificate().map(|it| self.ids_in(&it)).unwrap_or_default()
+    }
+
+    /// The same for this node's certificate.
+    #[doc(hidden)]
+    pub fn own_ids(&self) -> Vec<i32> {
+        self.ids_in(self.acceptor.keystore.certificate())
+    }
+
+    fn ids_in(&self, certificate: &CertificateDer<'_>) -> Vec<i32> {
+        dns_names(certificate).iter().filter_map(|name| bound_id(name, &self.names)).collect()
     }
 
     fn of_node(&self, transport: Transport) -> io::Result<Transport> {

@@ -309,8 +309,9 @@ impl Service {
             let entry =
                 audit::Entry::of(&request.context, format!("{what:?}: {:?}", outcome.summary))
                     .describing(|| {
+                        let path = net::http::router::decoded(&request.path);
                         let event = Event::new(format!("HTTP {}", request.method))
-                            .on("schema_registry", &request.path);
+                            .on("schema_registry", path.as_ref().unwrap_or(&request.path));
                         event.with(serde_json::json!({ "summary": outcome.summary }))
                     });
             let turn = 2 * shard.now().saturating_since(began) + TURN_MARGIN;

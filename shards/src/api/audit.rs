@@ -391,22 +391,18 @@ fn asked_of_groups<'a>(
         }
         Q::OffsetDelete(q) => {
             for topic in &q.topics {
-                topic
-                    .partitions
-                    .iter()
-                    .for_each(|it| note(&topic.name, it.partition_index, &(), Value::Null));
+                for it in &topic.partitions {
+                    note(&topic.name, it.partition_index, &(), Value::Null);
+                }
             }
             return Some(&q.group_id);
         }
         Q::AlterShareGroupOffsets(q) => {
             for topic in &q.topics {
                 for it in &topic.partitions {
-                    note(
-                        &topic.topic_name,
-                        it.partition_index,
-                        &format_args!("to {}", it.start_offset),
-                        json!({ "offset": it.start_offset }),
-                    );
+                    let details = format_args!("to {}", it.start_offset);
+                    let fields = json!({ "offset": it.start_offset });
+                    note(&topic.topic_name, it.partition_index, &details, fields);
                 }
             }
             return Some(&q.group_id);
@@ -425,12 +421,9 @@ fn asked_of_groups<'a>(
                 for topic in &q.topics {
                     let offsets =
                         topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
-                    note(
-                        &topic.name,
-                        WHOLE,
-                        &format_args!("to {:?}", BTreeMap::from_iter(offsets.clone())),
-                        json!({ "offsets": Vec::from_iter(offsets) }),
-                    );
+                    let all = BTreeMap::from_iter(offsets.clone());
+                    let fields = json!({ "offsets": Vec::from_iter(offsets) });
+                    note(&topic.name, WHOLE, &format_args!("to {all:?}"), fields);
                 }
             }
             return Some(&q.group_id);
@@ -438,20 +431,12 @@ fn asked_of_groups<'a>(
         // Anybody who knows the id of a member can remove it.
         Q::LeaveGroup(q) => {
             for it in &q.members {
-                note(
-                    it.group_instance_id.as_ref().unwrap_or(&it.member_id),
-                    WHOLE,
-                    &(),
-                    Value::Null,
-                );
+                let member = it.group_instance_id.as_ref().unwrap_or(&it.member_id);
+                note(member, WHOLE, &(), Value::Null);
             }
             if !q.member_id.is_empty() {
-                note(
-                    &StrBytes::default(),
-                    WHOLE,
-                    &q.member_id,
-                    json!({ "member_id": q.member_id.as_str() }),
-                );
+                let fields = json!({ "member_id": q.member_id.as_str() });
+                note(&StrBytes::default(), WHOLE, &q.member_id, fields);
             }
             return Some(&q.group_id);
         }

@@ -46,7 +46,7 @@ fn refused(name: &str, value: &str) -> String {
 #[test]
 fn the_tables_are_sorted_and_sound() {
     let topics: Vec<_> = topic::definitions().collect();
-    assert_eq!(topics.len(), 42);
+    assert_eq!(topics.len(), 43);
     for table in [topics, broker::definitions().collect()] {
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for definition in table {

@@ -25,8 +25,21 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 pub(super) const USER_MISSING: &str =
-    "sign in as a user, with a password, an OAuth token or a client certificate, or send the admin \
-     token. Commands take a user from --command-config, and the token from CHRONIK_ADMIN_TOKEN_FILE\n";
+    "sign in as a user, with a password, an OAuth token or a client certificate. Other ports than \
+     the metrics port also take the admin token. Commands take a user from --command-config, and \
+     the token from CHRONIK_ADMIN_TOKEN_FILE\n";
+
+pub(crate) struct Refused {
+    /// None unless the sender has signed in.
+    principal: Option<String>,
+    answer: HttpAnswer,
+}
+
+impl From<HttpAnswer> for Refused {
+    fn from(answer: HttpAnswer) -> Refused {
+        Refused { principal: None, answer }
+    }
+}
 
 pub(super) fn reads(request: &HttpRequest) -> bool {
     ["GET", "HEAD"].contains(&request.method.as_str())
@@ -37,13 +50,13 @@ pub(super) async fn admit(
     broker: &Broker,
     request: &HttpRequest,
     proofs: &Proofs,
-) -> Result<String, HttpAnswer> {
+) -> Result<String, Refused> {
     let (options, protection) = (broker.options(), broker.protection());
     let (security, rate) = (&options.security, || LoginRate::of(broker, request.peer.ip()));
     let token = protection.admin_token(security);
     if !(protection.is_strict || security.is_restricted() && request.path.starts_with("/security/"))
     {
-        return by_token(request, options, token, rate);
+        return Ok(by_token(request, options, token, rate)?);
     }
     check_sender(request, options)?;
     if let Some((token, sent)) = token.as_ref().zip(request.token.as_ref()) {
@@ -54,7 +67,8 @@ pub(super) async fn admit(
         }
         // Otherwise it may be an OAuth token, and its sign-in counts the failure.
         if security.issuer.is_none() {
-            rate.note_failure();
+            note_wrong_token(request, &rate);
+            return Err(HttpAnswer::text(401, "the admin token is wrong\n").into());
         }
     }
     let features = broker.features().all();
@@ -66,16 +80,18 @@ pub(super) async fn admit(
     context.set_user(&user);
     context.set_groups(&groups);
     let operation = if reads(request) { Operation::Describe } else { Operation::Alter };
-    match Caller::may_administer(broker, &context, operation) {
-        true => Ok(context.principal().to_owned()),
-        false => {
-            let principal = net::text::line(context.principal());
-            Err(HttpAnswer::text(
-                403,
-                format!("{principal} needs an ACL that allows {operation:?} on the cluster\n"),
-            ))
-        }
+    let principal = context.principal().to_owned();
+    if Caller::may_administer(broker, &context, operation) {
+        return Ok(principal);
     }
+    let who = net::text::line(&principal);
+    let text = format!("{who} needs an ACL that allows {operation:?} on the cluster\n");
+    Err(Refused { answer: HttpAnswer::text(403, text), principal: Some(principal) })
+}
+
+fn note_wrong_token(request: &HttpRequest, rate: &LoginRate) {
+    rate.note_failure();
+    events::record(Kind::FailedLogin, || Event::new(ADMIN_TOKEN).from(request.peer));
 }
 
 /// Where no user can sign in. Counts a wrong admin token as a failed login.
@@ -92,7 +108,7 @@ pub(crate) fn by_token(
             let rate = login_rate().for_credential(sent.reveal());
             check_rate(&rate)?;
             (token == *sent).then(|| ADMIN_TOKEN.to_owned()).ok_or_else(|| {
-                rate.note_failure();
+                note_wrong_token(request, &rate);
                 HttpAnswer::text(401, TOKEN_MISSING)
             })
         }
@@ -128,17 +144,17 @@ pub(crate) fn audited(
     shard: &rt::Shard,
     network: &net::Network,
     request: &HttpRequest,
-    verdict: Result<String, HttpAnswer>,
+    verdict: Result<String, Refused>,
 ) -> Result<Option<audit::Entry>, HttpAnswer> {
     let HttpRequest { method, path, query, peer, token, body, .. } = request;
-    if reads(request) && !verdict.as_ref().is_err_and(|it| [401, 403].contains(&it.status)) {
-        return verdict.map(|_| None);
+    if reads(request) && !verdict.as_ref().is_err_and(|it| [401, 403].contains(&it.answer.status)) {
+        return verdict.map(|_| None).map_err(|it| it.answer);
     }
     let what =
         format!("HTTP {method:.20} {path:.200}?{query} {:.200}", String::from_utf8_lossy(body));
     let what = what.trim_end_matches([' ', '?']);
     let event = || Event::new(format!("HTTP {method}")).on("route", path);
-    let refusal = match verdict {
+    let Refused { principal, answer: refusal } = match verdict {
         Ok(principal) => {
             let parameters = || json!({ "parameters": parameters::of(request).ok() });
             let entry = audit::Entry::new(*peer, &principal, format!("{what:?}"));
@@ -153,7 +169,10 @@ pub(crate) fn audited(
     };
     let reason = reason.trim_end();
     network.stats.denials.update(|count| count + 1);
-    events::record(Kind::Denial, || event().from(*peer).with(json!({ "reason": reason })));
+    events::record(Kind::Denial, || Event {
+        principal,
+        ..event().from(*peer).with(json!({ "reason": reason }))
+    });
     if network.refusal_lines.allows(shard.now()) {
         tracing::warn!(target: "audit", %peer, "{what:?} is refused: {reason:.300}");
     }

@@ -137,7 +137,7 @@ pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> Answered {
     }
     let (before, oauth_claim) =
         (image.policy().matches_groups, broker.protection().groups_claim.clone());
-    let acls = acls.iter().map(ToString::to_string).collect();
+    let acls = acls.iter().map(|acl| format!("{:?}: {acl}", acl.resource)).collect();
     Ok(document(Switch { before, enabled, dry_run, oauth_claim, acls, groups }))
 }
 

@@ -137,7 +137,7 @@ fn certs_init_names_its_files_and_takes_a_time() {
     std::fs::write(&key, format!("\u{feff}{saved_on_windows}")).unwrap();
     let second = document(init(&["--client", "a, b"]), 0);
     let created = second["files"].as_array().unwrap().iter().map(|it| it["created"] == true);
-    assert_eq!(created.collect::<Vec<_>>(), [false, false, false, false, true, true]);
+    assert_eq!(created.collect::<Vec<_>>(), [false, false, false, false, false, true, true]);
     assert!(folder.path().join("tls/client-b.pem").exists());
     for wrong in ["0", "36h", "6M", "11y"] {
         assert_eq!(init(&["--days", wrong]).status.code(), Some(2), "{wrong}");

@@ -61,7 +61,11 @@ impl Api {
                 Some("nodes") => "1",
                 _ => "orders",
             };
-            let query = if path.ends_with("/records") { "?limit=3&max_field_bytes=8" } else { "" };
+            let query = match path.rsplit('/').next() {
+                Some("records") => "?limit=3&max_field_bytes=8",
+                Some("explain") => "?user=alice&operation=Describe&resource_type=Cluster",
+                _ => "",
+            };
             let path = format!("/api/v1{}{query}", path.replace("{name}", name));
             let schema = self.schema_of(&operations["get"]["responses"]["200"]);
             eventually(&path, || {

@@ -210,6 +210,10 @@ fn the_audit_log_names_people_and_topics() {
     node.await_events(
         json!({ "event": "login", "action": "SCRAM-SHA-512", "principal": "User:counsel" }),
     );
+    request_with(node.admin, "POST", "/admin/rebalance", &basic("reader", PASSWORD));
+    node.await_events(json!({ "resource": "/admin/rebalance", "principal": "User:reader" }));
+    request_with(node.admin, "GET", "/metrics", &bearer("an-old-token"));
+    node.await_events(json!({ "event": "failed_login", "action": "admin token" }));
     node.await_events(json!({ "action": "SetPassword", "resource": "reader" }));
     assert!(!std::fs::read_to_string(node.audit.path()).unwrap().contains(PASSWORD));
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{basic, words};
+use crate::cluster::growing::reserve_pair;
 use crate::cluster::Cluster;
 use crate::commands::printed;
 use crate::console::access::{secret_file, PASSWORD};
@@ -50,7 +51,7 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     certs(&folder, "--node 1,2,3");
     copy_authority(&folder, "staging");
     certs(&folder, "--dir staging");
-    let kafka = [cluster.port(1), cluster.port(2), cluster.port(3), ports::reserve()];
+    let kafka = [cluster.port(1), cluster.port(2), cluster.port(3), reserve_pair()];
     let flags = |node: usize, certificate: &str, profile: &str| {
         format!(
             "--listeners SASL_SSL://127.0.0.1:{} --admin-port {} --super-users User:admin \
@@ -96,14 +97,17 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
         );
     }
     eventually("it is strict", || profile("GET", "") == "strict");
-    let raft = [cluster.raft_ports[0], ports::reserve()];
+    // A renewal with another cluster's certificate would cut the node off.
+    let own = folder.join("certs/node-2.pem");
+    let before = std::fs::read(&own).unwrap();
+    std::fs::copy(folder.join("staging/node.pem"), &own).unwrap();
+    cluster.node(2).signal(rustix::process::Signal::HUP);
+    cluster.node(2).wait_for_line("it lacks the cluster's name");
+    std::fs::write(own, before).unwrap();
+    let seed = cluster.raft_ports[0];
     let join = |certificate, profile| {
-        let line = format!(
-            "--node-id 4 --shards 1 --join 127.0.0.1:{} --raft-port {} {}",
-            raft[0],
-            raft[1],
-            flags(4, certificate, profile)
-        );
+        let own = flags(4, certificate, profile);
+        let line = format!("--node-id 4 --shards 1 --join 127.0.0.1:{seed} {own}");
         Broker::begin_in(&folder, &words(&line))
     };
     let refusals = [

@@ -35,13 +35,10 @@ fn acls_for_groups_apply_only_after_the_switch() {
         (&plan["groups"], plan["acls"].as_array().unwrap().len()),
         (&json!({ "law": ["counsel"] }), 1)
     );
-    assert!(
-        !sees(subject)
-            && explain()["allowed"] == false
-            && explain()["inactive_acls"] == plan["acls"]
-    );
+    let acls = json!([plan["acls"][0].as_str().unwrap().strip_prefix("Topic: ").unwrap()]);
+    assert!(!sees(subject) && explain()["allowed"] == false && explain()["inactive_acls"] == acls);
     over_http("security group-acls on --yes");
-    assert!(sees(subject) && explain()["allowed"] == true && explain()["acls"] == plan["acls"]);
+    assert!(sees(subject) && explain()["allowed"] == true && explain()["acls"] == acls);
     subject
         .run(&words("acl create --principal Group:temps --deny --operation all --topic takeover"));
     assert!(!sees(subject) && explain()["reason"].to_string().contains("denies"));

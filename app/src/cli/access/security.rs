@@ -92,6 +92,10 @@ fn profile(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn groups(matches: &ArgMatches) -> Result<(), Failure> {
     if matches.contains_id("add") || matches.contains_id("remove") {
+        let mut added = matches.get_many::<String>("add").unwrap_or_default();
+        if added.any(|group| group.contains(',')) {
+            note("warning: a name with a comma is one group; repeat --add for several");
+        }
         let path = format!("/security/groups?{}", query(matches, &["user", "add", "remove"]));
         http::ask("POST", path)?.recent_document::<Value>()?;
     }

@@ -231,10 +231,12 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
     let again =
         "the restore goes on by itself: run `chronik-server backup restore` to see how far it is";
     let end = loop {
-        match http::of_any(shard, bootstrap, "GET", &path)
-            .await
-            .and_then(document::<RestoreProgress>)
-        {
+        let answer = http::of_any(shard, bootstrap, "GET", &path).await;
+        if answer.as_ref().is_ok_and(|it| it.status == 401) {
+            let why = "the restore has brought back the old passwords: use one, or the admin token";
+            return Err(Failure::new(Exit::Failed, why).hint(again));
+        }
+        match answer.and_then(document::<RestoreProgress>) {
             // Another node may not know of the restore yet.
             Ok(progress) if !progress.running && shard.now() > began + PAUSE => break progress,
             Ok(progress) => {

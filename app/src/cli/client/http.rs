@@ -207,7 +207,7 @@ pub async fn of_any(
     // A token that cannot be read is not the fault of a broker, and most reads need none.
     let token = token().or_else(|failure| if method == "GET" { Ok(None) } else { Err(failure) })?;
     let mut tried = Failure::new(Exit::Failed, "no broker has responded").hint(NO_BROKER);
-    for place in bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty()) {
+    for place in bootstrap.split(',').map(str::trim).filter(|place| may_serve_http(place)) {
         let secure = place.strip_prefix("https://");
         let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
         let (host, port) = host_and_port(bare.trim_end_matches('/'))?;
@@ -261,6 +261,12 @@ pub async fn of_any(
         }
     }
     Err(tried)
+}
+
+/// Beside an admin port with TLS, a bare address is a listener, which would log a failed handshake.
+fn may_serve_http(place: &str) -> bool {
+    let has_tls = credentials::of_process().tls.is_some() && bootstrap().contains("https://");
+    !place.is_empty() && (place.contains("://") || !has_tls)
 }
 
 async fn reach(shard: &Shard, address: SocketAddr) -> io::Result<()> {

@@ -9,6 +9,7 @@ const WHAT: &str = "security";
 pub(super) fn checks(config: &Config) -> Vec<Check> {
     let open = |found: &str, change: &str| Check::bad(WHAT, Verdict::Warn, found, change);
     let mut checks = Vec::from_iter(config.openings().iter().map(|it| open(&it.found, it.change)));
+    checks.extend(config.lack_of_http_users().map(|it| open(&it.found, it.change)));
     if secrets::has_shared_name(config) {
         checks.push(open(secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }

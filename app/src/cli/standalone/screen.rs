@@ -115,9 +115,10 @@ impl Screen {
         }
         line("connections", limits);
         let open = " (anybody may read it and the status, which name topics and groups)";
-        let open = if self.is_restricted { open } else { "" };
+        let open = if self.is_restricted && !config.security.is_strict { open } else { "" };
         let metrics = metrics_port.map(|port| local(config.metrics_ip(), port));
-        let metrics = metrics.map(|address| format!("http://{address}/metrics"));
+        let scheme = if config.security.metrics_stores().0.is_some() { "https" } else { "http" };
+        let metrics = metrics.map(|address| format!("{scheme}://{address}/metrics"));
         line("metrics", metrics.unwrap_or(self.address(ready, &format!("/metrics{open}"))));
         line("console", self.console(ready));
         if let Some(port) = ready.schema_registry_port {

@@ -72,6 +72,15 @@ pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, F
     if protection.is_strict && secrets::has_shared_name(config) {
         warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
+    let lack = config.lack_of_http_users().filter(|_| protection.is_strict);
+    warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
+    let ids = security.node_tls.as_ref().map(|it| it.current().own_ids()).unwrap_or_default();
+    if !ids.is_empty() && !config.lacks_node_id && !ids.contains(&config.node_id) {
+        warnings.push(format!(
+            "other nodes will refuse node {}, since its certificate is bound to node {}",
+            config.node_id, ids[0]
+        ));
+    }
     Ok(Validated { security, protection, reloader, bucket, backend, warnings })
 }
 

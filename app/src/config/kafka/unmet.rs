@@ -48,7 +48,8 @@ impl Resolver {
 
     fn lacks_mechanisms(&self) -> Option<String> {
         let is_open = Node(self).has_sasl() && !Node(self).has_anywhere("sasl_enabled_mechanisms");
-        let entry = last(&self.kafka_entries, "sasl.kerberos.service.name").filter(|_| is_open)?;
+        let entry = last(&self.kafka_entries, "sasl.kerberos.service.name");
+        let entry = entry.filter(|it| is_open && !it.word().is_empty())?;
         Some(format!(
             "{}: GSSAPI is not the default mechanism here; set sasl.enabled.mechanisms=GSSAPI",
             entry.origin

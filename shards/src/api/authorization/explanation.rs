@@ -46,6 +46,9 @@ pub fn explain(broker: &Broker, question: &Question<'_>) -> Result<Explanation, 
     if user.is_empty() || name.is_empty() {
         return Err("name a `user` and a `resource_name`".into());
     }
+    if user.starts_with(metadata::access::GROUP_PREFIX) {
+        return Err("name any user as `user`, and the group without its prefix in `groups`".into());
+    }
     let address = match question.host {
         "" => IpAddr::from(Ipv4Addr::UNSPECIFIED),
         host => host.parse().map_err(|_| "`host` is an IP address")?,

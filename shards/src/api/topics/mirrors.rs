@@ -37,7 +37,6 @@ pub async fn create(
 /// Adds partitions to a mirror.
 pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), String> {
     let (image, expected) = (broker.image(), topic.partitions.len() as u32);
-    crate::config::topic_rules::check_partitions(&image, topic.partitions.len() + more)?;
     let added = placer(&image, broker)
         .place(&topic.partitions, more, topic.replication_factor())
         .map_err(Into::into);

@@ -43,6 +43,8 @@ pub(super) const KEYS: &[&[&str]] = &[
     SERVICE,
     KEYTAB,
     PRINCIPAL,
+    // With 0, librdkafka runs no kinit, and we never do.
+    &["sasl.kerberos.min.time.before.relogin"],
 ];
 
 /// The options of a JAAS line that have an effect, each with Strimzi's name for it.

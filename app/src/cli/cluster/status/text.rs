@@ -127,7 +127,14 @@ fn lacking(status: &Status) -> String {
         partitions.iter().partition(|it| it.leader.is_some());
     behind.retain(|it| it.is_under_replicated());
     let all = partitions.len();
-    if offline.is_empty() && status.under_replicated() == 0 {
+    let (total, under_replicated) = (status.http.partitions.count, status.under_replicated());
+    if total > all && crate::cli::client::credentials::PROPERTIES.get().is_some() {
+        return format!(
+            "\n{under_replicated} of {total} partitions are under-replicated; the table counts only \
+             the {all} of topics that this user may Describe\n"
+        );
+    }
+    if offline.is_empty() && under_replicated == 0 {
         return format!("\nall replicas of {all} partitions are in sync\n");
     }
     let spares = match status.under_replicated().saturating_sub(offline.len() + behind.len()) {
