@@ -150,7 +150,11 @@ impl Login {
         if end.is_none_or(|end| self.shard.now() < end) {
             return Ok(());
         }
-        let reason = "its session has expired, and it has not authenticated again";
+        let stored = self.session.as_ref().and_then(|session| session.stored.as_ref());
+        let reason = match stored.is_some_and(|stored| self.sasl.users.has_ended(stored)) {
+            true => "its user or delegation token has been deleted",
+            false => "its session has expired, and it has not authenticated again",
+        };
         self.fail(reason);
         Err(reason)
     }

@@ -214,6 +214,20 @@ client web.kcat sasl.kerberos.service.name=HTTP
 fails "$binary" topic list -b $any --command-config web.kcat
 prints 'the ticket is for another service'
 
+check "over TLS, Java renews a session that ends every two seconds, and kcat logs in"
+run "$binary" certs init --dir certs --host localhost
+start_broker tls --listeners SASL_SSL://127.0.0.1:9392 --advertised-addr localhost --sasl-enabled-mechanisms GSSAPI "${small[@]}" \
+    --sasl-kerberos-keytab kafka.keytab --super-users User:alice --ssl-keystore-location certs/server.pem --connections-max-reauth-ms 2000
+await_ready tls || exit 1
+printf '%s\n' security.protocol=SASL_SSL ssl.truststore.{type=PEM,location=certs/ca.pem} "$(tail -n 1 keytab.java)" >tls.java
+run "${java[@]}" $tools.ProducerPerformance --producer-props bootstrap.servers=localhost:9392 --producer.config tls.java \
+    --topic renewed --num-records 50 --throughput 10 --record-size 10 --print-metrics
+prints '^producer-metrics:successful-reauthentication-total.*: *[1-9]'
+prints '^producer-metrics:failed-reauthentication-total.*: *0'
+run kcat -b localhost:9392 -F cache.kcat -X security.protocol=SASL_SSL -X ssl.ca.location=certs/ca.pem -C -t renewed -e -q
+prints_count 50 .
+stop TERM tls
+
 check "a rotated keytab takes effect without a restart, and a key that it lacks is named"
 run kinit -k -t users.keytab -c old-tickets alice
 run kvno -c old-tickets kafka/localhost

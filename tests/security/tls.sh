@@ -18,7 +18,7 @@ folder=$(mktemp -d)
 trap 'stop TERM; rm -rf "$folder" "$out"' EXIT
 cd "$folder" || exit 1
 umask 077
-port=$(free_ports 2)
+port=$(free_ports 8)
 admin=$((port + 1))
 broker=(--listeners "SSL://127.0.0.1:$port" --advertised-addr localhost --admin-port "$admin" --shards 1 --wal-budget-bytes 64MiB
     --{,admin-}ssl-keystore-location=localhost.pem --{,admin-}ssl-truststore-location=ca.crt --ssl-client-auth required
@@ -138,5 +138,24 @@ truncate -s -20 revoked
 reload 'the previous file stays in use: .*revoked'
 requests run alice
 requests fails bob
+
+check "a node whose certificate is revoked cannot join, and another one can"
+stop TERM
+for name in first:11 stolen:12 second:13; do
+    certificate "${name%:*}" -CA ca.crt -CAkey ca.key -set_serial "${name#*:}" "${leaf[@]/localhost/node.tls.internal}"
+done
+revoke ca stolen >revoked
+# member NAME ID FLAG…
+member() {
+    start_broker "$1" --node-id "$2" --kafka-port $((port + 2 * $2)) --{bind,advertised}-addr=127.0.0.1 \
+        --shards 1 --wal-budget-bytes 64MiB --raft-ssl-keystore-location "$1.pem" --raft-ssl-truststore-location ca.crt "${@:3}"
+}
+member first 1 --bootstrap --ssl-crl-location revoked
+await_ready first || exit 1
+member stolen 2 --join "127.0.0.1:$((port + 3))"
+await_log first 'is revoked .*the subject is "CN=stolen"' || wrong "the revoked node was not rejected"
+member second 3 --join "127.0.0.1:$((port + 3))"
+await_ready second || wrong "the other node did not join"
+fails grep 'server ready' stolen.log
 
 summary tls

@@ -67,8 +67,19 @@ impl Entry {
         match code {
             0 => self.confirm(),
             _ if is_uncertain(code) => {}
+            _ if code == ErrorCode::PolicyViolation.code() => self.deny("a policy forbids it"),
             _ => self.discard(),
         }
+    }
+
+    /// Ends the entry of a change that the ACLs allow, and that a rule forbids.
+    pub(super) fn deny(mut self, reason: &str) {
+        for mut event in self.events.drain(..) {
+            event.details["reason"] = reason.into();
+            let principal = Some(self.principal.clone());
+            audit::record(Kind::Denial, || Event { principal, ..event.from(self.peer) });
+        }
+        self.discard();
     }
 }
 
@@ -156,8 +167,9 @@ impl Changes {
     pub fn settle(mut self, response: &ResponseKind) {
         let mut note = |name: &StrBytes, number: i32, code: i16| {
             let key = (name.clone(), number);
-            let may_be_made = code == 0 || is_uncertain(code);
-            if let Some(details) = may_be_made.then(|| self.asked.remove(&key)).flatten() {
+            let is_noted = [0, ErrorCode::PolicyViolation.code()].contains(&code);
+            let is_noted = is_noted || is_uncertain(code);
+            if let Some(details) = is_noted.then(|| self.asked.remove(&key)).flatten() {
                 self.entry(&key, &details).settle(code);
             }
         };

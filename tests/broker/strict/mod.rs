@@ -215,6 +215,17 @@ fn the_audit_log_names_people_and_topics() {
     request_with(node.admin, "GET", "/metrics", &bearer("an-old-token"));
     node.await_events(json!({ "event": "failed_login", "action": "admin token" }));
     node.await_events(json!({ "action": "SetPassword", "resource": "reader" }));
+    subject.run(&words("topic alter takeover --set delete.protection.enable=true"));
+    subject.refused(&words("topic delete takeover --yes"));
+    node.await_events(json!({ "event": "denial", "action": "DeleteTopics" }));
+    subject.run(&words("broker config set topic.min.replication.factor=3"));
+    let mut client = node.connect(Ipv4Addr::LOCALHOST);
+    subject.run(&words("acl create --principal reader --operation create --cluster"));
+    subject.run(&words("acl create --principal reader --operation describe --topic new"));
+    assert_eq!(client.log_in("reader", PASSWORD), Some(0));
+    client.ask(4, &requests::metadata(&["new"]).with_allow_auto_topic_creation(true));
+    let refused = node.await_events(json!({ "event": "denial", "resource": "new" }));
+    assert!(refused[0]["details"]["reason"].to_string().contains("topic.min.replication.factor"));
     assert!(!std::fs::read_to_string(node.audit.path()).unwrap().contains(PASSWORD));
 }
 

@@ -145,7 +145,11 @@ async fn create_missing<A: Admin>(
     let entries = Vec::from_iter(missing.iter().map(entry));
     let results = create_topics::ensure(admin, &missing).await;
     for (entry, result) in entries.into_iter().zip(&results) {
-        entry.settle(result.as_ref().map_or_else(|(code, _)| code.code(), |()| 0));
+        match result {
+            // The response has no field for the rule.
+            Err((ErrorCode::PolicyViolation, Some(rule))) => entry.deny(rule),
+            _ => entry.settle(result.as_ref().map_or_else(|(code, _)| code.code(), |()| 0)),
+        }
     }
     let failed = missing.into_iter().zip(results).filter_map(|(name, result)| match result {
         Ok(()) => None,
