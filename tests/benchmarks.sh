@@ -25,6 +25,7 @@ done <<<"$scripts"
 # The shell remains process 1, because a benchmark in its place would ignore SIGTERM.
 isolated=(unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && "$@"; exit' sh)
 need ip iproute2
+need kcat kcat
 "${isolated[@]}" true || cannot "network and process namespaces are not available: run this as root"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -39,6 +40,7 @@ CHRONIK_WAL_BUDGET_BYTES=128MiB briefly --built "$tools" --server "$binary" --wo
 briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
 briefly links.py "$binary" promotion
 briefly paired.py fetch "$binary" "$binary" --loadgen "$loadgen" --rounds 2 --seconds 1
+briefly paired_secured.py "$binary" "$binary" --strict --rounds 2 --requests 1000
 briefly queues.py "$binary" failover
 briefly queues.py "$binary" memory
 briefly reads.py tls,follower "chronik=$binary"
