@@ -225,7 +225,7 @@ run "${java[@]}" $tools.ProducerPerformance --producer-props bootstrap.servers=l
 prints '^producer-metrics:successful-reauthentication-total.*: *[1-9]'
 prints '^producer-metrics:failed-reauthentication-total.*: *0'
 run kcat -b localhost:9392 -F cache.kcat -X security.protocol=SASL_SSL -X ssl.ca.location=certs/ca.pem -C -t renewed -e -q
-prints_count 50 .
+prints_count 50 '^[A-Z]{10}$'
 stop TERM tls
 
 check "a rotated keytab takes effect without a restart, and a key that it lacks is named"
