@@ -219,20 +219,44 @@ fn node_tls(
     let set = &config.security;
     let own = Stores::of(set, &set.node_keystore, &set.node_key)?;
     let (trusted, names) = (set.node_truststore.clone()?, set.node_names.clone());
-    let in_use = Mutex::new(Vec::new());
+    let id = (!config.lacks_node_id).then_some(config.node_id);
+    let in_use: Mutex<Option<(NodeTls, bool)>> = Mutex::default();
     Some(reloader.watch(own.files(Some(&trusted)), move || {
         let (keystore, policy) = (own.keystore()?, own.revoking(&Policy::default())?);
-        let tls = NodeTls::with_policy(keystore, own.authorities(&trusted)?, &names, &policy)
+        let authorities = own.authorities(&trusted)?;
+        let is_issued = authorities.have_issued(&keystore);
+        let tls = NodeTls::with_policy(keystore, authorities, &names, &policy)
             .map_err(|error| at(&own.certificates, error))?;
         let mut in_use = in_use.lock().unwrap_or_else(PoisonError::into_inner);
-        if !in_use.is_empty() && !tls.names().iter().any(|name| in_use.contains(name)) {
-            let advice = "so the other nodes would refuse it; to change the name, give it both";
-            let why = format!("it lacks the cluster's name {}, {advice}", in_use.join(" or "));
-            return Err(at(&own.certificates, why));
+        if let Some((previous, was_issued)) = &*in_use {
+            check_renewal(previous, &tls, id, *was_issued && !is_issued)
+                .map_err(|why| at(&own.certificates, why))?;
         }
-        *in_use = tls.names().to_vec();
+        *in_use = Some((tls.clone(), is_issued));
         Ok(tls)
     }))
+}
+
+/// Fails if the other nodes would refuse the new certificate, which shows only when they next connect.
+fn check_renewal(
+    previous: &NodeTls,
+    new: &NodeTls,
+    id: Option<i32>,
+    has_lost_issuer: bool,
+) -> Result<(), String> {
+    let (names, bound) = (previous.names(), new.own_ids());
+    let (fault, advice) = if !new.names().iter().any(|name| names.contains(name)) {
+        let fault = format!("it lacks the cluster's name {}", names.join(" or "));
+        (fault, "to change the name, give it both")
+    } else if id.is_some_and(|id| !bound.is_empty() && !bound.contains(&id)) {
+        (format!("it is bound to node {}", bound[0]), "use this node's certificate")
+    } else if has_lost_issuer {
+        let fault = "it is not valid yet, or the truststore lacks its authority".to_owned();
+        (fault, "add a new authority to the truststores of all nodes first")
+    } else {
+        return Ok(());
+    };
+    Err(format!("{fault}, so the other nodes would refuse it; {advice}"))
 }
 
 fn http_tls(

@@ -6,9 +6,10 @@
 use std::io;
 use std::sync::Arc;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::WantsClientCert;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
@@ -105,6 +106,15 @@ impl Authorities {
         let mut all = rustls_native_certs::load_native_certs().certs;
         all.extend(self.certificates.iter().cloned());
         Authorities::new(all, "there is no certificate that can be used")
+    }
+
+    /// Whether one of them has issued this certificate, and it is valid now.
+    #[doc(hidden)]
+    pub fn have_issued(&self, own: &Keystore) -> bool {
+        let (roots, trusted) = (self.issuers(), Vec::new().into());
+        let verifier = BrokerVerifier { roots, trusted, checks_issuer: true, checks_name: false };
+        let (chain, any) = (&own.key.cert, std::net::Ipv4Addr::LOCALHOST.into());
+        verifier.verify_server_cert(&chain[0], &chain[1..], &any, &[], UnixTime::now()).is_ok()
     }
 
     fn new(certificates: Vec<CertificateDer<'static>>, if_none: &str) -> io::Result<Authorities> {

@@ -97,12 +97,21 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
         );
     }
     eventually("it is strict", || profile("GET", "") == "strict");
-    // A renewal with another cluster's certificate would cut the node off.
+    // A renewal with the certificate of another cluster, node or authority would cut the node off.
+    std::fs::create_dir(folder.join("namesake")).unwrap();
+    std::fs::copy(folder.join("certs/node.name"), folder.join("namesake/node.name")).unwrap();
+    certs(&folder, "--dir namesake");
     let own = folder.join("certs/node-2.pem");
     let before = std::fs::read(&own).unwrap();
-    std::fs::copy(folder.join("staging/node.pem"), &own).unwrap();
-    cluster.node(2).signal(rustix::process::Signal::HUP);
-    cluster.node(2).wait_for_line("it lacks the cluster's name");
+    for (file, said) in [
+        ("staging/node.pem", "it lacks the cluster's name"),
+        ("certs/node-1.pem", "it is bound to node 1"),
+        ("namesake/node.pem", "the truststore lacks its authority"),
+    ] {
+        std::fs::copy(folder.join(file), &own).unwrap();
+        cluster.node(2).signal(rustix::process::Signal::HUP);
+        cluster.node(2).wait_for_line(said);
+    }
     std::fs::write(own, before).unwrap();
     let seed = cluster.raft_ports[0];
     let join = |certificate, profile| {
