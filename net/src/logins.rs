@@ -27,6 +27,8 @@ impl Logins {
     /// Closes the connections whose login has ended. A request that was read already does not start.
     pub fn close_ended(&self, users: &dyn Users, now: rt::Instant) {
         for (_, context, socket) in self.0.borrow().values().filter(|it| users.has_ended(&it.0)) {
+            let peer = context.peer;
+            tracing::debug!(%peer, "closing a connection whose user or delegation token has been deleted");
             context.session_end.set(Some(now));
             socket.shutdown();
         }

@@ -186,7 +186,7 @@ fn dead_letters_wait_while_a_rule_refuses_their_topic() {
     worker.take();
     say(&subject, "broker config set topic.min.replication.factor=2");
     worker.acknowledge(&[(0, REJECT)]);
-    subject.broker.wait_for_line("dead letters of a share group wait");
+    subject.broker.wait_for_line("dead letters of a share group wait: cannot create dlq.jobs");
     say(&subject, "broker config set topic.min.replication.factor=1");
     eventually("the dead letter is written", || {
         subject.json(&["group", "describe", "workers"])["partitions"][0]["offset"] == 1

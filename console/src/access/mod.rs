@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use hyper::header::{AUTHORIZATION, COOKIE, ORIGIN};
-use net::audit::{self, Event, Kind};
+use net::audit::{self, json, Event, Kind};
 use net::http::site::Visit;
 use net::service::Proofs;
 use net::ConnectionContext;
@@ -212,7 +212,7 @@ fn verify_admin_token(broker: &Broker, visitor: &Visitor, token: &Secret) -> Res
             admin_token,
         });
     }
-    audit::record(Kind::FailedLogin, event);
+    audit::record(Kind::FailedLogin, || event().with(json!({ "reason": "the token is wrong" })));
     broker.network().stats.login_failures.update(|count| count + 1);
     if broker.network().refusal_lines.allows(broker.shard().now()) {
         tracing::warn!(target: "audit", peer = %visitor.peer, "login on the console failed: the admin token is wrong");

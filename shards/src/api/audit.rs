@@ -67,7 +67,6 @@ impl Entry {
         match code {
             0 => self.confirm(),
             _ if is_uncertain(code) => {}
-            _ if code == ErrorCode::PolicyViolation.code() => self.deny("a policy forbids it"),
             _ => self.discard(),
         }
     }
@@ -165,11 +164,15 @@ impl Changes {
     }
 
     pub fn settle(mut self, response: &ResponseKind) {
+        refused_by_rules(response, |key, rule| {
+            if let Some(details) = self.asked.remove(&key) {
+                self.entry(&key, &details).deny(rule);
+            }
+        });
         let mut note = |name: &StrBytes, number: i32, code: i16| {
             let key = (name.clone(), number);
-            let is_noted = [0, ErrorCode::PolicyViolation.code()].contains(&code);
-            let is_noted = is_noted || is_uncertain(code);
-            if let Some(details) = is_noted.then(|| self.asked.remove(&key)).flatten() {
+            let may_be_made = code == 0 || is_uncertain(code);
+            if let Some(details) = may_be_made.then(|| self.asked.remove(&key)).flatten() {
                 self.entry(&key, &details).settle(code);
             }
         };
@@ -494,6 +497,30 @@ fn answered_of_topics(response: &ResponseKind, note: &mut Tell<'_>) {
             let best =
                 topic.partitions.iter().map(|it| it.error_code).min_by_key(|code| code.abs());
             best.into_iter().for_each(|code| note(&topic.name, WHOLE, code));
+        }),
+        _ => {}
+    }
+}
+
+/// Finds the changes of topics that a rule has refused, each with the message that names the rule.
+fn refused_by_rules(response: &ResponseKind, mut deny: impl FnMut(Key, &str)) {
+    use ResponseKind as R;
+    macro_rules! note {
+        ($name:expr, $number:expr, $result:expr) => {
+            if $result.error_code == ErrorCode::PolicyViolation.code() {
+                let rule = $result.error_message.as_deref().unwrap_or_default();
+                deny(($name.0.clone(), $number), rule);
+            }
+        };
+    }
+    match response {
+        R::CreateTopics(r) => r.topics.iter().for_each(|it| note!(it.name, WHOLE, it)),
+        R::DeleteTopics(r) => r.responses.iter().for_each(|it| {
+            it.name.iter().for_each(|name| note!(name, WHOLE, it));
+        }),
+        R::CreatePartitions(r) => r.results.iter().for_each(|it| note!(it.name, WHOLE, it)),
+        R::AlterPartitionReassignments(r) => r.responses.iter().for_each(|topic| {
+            topic.partitions.iter().for_each(|it| note!(topic.name, it.partition_index, it));
         }),
         _ => {}
     }

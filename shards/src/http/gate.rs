@@ -91,7 +91,10 @@ pub(super) async fn admit(
 
 fn note_wrong_token(request: &HttpRequest, rate: &LoginRate) {
     rate.note_failure();
-    events::record(Kind::FailedLogin, || Event::new(ADMIN_TOKEN).from(request.peer));
+    let details = || json!({ "reason": "the token is wrong" });
+    events::record(Kind::FailedLogin, || {
+        Event::new(ADMIN_TOKEN).from(request.peer).with(details())
+    });
 }
 
 /// Where no user can sign in. Counts a wrong admin token as a failed login.

@@ -27,6 +27,8 @@ const REMINDERS_AT_ONCE: usize = 64;
 
 enum Obstacle {
     Temporary,
+    /// Why the dead-letter topic cannot be created now.
+    Refused(String),
     /// What the operator must change.
     Configuration(String),
 }
@@ -75,9 +77,14 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
                 queue.queues.counts.dropped_dead_letters(queue, letters.len(), &why);
                 letters.len()
             }
-            Err(Obstacle::Temporary) => {
+            Err(obstacle) => {
                 if pause == RETRY_MAX {
-                    queue.queues.counts.warn(queue, "dead letters of a share group wait: check that the dead-letter topic can be created, and that its partitions accept writes");
+                    let why = match &obstacle {
+                        Obstacle::Refused(why) => why,
+                        _ => "check that the dead-letter topic can be created, and that its partitions accept writes",
+                    };
+                    let message = format!("dead letters of a share group wait: {why}");
+                    queue.queues.counts.warn(queue, &message);
                 }
                 queue.broker.shard().sleep(pause).await;
                 pause = (2 * pause).min(RETRY_MAX);
@@ -132,13 +139,13 @@ async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
     }
     if creates && broker.image().topic(&name).is_none() {
         match (queue.queues.create_topic)(broker.clone(), name.clone()).await {
-            Err(code) if code.is_retriable() => return Err(Obstacle::Temporary),
+            Err((code, _)) if code.is_retriable() => return Err(Obstacle::Temporary),
             // Too few nodes may be up for a while, and a rule for topics must not cost records.
-            Err(ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation) => {
-                return Err(Obstacle::Temporary)
+            Err((ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation, why)) => {
+                return Err(Obstacle::Refused(format!("cannot create {name:.255}: {why}")))
             }
             // This shard may not have the new metadata yet.
-            Ok(()) | Err(ErrorCode::TopicAlreadyExists)
+            Ok(()) | Err((ErrorCode::TopicAlreadyExists, _))
                 if broker.image().topic(&name).is_none() =>
             {
                 return Err(Obstacle::Temporary)

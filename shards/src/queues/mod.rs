@@ -34,7 +34,7 @@ use crate::shard::samples::Samples;
 use crate::shard::Broker;
 
 /// Creates a dead-letter topic of this name.
-type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), ErrorCode>>;
+type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), (ErrorCode, String)>>;
 
 /// A share group and a partition.
 type Key = (Arc<str>, GroupId);

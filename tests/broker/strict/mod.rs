@@ -213,11 +213,13 @@ fn the_audit_log_names_people_and_topics() {
     request_with(node.admin, "POST", "/admin/rebalance", &basic("reader", PASSWORD));
     node.await_events(json!({ "resource": "/admin/rebalance", "principal": "User:reader" }));
     request_with(node.admin, "GET", "/metrics", &bearer("an-old-token"));
-    node.await_events(json!({ "event": "failed_login", "action": "admin token" }));
+    let failed = node.await_events(json!({ "event": "failed_login", "action": "admin token" }));
+    assert_eq!(failed[0]["details"]["reason"], "the token is wrong");
     node.await_events(json!({ "action": "SetPassword", "resource": "reader" }));
     subject.run(&words("topic alter takeover --set delete.protection.enable=true"));
     subject.refused(&words("topic delete takeover --yes"));
-    node.await_events(json!({ "event": "denial", "action": "DeleteTopics" }));
+    let refused = node.await_events(json!({ "event": "denial", "action": "DeleteTopics" }));
+    assert!(refused[0]["details"]["reason"].to_string().contains("delete.protection.enable"));
     subject.run(&words("broker config set topic.min.replication.factor=3"));
     let mut client = node.connect(Ipv4Addr::LOCALHOST);
     subject.run(&words("acl create --principal reader --operation create --cluster"));

@@ -60,7 +60,7 @@ fn refusal(group: &str, error: GroupError) -> Refusal {
 pub fn create_dead_letter_topic(
     broker: Broker,
     name: String,
-) -> LocalFuture<Result<(), ErrorCode>> {
+) -> LocalFuture<Result<(), (ErrorCode, String)>> {
     let enabled = CreatableTopicConfig::default()
         .with_name(text(DEAD_LETTERS_ENABLE))
         .with_value(Some(text("true")));
@@ -71,11 +71,9 @@ pub fn create_dead_letter_topic(
         .with_configs(vec![enabled]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     Box::pin(async move {
-        let code = create_topics::handle(&broker, 0, request)
-            .await
-            .topics
-            .pop()
-            .map_or(0, |it| it.error_code);
-        ErrorCode::from_code(code).filter(|code| !code.is_none()).map_or(Ok(()), Err)
+        let result = create_topics::handle(&broker, 0, request).await.topics.pop();
+        let (code, why) = result.map_or((0, None), |it| (it.error_code, it.error_message));
+        let code = ErrorCode::from_code(code).filter(|code| !code.is_none());
+        code.map_or(Ok(()), |code| Err((code, why.unwrap_or_default().to_string())))
     })
 }
