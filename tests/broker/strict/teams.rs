@@ -80,7 +80,7 @@ fn one_user_takes_neither_all_groups_nor_all_producers() {
         .take_while(|number| commit(&mut big, &format!("g{number}"), "orders", 1) == 0)
         .count();
     let write = |wire: &mut Wire, producer| {
-        let request = produce_request("orders", Some(batch_of(producer, 0).into()), -1);
+        let request = produce_request("orders", Some(batch_of(producer, 0)), -1);
         wire.request(9, &request).responses[0].partition_responses[0].error_code == 0
     };
     let producers = (0..2000).take_while(|producer| write(&mut big, *producer)).count();
