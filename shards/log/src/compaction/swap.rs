@@ -122,10 +122,13 @@ pub(crate) async fn swap(
         Err(error) => Err(error),
     };
     finished.map_err(|error| {
-        // The files may not match the state in memory. The process ends, and its next start
-        // completes the swap.
-        log.removed.set(true);
-        context.fail(error);
+        // A snapshot has replaced this log meanwhile, and the new log has removed its directory.
+        let is_replaced = log.removed.replace(true) && error.kind() == io::ErrorKind::NotFound;
+        if !is_replaced {
+            // The files may not match the state in memory. The process ends, and its next start
+            // completes the swap.
+            context.fail(error);
+        }
         ReadError::Removed
     })
 }

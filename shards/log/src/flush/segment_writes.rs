@@ -53,8 +53,11 @@ pub(super) async fn write_partition(
         let _turn = partition.files_turn.acquire(1).await;
         remove_strays(partition).await?;
         if partition.has_older.get() {
-            partition.context.files.remove_older(&partition.identity).await?;
-            partition.has_older.set(false);
+            match partition.context.files.remove_older(&partition.identity).await {
+                // The replaced log's compaction has just created a file. A later round tries again.
+                Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+                removed => removed.map(|()| partition.has_older.set(false))?,
+            }
         }
         let first_left = partition.first_left().await;
         partition.state.borrow_mut().retire(first_left);

@@ -438,6 +438,13 @@ fn a_bystander_is_served_beside_its_neighbours() {
     });
 }
 
+/// In this seed, a follower installs a snapshot while its slow disk delays a swap of compaction.
+#[test]
+fn a_node_survives_the_removal_of_a_log_that_it_is_compacting() {
+    run(10, 3, vec![Kind::SlowDisk], Some(Mutation::IgnoreSlowDisk))
+        .unwrap_or_else(|what| panic!("{what}"));
+}
+
 /// In this seed, the bucket is unmounted while a slow disk delays the first move of the local start.
 #[test]
 fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
