@@ -11,10 +11,13 @@ import math
 import os
 import statistics
 import subprocess
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from queues import PORT, Lab
 
+Subject = TypeVar("Subject")
 LOADS = {
     "small": "--producers 64 --partitions 1 --record-size 100 --batch-size 200",
     "batches": "--producers 4 --idempotent",
@@ -39,6 +42,18 @@ def cpu_per_request(options: argparse.Namespace, binaries: list[str]) -> list[fl
     return [1e6 * report["broker"]["cpu_s"] / report["produced"]["requests"] for report in reports]
 
 
+def compare(rounds: int, pair: list[Subject], measure: Callable[[list[Subject]], list[float]]) -> str:
+    """Measures A and B in alternating order, prints each round, and returns the summary."""
+    logarithms = []
+    for number in range(rounds):
+        order = -1 if number % 2 else 1
+        first, second = measure(pair[::order])[::order]
+        logarithms.append(math.log(second / first))
+        print(f"round {number + 1}: A {first:.2f} us, B {second:.2f} us, B/A {second / first:.3f}", flush=True)
+    error = statistics.stdev(logarithms) / math.sqrt(rounds)
+    return f"B/A {math.exp(statistics.mean(logarithms)):.3f}, with a standard error of {error:.3f}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("load", choices=LOADS)
@@ -49,14 +64,7 @@ def main() -> None:
     options = parser.parse_args()
     if options.rounds < 2:
         parser.error("--rounds must be at least 2")
-    logarithms = []
-    for number in range(options.rounds):
-        order = -1 if number % 2 else 1
-        first, second = cpu_per_request(options, options.binaries[::order])[::order]
-        logarithms.append(math.log(second / first))
-        print(f"round {number + 1}: A {first:.2f} us, B {second:.2f} us, B/A {second / first:.3f}", flush=True)
-    error = statistics.stdev(logarithms) / math.sqrt(options.rounds)
-    print(f"{options.load}: B/A {math.exp(statistics.mean(logarithms)):.3f}, with a standard error of {error:.3f}")
+    print(f"{options.load}: {compare(options.rounds, options.binaries, lambda binaries: cpu_per_request(options, binaries))}")
 
 
 if __name__ == "__main__":

@@ -6,13 +6,12 @@ Each has TLS, SCRAM and ACLs. A user who is no super user produces one record of
 
 import argparse
 import contextlib
-import math
 import os
-import statistics
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from paired import compare
 from queues import PORT, Lab
 
 PASSWORD = "the-password-of-a-benchmark"
@@ -63,14 +62,8 @@ def main() -> None:
     if options.rounds < 2:
         parser.error("--rounds must be at least 2")
     os.umask(0o077)
-    brokers, logarithms = list(zip(options.binaries, (False, options.strict), strict=True)), []
-    for number in range(options.rounds):
-        order = -1 if number % 2 else 1
-        first, second = cpu_per_request(brokers[::order], options.requests)[::order]
-        logarithms.append(math.log(second / first))
-        print(f"round {number + 1}: A {first:.2f} us, B {second:.2f} us, B/A {second / first:.3f}", flush=True)
-    error = statistics.stdev(logarithms) / math.sqrt(options.rounds)
-    print(f"B/A {math.exp(statistics.mean(logarithms)):.3f}, with a standard error of {error:.3f}")
+    pair = list(zip(options.binaries, (False, options.strict), strict=True))
+    print(compare(options.rounds, pair, lambda brokers: cpu_per_request(brokers, options.requests)))
 
 
 if __name__ == "__main__":
