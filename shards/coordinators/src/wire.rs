@@ -101,8 +101,16 @@ impl Writer {
         }
     }
 
+    /// A number that is not negative, as [`Reader::varlong`] reads it.
+    pub(crate) fn varlong(&mut self, value: u64) {
+        self.unsigned(value << 1);
+    }
+
     fn varint(&mut self, value: usize) {
-        let mut left = u32::try_from(value).expect("bounded by the frame limit");
+        self.unsigned(u32::try_from(value).expect("bounded by the frame limit").into());
+    }
+
+    fn unsigned(&mut self, mut left: u64) {
         while left >= 0x80 {
             self.0.put_u8(left as u8 | 0x80);
             left >>= 7;
@@ -207,6 +215,10 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn i64(&mut self, field: &'static str) -> Result<i64, RecordError> {
         named(field, self.bytes.i64())
+    }
+
+    pub(crate) fn varlong(&mut self, field: &'static str) -> Result<i64, RecordError> {
+        named(field, self.bytes.varlong())
     }
 
     fn length_width(&self, fixed: LengthWidth) -> LengthWidth {

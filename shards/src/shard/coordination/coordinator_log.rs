@@ -223,6 +223,10 @@ impl Catalog for ImageCatalog {
         (new.map(|topic| topic.name.to_string()).collect(), image.next_group().0)
     }
 
+    fn may_pack_windows(&self) -> bool {
+        self.0().format_level() >= metadata::POLICY_LEVEL
+    }
+
     fn version(&self) -> u64 {
         self.0().version()
     }

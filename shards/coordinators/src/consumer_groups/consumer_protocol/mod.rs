@@ -59,6 +59,12 @@ pub trait Catalog {
         (self.names(), 0)
     }
 
+    /// Whether all nodes read the packed windows of share groups.
+    #[doc(hidden)]
+    fn may_pack_windows(&self) -> bool {
+        false
+    }
+
     /// Changes whenever a topic does.
     fn version(&self) -> u64;
 

@@ -139,7 +139,7 @@ impl Turn<'_> {
 
     /// Changes the group, and writes the change to the log.
     pub(super) fn write_share(&mut self, record: ShareRecord) {
-        self.encoded.push(record.encode(&self.group.id));
+        self.encoded.push(record.encode_as(&self.group.id, self.catalog.may_pack_windows()));
         self.group.replay_share(record);
     }
 }

@@ -9,6 +9,9 @@
 //! ```
 //! The encoding is Kafka's, without compact lengths. The key types are far from Kafka's, whose tools skip them. One record
 //! has a whole window, so compaction needs no special rule and a repeated write is harmless.
+//!
+//! From format level 11 on, a long array of runs is packed. Its count is then negative, and each run is the varlong
+//! `length << 3 | has a delivery count << 2 | state`, followed by that count u8.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -21,6 +24,10 @@ use crate::wire::{Reader, RecordError, Writer};
 const WINDOW: i16 = 1000;
 const EPOCH: i16 = 1001;
 const MEMBER: i16 = 1002;
+/// A window with more runs is packed if the format level allows it.
+const SHORT_RUNS_MAX: usize = 64;
+/// Only the features of that level give a window more runs than these, so it is always packed.
+const PLAIN_RUNS_MAX: usize = 20_001;
 
 /// `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +40,10 @@ pub enum ShareRecord {
 
 impl ShareRecord {
     pub fn encode(&self, group: &str) -> RawRecord {
+        self.encode_as(group, false)
+    }
+
+    pub(crate) fn encode_as(&self, group: &str, may_pack: bool) -> RawRecord {
         let key = |kind: i16, rest: &dyn Fn(&mut Writer)| {
             let mut out = Writer::new();
             out.i16(kind);
@@ -43,7 +54,7 @@ impl ShareRecord {
         match self {
             Self::Window(partition, it) => (
                 key(WINDOW, &|out| write_partition(out, *partition)),
-                Writer::value(it, write_window),
+                Writer::value(it, |out, it| write_window(out, it, may_pack)),
             ),
             Self::Epoch(it) => (key(EPOCH, &|_| ()), Writer::value(it, |out, it| out.i32(*it))),
             Self::Member(id, it) => {
@@ -76,10 +87,15 @@ impl ShareRecord {
 impl NamedWindow {
     /// The fields of its record, without the key type and the version.
     pub fn encode(&self) -> Bytes {
+        self.encode_as(false)
+    }
+
+    #[doc(hidden)]
+    pub fn encode_as(&self, may_pack: bool) -> Bytes {
         let mut out = Writer::new();
         out.string(&self.group);
         write_partition(&mut out, self.partition);
-        write_window(&mut out, &self.fenced);
+        write_window(&mut out, &self.fenced, may_pack);
         out.finish()
     }
 
@@ -103,13 +119,23 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionId, RecordError> {
     Ok((Uuid::from_bytes(reader.raw("topic id")?), reader.i32("partition")?))
 }
 
-fn write_window(out: &mut Writer, FencedWindow { term, token, serial, window }: &FencedWindow) {
+fn write_window(out: &mut Writer, fenced: &FencedWindow, may_pack: bool) {
+    let FencedWindow { term, token, serial, window } = fenced;
     [term, token, serial].into_iter().for_each(|number| out.raw(&number.to_be_bytes()));
     out.i64(window.start.unwrap_or(-1));
-    out.count(window.runs.len());
-    for run in &window.runs {
-        out.i64(run.length);
-        out.raw(&[run.state as u8, run.delivery_count]);
+    let is_packed = window.runs.len() > if may_pack { SHORT_RUNS_MAX } else { PLAIN_RUNS_MAX };
+    let count = i32::try_from(window.runs.len()).expect("a window is bounded");
+    out.i32(if is_packed { -count } else { count });
+    for &Run { length, state, delivery_count } in &window.runs {
+        if !is_packed {
+            out.i64(length);
+            out.raw(&[state as u8, delivery_count]);
+            continue;
+        }
+        out.varlong((length as u64) << 3 | u64::from(delivery_count > 0) << 2 | state as u64);
+        if delivery_count > 0 {
+            out.raw(&[delivery_count]);
+        }
     }
 }
 
@@ -118,15 +144,24 @@ fn read_window(reader: &mut Reader<'_>) -> Result<FencedWindow, RecordError> {
     let mut number = |field| reader.raw(field).map(u64::from_be_bytes);
     let (term, token, serial) = (number("term")?, number("token")?, number("serial")?);
     let start = Some(reader.i64("start offset")?).filter(|start| *start >= 0);
-    let mut end = start;
-    let runs = reader.array("runs", |reader| {
-        let (length, [state, delivery_count]) = (reader.i64("length")?, reader.raw("state")?);
+    let (mut end, count, mut runs) = (start, reader.i32("runs")?, Vec::new());
+    for _ in 0..count.unsigned_abs() {
+        let (length, [state, delivery_count]) = match count {
+            0.. => (reader.i64("length")?, reader.raw("state")?),
+            _ => read_packed_run(reader)?,
+        };
         end = end.and_then(|end| end.checked_add(length)).filter(|_| length > 0);
         let state = [Available, Finished, Rejected, Exhausted].get(usize::from(state)).copied();
         let state = end.and(state).ok_or(RecordError::Malformed("run"))?;
-        Ok(Run { length, state, delivery_count })
-    })?;
+        runs.push(Run { length, state, delivery_count });
+    }
     Ok(FencedWindow { term, token, serial, window: Window { start, runs } })
+}
+
+fn read_packed_run(reader: &mut Reader<'_>) -> Result<(i64, [u8; 2]), RecordError> {
+    let packed = reader.varlong("run")?;
+    let [delivery_count] = if packed & 0b100 == 0 { [0] } else { reader.raw("delivery count")? };
+    Ok((packed >> 3, [packed as u8 & 0b11, delivery_count]))
 }
 
 fn write_subscription(out: &mut Writer, member: &Subscription) {
