@@ -179,4 +179,6 @@ pub enum AnyMutation {
     BriefSilenceCountsAsDown,
     /// A reassignment changes the voters of a partition whatever grants there are.
     MoveIgnoresGrant,
+    /// An ordered queue delivers a key's next record before the end of the earlier one is stored.
+    KeyFreedBeforeStore,
 }

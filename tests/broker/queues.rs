@@ -95,17 +95,24 @@ impl Worker {
 
     /// The next offsets with their delivery counts.
     pub fn take(&mut self) -> Vec<(i64, i16)> {
+        self.take_up_to(500)
+    }
+
+    fn take_up_to(&mut self, max_records: i32) -> Vec<(i64, i16)> {
         let mut taken = Vec::new();
         eventually("records are acquired", || {
-            let partitions =
-                self.fetch(&[], 500).responses.into_iter().flat_map(|it| it.partitions);
-            let ranges = partitions.flat_map(|it| it.acquired_records);
-            taken.extend(ranges.flat_map(|it| {
-                (it.first_offset..=it.last_offset).map(move |offset| (offset, it.delivery_count))
-            }));
+            taken = self.poll(max_records);
             !taken.is_empty()
         });
         taken
+    }
+
+    fn poll(&mut self, max_records: i32) -> Vec<(i64, i16)> {
+        let topics = self.fetch(&[], max_records).responses.into_iter();
+        let ranges = topics.flat_map(|it| it.partitions).flat_map(|it| it.acquired_records);
+        Vec::from_iter(ranges.flat_map(|it| {
+            (it.first_offset..=it.last_offset).map(move |offset| (offset, it.delivery_count))
+        }))
     }
 }
 
@@ -154,6 +161,50 @@ fn confirmed_acknowledgements_survive_a_crash_and_all_views_agree_on_the_lag() {
         let group = &console(&subject.broker, "/groups")["items"][0];
         group["protocol"] == "share" && group["lag_records"] == 3
     });
+}
+
+#[test]
+fn a_stuck_key_lets_other_keys_pass_and_all_views_name_its_record() {
+    let mut subject = Subject::open(&[]);
+    say(&subject, "topic create jobs --partitions 1");
+    // Every second record has the stuck key.
+    let lines = String::from_iter((0..100_000).map(|it| format!("stuck:\n{}:\n", it % 5000)));
+    printed(subject.feed(&["produce", "jobs", "-k", ":"], lines.as_bytes()));
+    say(&subject, "group config workers share.auto.offset.reset=earliest share.key.ordering.enable=true share.record.lock.duration.ms=60000");
+    let (mut worker, mut done) = (Worker::join(&subject.broker).0, 0);
+    while done < 100_000 {
+        let taken = worker.take_up_to(2000).into_iter().filter(|it| it.0 > 0);
+        let verdicts = Vec::from_iter(taken.map(|(offset, _)| (offset, ACCEPT)));
+        assert!(verdicts.iter().all(|(offset, _)| offset % 2 == 1), "{verdicts:?}");
+        done += verdicts.len();
+        worker.acknowledge(&verdicts);
+    }
+    let waits =
+        |it: &Value| json!([it["waiting_records"], it["blocking_offset"], it["blocked_records"]]);
+    let row = &subject.json(&["group", "describe", "workers"])["partitions"][0];
+    assert_eq!((&row["lag"], waits(row)), (&json!(100_000), json!([0, 0, 99_999])));
+    assert_eq!(waits(&console(&subject.broker, "/groups/workers/offsets")["items"][0]), waits(row));
+    assert!(say(&subject, "group describe workers").contains("BLOCKING-OFFSET"));
+    let gauge =
+        |subject: &Subject, name| value(&scrape(&subject.broker), name, &["group=\"workers\""]);
+    assert_eq!(gauge(&subject, "chronik_share_blocked_records"), Some(99_999.0));
+
+    subject.broker.kill();
+    subject.broker.restart();
+    say(&subject, "group config workers share.retry.backoff.ms=600000");
+    let (mut worker, _) = Worker::join(&subject.broker);
+    assert_eq!(worker.take(), [(0, 1)]);
+    worker.acknowledge(&[(0, ACCEPT)]);
+    assert_eq!(worker.take(), [(2, 1)]);
+    worker.acknowledge(&[(2, RELEASE)]);
+    eventually("the whole key waits for the retry", || {
+        assert_eq!(worker.poll(500), []);
+        gauge(&subject, "chronik_share_waiting_records") == Some(99_999.0)
+    });
+    assert_eq!(gauge(&subject, "chronik_share_blocking_offset"), None);
+
+    say(&subject, "group config workers share.key.ordering.enable=false share.retry.backoff.ms=0");
+    assert_eq!(worker.take()[..3], [(2, 2), (4, 1), (6, 1)]);
 }
 
 #[test]

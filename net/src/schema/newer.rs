@@ -17,6 +17,10 @@ use crate::registry::Api;
 /// The tag of the first new field of a structure. Kafka numbers its own tags from 0.
 pub const FIRST_FIELD: i32 = 100;
 
+/// The tag of a field that only Chronik has. It stays a tagged field, which other clients skip.
+#[doc(hidden)]
+pub const OWN_FIELD: i32 = 10_000;
+
 /// The responses that have changed since the codec's last version, from that version on.
 #[rustfmt::skip]
 static RESPONSES: &[(ApiKey, &[Field])] = &[
@@ -118,8 +122,9 @@ impl<'a> Translation<'a> {
         if !is_request {
             left_over.clear();
         }
-        self.varint(left_over.len());
-        for (tag, value) in (FIRST_FIELD as usize..).zip(left_over) {
+        let own = tagged.get(&(OWN_FIELD as usize)).map(|value| (OWN_FIELD as usize, *value));
+        self.varint(left_over.len() + own.iter().len());
+        for (tag, value) in (FIRST_FIELD as usize..).zip(left_over).chain(own) {
             self.varint(tag);
             self.varint(value.len());
             self.out.put_slice(value);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShar
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use net::schema::newer::FIRST_FIELD;
+use net::schema::newer::{FIRST_FIELD, OWN_FIELD};
 use net::{ApiKey, ErrorCode};
 
 use crate::groups::{Committed, Group, Member, Undescribed};
@@ -23,6 +23,21 @@ pub struct Progress {
     /// The unfinished records. None if the partition's leader does not respond.
     pub lag: Option<i64>,
 }
+
+/// What waits in a partition of a group with key ordering, a back-off or a delay.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Waits {
+    /// The records that wait for a time, and those behind them. They are part of the lag.
+    pub records: i64,
+    /// The oldest record that holds up others of its key.
+    pub blocking_offset: Option<i64>,
+    pub blocked_records: i64,
+}
+
+/// By topic and partition.
+#[doc(hidden)]
+pub type Details = BTreeMap<(String, i32), (Progress, Option<Waits>)>;
 
 /// Whether a code says that there is no such group of this type, or can be none.
 pub(crate) fn is_absent(code: i16) -> bool {
@@ -73,6 +88,16 @@ pub async fn progress<C: Cluster>(
     broker: i32,
     group: &str,
 ) -> Result<BTreeMap<(String, i32), Progress>, C::Error> {
+    let details = details(cluster, broker, group).await?;
+    Ok(details.into_iter().map(|(partition, (progress, _))| (partition, progress)).collect())
+}
+
+#[doc(hidden)]
+pub async fn details<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    group: &str,
+) -> Result<Details, C::Error> {
     let (what, mut all) = (format!("offsets of group `{group}`"), BTreeMap::new());
     if !cluster.serves(broker, ApiKey::DescribeShareGroupOffsets).await? {
         return Ok(all);
@@ -87,10 +112,17 @@ pub async fn progress<C: Cluster>(
     }
     for topic in found.topics {
         for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.start_offset >= 0) {
-            let lag = it.unknown_tagged_fields.get(&FIRST_FIELD).and_then(|it| it.first_chunk());
-            let lag = lag.map(|it| i64::from_be_bytes(*it)).filter(|lag| *lag >= 0);
-            let progress = Progress { start_offset: it.start_offset, lag };
-            all.insert((topic.topic_name.to_string(), it.partition_index), progress);
+            let number = |tag, index: usize| {
+                let bytes = it.unknown_tagged_fields.get(&tag)?.get(8 * index..)?.first_chunk()?;
+                Some(i64::from_be_bytes(*bytes)).filter(|number| *number >= 0)
+            };
+            let progress = Progress { start_offset: it.start_offset, lag: number(FIRST_FIELD, 0) };
+            let waits = number(OWN_FIELD, 0).map(|records| Waits {
+                records,
+                blocking_offset: number(OWN_FIELD, 1),
+                blocked_records: number(OWN_FIELD, 2).unwrap_or(0),
+            });
+            all.insert((topic.topic_name.to_string(), it.partition_index), (progress, waits));
         }
     }
     Ok(all)

@@ -26,7 +26,8 @@ const ENABLED: [&str; 11] = [
     "The controller lets only one node or rack stop at a time, and can balance the cluster. Nodes have a \
      maintenance mode, and can be cordoned.",
     "A cluster of strict nodes admits no weaker one. ACLs can apply to groups of users, and topics can have rules \
-     and be protected from deletion.",
+     and be protected from deletion. Topics can validate records against their schemas, and share groups can keep \
+     the order of keys and delay deliveries.",
 ];
 
 /// The level from which on the cluster heals.
@@ -61,7 +62,8 @@ pub const STOPS_LEVEL: u16 = 10;
 #[doc(hidden)]
 pub const BALANCING_LEVEL: u16 = 10;
 
-/// The level from which on the metadata has a [`crate::policy::Policy`], and rules for topics.
+/// The level from which on the metadata has a [`crate::policy::Policy`], and rules for topics. An older node
+/// would also ignore schema validation, and the order and the delays of share groups.
 #[doc(hidden)]
 pub const POLICY_LEVEL: u16 = 11;
 

@@ -2,10 +2,11 @@
 //!
 //! Pure functions, any shard.
 
-use metadata::Configs;
+use metadata::{Configs, POLICY_LEVEL};
 
 use super::definition::{Definition, Effect, Rule, Type};
 use super::error::ConfigError;
+use super::group_settings::{BACKOFF, BACKOFF_MAX, DELAY, KEY_ORDERING};
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
 
@@ -31,9 +32,14 @@ const fn limits(
     Some(Limits { min, min_name, max, max_name })
 }
 
+/// Kafka lacks these keys, so they are described only if they are set.
+const OWN_KEYS: [&str; 4] = [KEY_ORDERING, BACKOFF, BACKOFF_MAX, DELAY];
+/// Up to a week, which is the default retention.
+const WAIT: Rule = Rule::Between(0, 7 * 24 * 3_600_000);
+
 /// By name.
 #[rustfmt::skip]
-static GROUP_KEYS: [GroupKey; 21] = [
+static GROUP_KEYS: [GroupKey; 25] = [
     row("consumer.assignment.interval.ms", Type::Int, "0", Rule::Between(0, 15_000), None,
         "The minimum interval between assignment updates of the consumer group."),
     row("consumer.heartbeat.interval.ms", Type::Int, "5000", Rule::AtLeast(1),
@@ -53,11 +59,15 @@ static GROUP_KEYS: [GroupKey; 21] = [
     row("share.delivery.count.limit", Type::Int, "5", Rule::AtLeast(2),
         limits(2, "group.share.min.delivery.count.limit", 10, "group.share.max.delivery.count.limit"),
         "The maximum number of delivery attempts for a record in a share group."),
+    row(DELAY, Type::Int, "0", WAIT, None,
+        "How long after its arrival a share group first delivers a record, at most 7 days. Kafka lacks this key."),
     row("share.heartbeat.interval.ms", Type::Int, "5000", Rule::AtLeast(1),
         limits(5000, "group.share.min.heartbeat.interval.ms", 15_000, "group.share.max.heartbeat.interval.ms"),
         "The heartbeat interval of a share group's members."),
     row("share.isolation.level", Type::String, "read_uncommitted", Rule::OneOf(&["read_committed", "read_uncommitted"]), None,
         "The transaction isolation level of a share group."),
+    row(KEY_ORDERING, Type::Boolean, "false", Rule::Any, None,
+        "Whether a share group delivers the records of each key one at a time, in order. Kafka lacks this key."),
     row("share.partition.max.record.locks", Type::Int, "2000", Rule::AtLeast(100),
         limits(100, "group.share.min.partition.max.record.locks", 4000, "group.share.max.partition.max.record.locks"),
         "The maximum number of record locks that a share group holds per partition."),
@@ -66,6 +76,10 @@ static GROUP_KEYS: [GroupKey; 21] = [
         "The duration of a record acquisition lock in a share group."),
     row("share.renew.acknowledge.enable", Type::Boolean, "true", Rule::Any, None,
         "Whether a share group's members can renew record acquisition locks."),
+    row(BACKOFF_MAX, Type::Int, "300000", WAIT, None,
+        "The wait up to which a share group doubles share.retry.backoff.ms, at most 7 days. Kafka lacks this key."),
+    row(BACKOFF, Type::Int, "0", WAIT, None,
+        "How long a share group waits before the second delivery of a record, at most 7 days. Each further wait is twice as long. Kafka lacks this key."),
     row("share.session.timeout.ms", Type::Int, "45000", Rule::AtLeast(1),
         limits(45_000, "group.share.min.session.timeout.ms", 60_000, "group.share.max.session.timeout.ms"),
         "The session timeout of a share group's members."),
@@ -113,6 +127,10 @@ pub fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
 pub fn validate(configs: &Configs, brokers: &BrokerView<'_>) -> Result<Configs, ConfigError> {
     if let Some(name) = configs.keys().find(|name| key(name).is_none()) {
         return Err(ConfigError::UnknownGroupConfig(name.clone()));
+    }
+    let own = OWN_KEYS.into_iter().find(|name| configs.contains_key(*name));
+    if let Some(name) = own.filter(|_| brokers.format_level() < POLICY_LEVEL) {
+        return Err(ConfigError::NeedsLevel { name, level: POLICY_LEVEL });
     }
     configs
         .iter()
@@ -168,9 +186,10 @@ pub(super) fn number(configs: Option<&Configs>, brokers: &BrokerView<'_>, name: 
     number.and_then(|it| i32::try_from(it).ok()).unwrap_or_default()
 }
 
-/// Describes every key of a group.
+/// Describes the keys of a group.
 pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
     definitions()
+        .filter(|it| !OWN_KEYS.contains(&it.name) || configs.contains_key(it.name))
         .map(|definition| {
             let name = definition.name;
             let synonym = |value: &str, source| Synonym { name, value: value.to_owned(), source };

@@ -12,6 +12,10 @@ use super::{BrokerView, Settings};
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(crate) const DEAD_LETTERS_COPY: &str = "errors.deadletterqueue.copy.record.enable";
+pub(crate) const KEY_ORDERING: &str = "share.key.ordering.enable";
+pub(crate) const BACKOFF: &str = "share.retry.backoff.ms";
+pub(crate) const BACKOFF_MAX: &str = "share.retry.backoff.max.ms";
+pub(crate) const DELAY: &str = "share.delivery.delay.ms";
 /// The topic configuration that allows dead letters.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
@@ -58,6 +62,10 @@ impl<'a> GroupSettings<'a> {
 
     pub fn allows_renewal(&self) -> bool {
         self.text("share.renew.acknowledge.enable") != Some("false")
+    }
+
+    pub(crate) fn orders_keys(&self) -> bool {
+        self.text(KEY_ORDERING) == Some("true")
     }
 
     pub fn dead_letter_topic(&self) -> Option<&'a str> {

@@ -3,7 +3,9 @@
 //! ```text
 //! call 17      load         a window with the leader's term       0 and the window | 1 missing | 2 fenced
 //! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
-//! call 19      bounds                                             log start offset i64, high watermark i64, term u64
+//! call 19      bounds       the group's name, or nothing          log start offset i64, high watermark i64, term u64, and
+//!                                                                 if its records can wait: waiting records i64, blocking
+//!                                                                 offset i64 or -1, blocked records i64
 //! call 20      open         the group's name                      empty
 //! call 21      lease        takes u8, id u64, member and group    whether it is granted u8
 //! call 0x8007  dead letters a record batch                        empty, once it is committed
@@ -101,11 +103,17 @@ async fn respond_to_store(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     Some(outcomes.into_iter().map(|it| it.err().map_or(0, |error| error as u8)).collect())
 }
 
-/// The offsets of a partition's log, if its leader responds.
-pub async fn bounds(broker: &Broker, partition: GroupId) -> Option<Range<i64>> {
-    let response = ask(broker, partition, BOUNDS, &[]).await?;
+/// The offsets of a partition's log if its leader responds, and the three numbers about the group's waiting records.
+pub async fn bounds(
+    broker: &Broker,
+    partition: GroupId,
+    group: &str,
+) -> Option<(Range<i64>, Option<[i64; 3]>)> {
+    let response = ask(broker, partition, BOUNDS, &[group.as_bytes()]).await?;
     let mut fields = Fields::new(&response);
-    Some(fields.i64().ok()?..fields.i64().ok()?)
+    let mut next = || fields.i64().ok();
+    let (offsets, _term) = (next()?..next()?, next());
+    Some((offsets, next().and_then(|waiting| Some([waiting, next()?, next()?]))))
 }
 
 /// Loads a window that was reset to `start` in the name of the present leader. If an unclean
@@ -126,13 +134,20 @@ pub async fn bind_to_term(
 }
 
 fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
-    let partition = addressed(broker, question)?.0;
-    let offsets = [
+    let (partition, group) = addressed(broker, question)?;
+    let mut numbers = vec![
         partition.borrow().log_start(),
         partition.borrow().high_watermark(),
         partition.borrow().term().0 as i64,
     ];
-    Some(offsets.map(i64::to_le_bytes).concat().into())
+    let (group, partition) =
+        (std::str::from_utf8(group).ok()?, partition.borrow().identity().owner.group);
+    let queue = Queues::of(broker).find(&group.into(), partition);
+    if let Some(waits) = queue.and_then(|it| it.waits()) {
+        let (offset, blocked) = waits.blocker.unwrap_or((-1, 0));
+        numbers.extend([waits.records, offset, blocked]);
+    }
+    Some(numbers.into_iter().flat_map(i64::to_le_bytes).collect())
 }
 
 /// Asks the leader of a partition to load the queue of a group.

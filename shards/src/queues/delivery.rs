@@ -6,22 +6,26 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use net::batch::{Batch, Batches};
+use net::batch::{Batch, BatchHeader, Batches};
 use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use wal::GroupId;
 
+use super::gaps::{self, Aborted};
 use super::leases::{self, Lease};
 use super::queue::Queue;
 use super::window::{Holder, Piece, Wanted};
-use super::{gaps, Queues};
+use super::{keys, Queues};
 use crate::fetch::sessions::Ask;
 use crate::fetch::{self, FetchedPartition, Item};
+use crate::partition::confirm_leader;
 use crate::shard::Broker;
 
 /// The size of a read while the size of the records is unknown, and the least size of later ones.
 const FIRST_READ_BYTES: usize = 1 << 20;
 const READ_MIN_BYTES: usize = 16 << 10;
+/// For one response from one queue.
+const READS_MAX: usize = 8;
 
 /// What a response still has room for.
 #[derive(Clone, Copy, Debug)]
@@ -73,18 +77,56 @@ async fn deliver(
     holder: &Holder,
     room: &mut Room,
 ) -> Result<Option<Delivery>, ErrorCode> {
+    if queue.is_ordered {
+        queue.note_member(holder);
+        // A leader that was replaced could offer a record after later ones of its key have ended.
+        let has_work = queue.next_offset()?.is_some() || queue.next_unread().is_some();
+        if !has_work || !confirm_leader(&queue.partition).await {
+            return Ok(None);
+        }
+    }
     let _turn = queue.reading.acquire(1).await;
+    keys::read_more(queue).await?;
     let Some(from) = queue.next_offset()? else { return Ok(None) };
     let Some(count) = queue.next_isolated() else {
-        return read_and_acquire(queue, holder, (from, None), room).await;
+        return collect(queue, holder, from, room).await;
     };
     if !room.is_empty {
         return Ok(None);
     }
     let Some(lease) = Lease::take(queue, holder, from).await else { return Ok(None) };
-    let delivery = read_and_acquire(queue, holder, (from, Some(count)), room).await;
+    let delivery = read_and_acquire(queue, holder, (from, Some(count)), queue.share(), room).await;
     queue.broker.shard().spawn(lease.end()).detach();
     delivery
+}
+
+/// The available records of a sparse window may lie far apart. Several reads keep the first ones
+/// from taking every response.
+async fn collect(
+    queue: &Rc<Queue>,
+    holder: &Holder,
+    from: i64,
+    room: &mut Room,
+) -> Result<Option<Delivery>, ErrorCode> {
+    let (share, wanted) = (queue.share(), room.wanted.records);
+    let Some(mut all) = read_and_acquire(queue, holder, (from, None), share, room).await? else {
+        return Ok(None);
+    };
+    for _ in (1..READS_MAX).take_while(|_| queue.settings().rules.is_sparse()) {
+        let left = share - (wanted - room.wanted.records);
+        let end = all.records.last().and_then(|it| BatchHeader::parse(it).ok());
+        let from = queue.next_offset().ok().flatten().filter(|from| {
+            end.is_some_and(|it| it.next_offset() <= *from) && queue.next_isolated().is_none()
+        });
+        let Some(from) = from.filter(|_| left > 0 && !room.is_full()) else { break };
+        // The next fetch reports an error.
+        let Ok(Some(more)) = read_and_acquire(queue, holder, (from, None), left, room).await else {
+            break;
+        };
+        all.records.extend(more.records);
+        all.acquired.extend(more.acquired);
+    }
+    Ok(Some(all))
 }
 
 /// `isolated` is the delivery count of the record at `from`, if that keeps failing.
@@ -92,32 +134,22 @@ async fn read_and_acquire(
     queue: &Rc<Queue>,
     holder: &Holder,
     (from, isolated): (i64, Option<u8>),
+    share: i64,
     room: &mut Room,
 ) -> Result<Option<Delivery>, ErrorCode> {
-    let settings = queue.settings();
-    let records = room.wanted.records.min(settings.rules.window_limit) as usize;
-    let expected = match queue.record_bytes.get() {
-        0 => FIRST_READ_BYTES,
-        each => each * (records + records / 8) + READ_MIN_BYTES,
-    };
-    let mut found =
-        read(queue, item(queue, from, settings.reads_committed), expected.min(room.bytes)).await;
-    match found.error {
-        // Retention has overtaken the read.
-        ErrorCode::OffsetOutOfRange => return Ok(None),
-        error => error.is_none().then_some(()).ok_or(error)?,
+    let (settings, mut wanted) = (queue.settings(), room.wanted);
+    wanted.records = wanted.records.min(share);
+    wanted.is_exact |= queue.is_ordered;
+    let records = wanted.records.min(settings.rules.window_limit) as usize;
+    let bytes = expected_bytes(queue, records).min(room.bytes);
+    let (batches, aborted) = batches(queue, from, bytes, (room.bytes, room.is_empty)).await?;
+    if batches.is_empty() {
+        return Ok(None);
     }
-    fetch::fit(&mut found.records, room.bytes, room.is_empty);
-    let batches =
-        found.records.iter().cloned().flat_map(Batches::new).collect::<Result<Vec<_>, _>>();
-    let batches = batches.or(Err(ErrorCode::KafkaStorageError))?;
-    let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(None) };
-    let offsets = (last.header.next_offset() - first.header.base_offset).max(1) as usize;
-    queue.record_bytes.set(found.bytes().div_ceil(offsets));
-    let pieces = pieces(queue, from, &batches, &found, records).await?;
+    let pieces = pieces(queue, from, &batches, aborted, records).await?;
     let until = queue.broker.shard().now() + settings.lock_duration;
     let acquired = queue.change(|window, it| {
-        window.acquire(&pieces, (holder, until), (room.wanted, isolated), it.rules)
+        window.acquire(&pieces, (holder, until), (wanted, isolated), it.rules)
     });
     let Some(acquired) = acquired.filter(|it| !it.is_empty()) else { return Ok(None) };
     let has_acquired = |batch: &Batch| {
@@ -132,6 +164,38 @@ async fn read_and_acquire(
         room.wanted.records = 0;
     }
     Ok(Some(Delivery { records, acquired }))
+}
+
+pub(super) fn expected_bytes(queue: &Queue, records: usize) -> usize {
+    match queue.record_bytes.get() {
+        0 => FIRST_READ_BYTES,
+        each => each * (records + records / 8) + READ_MIN_BYTES,
+    }
+}
+
+/// Reads about `bytes` at the group's isolation level, and cuts them as [`fetch::fit`] does.
+pub(super) async fn batches(
+    queue: &Queue,
+    from: i64,
+    bytes: usize,
+    (max_bytes, at_least_one): (usize, bool),
+) -> Result<(Vec<Batch>, Aborted), ErrorCode> {
+    let mut found = read(queue, item(queue, from, queue.settings().reads_committed), bytes).await;
+    match found.error {
+        // Retention has overtaken the read.
+        ErrorCode::OffsetOutOfRange => return Ok(Default::default()),
+        error => error.is_none().then_some(()).ok_or(error)?,
+    }
+    fetch::fit(&mut found.records, max_bytes, at_least_one);
+    let batches =
+        found.records.iter().cloned().flat_map(Batches::new).collect::<Result<Vec<_>, _>>();
+    let batches = batches.or(Err(ErrorCode::KafkaStorageError))?;
+    if let Some((first, last)) = batches.first().zip(batches.last()) {
+        let offsets = (last.header.next_offset() - first.header.base_offset).max(1) as usize;
+        queue.record_bytes.set(found.bytes().div_ceil(offsets));
+    }
+    let aborted = found.aborted.iter();
+    Ok((batches, aborted.map(|it| ((it.producer_id, it.first_offset), it.marker_offset)).collect()))
 }
 
 /// Returns at least one batch, if there is any.
@@ -160,14 +224,9 @@ async fn pieces(
     queue: &Queue,
     from: i64,
     batches: &[Batch],
-    found: &FetchedPartition,
+    aborted: Aborted,
     wanted: usize,
 ) -> Result<Vec<Piece>, ErrorCode> {
-    let aborted = found
-        .aborted
-        .iter()
-        .map(|it| ((it.producer_id, it.first_offset), it.marker_offset))
-        .collect();
     if !batches.iter().any(|it| gaps::is_sparse(&it.header)) {
         return Ok(gaps::pieces(from, batches, &aborted, wanted));
     }
@@ -190,6 +249,7 @@ pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupI
         match queue.next_offset() {
             Ok(Some(_)) if is_isolated => return broker.shard().sleep(leases::RETRY).await,
             Ok(from) => {
+                let from = from.or_else(|| Some(queue.next_unread()?.start));
                 items.extend(from.map(|it| item(&queue, it, queue.settings().reads_committed)))
             }
             Err(ErrorCode::UnknownTopicOrPartition) => {}

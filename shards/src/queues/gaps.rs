@@ -54,7 +54,7 @@ pub(super) fn pieces(
     pieces
 }
 
-fn has_jobs(header: &BatchHeader, aborted: &Aborted) -> bool {
+pub(super) fn has_jobs(header: &BatchHeader, aborted: &Aborted) -> bool {
     let producer = header.producer_id;
     let mut begun = aborted.range((producer, i64::MIN)..=(producer, header.base_offset));
     let is_aborted = header.is_transactional()

@@ -1,6 +1,7 @@
 //! The counters of the queues of one shard.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -129,5 +130,25 @@ impl Counts {
         samples.gauge("chronik_share_partitions", help, labels, queues as f64);
         let help = "Time to store acknowledgements at the group coordinator.";
         samples.latency("chronik_share_store_seconds", help, labels, &self.store_us.borrow());
+    }
+}
+
+/// The gauges of the queues whose records can wait.
+pub(super) fn add_waits(broker: &Broker, samples: &mut Samples, queues: &[Rc<Queue>]) {
+    let waiting = queues.iter().filter_map(|queue| Some((queue, queue.waits()?)));
+    for (queue, waits) in waiting.take(broker.options().consumer_lag_series_max as usize) {
+        let identity = queue.partition.borrow().identity().clone();
+        let (topic, number) = (&*identity.topic, identity.partition.to_string());
+        let labels =
+            &Labels::of(&[("group", &queue.group), ("topic", topic), ("partition", &number)]);
+        let help = "Records of a share group that wait for their delay or a retry, or behind a \
+                    record of their key that does.";
+        samples.gauge("chronik_share_waiting_records", help, labels, waits.records as f64);
+        let Some((offset, blocked)) = waits.blocker else { continue };
+        let help = "The oldest record of an ordered share group that holds up others of its key, \
+                    and does not wait for a retry.";
+        samples.gauge("chronik_share_blocking_offset", help, labels, offset as f64);
+        let help = "Records behind the one at chronik_share_blocking_offset.";
+        samples.gauge("chronik_share_blocked_records", help, labels, blocked as f64);
     }
 }

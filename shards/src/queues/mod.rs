@@ -6,12 +6,15 @@
 
 pub mod calls;
 mod dead_letters;
+mod delay;
 pub mod delivery;
 mod gaps;
+mod keys;
 mod leases;
 mod letter_batches;
 mod metrics;
 mod queue;
+mod settings;
 mod stores;
 #[cfg(test)]
 mod tests;
@@ -75,6 +78,8 @@ impl Feature for Queues {
 
     fn metrics(&self, broker: &Broker, samples: &mut Samples) {
         self.counts.add_to(broker, samples, self.table.borrow().len());
+        let queues = Vec::from_iter(self.table.borrow().values().cloned());
+        metrics::add_waits(broker, samples, &queues);
     }
 }
 
@@ -141,7 +146,7 @@ impl Queues {
             return Ok(queue);
         }
         let led = queue::led_partition(broker, partition)?;
-        if !broker.allowances().groups.admits(queue::kept_bytes(group, 0), Claimant::Known) {
+        if !broker.allowances().groups.admits(queue::kept_bytes(group), Claimant::Known) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let queue = Queue::start(broker, self, group, led);

@@ -1,22 +1,25 @@
 //! One share group's window in one partition, for one term of the partition's leader.
 //!
 //! Its task loads the window, expires locks, and writes dead letters. The queue closes when the term ends, when the
-//! coordinator rejects its token, or when it is unused. Nothing is ever rolled back: changes that are not stored by then
-//! are lost with the queue, and none of them was confirmed to a client.
+//! coordinator rejects its token, when ordering is switched, or when it is unused. Nothing is ever rolled back: changes
+//! that are not stored by then are lost with the queue, and none of them was confirmed to a client.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::share_protocol::{self as stored, FencedWindow, NamedWindow};
-use net::allowances::{Claimant, Share};
+use net::allowances::Share;
 use net::ErrorCode;
-use rt::{Instant, Notify, Semaphore};
+use rt::{AnyMutation, Instant, Notify, Semaphore};
 use wal::{GroupId, Term};
 
-use super::window::{Acknowledgement, Holder, Rules, Verdict, Window, RUN_BYTES};
-use super::{calls, dead_letters, Queues};
+use super::settings::Settings;
+use super::window::{Acknowledgement, Holder, Verdict, Versions, Waits, Window};
+use super::{calls, dead_letters, delay, Queues};
 use crate::config::group_settings::{GroupSettings, OffsetReset};
 use crate::partition::{confirm_leader, epoch_of, PartitionRef};
 use crate::shard::replicas::time_search::search;
@@ -31,8 +34,8 @@ const IDLE: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_secs(1);
 /// How long a queue that could not be loaded keeps returning its error.
 const FAILURE_KEPT: Duration = Duration::from_millis(250);
-/// The window limit while `groups_max_bytes` is used up.
-const SHORT_WINDOW_LIMIT: i64 = 100;
+/// An ordered queue looks for this many more free keys than it has members, so that responses are not short.
+const SPARE_KEYS: usize = 100;
 const QUEUE_BYTES: usize = 4096;
 
 pub(super) struct Queue {
@@ -58,26 +61,29 @@ pub(super) struct Queue {
     used_at: Cell<Instant>,
     /// Notified when records may have become available, when a store has succeeded, and at the end.
     pub changed: Notify,
+    /// Notified when the settings may have changed, and when a retry is due before all others.
+    pub rescheduled: Notify,
+    /// Whether the window keeps the order of keys.
+    pub is_ordered: bool,
+    /// The sessions that share the keys, with the time of their last fetch.
+    members: RefCell<BTreeMap<u64, Instant>>,
+    /// The records below this offset have waited for the delay.
+    due_end: Cell<i64>,
     /// Members that read at the same time would all get the same records from the disk.
     pub reading: Semaphore,
     /// The bytes for each offset in the last read; 0 before the first one.
     pub record_bytes: Cell<usize>,
     pub is_queued_for_store: Cell<bool>,
+    /// The earliest time of the next store.
+    pub paced_until: Cell<Instant>,
     /// With the version of the metadata from which they come.
     settings: Cell<Option<(u64, Settings)>>,
     memory: RefCell<Share>,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Settings {
-    pub rules: Rules,
-    pub lock_duration: Duration,
-    pub reads_committed: bool,
-    allows_renewal: bool,
-}
-
-pub(super) fn kept_bytes(group: &str, runs: usize) -> usize {
-    QUEUE_BYTES + group.len() + 2 * runs * RUN_BYTES
+/// Without its window.
+pub(super) fn kept_bytes(group: &str) -> usize {
+    QUEUE_BYTES + group.len()
 }
 
 /// The partition if it can have a queue here, or else the error for the client.
@@ -99,6 +105,9 @@ impl Queue {
         partition: PartitionRef,
     ) -> Rc<Queue> {
         let (term, now) = (partition.borrow().term(), broker.shard().now());
+        let is_ordered = broker.with_image(|image| {
+            GroupSettings::of(&broker.options().settings, image, group).orders_keys()
+        });
         let queue = Rc::new(Queue {
             broker: broker.clone(),
             queues: queues.clone(),
@@ -116,11 +125,16 @@ impl Queue {
             stored_at: Cell::new(now),
             used_at: Cell::new(now),
             changed: Notify::new(),
+            rescheduled: Notify::new(),
+            is_ordered,
+            members: RefCell::default(),
+            due_end: Cell::default(),
             reading: Semaphore::new(1),
             record_bytes: Cell::default(),
             is_queued_for_store: Cell::default(),
+            paced_until: Cell::default(),
             settings: Cell::default(),
-            memory: RefCell::new(broker.allowances().groups.share(kept_bytes(group, 0))),
+            memory: RefCell::new(broker.allowances().groups.share(kept_bytes(group))),
         });
         broker.shard().spawn(queue.clone().run()).detach();
         queue
@@ -153,12 +167,44 @@ impl Queue {
     pub fn settings(&self) -> Settings {
         let version = self.broker.with_image(|image| image.version());
         let known = self.settings.get().filter(|(of, _)| *of == version).map(|(_, it)| it);
-        let mut settings = known.unwrap_or_else(|| self.with_config(Settings::of));
+        let mut settings = known.unwrap_or_else(|| {
+            self.rescheduled.notify_all();
+            self.with_config(Settings::of)
+        });
         self.settings.set(Some((version, settings)));
-        if !self.broker.allowances().groups.admits(RUN_BYTES, Claimant::Known) {
-            settings.rules.window_limit = SHORT_WINDOW_LIMIT;
+        settings.limit_to(&self.broker.allowances().groups);
+        if settings.delay_ms > 0 {
+            settings.rules.due_end = self.due_end.get();
         }
         settings
+    }
+
+    pub fn note_due(&self, end: i64) {
+        self.due_end.update(|due| due.max(end));
+        self.changed.notify_all();
+    }
+
+    /// Counts a session among those that share the keys of an ordered queue.
+    pub fn note_member(&self, holder: &Holder) {
+        self.members.borrow_mut().insert(holder.session, self.broker.shard().now());
+    }
+
+    /// The most records that a member gets from this queue at once.
+    pub fn share(&self) -> i64 {
+        let share = |window: &Window| window.share(self.members.borrow().len());
+        self.is_ordered.then(|| self.look(share)).flatten().unwrap_or(i64::MAX)
+    }
+
+    /// See [`Window::next_unread`].
+    pub fn next_unread(&self) -> Option<Range<i64>> {
+        let wanted = self.members.borrow().len() + SPARE_KEYS;
+        self.is_ordered.then(|| self.look(|it| it.next_unread(wanted, self.settings().rules)))??
+    }
+
+    /// `None` if the group's records never wait.
+    pub fn waits(&self) -> Option<Waits> {
+        let settings = Some(self.settings()).filter(Settings::has_waits)?;
+        self.look(|it| it.waits(self.partition.borrow().high_watermark(), settings.rules))
     }
 
     /// The offset from which a fetch is to read; `None` if nothing may be delivered now.
@@ -183,16 +229,28 @@ impl Queue {
 
     /// Runs an event, and has the window stored if it has changed. `None` if there is no window.
     pub fn change<T>(self: &Rc<Self>, event: impl FnOnce(&mut Window, Settings) -> T) -> Option<T> {
-        let mut window = self.window.borrow_mut();
+        let (settings, mut window) = (self.settings(), self.window.borrow_mut());
+        if settings.rules.is_ordered != self.is_ordered {
+            self.close();
+        }
         let window = window.as_mut().filter(|_| self.is_open())?;
-        let outcome = event(window, self.settings());
+        let (retry, outcome) = (window.next_retry(), event(window, settings));
+        let (shard, next) = (self.broker.shard(), self.version.get() + 1);
+        let is_hasty = shard.is_mutated(AnyMutation::KeyFreedBeforeStore);
+        let versions = Versions { stored: if is_hasty { next } else { self.stored.get() }, next };
+        let has_refilled = window.settle(shard.now(), versions, settings.rules);
         let (is_changed, tally) = window.take_changes();
         self.queues.counts.add(self, tally);
-        self.memory.borrow_mut().set(kept_bytes(&self.group, window.runs()));
+        self.memory.borrow_mut().set(kept_bytes(&self.group) + window.bytes());
         if is_changed {
             self.serial.update(|serial| serial + 1);
             self.store();
+        }
+        if is_changed || has_refilled {
             self.changed.notify_all();
+        }
+        if window.next_retry().is_some_and(|next| retry.is_none_or(|it| next < it)) {
+            self.rescheduled.notify_all();
         }
         Some(outcome)
     }
@@ -223,6 +281,7 @@ impl Queue {
     }
 
     pub fn release(self: &Rc<Self>, holder: &Holder) {
+        self.members.borrow_mut().remove(&holder.session);
         self.change(|window, settings| window.release(holder.session, settings.rules));
     }
 
@@ -273,9 +332,12 @@ impl Queue {
         }
     }
 
-    pub fn note_stored(&self, version: u64) {
+    pub fn note_stored(self: &Rc<Self>, version: u64) {
         self.stored.update(|stored| stored.max(version));
         self.stored_at.set(self.broker.shard().now());
+        if self.is_ordered {
+            self.change(|_, _| ());
+        }
         self.changed.notify_all();
     }
 
@@ -294,7 +356,9 @@ impl Queue {
     async fn run(self: Rc<Self>) {
         let serving = async {
             match self.load().await {
-                Ok(()) => dead_letters::write_all(&self).await,
+                Ok(()) => {
+                    rt::either(dead_letters::write_all(&self), delay::follow(&self)).await;
+                }
                 Err(error) => {
                     self.failure.set(Some(error));
                     self.changed.notify_all();
@@ -322,6 +386,7 @@ impl Queue {
         };
         self.token.set(token);
         self.window.replace(Some(Window::new(start, &window.runs)));
+        self.change(|window, it| window.resume(self.broker.shard().now(), it.rules));
         if (stored::Window { start: Some(start), ..window }) != loaded {
             // Otherwise the next leader would choose a later start, and skip records.
             self.serial.set(1);
@@ -379,7 +444,11 @@ impl Queue {
         while self.is_open() {
             let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
             let has_letters = self.look(|it| it.dead_letters().next().is_some()) == Some(true);
-            let is_calm = self.is_stored() && expiry.is_none() && !has_letters;
+            // The next queue would start the waits anew, so a worker that runs briefly would get nothing.
+            let (settings, has_records) = (self.settings(), self.look(Window::runs) > Some(0));
+            let is_timed =
+                settings.delay_ms > 0 || has_records && !settings.rules.backoff.is_zero();
+            let is_calm = self.is_stored() && expiry.is_none() && !has_letters && !is_timed;
             if is_calm && now > self.used_at.get() + IDLE {
                 return;
             }
@@ -389,24 +458,11 @@ impl Queue {
             {
                 self.store();
             }
-            shard.sleep_until(expiry.map_or(now + TICK, |it| it.min(now + TICK))).await;
+            self.members.borrow_mut().retain(|_, seen| *seen + settings.lock_duration > now);
+            let times = [expiry, self.look(Window::next_retry).flatten()];
+            let next = times.into_iter().flatten().fold(now + TICK, Instant::min);
+            let _ = shard.timeout_at(next, self.rescheduled.notified()).await;
             self.change(|window, settings| window.expire(shard.now(), settings.rules));
-        }
-    }
-}
-
-impl Settings {
-    fn of(config: GroupSettings<'_>) -> Settings {
-        let rules = Rules {
-            delivery_limit: config.number("share.delivery.count.limit") as u8,
-            window_limit: config.number("share.partition.max.record.locks").into(),
-            has_dead_letters: config.dead_letter_topic().is_some(),
-        };
-        Settings {
-            rules,
-            lock_duration: config.lock_duration(),
-            reads_committed: config.reads_committed(),
-            allows_renewal: config.allows_renewal(),
         }
     }
 }

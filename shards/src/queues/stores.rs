@@ -6,8 +6,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use metadata::POLICY_LEVEL;
 use wal::GroupId;
 
 use super::calls::{self, RETRY};
@@ -15,8 +17,11 @@ use super::queue::Queue;
 use super::Queues;
 use crate::shard::Broker;
 
-/// A call takes no further window beyond this size. The longest window has about 230 KB.
-const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 2;
+/// A call takes no further window beyond this size. The longest window has about 730 KB.
+pub(super) const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 4;
+/// A longer window is stored at no more than 20 MB/s, so that its coordinator has time for other groups.
+const PACED_BYTES: usize = 64 << 10;
+const PACE_PER_BYTE: Duration = Duration::from_nanos(50);
 
 /// A queue, and the version of it that a call carries.
 type Sent = (Rc<Queue>, u64);
@@ -32,6 +37,18 @@ impl Stores {
         if queue.is_queued_for_store.replace(true) {
             return;
         }
+        if queue.paced_until.get() <= queue.broker.shard().now() {
+            return self.enqueue(queue);
+        }
+        let paced = queue.clone();
+        let later = async move {
+            paced.broker.shard().sleep_until(paced.paced_until.get()).await;
+            paced.queues.stores.enqueue(&paced);
+        };
+        queue.broker.shard().spawn(later).detach();
+    }
+
+    fn enqueue(&self, queue: &Rc<Queue>) {
         let Some(home) = calls::home(&queue.broker, &queue.group) else { return queue.close() };
         let mut waiting = self.waiting.borrow_mut();
         let waiting = waiting.entry(home).or_insert_with(|| {
@@ -54,7 +71,12 @@ impl Stores {
             let Some(queue) = waiting.get_mut(&home)?.pop_front() else { break };
             queue.is_queued_for_store.set(false);
             if queue.is_open() {
-                let (window, version) = (queue.named_window().encode(), queue.version());
+                let may_pack = queue.broker.with_image(|it| it.format_level() >= POLICY_LEVEL);
+                let (window, version) = (queue.named_window().encode_as(may_pack), queue.version());
+                if window.len() > PACED_BYTES {
+                    let pause = PACE_PER_BYTE * window.len() as u32;
+                    queue.paced_until.set(queue.broker.shard().now() + pause);
+                }
                 bytes += window.len();
                 windows.push(window);
                 queues.push((queue, version));

@@ -4,13 +4,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use coordinators::consumer_groups::share_protocol::{
+    self as stored, FencedWindow, NamedWindow, RecordState,
+};
 use proptest::prelude::*;
 use rt::Instant;
 
-use super::window::{Holder, Piece, Rules, Verdict, Wanted, Window};
+use super::settings::WAITING_LIMIT;
+use super::stores::CALL_BYTES;
+use super::window::{Holder, Key, Keys, Piece, Rules, Verdict, Versions, Wanted, Window};
 
 const END: i64 = 400;
-const RULES: Rules = Rules { delivery_limit: 4, window_limit: 25, has_dead_letters: true };
+const SECOND: Duration = Duration::from_secs(1);
+const PLAIN: Rules = Rules {
+    delivery_limit: 4,
+    window_limit: 25,
+    has_dead_letters: true,
+    is_ordered: false,
+    backoff: Duration::ZERO,
+    backoff_max: Duration::from_secs(3),
+    waiting_limit: 90,
+    due_end: i64::MAX,
+};
+
+fn key(offset: i64) -> Option<Key> {
+    Key::new((offset * offset / 7 % 11) as u64)
+}
+
+fn records() -> impl Iterator<Item = i64> {
+    log().into_iter().filter(|it| !it.is_gap).flat_map(|it| it.offsets)
+}
 
 fn holder(session: u64) -> Holder {
     Holder { group: "g".into(), member: session.to_string().into(), session }
@@ -27,9 +50,15 @@ fn log() -> Vec<Piece> {
         .collect()
 }
 
-#[derive(Default)]
 struct Model {
     window: Window,
+    rules: Rules,
+    now: Instant,
+    versions: Versions,
+    /// The records that the stored window has as ended.
+    stored_ends: BTreeSet<i64>,
+    /// The earliest time of each released record's next delivery.
+    retries: BTreeMap<i64, Instant>,
     held: BTreeMap<i64, u64>,
     counts: BTreeMap<i64, u8>,
     /// Accepted, or written as a dead letter.
@@ -38,17 +67,79 @@ struct Model {
 }
 
 impl Model {
+    fn new(rules: Rules) -> Model {
+        let (window, now, stored_ends, retries, held, counts, done) = Default::default();
+        let versions = Versions { stored: 0, next: 1 };
+        Model {
+            window,
+            rules,
+            now,
+            versions,
+            stored_ends,
+            retries,
+            held,
+            counts,
+            done,
+            log_start: 0,
+        }
+    }
+
+    fn settle(&mut self) {
+        self.window.settle(self.now, self.versions, self.rules);
+        self.versions.next += u64::from(self.window.take_changes().0);
+    }
+
+    fn store(&mut self) {
+        self.versions.stored = self.versions.next - 1;
+        let stored = self.window.stored();
+        let mut end = stored.start.unwrap();
+        self.stored_ends = (0..end).collect();
+        for run in stored.runs {
+            let is_ended = run.state != RecordState::Available;
+            self.stored_ends.extend((end..end + run.length).filter(|_| is_ended));
+            end += run.length;
+        }
+        self.settle();
+    }
+
+    fn check_turn(&self, offset: i64) {
+        assert!(self.retries.get(&offset).is_none_or(|at| *at <= self.now), "{offset} is early");
+        assert!(offset < self.rules.due_end, "{offset} is not due");
+        let is_earlier = |it: &i64| *it < offset && key(*it).is_some() && key(*it) == key(offset);
+        let open = records().filter(is_earlier).find(|it| !self.stored_ends.contains(it));
+        assert!(!self.rules.is_ordered || open.is_none(), "{offset} passes {open:?}");
+    }
+
+    fn unlock(&mut self, is_meant: impl Fn(i64, u64) -> bool) {
+        for (offset, _) in self.held.iter().filter(|(offset, it)| is_meant(**offset, **it)) {
+            let wait = (self.rules.backoff * (1 << (self.counts[offset] - 1))).min(3 * SECOND);
+            self.retries.insert(*offset, self.now + wait);
+        }
+        self.held.retain(|offset, it| !is_meant(*offset, *it));
+    }
+
     fn acquire(&mut self, session: u64, records: i64, is_exact: bool) -> usize {
         self.window.follow_log_start(self.log_start);
-        let isolated = self.window.next_isolated(RULES);
-        let Some(from) = self.window.next_offset(RULES) else { return 0 };
+        self.settle();
+        let unread = self.window.next_unread(5, self.rules).map(|it| it.start);
+        if let Some(from) = unread.filter(|it| *it < END) {
+            let offsets = from..END.min(from + 2 * records);
+            let found = self::records().filter(|it| offsets.contains(it));
+            let keys = Keys { records: found.map(|it| (it, key(it))).collect(), offsets };
+            self.window.admit(&keys, self.now, self.rules);
+            self.settle();
+        }
+        let isolated = self.window.next_isolated(self.rules);
+        let Some(from) = self.window.next_offset(self.rules) else { return 0 };
         let pieces = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
         let (wanted, until) = (
             Wanted { records, is_exact, range_records: 5 },
             Instant::ZERO + Duration::from_secs(session),
         );
-        let (acquired, mut count) =
-            (self.window.acquire(&pieces, (&holder(session), until), (wanted, isolated), RULES), 0);
+        let (acquired, mut count) = (
+            self.window.acquire(&pieces, (&holder(session), until), (wanted, isolated), self.rules),
+            0,
+        );
         for it in acquired {
             for offset in it.offsets {
                 assert!(
@@ -63,7 +154,8 @@ impl Model {
                     self.counts.insert(offset, it.delivery_count).unwrap_or(0) + 1,
                     it.delivery_count
                 );
-                assert!(it.delivery_count <= RULES.delivery_limit);
+                assert!(it.delivery_count <= self.rules.delivery_limit);
+                self.check_turn(offset);
                 count += 1;
             }
         }
@@ -78,7 +170,7 @@ impl Model {
             &holder(session),
             &all,
             Instant::ZERO + Duration::from_secs(session),
-            RULES,
+            self.rules,
         );
         let floor = before.start.unwrap();
         assert_eq!(
@@ -86,7 +178,7 @@ impl Model {
             offsets.iter().all(|it| *it < floor || self.held.get(it) == Some(&session))
         );
         match outcome {
-            Ok(()) if verdict != Verdict::Renew => self.held.retain(|it, _| !offsets.contains(it)),
+            Ok(()) if verdict != Verdict::Renew => self.unlock(|it, _| offsets.contains(&it)),
             _ => assert_eq!(self.window.stored(), before),
         }
         self.done.extend(offsets.iter().filter(|_| outcome.is_ok() && verdict == Verdict::Accept));
@@ -115,16 +207,19 @@ impl Model {
             }
             9 => self.acknowledge(session, &[number.into()], Verdict::Accept),
             10 => {
-                self.window.release(session, RULES);
-                self.held.retain(|_, it| *it != session);
+                self.window.release(session, self.rules);
+                self.unlock(|_, it| it == session);
             }
             11 => {
-                self.window.expire(Instant::ZERO + Duration::from_secs(session), RULES);
-                self.held.retain(|_, it| *it > session);
+                self.window.expire(Instant::ZERO + Duration::from_secs(session), self.rules);
+                self.unlock(|_, it| it <= session);
             }
             12 => {
+                self.store();
                 let stored = self.window.stored();
                 self.window = Window::new(stored.start.unwrap(), &stored.runs);
+                self.window.resume(self.now, self.rules);
+                assert_eq!(self.window.stored(), stored);
                 self.window.follow_log_start(self.log_start);
                 std::mem::take(&mut self.held)
                     .keys()
@@ -134,25 +229,60 @@ impl Model {
                 self.log_start += i64::from(number % 10);
                 self.window.follow_log_start(self.log_start);
             }
+            15 | 16 => self.store(),
+            17 => self.now = self.now + SECOND * u32::from(number) / 100,
+            18 => self.rules.due_end = self.rules.due_end.saturating_add(number.into()),
             _ => self.write_letters(),
         }
-        assert!(self.window.runs() <= 2 * RULES.window_limit as usize + 1);
+        self.settle();
+        let per_record = if self.rules.is_sparse() { 4 } else { 2 };
+        assert!(self.window.runs() <= per_record * self.rules.window_limit as usize + 1);
     }
 }
 
 proptest! {
     #[test]
-    fn no_record_is_lost_and_no_finished_one_returns(steps in prop::collection::vec((0..15u8, 1..4u64, any::<u8>()), 0..150)) {
-        let mut model = Model::default();
+    fn no_record_is_lost_or_early_and_no_finished_one_returns(
+        steps in prop::collection::vec((0..19u8, 1..4u64, any::<u8>()), 0..200),
+        (is_ordered, seconds, due_end) in (any::<bool>(), 0..2u32, prop::sample::select(&[0, i64::MAX][..])),
+    ) {
+        let mut model = Model::new(Rules { is_ordered, backoff: SECOND * seconds, due_end, ..PLAIN });
         steps.into_iter().for_each(|step| model.step(step));
         model.step((11, 9, 0));
+        model.rules.due_end = i64::MAX;
         for _ in 0..2 * END {
-            model.write_letters();
-            model.acquire(1, 10, false);
+            if model.window.stored().start == Some(END) {
+                break;
+            }
+            [14, 15, 17, 1].into_iter().for_each(|kind| model.step((kind, 1, 99)));
             model.acknowledge(1, &Vec::from_iter(model.held.keys().copied()), Verdict::Accept);
+            model.settle();
         }
-        prop_assert_eq!(model.window.stored().start, Some(END));
-        let mut records = log().into_iter().filter(|it| !it.is_gap).flat_map(|it| it.offsets);
-        prop_assert!(records.all(|it| it < model.log_start || model.done.contains(&it)));
+        model.store();
+        prop_assert_eq!((model.window.stored().start, model.window.bytes()), (Some(END), 0));
+        prop_assert!(records().all(|it| it < model.log_start || model.done.contains(&it)));
     }
+}
+
+#[test]
+fn the_longest_window_fits_into_a_call() {
+    let run = |length, state, delivery_count| stored::Run { length, state, delivery_count };
+    let pair = [run(1, RecordState::Available, 24), run(7_669, RecordState::Finished, 0)];
+    let window = stored::Window { start: Some(0), runs: pair.repeat(WAITING_LIMIT + 20_000) };
+    let fenced = FencedWindow { window, ..FencedWindow::default() };
+    let named = NamedWindow { group: "g".repeat(32_767), partition: Default::default(), fenced };
+    assert!(named.encode().len() + CALL_BYTES < replication::CALL_MAX_BYTES - 1024);
+    assert_eq!(NamedWindow::decode_all(&named.encode()).unwrap(), [named]);
+}
+
+#[test]
+fn a_window_is_packed_only_if_all_nodes_can_read_that() {
+    let run =
+        |at| stored::Run { length: 1, state: RecordState::Available, delivery_count: at as u8 };
+    let window = stored::Window { start: Some(0), runs: (0..20_001).map(run).collect() };
+    let fenced = FencedWindow { window, ..FencedWindow::default() };
+    let named = NamedWindow { group: "g".to_owned(), partition: Default::default(), fenced };
+    let [plain, packed] = [false, true].map(|may_pack| named.encode_as(may_pack));
+    assert_eq!((plain.len() / 20_001, packed.len() / 20_001), (10, 1));
+    assert_eq!(NamedWindow::decode_all(&[plain, packed].concat()).unwrap(), [named.clone(), named]);
 }

@@ -185,13 +185,16 @@ impl Writer {
     fn prepare(&mut self) {
         let count = 1 + self.client.shard.random() as u32 % 3;
         let mut history = self.history.borrow_mut();
+        let has_keys = history.has_keys;
         let written = &mut history.writers[self.number];
         let first = Sent { writer: self.number, number: written.sent };
         written.sent += count;
         let mut batch = BatchBuilder::new().producer(self.producer, 0, first.number as i32);
         for step in 0..count {
-            let text = Sent { number: first.number + step, ..first }.text();
-            batch.push(self.client.shard.wall_ms(), None, Some(text.as_bytes()), &[]);
+            let number = first.number + step;
+            let (text, key) = (Sent { number, ..first }.text(), [(number / 3 % 23) as u8]);
+            let key = (has_keys && !number.is_multiple_of(5)).then_some(&key[..]);
+            batch.push(self.client.shard.wall_ms(), key, Some(text.as_bytes()), &[]);
         }
         let bytes = batch.build().expect("a batch").bytes;
         self.window.push_back(Unanswered { first, count, bytes });

@@ -89,6 +89,8 @@ pub struct History {
     pub finish: bool,
     /// Clients send a third of their usual requests, and heed lulls.
     pub is_light: bool,
+    /// Most records get one of a few keys.
+    pub has_keys: bool,
     /// Set while a test only waits: clients then send few requests. It is notified at its end.
     pub lull: Option<rt::Notify>,
     pub clients: usize,

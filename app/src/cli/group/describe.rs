@@ -32,6 +32,13 @@ const COLUMNS: [(&str, &str); 9] = [
     ("LAG-SECONDS", "lag_seconds"),
 ];
 
+/// They follow if the records of a share group can wait.
+const WAIT_COLUMNS: [(&str, &str); 3] = [
+    ("WAITING", "waiting_records"),
+    ("BLOCKING-OFFSET", "blocking_offset"),
+    ("BLOCKED", "blocked_records"),
+];
+
 pub async fn describe(session: Session, group: String, format: Format) -> Result<(), Failure> {
     let node = coordinator(&session, Coordinated::Group, &group).await?;
     let dead = Group {
@@ -47,10 +54,18 @@ pub async fn describe(session: Session, group: String, format: Format) -> Result
             .hint("`chronik-server group list` shows the groups"));
     }
     let mut partitions = partitions(&session, &found.members, &offsets).await?;
+    let mut columns = COLUMNS.to_vec();
     if found.kind == SHARE {
-        let progress = share_groups::progress(&session, node, &group).await?;
-        for ((topic, number), row) in &mut partitions {
-            row["lag"] = json!(progress.get(&(topic.clone(), *number)).and_then(|it| it.lag));
+        let details = share_groups::details(&session, node, &group).await?;
+        for (partition, row) in &mut partitions {
+            let (lag, waits) = details.get(partition).map_or((None, None), |it| (it.0.lag, it.1));
+            row["lag"] = json!(lag);
+            row["waiting_records"] = json!(waits.map(|it| it.records));
+            row["blocking_offset"] = json!(waits.and_then(|it| it.blocking_offset));
+            row["blocked_records"] = json!(waits.map(|it| it.blocked_records));
+        }
+        if details.values().any(|(_, waits)| waits.is_some()) {
+            columns.extend(WAIT_COLUMNS);
         }
     }
     let partitions = Vec::from_iter(partitions.into_iter().map(|(_, row)| row));
@@ -65,7 +80,7 @@ pub async fn describe(session: Session, group: String, format: Format) -> Result
         found.state,
         or_dash(assignor),
         found.members.len(),
-        table(COLUMNS, &partitions),
+        table(columns, &partitions),
     );
     let document = json!({
         "name": group,

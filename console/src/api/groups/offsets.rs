@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use admin::groups::Committed;
-use admin::share_groups::{self, Progress};
+use admin::share_groups::{self, Details};
 use net::{ApiKey, ErrorCode};
 use serde_json::json;
 
@@ -26,11 +26,11 @@ pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
 }
 
 /// The lags of a share group, which leave out its finished records. Empty for other groups.
-async fn share_lags(call: &Call) -> Result<BTreeMap<(String, i32), Progress>> {
+async fn share_lags(call: &Call) -> Result<Details> {
     let node =
         super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, &call.name).map(Some))?;
     let Some(node) = node else { return Ok(BTreeMap::new()) };
-    share_groups::progress(&call.client, node.0, &call.name).await
+    share_groups::details(&call.client, node.0, &call.name).await
 }
 
 pub async fn list(call: Call) -> Result<Reply> {
@@ -69,13 +69,14 @@ pub async fn list(call: Call) -> Result<Reply> {
     let shared = share_lags(&call).await?;
     let rows = known.iter().zip(ends).map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
-        let lag = shared.get(&(key.0.clone(), key.1)).map_or(lag, |it| it.lag);
-        ((Reverse(lag), key), (key, *asked, position, lag))
+        let (lag, waits) =
+            shared.get(&(key.0.clone(), key.1)).map_or((lag, None), |it| (it.0.lag, it.1));
+        ((Reverse(lag), key), (key, *asked, position, lag, waits))
     });
     let shown = Vec::from_iter(paging.sorted(rows.collect()));
     let asked = Vec::from_iter(shown.iter().map(|it| it.1));
     let ages = positions::with_ages(console, &asked, PAGE_PATIENCE).await;
-    let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag), aged)| {
+    let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag, waits), aged)| {
         json!({
             "topic": key.0,
             "partition": key.1,
@@ -84,6 +85,9 @@ pub async fn list(call: Call) -> Result<Reply> {
             "lag_records": lag,
             "lag_seconds": aged.and_then(|it| it.age_ms).map(|ms| ms as f64 / 1e3),
             "client_id": owners[key],
+            "waiting_records": waits.map(|it| it.records),
+            "blocking_offset": waits.and_then(|it| it.blocking_offset),
+            "blocked_records": waits.map(|it| it.blocked_records),
         })
     });
     Ok(page(known.len(), items, notes))

@@ -2,6 +2,7 @@
 //! version 0. KIP-932, KIP-1226 (the lag, 1).
 //!
 //! Departures: records that retention has deleted do not count as lag. A group that is named twice is described once.
+//! If a group's records can wait, version 1 has a tagged field with the three numbers of [`bounds`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,7 +27,7 @@ use kafka_protocol::messages::{
     DescribeShareGroupOffsetsResponse, TopicName,
 };
 use metadata::{Image, Topic, TopicId};
-use net::schema::newer::FIRST_FIELD;
+use net::schema::newer::{FIRST_FIELD, OWN_FIELD};
 use net::ErrorCode;
 use uuid::Uuid;
 
@@ -67,10 +68,10 @@ async fn describe_group(
     has_lag: bool,
 ) -> Result<Vec<DescribedTopic>, Refusal> {
     check_level(broker)?;
-    let (name, id) = (asked.group_id.as_str(), owned(&asked.group_id));
-    let (home, partition) = home_of_members(broker, name).map_err(|it| refusal(name, it))?;
+    let (group, id) = (asked.group_id.as_str(), owned(&asked.group_id));
+    let (home, partition) = home_of_members(broker, group).map_err(|it| refusal(group, it))?;
     let stored = broker.on_coordinator(home, async move |it| it.windows(partition, id).await);
-    let (stored, image) = (stored.await.map_err(|it| refusal(name, it))?, broker.image());
+    let (stored, image) = (stored.await.map_err(|it| refusal(group, it))?, broker.image());
     let topics: Vec<(TopicName, Vec<i32>)> = match asked.topics {
         Some(topics) => topics.into_iter().map(|it| (it.topic_name, it.partitions)).collect(),
         None => by_topic(stored.iter().map(|(partition, _)| *partition))
@@ -88,7 +89,8 @@ async fn describe_group(
         let id = id_of(&image, &name);
         for some in numbers.chunks(ASKED_AT_ONCE) {
             let one = |number: &i32| {
-                describe_partition(broker, (topic, *number), windows.get(&(id, *number)), has_lag)
+                let window = windows.get(&(id, *number));
+                describe_partition(broker, (group, topic, *number), window, has_lag)
             };
             partitions.extend(rt::join_all(some.iter().map(one)).await);
         }
@@ -104,7 +106,7 @@ async fn describe_group(
 
 async fn describe_partition(
     broker: &Broker,
-    (topic, number): (Option<&Topic>, i32),
+    (group, topic, number): (&str, Option<&Topic>, i32),
     window: Option<&Window>,
     has_lag: bool,
 ) -> DescribedPartition {
@@ -114,14 +116,14 @@ async fn describe_partition(
         .with_start_offset(start.unwrap_or(-1));
     let lag = async {
         start?;
-        let log = bounds(broker, topic?.partition(number)?.group).await?;
-        Some((log.end - window?.progress(log.start)?).max(0))
+        let (log, waits) = bounds(broker, topic?.partition(number)?.group, group).await?;
+        Some(((log.end - window?.progress(log.start)?).max(0), waits))
     };
     if has_lag {
-        let lag = lag.await.unwrap_or(-1);
-        partition
-            .unknown_tagged_fields
-            .insert(FIRST_FIELD, Bytes::copy_from_slice(&lag.to_be_bytes()));
+        let (lag, waits) = lag.await.unwrap_or((-1, None));
+        let fields = &mut partition.unknown_tagged_fields;
+        fields.insert(FIRST_FIELD, Bytes::copy_from_slice(&lag.to_be_bytes()));
+        fields.extend(waits.map(|it| (OWN_FIELD, it.map(i64::to_be_bytes).concat().into())));
     }
     partition
 }

@@ -15,19 +15,25 @@ use super::{configure, dead_letters, Place, GROUP, LETTERS};
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::ground::Cluster;
 
-const TOPIC: &str = "spread";
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const TOPIC: &str = "spread";
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// Like a real client, it merges the responses of all leaders into one poll.
-struct Worker {
+pub(super) struct Worker {
+    name: String,
     topic: uuid::Uuid,
     sessions: Vec<(Client, Vec<i32>)>,
     epoch: i32,
+    pub max_records: i32,
 }
 
 impl Worker {
-    async fn join(client: &ClusterClient) -> Worker {
-        let request = share::heartbeat(GROUP, "a", 0, TOPIC);
+    pub async fn join(client: &ClusterClient) -> Worker {
+        Worker::join_as(client, "a".to_owned()).await
+    }
+
+    pub async fn join_as(client: &ClusterClient, name: String) -> Worker {
+        let request = share::heartbeat(GROUP, &name, 0, TOPIC);
         while client.call(client.coordinator(1, GROUP).await, &request, 1).await.error_code != 0 {
             client.shard.sleep(SECOND).await;
         }
@@ -37,19 +43,23 @@ impl Worker {
             sessions.push((client.connect(leader).await.ok().unwrap(), partitions));
         }
         let topic = client.call(1, &requests::metadata(&[TOPIC]), 12).await.topics[0].topic_id;
-        Worker { topic, sessions, epoch: 0 }
+        Worker { name, topic, sessions, epoch: 0, max_records: 500 }
     }
 
-    async fn poll(&mut self, held: &[Place], verdict: i8) -> Vec<Place> {
+    pub async fn poll(&mut self, held: &[Place], verdict: i8) -> Vec<Place> {
         let mut records = Vec::new();
         for (connection, numbers) in &mut self.sessions {
             let verdicts = Vec::from_iter(numbers.iter().map(|number| {
                 Vec::from_iter(held.iter().filter(|it| it.0 == *number).map(|it| (it.1, verdict)))
             }));
             let partitions = numbers.iter().copied().zip(verdicts.iter().map(Vec::as_slice));
-            let request =
-                share::fetch((GROUP, "a", self.epoch), self.topic, &Vec::from_iter(partitions));
-            let response = connection.call(&request.with_max_wait_ms(100), 2).await.unwrap();
+            let request = share::fetch(
+                (GROUP, &self.name, self.epoch),
+                self.topic,
+                &Vec::from_iter(partitions),
+            );
+            let request = request.with_max_wait_ms(100).with_max_records(self.max_records);
+            let response = connection.call(&request, 2).await.unwrap();
             for it in response.responses.iter().flat_map(|topic| &topic.partitions) {
                 assert_eq!(it.acknowledge_error_code, 0);
                 let offsets =
@@ -61,7 +71,7 @@ impl Worker {
         records
     }
 
-    async fn take(&mut self) -> Vec<Place> {
+    pub async fn take(&mut self) -> Vec<Place> {
         loop {
             let records = self.poll(&[], ACCEPT).await;
             if !records.is_empty() {
@@ -71,7 +81,7 @@ impl Worker {
     }
 }
 
-fn cluster(partitions: usize) -> Cluster {
+pub(super) fn cluster(partitions: usize) -> Cluster {
     let cluster = Cluster::new(1, 3);
     cluster.await_starts(1);
     cluster.ask(async move |client| {

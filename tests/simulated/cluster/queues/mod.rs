@@ -2,9 +2,12 @@
 //!
 //! A worker accepts, releases or rejects each record by its offset and delivery count, and sometimes drops its connection
 //! while it holds records. No record may return after a confirmed acceptance or rejection. In the end, each record was
-//! accepted or has a dead letter. A worker is never given an offset without a record.
+//! accepted or has a dead letter. A worker is never given an offset without a record. If the history's records have keys,
+//! the group orders them and lets them wait, which `turns.rs` checks.
 
 mod jobs;
+mod turns;
+mod waits;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +20,10 @@ use net::batch::Batches;
 use net::client::Client;
 use net::records::DecompressedRecords;
 use requests::share::{self, ACCEPT, REJECT, RELEASE};
-use rt::sim::CrashKind;
+use rt::sim::{assert_revealed, CrashKind};
+use rt::AnyMutation;
 
+use self::turns::{Turns, BACKOFF_MS, DELAY_MS};
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::clients::{Broken, TOPIC};
 use crate::cluster::exactly_once::busy_options;
@@ -55,6 +60,8 @@ struct Ledger {
     /// A worker has received a batch from which compaction has removed records.
     has_seen_holes: bool,
     is_draining: bool,
+    /// Of an ordered group.
+    turns: Option<Turns>,
     /// The nodes that were dead for good when the drain began. Their timeouts would use up [`PROGRESS_LIMIT`].
     dead: Vec<usize>,
 }
@@ -75,8 +82,17 @@ impl Workers {
 
     fn on(stage: &Stage, topic: &'static str) -> Workers {
         let replicas = stage.nodes.min(3) as i16;
-        stage.cluster.ask(async move |client| configure(&client, replicas).await);
-        let ledger = Rc::new(RefCell::new(Ledger { topic, ..Ledger::default() }));
+        let turns = stage.history.borrow().has_keys.then(Turns::default);
+        let is_ordered = turns.is_some();
+        stage.cluster.ask(async move |client| {
+            configure(&client, replicas).await;
+            if is_ordered {
+                set(&client, "share.key.ordering.enable", true).await;
+                set(&client, "share.retry.backoff.ms", BACKOFF_MS).await;
+                set(&client, "share.delivery.delay.ms", DELAY_MS).await;
+            }
+        });
+        let ledger = Rc::new(RefCell::new(Ledger { topic, turns, ..Ledger::default() }));
         for number in 0..WORKERS {
             let ledger = ledger.clone();
             stage.add_client(move |client, history| {
@@ -132,16 +148,22 @@ async fn configure(client: &ClusterClient, replicas: i16) {
         ("share.partition.max.record.locks", "100"),
         ("errors.deadletterqueue.topic.name", LETTERS),
     ] {
-        assert_eq!(client.alter(1, (32, GROUP), key, value).await, 0);
+        set(client, key, value).await;
     }
 }
 
+async fn set(client: &ClusterClient, key: &str, value: impl ToString) {
+    assert_eq!(client.alter(1, (32, GROUP), key, &value.to_string()).await, 0);
+}
+
 fn check(ledger: &Ledger, starts: &[(i64, i64)], letters: &BTreeSet<Place>) -> Result<(), String> {
+    let is_kept = |place: &Place| ledger.kept.as_ref().is_none_or(|it| it.contains(place));
+    let needs_acceptance = |place: &Place| is_kept(place) && !letters.contains(place);
+    ledger.turns.iter().try_for_each(|it| it.check_acceptances(needs_acceptance))?;
     let mut all = (0..)
         .zip(starts)
-        .flat_map(|(partition, (end, _))| (0..*end).map(move |it| (partition, it)))
-        .filter(|place| ledger.kept.as_ref().is_none_or(|it| it.contains(place)));
-    match all.find(|place| !ledger.accepted.contains(place) && !letters.contains(place)) {
+        .flat_map(|(partition, (end, _))| (0..*end).map(move |it| (partition, it)));
+    match all.find(|place| needs_acceptance(place) && !ledger.accepted.contains(place)) {
         Some(place) => Err(format!("LOST: {place:?} was not accepted, and has no dead letter")),
         None => Ok(()),
     }
@@ -250,7 +272,9 @@ impl Worker {
             let accepted = own.iter().filter(|it| it.1 == ACCEPT).map(|it| (partition, it.0));
             self.ledger.borrow_mut().accepted.extend(accepted);
         }
-        let confirmed_before = self.ledger.borrow().confirmed.len();
+        let (confirmed_before, sent) =
+            (self.ledger.borrow().confirmed.len(), self.client.shard.now());
+        self.ledger.borrow_mut().turns.iter_mut().for_each(|it| it.note_sent(verdicts, sent));
         let response = self.client.shard.timeout(PATIENCE, connection.call(request, 2)).await;
         let response = response.or(Err(Broken))?.or(Err(Broken))?;
         (response.error_code == 0).then_some(()).ok_or(Broken)?;
@@ -263,6 +287,11 @@ impl Worker {
             {
                 let order = ledger.confirmed.len();
                 ledger.confirmed.entry((number, *offset)).or_insert(order);
+            }
+            if let Some(turns) = &mut ledger.turns {
+                let times = sent..self.client.shard.now();
+                let checked = turns.note_response(found, &verdicts[number as usize], times);
+                checked.unwrap_or_else(|what| self.history.borrow_mut().violate(what));
             }
             let mut batches = Batches::new(found.records.clone().unwrap_or_default()).flatten();
             ledger.has_seen_holes |=
@@ -330,12 +359,13 @@ async fn write_table(client: ClusterClient) {
     Producer::start(&client, TABLE, true).await;
 }
 
-fn run_on_table(seed: u64) -> Result<bool, String> {
+fn run_on_table(seed: u64, is_ordered: bool) -> Result<bool, String> {
     let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], |node, nodes| {
         busy_options(node, nodes, "3")
     });
     let stage = Stage::on(cluster, 3, 3);
     stage.history.borrow_mut().is_light = true;
+    stage.history.borrow_mut().has_keys = is_ordered;
     stage.cluster.ask(async |client| {
         assert_eq!(client.create(1, TABLE, PARTITIONS, 3).await, 0);
         client.set(1, TABLE, "cleanup.policy", "compact").await;
@@ -363,13 +393,19 @@ fn run_on_table(seed: u64) -> Result<bool, String> {
 
 #[test]
 fn compacted_and_transactional_queues_survive_every_fault() {
-    let run = |seed| run_on_table(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
-    assert!(for_seeds(2, run).contains(&true));
+    for is_ordered in [false, true] {
+        let run = |seed| {
+            run_on_table(seed, is_ordered).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
+        };
+        assert!(for_seeds(2, run).contains(&true));
+    }
 }
 
-fn run(seed: u64) -> Result<usize, String> {
+fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usize, String> {
     let stage = Stage::on(Cluster::new(seed, 3), 3, 3);
+    mutation.inspect(|it| stage.cluster.world.mutate(*it));
     stage.history.borrow_mut().is_light = true;
+    stage.history.borrow_mut().has_keys = is_ordered;
     let workers = Workers::start(&stage);
     stage.run_for(2_000, 3_000)?;
     for _ in 0..6 {
@@ -384,7 +420,19 @@ fn run(seed: u64) -> Result<usize, String> {
 
 #[test]
 fn queues_survive_every_fault() {
-    let confirmed =
-        for_seeds(2, |seed| run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}")));
-    assert!(confirmed.iter().all(|count| *count > 0), "{confirmed:?}");
+    for is_ordered in [false, true] {
+        let confirmed = for_seeds(2, |seed| {
+            run(seed, is_ordered, None).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
+        });
+        assert!(confirmed.iter().all(|count| *count > 0), "{confirmed:?}");
+    }
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_key_freed_before_store() {
+    let mutation = AnyMutation::KeyFreedBeforeStore;
+    assert_revealed(mutation, 100, &["DISORDERED"], |seed| {
+        run(seed, true, Some(mutation)).map(drop)
+    });
 }

@@ -14,10 +14,17 @@ const OFFSETS: Column<GroupOffset>[] = [
   { title: "Topic", kind: "name", cell: (row) => <TopicLink name={row.topic} /> },
   { title: "Partition", cell: (row) => row.partition },
   { title: "Client", cell: (row) => <Text of={row.client_id ?? UNKNOWN} /> },
-  { title: "Committed", kind: "number", cell: committed },
+  { title: "Committed", kind: "number", cell: (row) => recordAt(row, row.offset) },
   { title: "End offset", kind: "number", cell: (row) => row.end_offset ?? UNKNOWN },
   { title: "Lag in records", kind: "number", cell: (row) => count(row.lag_records) },
   { title: "Lag in time", kind: "number", cell: (row) => seconds(row.lag_seconds) },
+];
+
+/** They follow if the records of a share group can wait. */
+const WAITS: Column<GroupOffset>[] = [
+  { title: "Waiting", kind: "number", cell: (row) => count(row.waiting_records) },
+  { title: "Blocking offset", kind: "number", cell: (row) => recordAt(row, row.blocking_offset) },
+  { title: "Blocked", kind: "number", cell: (row) => count(row.blocked_records) },
 ];
 
 const MEMBERS: Column<Member>[] = [
@@ -44,13 +51,14 @@ const MEMBERS: Column<Member>[] = [
 
 export function Offsets({ group }: { group: Group }) {
   const offsets = useResource("/groups/{name}/offsets", { name: group.id, query: usePage() });
+  const hasWaits = offsets.data?.items.some((row) => row.waiting_records !== null);
   return (
     <Card>
       <List
         label="offsets"
         resource={offsets}
         shownNotes={group.notes}
-        columns={OFFSETS}
+        columns={hasWaits ? [...OFFSETS, ...WAITS] : OFFSETS}
         rowKey={(row) => `${row.topic} ${row.partition}`}
         empty={<Empty title="No offsets">The group has committed nothing.</Empty>}
       />
@@ -76,8 +84,8 @@ export function Members({ group }: { group: Group }) {
   );
 }
 
-/** Leads to the records that the group reads next, which is where a stuck consumer fails. */
-function committed({ topic, partition, offset }: GroupOffset) {
+/** Leads to the records from an offset on, which is where a stuck consumer fails. */
+function recordAt({ topic, partition }: GroupOffset, offset: number | null) {
   if (offset === null) return UNKNOWN;
   const query = queryString({ from: "offset", offset, partitions: partition });
   return (

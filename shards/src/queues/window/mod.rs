@@ -5,15 +5,23 @@
 //!
 //! Events change the window at once. Their caller must not confirm an acknowledgement before it has stored the window.
 
+mod settling;
+mod waiting;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinators::consumer_groups::share_protocol::{self as stored, RecordState};
 use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use rt::Instant;
+
+pub use self::settling::{Keys, Versions};
+use self::waiting::Waiting;
+pub use self::waiting::{Key, Waits};
 
 /// A member's session at this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,11 +37,40 @@ pub struct Holder {
 pub struct Rules {
     pub delivery_limit: u8,
     /// No new record is delivered while the window has this many offsets. It never gets more than twice as many.
+    /// A sparse window counts only the unfinished records that do not wait.
     pub window_limit: i64,
     pub has_dead_letters: bool,
+    /// It does not change for a window.
+    pub is_ordered: bool,
+    /// The wait after the first delivery, or zero. It doubles with each further one.
+    pub backoff: Duration,
+    pub backoff_max: Duration,
+    /// No new record joins the window while this many wait.
+    pub waiting_limit: usize,
+    /// The records from this offset on still wait for their first delivery.
+    pub due_end: i64,
 }
 
 impl Rules {
+    /// Whether later records may pass any number of unfinished ones.
+    pub fn is_sparse(self) -> bool {
+        self.is_ordered || !self.backoff.is_zero()
+    }
+
+    fn longest_backoff(self) -> Duration {
+        match self.backoff {
+            Duration::ZERO => Duration::ZERO,
+            first => first.max(self.backoff_max),
+        }
+    }
+
+    /// The end of the wait of a record that was delivered so often, if it has one.
+    fn retry_at(self, now: Instant, count: u8) -> Option<Instant> {
+        let factor = 2_u32.saturating_pow(count.checked_sub(1)?.into());
+        let wait = self.backoff.saturating_mul(factor).min(self.longest_backoff());
+        (!wait.is_zero()).then(|| now + wait)
+    }
+
     /// Whether records that were delivered so often get a response without others.
     fn isolates(self, count: u8) -> bool {
         count >= self.delivery_limit.div_ceil(2).max(1)
@@ -98,13 +135,25 @@ struct Run {
     delivery_count: u8,
     /// Set while the records are acquired. Their state is then `Available`.
     lock: Option<Rc<Lock>>,
+    /// Of an ordered record, which is a run of its own until [`Window::settle`] has seen its end.
+    key: Option<Key>,
+    /// It was released, and [`Window::settle`] has yet to park it.
+    must_wait: bool,
 }
 
-/// The runs are consecutive and begin at `start`. Between events, the first one is not finished.
+/// The runs are consecutive and begin at `start`. Between events, the first record is unfinished or parked.
 #[derive(Debug, Default)]
 pub struct Window {
     start: i64,
     runs: VecDeque<Run>,
+    waiting: Waiting,
+    /// The keys below this offset were read.
+    read_end: i64,
+    /// Whether the last event has found records deleted.
+    has_skipped: bool,
+    /// The version that says so, until it is stored. Ordered records wait for it, because the next
+    /// leader may still have the earlier records of their keys.
+    unstored_skip: Option<u64>,
     /// Whether the stored form has changed since [`Window::take_changes`].
     is_changed: bool,
     tally: Tally,
@@ -119,7 +168,7 @@ impl Window {
         let mut window = Window { start, ..Window::default() };
         for &stored::Run { length, state, delivery_count } in runs {
             let offsets = window.end()..window.end() + length;
-            window.runs.push_back(Run { offsets, state, delivery_count, lock: None });
+            window.runs.push_back(Run::new(offsets, state, delivery_count));
         }
         window.tidy();
         window
@@ -128,15 +177,23 @@ impl Window {
     /// Acquisitions are not stored, so the next leader offers such records with their previous count.
     pub fn stored(&self) -> stored::Window {
         let mut runs = Vec::<stored::Run>::new();
-        for run in &self.runs {
-            let (length, state) = (run.length(), run.state);
-            let delivery_count = run.delivery_count - u8::from(run.lock.is_some());
-            match runs.last_mut() {
-                Some(it) if (it.state, it.delivery_count) == (state, delivery_count) => {
-                    it.length += length
-                }
-                _ => runs.push(stored::Run { length, state, delivery_count }),
+        let mut push = |length, state, delivery_count| match runs.last_mut() {
+            _ if length == 0 => {}
+            Some(it) if (it.state, it.delivery_count) == (state, delivery_count) => {
+                it.length += length
             }
+            _ => runs.push(stored::Run { length, state, delivery_count }),
+        };
+        let mut parked = self.waiting.ranges(self.start).peekable();
+        for run in &self.runs {
+            let Range { start: mut from, end } = run.offsets;
+            while let Some((offsets, count)) = parked.next_if(|(it, _)| it.start < end) {
+                assert!(run.state == RecordState::Finished && offsets.end <= end, "it is parked");
+                push(offsets.start - from, run.state, 0);
+                push(offsets.end - offsets.start, RecordState::Available, count);
+                from = offsets.end;
+            }
+            push(end - from, run.state, run.delivery_count - u8::from(run.lock.is_some()));
         }
         stored::Window { start: Some(self.start), runs }
     }
@@ -150,10 +207,15 @@ impl Window {
         self.runs.len()
     }
 
+    /// An estimate of its memory.
+    pub fn bytes(&self) -> usize {
+        2 * self.runs() * RUN_BYTES + self.waiting.bytes()
+    }
+
     /// The lowest offset that can be acquired once the log has it.
     pub fn next_offset(&self, rules: Rules) -> Option<i64> {
         let again = self.runs.iter().find(|run| run.is_free()).map(|run| run.offsets.start);
-        again.or((self.end() - self.start < rules.window_limit).then(|| self.end()))
+        again.or_else(|| (self.room(rules) > 0).then(|| self.end()))
     }
 
     /// The delivery count of the record at [`Window::next_offset`], if that record is isolated.
@@ -195,7 +257,7 @@ impl Window {
             }
             match piece.is_gap {
                 _ if offsets.is_empty() => {}
-                true => drop(self.finish_where(offsets, Run::is_free)),
+                true => drop(self.skip(offsets)),
                 false if self.take_batch(offsets, piece, &mut taking) => {}
                 false => break,
             }
@@ -235,9 +297,9 @@ impl Window {
         if let Some(run) = self.runs.range(at..).find(|run| run.is_free()) {
             return Some((run.delivery_count, run.offsets.start.max(from)..run.offsets.end));
         }
-        let limit = taking.rules.window_limit;
-        let most = if taking.wanted.is_exact { limit } else { 2 * limit };
-        (self.end() - self.start < limit).then(|| (0, self.end()..self.start + most))
+        let (rules, room) = (taking.rules, self.room(taking.rules));
+        let most = if taking.wanted.is_exact { room } else { room + rules.window_limit };
+        (room > 0).then(|| (0, self.end()..(self.end() + most).min(rules.due_end)))
     }
 
     /// Event: a member has acknowledged records. All acknowledgements take effect, or none. `renewed` is the end of a
@@ -301,7 +363,7 @@ impl Window {
     /// and dead letters are still written, without their records.
     pub fn follow_log_start(&mut self, log_start: i64) {
         if log_start > self.start {
-            self.tally.deleted += self.finish_where(self.start..log_start, Run::is_free);
+            self.tally.deleted += self.skip(self.start..log_start);
             self.tidy();
         }
     }
@@ -321,6 +383,18 @@ impl Window {
             self.is_changed = true;
         }
         self.tidy();
+        count
+    }
+
+    /// Finishes the offsets that no member holds, because the log lacks their records. Returns their number.
+    fn skip(&mut self, offsets: Range<i64>) -> u64 {
+        let offsets = offsets.start.max(self.start)..offsets.end;
+        if offsets.is_empty() {
+            return 0;
+        }
+        let count = self.waiting.unpark(offsets.clone()) + self.finish_where(offsets, Run::is_free);
+        self.is_changed |= count > 0;
+        self.has_skipped |= count > 0;
         count
     }
 
@@ -346,7 +420,7 @@ impl Window {
     fn extend_to(&mut self, end: i64) {
         let (offsets, state) = (self.end()..end, RecordState::Available);
         if !offsets.is_empty() {
-            self.runs.push_back(Run { offsets, state, delivery_count: 0, lock: None });
+            self.runs.push_back(Run::new(offsets, state, 0));
         }
     }
 
@@ -366,8 +440,15 @@ impl Window {
     }
 
     fn advance(&mut self) {
-        while let Some(run) = self.runs.front().filter(|run| run.state == RecordState::Finished) {
-            self.start = run.offsets.end;
+        let parked = self.waiting.ranges(self.start).next().map_or(i64::MAX, |it| it.0.start);
+        while let Some(run) =
+            self.runs.front_mut().filter(|run| !run.is_unfinished() && run.key.is_none())
+        {
+            self.start = run.offsets.end.min(parked);
+            run.offsets.start = self.start;
+            if !run.offsets.is_empty() {
+                return;
+            }
             self.runs.pop_front();
         }
     }
@@ -381,8 +462,9 @@ impl Window {
             end = run.offsets.end;
         }
         runs.dedup_by(|next, run| {
-            let is_equal = (run.state, run.delivery_count, &run.lock)
-                == (next.state, next.delivery_count, &next.lock);
+            let is_equal = (run.state, run.delivery_count, &run.lock, run.must_wait)
+                == (next.state, next.delivery_count, &next.lock, next.must_wait)
+                && run.key.or(next.key).is_none();
             run.offsets.end = if is_equal { next.offsets.end } else { run.offsets.end };
             is_equal
         });
@@ -392,12 +474,20 @@ impl Window {
 }
 
 impl Run {
+    fn new(offsets: Range<i64>, state: RecordState, delivery_count: u8) -> Run {
+        Run { offsets, state, delivery_count, lock: None, key: None, must_wait: false }
+    }
+
     fn length(&self) -> i64 {
         self.offsets.end - self.offsets.start
     }
 
     fn is_free(&self) -> bool {
         self.state == RecordState::Available && self.lock.is_none()
+    }
+
+    fn is_unfinished(&self) -> bool {
+        self.state != RecordState::Finished
     }
 
     fn is_dead(&self) -> bool {
@@ -424,6 +514,7 @@ impl Run {
             tally.discarded += if rules.has_dead_letters { 0 } else { length };
             self.give_up(RecordState::Exhausted, rules);
         }
+        self.must_wait = self.is_free() && !rules.backoff.is_zero();
         length
     }
 }

@@ -1,0 +1,163 @@
+//! Back-offs, delays and shared keys, in virtual time.
+
+use net::builder::BatchBuilder;
+use net::compress::Codec;
+use requests::share::{ACCEPT, RELEASE};
+use rt::sim::CrashKind;
+
+use super::jobs::{cluster, Worker, SECOND, TOPIC};
+use super::{dead_letters, set, GROUP};
+use crate::cluster::client::ClusterClient;
+use crate::cluster::ground::Cluster;
+
+/// With timestamps from 1970, which no delay may rely on.
+async fn produce(client: &ClusterClient, keys: impl IntoIterator<Item = u32>) {
+    let mut batch = BatchBuilder::new().codec(Codec::Lz4);
+    keys.into_iter().for_each(|key| batch.push(1, Some(&key.to_be_bytes()), Some(b"job"), &[]));
+    let leader = client.leaders(1, TOPIC).await[0];
+    assert_eq!(client.produce_batch(leader, TOPIC, 0, batch).await.0, 0);
+}
+
+/// The lag, and its waiting part.
+async fn lag(client: &ClusterClient) -> (i64, i64) {
+    let node = client.coordinator(1, GROUP).await as i32;
+    let details = admin::share_groups::details(&client.session().await, node, GROUP).await;
+    let (progress, waits) = details.unwrap().pop_first().unwrap().1;
+    (progress.lag.unwrap(), waits.unwrap().records)
+}
+
+/// The offsets of the next response with records, and the whole seconds until then.
+async fn next(client: &ClusterClient, worker: &mut Worker) -> (Vec<i64>, u64) {
+    let began = client.shard.now();
+    let offsets = worker.take().await.into_iter().map(|(_, offset)| offset).collect();
+    (offsets, (client.shard.now().saturating_since(began) + SECOND / 4).as_secs())
+}
+
+/// Its one partition is on node 3.
+fn queue(configs: &'static [(&str, &str)]) -> Cluster {
+    let cluster = cluster(1);
+    cluster.ask(async move |client| {
+        client.assign(1, TOPIC, 0, &[3]).await;
+        client.set(1, TOPIC, "retention.ms", "-1").await;
+        for (key, value) in configs {
+            set(&client, key, value).await;
+        }
+        client.shard.sleep(5 * SECOND).await;
+    });
+    cluster
+}
+
+fn restart_leader(cluster: &Cluster) {
+    cluster.crash(3, CrashKind::PowerCut);
+    cluster.restart(3);
+    cluster.ask(async |client| client.shard.sleep(10 * SECOND).await);
+}
+
+#[test]
+fn a_back_off_doubles_up_to_its_limit_and_starts_anew_at_the_next_leader() {
+    let cluster = queue(&[
+        ("share.retry.backoff.ms", "2000"),
+        ("share.retry.backoff.max.ms", "7000"),
+        ("share.delivery.count.limit", "6"),
+    ]);
+    cluster.ask(async |client| {
+        produce(&client, [1]).await;
+        let mut worker = Worker::join(&client).await;
+        let held = worker.take().await;
+        for seconds in [2, 4, 7] {
+            assert_eq!(worker.poll(&held, RELEASE).await, []);
+            assert_eq!(lag(&client).await, (1, 1));
+            assert_eq!(next(&client, &mut worker).await, (vec![0], seconds));
+        }
+        // The lock expires.
+        assert_eq!(next(&client, &mut worker).await, (vec![0], 15 + 7));
+        worker.poll(&held, RELEASE).await;
+    });
+    restart_leader(&cluster);
+    cluster.ask(async |client| {
+        let mut worker = Worker::join(&client).await;
+        assert_eq!(next(&client, &mut worker).await, (vec![0], 7));
+        worker.poll(&[(0, 0)], RELEASE).await;
+        client.shard.sleep(SECOND).await;
+        assert_eq!(dead_letters(&client, 1).await.ok(), Some([(0, 0)].into()));
+    });
+}
+
+#[test]
+fn waiting_records_do_not_fill_the_window() {
+    queue(&[("share.retry.backoff.ms", "600000")]).ask(async |client| {
+        produce(&client, 0..5000).await;
+        let (mut worker, mut delivered) = (Worker::join(&client).await, Vec::new());
+        let mut held = worker.take().await;
+        while delivered.len() < 5000 {
+            delivered.extend(held.iter().map(|it| it.1));
+            held = worker.poll(&held, RELEASE).await;
+        }
+        assert_eq!(delivered, Vec::from_iter(0..5000));
+        assert_eq!(lag(&client).await, (5000, 5000));
+        set(&client, "share.retry.backoff.ms", 0).await;
+        assert_eq!(worker.take().await[0], (0, 0));
+    });
+}
+
+#[test]
+fn a_delay_counts_from_the_arrival_and_survives_a_restart_with_the_brokers_timestamps() {
+    for (timestamps, rest) in [("CreateTime", 48..=48), ("LogAppendTime", 7..=11)] {
+        let cluster = queue(&[("share.delivery.delay.ms", "48000")]);
+        cluster.ask(async move |client| {
+            client.set(1, TOPIC, "message.timestamp.type", timestamps).await;
+            let mut worker = Worker::join(&client).await;
+            worker.poll(&[], ACCEPT).await;
+            // No worker fetches meanwhile.
+            for key in [1, 2] {
+                produce(&client, [key]).await;
+                client.shard.sleep(18 * SECOND).await;
+            }
+            assert_eq!(lag(&client).await, (2, 2));
+            let (offsets, seconds) = next(&client, &mut worker).await;
+            assert!(offsets == [0] && seconds == 12, "{offsets:?} after {seconds} s");
+            assert_eq!(worker.poll(&[(0, 0)], ACCEPT).await, []);
+        });
+        restart_leader(&cluster);
+        cluster.ask(async move |client| {
+            let (offsets, seconds) = next(&client, &mut Worker::join(&client).await).await;
+            assert!(offsets == [1] && rest.contains(&seconds), "{offsets:?} after {seconds} s");
+        });
+    }
+}
+
+#[test]
+fn waiting_workers_share_the_free_keys() {
+    queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
+        let mut workers = Vec::new();
+        for number in 0..8 {
+            workers.push(Worker::join_as(&client, number.to_string()).await);
+            workers[number].poll(&[], ACCEPT).await;
+        }
+        produce(&client, (0..800).map(|it| it % 8)).await;
+        let mut taken = rt::join_all(workers.iter_mut().map(Worker::take)).await;
+        taken.sort();
+        assert_eq!(taken, Vec::from_iter((0..8).map(|offset| vec![(0, offset)])));
+    });
+}
+
+#[test]
+fn a_key_that_lags_does_not_take_every_response() {
+    queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
+        for _ in 0..30 {
+            produce(&client, [0; 500]).await;
+        }
+        produce(&client, 1..=50).await;
+        let mut worker = Worker::join(&client).await;
+        let (mut held, mut others) = (worker.take().await, 0);
+        for _ in 0..40 {
+            others += held.iter().filter(|it| it.1 >= 15_000).count();
+            // As with `commitSync`, so the first key is always free for the fetch.
+            worker.max_records = 0;
+            worker.poll(&held, ACCEPT).await;
+            worker.max_records = 500;
+            held = worker.take().await;
+        }
+        assert_eq!(others, 50);
+    });
+}
