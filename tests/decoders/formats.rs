@@ -5,7 +5,7 @@
 //! descriptor in binary as its first schema, because mutations of base64 would rarely be valid.
 
 use data_encoding::BASE64;
-use schemas::{DataError, Format, Import, Schema, SchemaError};
+use schemas::{Budget, Checker, DataError, Format, Framed, Import, Schema, SchemaError, SchemaId};
 
 const SEPARATOR: &[u8] = b"\n~~\n";
 
@@ -46,7 +46,8 @@ fn parse(format: Format, text: &str, imports: &[Import], record: &[u8]) -> Optio
         // A descriptor lacks the options and imports that no reference declares.
         Ok(again) if is_descriptor => assert_eq!(again.problems_reading(&schema), [""; 0]),
         Ok(again) => {
-            assert_eq!(again.fingerprint(normalize), schema.fingerprint(normalize), "{stored}")
+            assert_eq!(again.fingerprint(normalize), schema.fingerprint(normalize), "{stored}");
+            check(again, record);
         }
         Err(error) => assert!(matches!(error, SchemaError::TooLarge(_)), "{error}\n{stored}"),
     }
@@ -67,4 +68,18 @@ fn convert(schema: &Schema, record: &[u8]) {
         let error = schema.encode(&json, None).err().filter(|it| is_validated && !is_limit(it));
         assert_eq!(error, None, "{json}");
     }
+}
+
+/// The record is checked as bytes. As JSON, its encoding must be valid.
+fn check(schema: Schema, record: &[u8]) {
+    let encoded = schema.encode(&String::from_utf8_lossy(record), None);
+    let checker = Checker::new(schema);
+    let violation = |payload| {
+        let record = Framed { id: SchemaId::Id(1), payload, indexes: None };
+        checker.record_name(&record);
+        let checked = checker.check(&record, &mut Budget::new(1 << 20));
+        checked.err().filter(|it| !matches!(it, DataError::TooLarge(_)))
+    };
+    violation(record);
+    assert_eq!(encoded.as_deref().ok().and_then(violation), None);
 }

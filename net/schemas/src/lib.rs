@@ -1,5 +1,5 @@
-//! Avro, Protobuf and JSON Schema for the schema registry: parsing, identity, compatibility, and
-//! the conversion of records to and from JSON.
+//! Avro, Protobuf and JSON Schema for the schema registry: parsing, identity, compatibility, the
+//! validation of records, and their conversion to and from JSON.
 //!
 //! Schemas and records come from clients, and a panic ends the node. So every function bounds the
 //! size, depth and work of its input before a library sees it, and needs less than 2 MiB of stack.
@@ -8,6 +8,7 @@
 
 mod avro;
 mod check;
+mod checker;
 mod error;
 mod json;
 mod json_schema;
@@ -16,11 +17,14 @@ mod logical;
 mod output;
 mod protobuf;
 mod text;
+mod walk;
 mod wire;
 
 use ring::digest;
 
 use avro::Avro;
+#[doc(hidden)]
+pub use checker::Checker;
 pub use error::{DataError, SchemaError};
 use json::Json;
 use json_schema::JsonSchema;
@@ -28,6 +32,8 @@ pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
 use output::Output;
 use protobuf::Protobuf;
 pub use protobuf::{pin_message_indexes, unpinned};
+#[doc(hidden)]
+pub use walk::Budget;
 pub use wire::{frame, unframe, Framed, SchemaId};
 
 /// The language of a schema.

@@ -21,6 +21,7 @@ pub struct Framed<'a> {
 }
 
 /// Reads the prefix from `header` if there is one, and otherwise from `data`.
+#[inline]
 pub fn unframe<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Framed<'a>> {
     let (id, rest) = match header.unwrap_or(data).split_first()? {
         (0, rest) => {

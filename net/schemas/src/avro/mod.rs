@@ -10,6 +10,7 @@ mod binary;
 mod compatibility;
 mod decode;
 mod encode;
+mod layout;
 mod parse;
 mod print;
 mod scalar;
@@ -21,6 +22,7 @@ use crate::logical::Time;
 use crate::text::without_comments;
 use crate::{Format, Import, SchemaError};
 use attributes::Attributes;
+pub(crate) use layout::Layout;
 
 /// The members of the logical type `duration`, each a little-endian `u32`.
 const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
@@ -105,6 +107,11 @@ impl Avro {
         };
         avro.fingerprint = crate::fingerprint(Format::Avro, &avro.print(true)?);
         Ok(avro)
+    }
+
+    /// The full name of the outermost type, if it has one.
+    pub(crate) fn name(&self) -> Option<&str> {
+        Some(&self.types[self.root]).filter(|it| it.is_named()).map(|it| &*it.name)
     }
 }
 

@@ -87,6 +87,13 @@ impl JsonSchema {
         })
     }
 
+    /// An estimate of its memory. A unit of weight stands for 128 bytes of text, which the node and
+    /// boon each keep as a tree.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.nodes.iter().map(|it| 2048 * (1 + it.weight)).sum::<usize>()
+            + self.patterns.size_bytes()
+    }
+
     /// The subschemas of `node` that boon may apply to the property `name`.
     fn property(&self, node: &Node, name: &str, steps: &mut Steps) -> Result<Vec<usize>, Exceeded> {
         let mut ids = Vec::from_iter(node.named("properties", name));

@@ -19,6 +19,8 @@ const COMPILED_MAX_BYTES: usize = 1 << 20;
 const TOTAL_MAX_BYTES: usize = 32 << 20;
 /// The least that a compilation is charged.
 const USE_BYTES: usize = 10_000;
+/// What the searches with a usual pattern cache. The engine's limit is 2 MiB.
+const CACHED_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Patterns {
@@ -48,6 +50,11 @@ impl Patterns {
             self.compiled.insert(pattern.to_string(), compiled);
         }
         Ok(self.charge(self.find(pattern).map_or(0, |(_, regex)| regex.memory_usage()))?)
+    }
+
+    /// An estimate for them and for boon's copies, with the states that searches have cached.
+    pub(super) fn size_bytes(&self) -> usize {
+        2 * (self.total_bytes + self.compiled.len() * CACHED_BYTES)
     }
 
     /// The pattern in the syntax of the regex crate, if it can be run.

@@ -128,7 +128,11 @@ fn deepest<'a, 's, 'v>(error: &'a ValidationError<'s, 'v>) -> &'a ValidationErro
 
 impl JsonSchema {
     pub(crate) fn validate(&self, json: &Json) -> Result<(), DataError> {
-        DryRun { schema: self, steps: Steps::default(), recursion: 0 }.visit(self.root, json, 1)?;
+        self.validate_within(json, &mut Steps::default())
+    }
+
+    pub(crate) fn validate_within(&self, json: &Json, steps: &mut Steps) -> Result<(), DataError> {
+        DryRun { schema: self, steps, recursion: 0 }.visit(self.root, json, 1)?;
         let value = json.to_serde();
         let Err(mut error) = self.compiled.schemas.validate(&value, self.compiled.root) else {
             return Ok(());
@@ -162,7 +166,7 @@ fn confirm(error: &mut ValidationError) -> bool {
 
 struct DryRun<'a> {
     schema: &'a JsonSchema,
-    steps: Steps,
+    steps: &'a mut Steps,
     recursion: usize,
 }
 
@@ -182,7 +186,7 @@ impl DryRun<'_> {
             json::Value::String(text) => {
                 self.steps.spend(text.len() / 128)?;
                 if let Some(pattern) = node.assertions.get("pattern").and_then(Value::as_str) {
-                    patterns.matches(pattern, text, &mut self.steps)?;
+                    patterns.matches(pattern, text, self.steps)?;
                 }
             }
             json::Value::Array(items) => self.visit_array(node, json, items, depth + 1)?,
@@ -229,7 +233,7 @@ impl DryRun<'_> {
         depth: usize,
     ) -> Result<(), Exceeded> {
         self.steps.spend_on(name)?;
-        let mut ids = self.schema.property(node, name, &mut self.steps)?;
+        let mut ids = self.schema.property(node, name, self.steps)?;
         ids.extend(node.child("unevaluatedProperties"));
         ids.into_iter().try_for_each(|id| self.visit(id, json, depth))?;
         let Some(id) = node.child("propertyNames") else { return Ok(()) };

@@ -13,16 +13,15 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use crate::DataError;
 
+pub(super) const UNKNOWN: &str = "the message indexes name no message of the schema";
+
 /// Consumes message indexes, and returns the message that they name.
 pub(super) fn read(
     file: &FileDescriptor,
     bytes: &mut &[u8],
 ) -> Result<MessageDescriptor, DataError> {
-    let unknown = || DataError::invalid("the message indexes name no message of the schema");
-    let mut next = || {
-        let zigzag = encoding::decode_varint(bytes).ok().filter(|it| it % 2 == 0);
-        zigzag.and_then(|it| usize::try_from(it / 2).ok()).ok_or_else(unknown)
-    };
+    let unknown = || DataError::invalid(UNKNOWN);
+    let mut next = || next(bytes).ok_or_else(unknown);
     let count = next()?;
     let first = if count == 0 { 0 } else { next()? };
     let mut message = file.messages().nth(first).ok_or_else(unknown)?;
@@ -33,10 +32,20 @@ pub(super) fn read(
     Ok(message)
 }
 
-/// KafkaJS's serializer writes no indexes, and means the first message. Its payload is empty, or
-/// begins with the key of a field, which is at least 8.
+/// Consumes the count or one position.
+pub(super) fn next(bytes: &mut &[u8]) -> Option<usize> {
+    let zigzag = encoding::decode_varint(bytes).ok().filter(|it| it % 2 == 0)?;
+    usize::try_from(zigzag / 2).ok()
+}
+
+/// KafkaJS's serializer writes no indexes, and means the first message.
 pub(super) fn are_absent(file: &FileDescriptor, mut payload: &[u8]) -> bool {
-    payload.first().is_none_or(|byte| *byte >= 8) && read(file, &mut payload).is_err()
+    may_be_absent(payload) && read(file, &mut payload).is_err()
+}
+
+/// A payload without indexes is empty, or begins with the key of a field, which is at least 8.
+pub(super) fn may_be_absent(payload: &[u8]) -> bool {
+    payload.first().is_none_or(|byte| *byte >= 8)
 }
 
 pub(super) fn write(message: &MessageDescriptor) -> Vec<u8> {

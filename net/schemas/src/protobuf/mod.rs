@@ -11,6 +11,7 @@ mod decode;
 mod encode;
 mod guard;
 mod indexes;
+mod layout;
 mod load;
 mod names;
 mod options;
@@ -30,6 +31,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 
 use crate::{Import, SchemaError};
+pub(crate) use layout::Layout;
 use load::Loader;
 use options::Options;
 pub use pinned::{pin_message_indexes, unpinned};

@@ -3,6 +3,7 @@
 //! Random tests are seeded. `CHRONIK_LONG=1` runs more seeds and the largest hostile inputs.
 //! Tests run on threads with 2 MiB of stack, as the crate does in the broker.
 
+mod checks;
 mod errors;
 mod identity;
 mod java;

@@ -13,6 +13,7 @@ use fastrand::Rng;
 use schemas::Format;
 use serde_json::{json, Value};
 
+use crate::checks::agrees_with_decoder;
 use crate::{parse, parse_with, pick, short_or_long, Tally};
 
 const PRIMITIVES: [&str; 8] =
@@ -242,6 +243,19 @@ fn apply_aliases(reader: &Model, mut writer: Model) -> Option<Model> {
         }
     }
     Some(writer)
+}
+
+#[test]
+fn the_avro_checker_agrees_with_the_decoder() {
+    let (seeds, mut invalid) = (short_or_long(300, 10_000), 0);
+    for seed in 0..seeds {
+        let random = &mut Rng::with_seed(seed);
+        let model = Model::random(random);
+        let schema = parse(Format::Avro, &model.text());
+        let json = model.value(&Type::Named(0), Some(random), 0).to_string();
+        invalid += agrees_with_decoder(&schema, &schema.encode(&json, None).unwrap(), random);
+    }
+    assert!((2 * seeds..8 * seeds).contains(&(invalid as u64)), "{invalid}");
 }
 
 #[test]

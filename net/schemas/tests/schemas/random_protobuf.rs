@@ -10,6 +10,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMe
 use schemas::{Format, Schema};
 use serde_json::{json, Value};
 
+use crate::checks::agrees_with_decoder;
 use crate::{parse, pick, short_or_long, Tally};
 
 const TYPES: [&str; 18] = [
@@ -170,4 +171,19 @@ fn a_compatible_protobuf_reader_reads_the_writers_records() {
         }
     }
     tally.assert_balanced(pairs);
+}
+
+#[test]
+fn the_protobuf_checker_agrees_with_the_decoder() {
+    let (seeds, mut invalid) = (short_or_long(200, 10_000), 0);
+    for seed in 0..seeds {
+        let random = &mut Rng::with_seed(seed);
+        let mut model = Model { is_proto3: random.bool(), messages: Default::default() };
+        (0..12).for_each(|_| model.mutate(random, 0));
+        let (schema, id) = (parse(Format::Protobuf, &model.text()), random.usize(..3));
+        let json = model.value(random, id, 0).to_string();
+        let bytes = schema.encode(&json, Some(&format!("M{id}"))).unwrap();
+        invalid += agrees_with_decoder(&schema, &bytes, random);
+    }
+    assert!((2 * seeds..8 * seeds).contains(&(invalid as u64)), "{invalid}");
 }
