@@ -11,7 +11,7 @@ from nodes import Case, Node, new_schema
 
 PAGE = (Path(__file__).parents[2] / "docs/schemas.md").read_text()
 BLOCKS = re.findall(r"^```(python|sh)\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
-PYTHON, COMMANDS, LEVEL, IMPORT = BLOCKS
+PYTHON, COMMANDS, VALIDATION, LEVEL, IMPORT = BLOCKS
 
 
 class Manual(Case):
@@ -34,6 +34,12 @@ class Manual(Case):
         self.assertEqual(node.call("GET", "/subjects/orders-value/versions?deletedOnly=true"), [2])
         self.execute(node, LEVEL)
         self.assertIn("FULL", node.run(f"schema check orders-value {node.directory}/wider.avsc --schema-registry {node.url}", status=1))
+
+    def test_validation(self) -> None:
+        node = self.started()
+        self.assertEqual(self.execute(node, VALIDATION).splitlines()[-1], "rejected")
+        self.assertEqual(json.loads(node.run(f"consume payments --from-beginning --until-end --decode --schema-registry {node.url}")), {"cents": 250})
+        self.assertIn("Record 0: value: there is no schema id", node.run("produce payments", "plain\n", status=1))
 
     def test_the_import_keeps_ids_versions_and_references(self) -> None:
         old, new, client = self.started(), self.started(), Client("python")

@@ -69,6 +69,7 @@ impl<'a> Record<'a> {
     }
 
     /// Iterates over the record's headers, which are parsed lazily.
+    #[inline]
     pub fn headers(&self) -> Headers<'a> {
         Headers { reader: Reader::new(self.headers), left: self.header_count }
     }
@@ -92,6 +93,7 @@ pub struct Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = Result<Header<'a>, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let header = read_header(&mut self.reader);
@@ -135,6 +137,12 @@ impl DecompressedRecords {
         Ok(DecompressedRecords { header: batch.header, records })
     }
 
+    #[doc(hidden)]
+    pub fn size_bytes(&self) -> usize {
+        self.records.len()
+    }
+
+    #[inline]
     pub fn iter(&self) -> Records<'_> {
         Records::new(self.header, &self.records)
     }

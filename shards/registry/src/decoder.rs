@@ -9,7 +9,7 @@ use crate::log::follower::Shared;
 use crate::names::{self, Visible};
 use crate::routes::by_id;
 use crate::state::Clue;
-use crate::stored::Digest;
+use crate::stored::{Bundle, Digest};
 
 /// One decoder parses no more schemas than this, and no more of their text.
 const SCHEMAS_MAX: usize = 256;
@@ -64,8 +64,7 @@ impl Decoder {
                 let why = "These records have too many different schemas. Read fewer at once.";
                 return Some(Decoded { schema_id, json: Err(why.to_owned()) });
             }
-            let files =
-                bundle.iter().flat_map(|it| it.imports.iter().map(|it| &it.1).chain([&it.schema]));
+            let files = bundle.iter().flat_map(Bundle::files);
             self.parsed_bytes += files.map(|it| it.text.len()).sum::<usize>();
             self.parsed.insert(
                 key.clone(),

@@ -2,7 +2,8 @@
 //!
 //! Shard 0 of a node with `schema_registry_port` replays that topic into memory (`log`, `state`) and responds to requests
 //! (`routes`, `service`). Parsing, checking and listing run on plain threads. The port and its logins belong to the
-//! console. `docs/internals/schemas.md` has the rules that keep an id unique.
+//! console. `docs/internals/schemas.md` has the rules that keep an id unique. `validation` judges the batches of topics
+//! that check schemas, on every node.
 
 mod contract;
 mod decoder;
@@ -14,16 +15,23 @@ mod routes;
 mod service;
 mod state;
 mod stored;
+mod validation;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
+use shards::config::schema_rules::SchemaRules;
 use shards::shard::feature::{Call, Feature, StateTopic};
 use shards::shard::health::Problem;
 use shards::shard::samples::Samples;
+use shards::shard::validators::Validator;
 use shards::{Broker, META_SHARD};
 
 pub use decoder::{Decoded, Decoder};
+use log::follower::Follower;
 pub use service::{Request, Response, Service};
+use validation::keeper::Keeper;
+use validation::{TopicValidator, Validation};
 
 /// The topic that has all state.
 pub const TOPIC: &str = "_schemas";
@@ -33,12 +41,21 @@ pub struct Registry {
     /// Only on shard 0 of a node with the port.
     local: Option<Rc<service::Local>>,
     reservation: log::leader::Reservation,
+    validation: Rc<Validation>,
+    /// Only on shard 0.
+    keeper: Option<Rc<Keeper>>,
 }
 
 impl Registry {
     pub fn new(shard: &rt::Shard, options: &shards::config::Options) -> Registry {
-        let serves = options.schema_registry.is_some() && shard.id() == META_SHARD;
-        Registry { local: serves.then(Rc::default), reservation: Default::default() }
+        let follower = (shard.id() == META_SHARD).then(|| Rc::new(Follower::new(shard)));
+        let served = follower.clone().filter(|_| options.schema_registry.is_some());
+        Registry {
+            local: served.map(|it| Rc::new(service::Local::new(it))),
+            reservation: Default::default(),
+            validation: Rc::new(Validation::new(shard)),
+            keeper: follower.map(|it| Rc::new(Keeper::new(it))),
+        }
     }
 }
 
@@ -52,6 +69,10 @@ impl Feature for Registry {
     #[inline(never)]
     fn calls(&self) -> &'static [Call] {
         log::leader::CALLS
+    }
+
+    fn validator(&self, topic: &Arc<str>, rules: SchemaRules) -> Option<Box<dyn Validator>> {
+        Some(Box::new(TopicValidator::new(self.validation.clone(), topic.clone(), rules)))
     }
 
     fn state_topic(&self, broker: &Broker) -> Option<StateTopic> {

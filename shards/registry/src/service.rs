@@ -27,7 +27,7 @@ use crate::names::{self, Visible};
 use crate::routes::{self, Call, Freshness, Kind, Outcome, Route};
 use crate::{Registry, TOPIC};
 
-const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const CHANGE_PATIENCE: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 /// What a turn at the leader needs besides the time of the last attempt.
@@ -59,7 +59,7 @@ pub struct Response {
 }
 
 pub(crate) struct Local {
-    follower: Follower,
+    follower: Rc<Follower>,
     /// The threads for each kind of request. They are apart, so that a slow check delays no lookup.
     reads: Semaphore,
     checks: Semaphore,
@@ -77,15 +77,13 @@ pub(crate) fn trouble(broker: &Broker) -> Option<String> {
     broker.shard().common(Trouble::default).0.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-impl Default for Local {
-    fn default() -> Local {
-        let ([reads, checks, changes], (follower, responses, is_full)) =
+impl Local {
+    pub fn new(follower: Rc<Follower>) -> Local {
+        let ([reads, checks, changes], (responses, is_full)) =
             ([1, 2, 1].map(Semaphore::new), Default::default());
         Local { follower, reads, checks, changes, responses, is_full }
     }
-}
 
-impl Local {
     pub fn add_metrics(&self, samples: &mut Samples) {
         let (counts, none) = (self.follower.counts.get(), &Labels::none());
         let help = "Versions in the schema registry, including soft-deleted ones.";

@@ -182,6 +182,10 @@ pub(crate) struct Bundle {
 }
 
 impl Bundle {
+    pub fn files(&self) -> impl Iterator<Item = &Arc<Stored>> {
+        self.imports.iter().map(|it| &it.1).chain([&self.schema])
+    }
+
     pub fn parse(&self) -> Result<Schema> {
         let format = Format::named(&self.schema.format).ok_or_else(|| {
             let name = &self.schema.format;

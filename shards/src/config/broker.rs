@@ -29,6 +29,7 @@ pub struct Settings {
     node: NodeId,
     set: Configs,
     pub(super) has_bucket: bool,
+    pub(super) has_registry: bool,
 }
 
 impl Settings {
@@ -36,7 +37,7 @@ impl Settings {
     pub fn new(node: NodeId) -> Settings {
         let id = || node.to_string();
         let set = [("node.id".to_owned(), id()), ("broker.id".to_owned(), id())];
-        Settings { node, set: Configs::from(set), has_bucket: false }
+        Settings { node, set: Configs::from(set), has_bucket: false, has_registry: false }
     }
 
     /// Sets one key (`num.partitions`, `log.dirs`, `advertised.listeners`, ...).

@@ -58,6 +58,10 @@ impl<'a> BrokerView<'a> {
         self.settings.has_bucket
     }
 
+    pub(super) fn has_registry(&self) -> bool {
+        self.settings.has_registry
+    }
+
     pub(super) fn format_level(&self) -> u16 {
         self.format_level
     }

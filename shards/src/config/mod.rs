@@ -30,6 +30,8 @@ mod link_sources;
 pub mod options;
 #[doc(hidden)]
 pub mod protection;
+#[doc(hidden)]
+pub mod schema_rules;
 mod security;
 pub(crate) mod spare_replicas;
 pub mod timings;

@@ -46,7 +46,7 @@ fn refused(name: &str, value: &str) -> String {
 #[test]
 fn the_tables_are_sorted_and_sound() {
     let topics: Vec<_> = topic::definitions().collect();
-    assert_eq!(topics.len(), 43);
+    assert_eq!(topics.len(), 53);
     for table in [topics, broker::definitions().collect()] {
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for definition in table {
@@ -469,6 +469,7 @@ fn groups_and_client_metrics_have_rules_too() {
         assert_eq!(group("consumer.session.timeout.ms", value), Err(message.to_owned()));
     }
     assert_eq!(group("x", "1"), Err("Unknown group config name: x".to_owned()));
+    assert!(group("share.retry.backoff.ms", "1").unwrap_err().contains("needs format level 11"));
     assert_eq!(
         group("share.isolation.level", "zz"),
         Err("Invalid value zz for configuration share.isolation.level: String must be one of: \

@@ -15,7 +15,7 @@ use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
-use super::{leader_racks, spare_replicas, topic_rules, Settings};
+use super::{leader_racks, schema_rules, spare_replicas, topic_rules, Settings};
 
 /// A mirror has the effective values of its source, whose defaults may differ. The other keys concern the cluster.
 pub const MIRRORED_KEYS: [&str; 14] = [
@@ -143,6 +143,7 @@ pub fn validate_on(
     leader_racks::check_level(&checked, before, brokers.format_level())?;
     balancing::check_level(&checked, before, brokers.format_level())?;
     topic_rules::check_level(&checked, before, brokers.format_level())?;
+    schema_rules::check(&checked, before, brokers)?;
     bucket::check(&checked, before, brokers).map(|()| checked)
 }
 
@@ -211,7 +212,8 @@ impl Described {
             topic_rules::REPLICAS_MIN,
             topic_rules::PARTITIONS_MAX,
         ]
-        .contains(&self.definition.name);
+        .contains(&self.definition.name)
+            || schema_rules::is_key(self.definition.name);
         // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
         let is_throttle = [
             "follower.replication.throttled.rate",

@@ -1,4 +1,5 @@
-//! The topic configurations of Kafka, `auto.balance`, `backup.enable`, `delete.protection.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
+//! The topic configurations of Kafka, `auto.balance`, `backup.enable`, `delete.protection.enable`, `leader.racks`, `spare.replica`, `write.caching`
+//! and those of schema validation. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -35,8 +36,19 @@ const FILES: Effect = Effect::None("the broker manages segment and index files i
 
 const MAX: Option<&str> = Some("9223372036854775807");
 
+/// Confluent's values are Java classes, and Redpanda's their simple names.
+const STRATEGIES: Rule = Rule::OneOf(&[
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+]);
+const TOPIC_NAME: Option<&str> = Some("io.confluent.kafka.serializers.subject.TopicNameStrategy");
+
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 43] = [
+pub static TOPIC_KEYS: [TopicKey; 53] = [
     row("auto.balance", Type::String, None, Rule::OneOf(&["true", "false"]), &[],
         "Whether the balancer may move the topic's replicas and leaders. By default it may, unless a user has assigned replicas of the topic. Specific to Chronik."),
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
@@ -51,6 +63,14 @@ pub static TOPIC_KEYS: [TopicKey; 43] = [
         "The compression codec of stored batches. 'producer' retains the producer's codec; with any other value, the broker recompresses batches that use a different codec."),
     row("compression.zstd.level", Type::Int, Some("3"), Rule::Between(-131_072, 22), &[same("compression.zstd.level")],
         "The compression level if the broker compresses this topic's records with zstd."),
+    row("confluent.key.schema.validation", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Whether each key that is not null must name a schema of its subject in the built-in schema registry. As in Confluent Platform."),
+    row("confluent.key.subject.name.strategy", Type::String, TOPIC_NAME, STRATEGIES, &[],
+        "The subject in which the schema of a key must be registered: TOPIC-key, the record's full name, or TOPIC-NAME. As in Confluent Platform."),
+    row("confluent.value.schema.validation", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Whether each value that is not null must name a schema of its subject in the built-in schema registry. As in Confluent Platform."),
+    row("confluent.value.subject.name.strategy", Type::String, TOPIC_NAME, STRATEGIES, &[],
+        "The subject in which the schema of a value must be registered: TOPIC-value, the record's full name, or TOPIC-NAME. As in Confluent Platform."),
     row("delete.protection.enable", Type::Boolean, Some("false"), Rule::Any, &[],
         "Whether requests to delete the topic are refused. Specific to Chronik."),
     row("delete.retention.ms", Type::Long, Some("86400000"), Rule::AtLeast(0), &[same("log.cleaner.delete.retention.ms")],
@@ -96,6 +116,14 @@ pub static TOPIC_KEYS: [TopicKey; 43] = [
         "The minimum number of in-sync replicas (ISR) for a write with acks=all, capped at the replication factor."),
     row("preallocate", Type::Boolean, Some("false"), Rule::Any, &[same("log.preallocate")],
         "Whether to preallocate new segment files.").without(FILES),
+    row("redpanda.key.schema.id.validation", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Redpanda's name for confluent.key.schema.validation."),
+    row("redpanda.key.subject.name.strategy", Type::String, Some("TopicNameStrategy"), STRATEGIES, &[],
+        "Redpanda's name for confluent.key.subject.name.strategy."),
+    row("redpanda.value.schema.id.validation", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Redpanda's name for confluent.value.schema.validation."),
+    row("redpanda.value.subject.name.strategy", Type::String, Some("TopicNameStrategy"), STRATEGIES, &[],
+        "Redpanda's name for confluent.value.subject.name.strategy."),
     row("remote.copy.lag.bytes", Type::Long, Some("-1"), Rule::AtLeast(-1), &[same("log.remote.copy.lag.bytes")],
         "The bytes that must be appended after a segment before it is uploaded to tiered storage.").without(TIERED),
     row("remote.copy.lag.ms", Type::Long, Some("0"), Rule::AtLeast(-1), &[same("log.remote.copy.lag.ms")],
@@ -110,6 +138,10 @@ pub static TOPIC_KEYS: [TopicKey; 43] = [
         "The maximum size of a partition before old segments are deleted; a negative value means unlimited."),
     row("retention.ms", Type::Long, Some("604800000"), Rule::AtLeast(-1), &[same("log.retention.ms"), minutes("log.retention.minutes"), hours("log.retention.hours")],
         "How long records are retained before they can be deleted; -1 means unlimited."),
+    row("schema.validation.level", Type::String, Some("id"), Rule::OneOf(&["id", "contents"]), &[],
+        "What schema validation checks: only the id that a key or value names, or also that its contents match that schema. Specific to Chronik."),
+    row("schema.validation.mode", Type::String, Some("enforce"), Rule::OneOf(&["enforce", "count"]), &[],
+        "Whether schema validation rejects a batch with an invalid record, or stores it and only counts the violations. Specific to Chronik."),
     row("segment.bytes", Type::Int, Some("1073741824"), Rule::AtLeast(1_048_576), &[same("log.segment.bytes")],
         "The size at which the log rolls to a new segment. Retention deletes whole segments."),
     row("segment.index.bytes", Type::Int, Some("10485760"), Rule::AtLeast(4), &[same("log.index.size.max.bytes")],

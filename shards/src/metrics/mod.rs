@@ -17,6 +17,8 @@ pub(crate) mod partitions;
 pub(crate) mod scrape;
 #[doc(hidden)]
 pub mod usage;
+#[doc(hidden)]
+pub mod violations;
 
 pub use crate::shard::samples::{self, Kind, Labels, Samples};
 pub use scrape::scrape;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rt::Semaphore;
 
-use super::{clients, groups, hardware, holdings, lags, usage};
+use super::{clients, groups, hardware, holdings, lags, usage, violations, Samples};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls::respond;
 use crate::shard::{positions, Broker, META_SHARD};
@@ -46,12 +46,19 @@ impl Feature for Monitoring {
         }
     }
 
+    fn metrics(&self, broker: &Broker, samples: &mut Samples) {
+        if broker.shard().id() == META_SHARD {
+            violations::add_samples(broker, samples);
+        }
+    }
+
     fn calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
             positions::POSITIONS, Meta => positions::respond(&broker, body).await;
             clients::CLIENTS, Meta => respond(&body, async |()| Some(clients::of_node(&broker).await)).await;
             usage::USAGE, Meta => respond(&body, async |()| Some(usage::of_node(&broker).await)).await;
             holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
+            violations::VIOLATIONS, Meta => respond(&body, async |topic: String| Some(violations::of_node(&broker, &topic))).await;
             groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
             hardware::TEST, Meta => respond(&body, async |test| hardware::respond(&broker, test).await).await;
             hardware::DISCARD, Any => Some(Bytes::new());

@@ -45,6 +45,7 @@ use crate::shard::replicas::follower_reads::FollowerReads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};
 use crate::shard::stats::Stats;
+use crate::shard::validators::Validators;
 
 /// The shard of `__meta`.
 pub const META_SHARD: ShardId = ShardId(0);
@@ -97,6 +98,7 @@ pub(super) struct Inner {
     key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
     validation_workers: Workers,
+    validators: Validators,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
     /// Set while the disk has too little space left for more records.
@@ -152,6 +154,7 @@ impl Broker {
             follower_reads: FollowerReads::default(),
             early_failures: RefCell::default(),
             validation_workers: Workers::default(),
+            validators: Validators::default(),
             key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
@@ -512,6 +515,10 @@ impl Broker {
 
     pub(crate) fn validation_workers(&self) -> &Workers {
         &self.inner.validation_workers
+    }
+
+    pub(crate) fn validators(&self) -> &Validators {
+        &self.inner.validators
     }
 
     /// The limits, counters and memory that the connections of this shard share.

@@ -1,13 +1,15 @@
 //! The interface through which a feature plugs into the broker, so that the broker need not know it.
 //!
 //! Each shard has its own instance of a [`Feature`], which holds the feature's state there. A feature's tasks end with the
-//! shard, and [`Broker::stopped`] tells them earlier. Produce and Fetch call no feature; they ask only the [`Archive`].
+//! shard, and [`Broker::stopped`] tells them earlier. Produce and Fetch call no feature; they ask only the [`Archive`], and the
+//! validator of a topic that checks schemas.
 
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use log::Offset;
@@ -17,7 +19,9 @@ use net::{HttpAnswer, HttpRequest, LocalFuture};
 
 use super::health::Problem;
 use super::samples::Samples;
+use super::validators::Validator;
 use super::Broker;
+use crate::config::schema_rules::SchemaRules;
 use crate::partition::Partition;
 
 pub trait Feature: Any {
@@ -50,6 +54,12 @@ pub trait Feature: Any {
     /// Identifies the sender of a request to a route: its user, and the groups in its OAuth token.
     #[doc(hidden)]
     fn sign_in(&self, _: &Broker, _peer: SocketAddr, _: &Proofs) -> Option<SigningIn> {
+        None
+    }
+
+    /// Judges the batches of one topic on this shard, for as long as the topic has these rules.
+    #[doc(hidden)]
+    fn validator(&self, _topic: &Arc<str>, _: SchemaRules) -> Option<Box<dyn Validator>> {
         None
     }
 

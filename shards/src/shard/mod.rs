@@ -26,6 +26,8 @@ pub mod router;
 pub mod samples;
 pub(crate) mod start_error;
 pub mod stats;
+#[doc(hidden)]
+pub mod validators;
 
 pub use broker::{Broker, META_SHARD};
 pub use controller::offline;

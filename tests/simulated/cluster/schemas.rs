@@ -31,7 +31,7 @@ pub fn with_registry(options: Options) -> Options {
         needs_admin_token: false,
         max_bytes: 64 << 20,
     };
-    Options { schema_registry: Some(registry), ..options }
+    options.with_schema_registry(Some(registry))
 }
 
 /// What the clients were told.

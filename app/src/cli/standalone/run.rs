@@ -112,6 +112,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         let descriptors =
             Descriptors::share(open_files, launch.shard_count()).with_http_ports(&attempt.config);
         let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
+        let options = options.with_schema_registry(schema_registry(&attempt.config, descriptors));
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
         let (cache, protection) = (cache.clone(), protection.clone());
@@ -472,7 +473,6 @@ fn broker_options(
         admin_connections_max: descriptors.admin_connections as usize,
         metrics_port: config.metrics_port,
         metrics_addr: config.metrics_addr.map(dual_stack),
-        schema_registry: schema_registry(config, descriptors),
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
         console_read_only: config.console_read_only,

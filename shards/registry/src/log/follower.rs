@@ -3,6 +3,7 @@
 //! The shard never waits for the lock of the state: plain threads apply the records.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -32,8 +33,28 @@ const ABSENCE_MIN: Duration = Duration::from_secs(60);
 
 pub(crate) type Shared = Arc<RwLock<State>>;
 
+/// Tells other shards and threads about changes of the state, without its lock.
+#[derive(Clone, Default)]
+pub(crate) struct Progress {
+    changes: Arc<AtomicU64>,
+    copy: Arc<AtomicU64>,
+}
+
+impl Progress {
+    /// It rises after the state has changed.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(SeqCst)
+    }
+
+    /// It rises before the state is emptied to read the topic again.
+    pub fn copy(&self) -> u64 {
+        self.copy.load(SeqCst)
+    }
+}
+
 pub(crate) struct Follower {
     pub state: Shared,
+    pub progress: Progress,
     pub counts: Cell<Counts>,
     /// All that the state has is before this place.
     place: Cell<Option<Place>>,
@@ -58,14 +79,14 @@ pub(crate) enum Appended {
     Unknown,
 }
 
-impl Default for Follower {
-    fn default() -> Follower {
-        let (state, counts, place, synced, attempts) = Default::default();
-        Follower { state, counts, place, synced, attempts, turn: Semaphore::new(1) }
-    }
-}
-
 impl Follower {
+    /// A node has one.
+    pub fn new(shard: &rt::Shard) -> Follower {
+        let (state, progress) = (shard.common(Shared::default), shard.common(Progress::default));
+        let (counts, place, synced, attempts) = Default::default();
+        Follower { state, progress, counts, place, synced, attempts, turn: Semaphore::new(1) }
+    }
+
     /// Reads all that was acknowledged before this call. None if the topic does not exist. It must run to its end.
     pub async fn catch_up(&self, broker: &Broker) -> Result<Option<Place>> {
         let (shard, (earlier, _)) = (broker.shard(), self.attempts.get());
@@ -132,6 +153,7 @@ impl Follower {
                     .blocking(move || replay(&state, batches, position.next))
                     .await??;
                 self.counts.set(counts);
+                self.progress.changes.fetch_add(1, SeqCst);
                 next
             }
         };
@@ -152,7 +174,9 @@ impl Follower {
             let state = self.state.clone();
             let forget =
                 move || drop(state.write().unwrap_or_else(PoisonError::into_inner).start_over());
+            self.progress.copy.fetch_add(1, SeqCst);
             broker.shard().blocking(forget).await?;
+            self.progress.changes.fetch_add(1, SeqCst);
             self.counts.take();
         }
         Ok(())

@@ -4,9 +4,9 @@
 //! (current leader). Versions 0 to 2 are advertised for librdkafka's codec check, not served.
 //!
 //! What needs no partition state is checked on the connection's shard, in Kafka's order:
-//! topic, form of the batch, CRC, sizes, counts, timestamps. Then the batches go to their shards;
-//! the connection starts its next request when they are sent, so that requests overlap but keep
-//! their order. Sequences and offsets are decided on the owning shard.
+//! topic, form of the batch, CRC, sizes, counts, timestamps, schemas. Then the batches go to their
+//! shards; the connection starts its next request when they are sent, so that requests overlap but
+//! keep their order. Sequences and offsets are decided on the owning shard.
 //!
 //! Departures: Null records are answered with
 //! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
@@ -20,6 +20,7 @@ mod append;
 mod check;
 mod patience;
 mod queue;
+mod schemas;
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -145,7 +146,7 @@ fn timeout(body: &ProduceRequest) -> Duration {
 }
 
 /// Handles a request that is in no connection's [`Queue`]. It sends the batches to their shards at its first poll,
-/// unless it has to wait for decompression.
+/// unless it has to wait for decompression or for the check of schemas.
 pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFuture<Answer> {
     Box::pin(async move {
         let queue = Queue::new(&broker, &request.context);

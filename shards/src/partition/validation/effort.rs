@@ -92,7 +92,7 @@ impl Effort {
         }
     }
 
-    pub(super) fn shortened(&self, refused: Refused) -> Refused {
+    pub(crate) fn shortened(&self, refused: Refused) -> Refused {
         match self.listings.replace(self.listings.get().saturating_sub(1)) {
             0 => Refused { record_errors: Vec::new(), ..refused },
             _ => refused,

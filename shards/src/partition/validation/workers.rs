@@ -28,10 +28,19 @@ impl Default for Workers {
 impl Workers {
     /// Counts what the shard has decompressed, and yields if its turn is over.
     pub async fn pace(&self, shard: &Shard, bytes: u64) {
-        self.turn_bytes.update(|before| before + bytes);
-        if self.turn_bytes.get() >= TURN_BYTES {
+        self.count(bytes);
+        if self.is_turn_over() {
             self.turn_bytes.set(0);
             shard.yield_now().await;
         }
+    }
+
+    pub(crate) fn count(&self, bytes: u64) {
+        self.turn_bytes.update(|before| before + bytes);
+    }
+
+    /// If so, further work must wait for [`Workers::pace`].
+    pub(crate) fn is_turn_over(&self) -> bool {
+        self.turn_bytes.get() >= TURN_BYTES
     }
 }

@@ -244,10 +244,12 @@ impl Broker {
                         })
                     });
                 configs.borrow_mut().insert(topic.id, config.clone());
+                self.validators().configure(topic);
             }
         }
         for topic in changes.iter().filter_map(TopicChange::deleted) {
             configs.borrow_mut().remove(&topic.id);
+            self.validators().remove(topic.id);
         }
     }
 }

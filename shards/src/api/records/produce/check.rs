@@ -14,13 +14,16 @@ use net::retry_order::Sent;
 use net::{ConnectionContext, ErrorCode, Request};
 use wal::GroupId;
 
+use super::schemas::SchemaCheck;
 use super::{Acks, Append, Origin, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
 use crate::config::TopicConfig;
+use crate::metrics::violations::Client;
 use crate::partition::failed_batches::Boundary;
 use crate::partition::validation::{Effort, Refused, Stored};
 use crate::shard::coordination::admission::Claim;
+use crate::shard::validators::{Confirmation, ValidatedTopic};
 use crate::shard::Broker;
 
 /// The most batches in a request. Each takes about 2 KB until it is answered, however short it is.
@@ -32,8 +35,15 @@ pub(super) enum Checked {
     Refused(Refused),
     /// It goes to the shard of its partition.
     For(GroupId, PartitionRequest),
-    /// Its validation may have to wait for a thread.
-    NeedsCodec(GroupId, Terms, Arc<str>, Arc<TopicConfig>),
+    /// Its validation may have to wait for a thread, or for the schema registry.
+    Deferred(GroupId, Terms, Arc<str>, Arc<TopicConfig>, Option<Rc<ValidatedTopic>>),
+}
+
+/// What a topic demands of its batches.
+struct Demands<'a> {
+    topic: &'a Topic,
+    config: Arc<TopicConfig>,
+    schemas: Option<Rc<ValidatedTopic>>,
 }
 
 /// The checks of one request.
@@ -70,22 +80,26 @@ impl Checks {
             let allowed =
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
             let known = allowed.and(topic_of(image, topic, version));
-            let config = known.ok().and_then(|known| broker.topic_config(known.id));
-            results.extend(topic.partition_data.iter().map(|data| match (terms, known) {
-                (Err(error), _) | (_, Err(error)) => Checked::Refused(Refused::code(error)),
-                (Ok(terms), Ok(known)) => self.check(broker, (known, config.as_ref()), data, terms),
+            let demands = known.and_then(|topic| {
+                let config = broker.topic_config(topic.id);
+                let config = config.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                Ok(Demands { topic, config, schemas: broker.validators().of(topic.id) })
+            });
+            results.extend(topic.partition_data.iter().map(|data| match (&terms, &demands) {
+                (Err(error), _) | (_, Err(error)) => Checked::Refused(Refused::code(*error)),
+                (Ok(terms), Ok(demands)) => self.check((broker, request), demands, data, *terms),
             }));
         }
     }
 
     fn check(
         &self,
-        broker: &Broker,
-        (topic, config): (&Topic, Option<&Arc<TopicConfig>>),
+        (broker, request): (&Broker, &Request),
+        Demands { topic, config, schemas }: &Demands<'_>,
         data: &PartitionProduceData,
         terms: Terms,
     ) -> Checked {
-        let Some((located, config)) = topic.partition(data.index).zip(config) else {
+        let Some(located) = topic.partition(data.index) else {
             return Checked::Refused(Refused::code(ErrorCode::UnknownTopicOrPartition));
         };
         if broker.is_disk_full() {
@@ -95,10 +109,25 @@ impl Checks {
         }
         self.note_producer(broker, data);
         let produced = self.produced(&topic.name, config, data);
-        match produced.needs_codec() {
-            true => Checked::NeedsCodec(located.group, terms, topic.name.clone(), config.clone()),
-            false => self.validated(located.group, terms, data, produced.run(&self.effort)),
+        let (group, name) = (located.group, &topic.name);
+        let deferred =
+            || Checked::Deferred(group, terms, name.clone(), config.clone(), schemas.clone());
+        let must_yield = schemas.is_some() && broker.validation_workers().is_turn_over();
+        if must_yield || produced.needs_codec() {
+            return deferred();
         }
+        let mut validated = produced.run(&self.effort);
+        if let (Some(topic), Ok(stored)) = (schemas, &validated) {
+            let client = self.client(request.client_id.as_deref().unwrap_or_default());
+            let check = SchemaCheck { broker, topic, client, effort: &self.effort };
+            let Some(checked) = check.at_once(&stored.batch) else { return deferred() };
+            validated = checked.and(validated);
+        }
+        self.validated(group, terms, data, validated)
+    }
+
+    fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
+        Client { user: self.context.user(), id }
     }
 
     /// Tells the partition whose producer this is, if it may be new there, or if a limit may refuse it.
@@ -111,20 +140,27 @@ impl Checks {
         header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 
-    /// Completes the results that need a codec.
-    pub async fn run_codecs(
+    /// Completes the deferred results, in order.
+    pub async fn run_deferred(
         &self,
         broker: &Broker,
-        body: &ProduceRequest,
+        (client_id, body): (&str, &ProduceRequest),
         results: &mut [Checked],
     ) {
-        let mut effort = self.effort.clone();
+        let (mut effort, mut confirmation) = (self.effort.clone(), Confirmation::NotAsked);
         for ((_, data), result) in batches(body).zip(results) {
-            if let Checked::NeedsCodec(group, terms, topic, config) = result {
-                let validated =
-                    self.produced(topic, config, data).validate(broker, &mut effort).await;
-                *result = self.validated(*group, *terms, data, validated);
+            let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
+            let produced = self.produced(name, config, data);
+            let mut validated = match produced.needs_codec() {
+                true => produced.validate(broker, &mut effort).await,
+                false => produced.run(&effort),
+            };
+            if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
+                let client = self.client(client_id);
+                let check = SchemaCheck { broker, topic, client, effort: &effort };
+                validated = check.run(&stored.batch, &mut confirmation).await.and(validated);
             }
+            *result = self.validated(*group, *terms, data, validated);
         }
     }
 
@@ -251,7 +287,7 @@ pub(super) fn track_failures(
                 !failures.is_empty() && failures.take_previous(key(), &append.batch.header);
             false
         }
-        Checked::NeedsCodec(..) => unreachable!("the checks are complete"),
+        Checked::Deferred(..) => unreachable!("the checks are complete"),
         Checked::For(_, PartitionRequest::Refuse(refused)) | Checked::Refused(refused) => {
             let header = header_of(data).filter(|_| refused.error.is_retriable());
             let end = header.and_then(|header| Boundary::after(&header));

@@ -101,7 +101,7 @@ impl Queue {
         })))
     }
 
-    /// Checks a request and sends its batches to their partitions. If a batch needs a codec, the returned
+    /// Checks a request and sends its batches to their partitions. If a check has to wait, the returned
     /// future does that, and no other request may start before it ends.
     pub fn start(
         &self,
@@ -133,13 +133,14 @@ impl Queue {
         let mut checked = std::mem::take(&mut all.checked);
         checked.reserve(pending.batches);
         broker.with_image(|image| checks.run((broker, image), request, body, &mut checked));
-        if !checked.iter().any(|it| matches!(it, Checked::NeedsCodec(..))) {
+        if !checked.iter().any(|it| matches!(it, Checked::Deferred(..))) {
             all.send(pending, body, checked, now);
             return None;
         }
         let (queue, broker, body) = (self.clone(), broker.clone(), body.clone());
+        let client_id = request.client_id.clone().unwrap_or_default();
         Some(Box::pin(async move {
-            checks.run_codecs(&broker, &body, &mut checked).await;
+            checks.run_deferred(&broker, (&client_id, &body), &mut checked).await;
             let at = broker.shard().now();
             let pending = Pending { at, until: at + super::timeout(&body), ..pending };
             queue.0.borrow_mut().send(pending, &body, checked, now);
@@ -201,7 +202,7 @@ impl InFlight {
                 Checked::Refused(refused) => {
                     (None, Progress::Answered(PartitionAnswer::refused(refused, -1)))
                 }
-                Checked::NeedsCodec(..) => unreachable!("the checks are complete"),
+                Checked::Deferred(..) => unreachable!("the checks are complete"),
             };
             self.batches.push_back(PendingBatch { partition: data.index, group, progress });
         }
