@@ -187,6 +187,17 @@ paths:
           description: The answer.
           content: {application/json: {schema: {$ref: '#/components/schemas/Partitions'}}}
         default: {$ref: '#/components/responses/Error'}
+  /topics/{name}/violations:
+    get:
+      operationId: violations
+      summary: Lists the clients whose records have violated the topic's schema rules, or could not be checked.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      responses:
+        '200':
+          description: The sums of all nodes, since each has started. A client is dropped after a day without violations.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Violations'}}}
+        default: {$ref: '#/components/responses/Error'}
   /topics/{name}/records:
     get:
       operationId: records
@@ -771,6 +782,23 @@ components:
         settings: {type: [array, 'null'], items: {$ref: '#/components/schemas/Setting'}, description: Null if the caller may not see them.}
         operations: {type: array, items: {type: string}, description: 'What the caller may do with it, of Read, Write, Alter, AlterConfigs and Delete.'}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
+    Violations:
+      type: object
+      required: [mode, clients, notes]
+      properties:
+        mode: {type: string, enum: ['off', enforce, count], description: Whether the topic validates its records.}
+        clients: {type: array, items: {$ref: '#/components/schemas/Violator'}, description: The one with the most invalid records comes first.}
+        notes: {type: array, items: {type: string}, description: Sentences about the nodes that have not responded.}
+    Violator:
+      type: object
+      required: [user, client_id, invalid_records, unchecked_records, last_ms, last_reason]
+      properties:
+        user: {type: string}
+        client_id: {type: string, description: The sum of the clients beyond a node's limit is named (other).}
+        invalid_records: {type: integer}
+        unchecked_records: {type: integer}
+        last_ms: {type: integer}
+        last_reason: {type: [string, 'null'], description: 'It can quote a record, so it is null without Read on the topic.'}
     Setting:
       type: object
       required: [name, value, source, default, documentation]
@@ -1062,7 +1090,7 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     GroupOffset:
       type: object
-      required: [topic, partition, offset, end_offset, lag_records, lag_seconds, client_id]
+      required: [topic, partition, offset, end_offset, lag_records, lag_seconds, client_id, waiting_records, blocking_offset, blocked_records]
       properties:
         topic: {type: string}
         partition: {type: integer}
@@ -1071,6 +1099,9 @@ components:
         lag_records: {type: [integer, 'null']}
         lag_seconds: {type: [number, 'null']}
         client_id: {type: [string, 'null'], description: Of the member that has the partition.}
+        waiting_records: {type: [integer, 'null'], description: 'The part of the lag that waits for a delay or a retry. Null unless a share group has key ordering, a back-off or a delay.'}
+        blocking_offset: {type: [integer, 'null'], description: The oldest record of an ordered share group that holds up others of its key.}
+        blocked_records: {type: [integer, 'null'], description: The records behind that one.}
     GroupOffsets:
       type: object
       required: [items, total, notes]

@@ -77,6 +77,7 @@ routes! {
     DELETE "/topics/{name}" "confirm id" topic_changes::delete;
     POST "/topics/{name}/preview" "" topic_changes::preview;
     GET "/topics/{name}/partitions" "page per_page" topics::partitions;
+    GET "/topics/{name}/violations" "" topics::violations;
     GET "/topics/{name}/records" "from offset time_ms time group partitions cursor before max_lag \
                                   limit wait_ms search search_in isolation max_field_bytes"
                                   records::read;

@@ -1,4 +1,4 @@
-//! `/topics`: the list, one topic with its settings, and its partitions.
+//! `/topics`: the list, one topic with its settings, its partitions, and who violates its schemas.
 //!
 //! A user who may describe a topic sees its size and rates, which `/metrics` shows to everybody.
 
@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use admin::configs::{self, Scope, Setting, Source};
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
+use shards::config::schema_rules::SchemaRules;
 use shards::metadata::access::{Operation, Resource};
+use shards::metrics::violations::{self, Violations};
 
 use super::paging::{page, Paging};
 use super::Call;
@@ -120,4 +122,28 @@ pub async fn partitions(call: Call) -> Result<Reply> {
         })
     });
     Ok(page(topic.partitions.len(), items, failures.iter().map(missing).collect()))
+}
+
+/// A reason can quote a record, so only a reader of the topic sees it.
+pub async fn violations(call: Call) -> Result<Reply> {
+    let topic = call.topic(ApiKey::Metadata, &call.name)?;
+    let may_read = call.has(Operation::Read, Resource::Topic, &call.name);
+    let Violations { clients, notes } =
+        violations::of_cluster(&call.console.broker, &call.name).await;
+    let clients = clients.into_iter().map(|it| {
+        json!({
+            "user": it.user,
+            "client_id": it.client_id,
+            "invalid_records": it.invalid_records,
+            "unchecked_records": it.unchecked_records,
+            "last_ms": it.last_ms,
+            "last_reason": may_read.then_some(it.last_reason),
+        })
+    });
+    let mode = match SchemaRules::of(&topic.configs) {
+        Some(rules) if rules.only_counts => "count",
+        Some(_) => "enforce",
+        None => "off",
+    };
+    Ok(Reply::json(&json!({ "mode": mode, "clients": Value::from_iter(clients), "notes": notes })))
 }

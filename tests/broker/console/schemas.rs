@@ -91,3 +91,33 @@ fn a_node_without_the_registry_says_so_and_decodes_nothing() {
     api.write("t", json!([{ "value": "\0\0\0\0\x01x" }]));
     assert!(api.get("/topics/t/records")["records"][0].get("value_decoded").is_none());
 }
+
+#[test]
+fn a_write_is_validated_and_only_readers_see_the_reasons_of_violations() {
+    let port = ports::reserve();
+    let mut registry = Registry::start(Subject::secured, &["--admin-port", &port.to_string()]);
+    registry.url = registry.url.replace("//", "//admin:a%20password%20of%20the%20test@");
+    registry.run("user create alice --password alice-password");
+    registry.run("acl create --principal alice --operation write --topic v");
+    registry.run("schema create v-value order.avsc");
+    registry.run("topic create v -p 1 --config confluent.value.schema.validation=true");
+    let api = Api(port, "Authorization: Basic YWxpY2U6YWxpY2UtcGFzc3dvcmQ=\r\n".into());
+    let valid = json!({ "value": "\0\0\0\0\x01\x02\x02a" });
+    api.write("v", json!([valid, { "value": null }]));
+    let records = json!({ "records": [valid, { "value": "plain" }] });
+    let refusal = api.expect(400, "POST /topics/v/records", records);
+    let reason =
+        "value: there is no schema id. Use a serializer that writes Confluent's wire format.";
+    assert_eq!(refusal["message"], format!("Record 2: {reason} Nothing is written."));
+    assert_eq!(column(&refusal["results"], "/error"), ["INVALID_RECORD"; 2]);
+    let off = json!({ "settings": { "confluent.value.schema.validation": "false" } });
+    api.expect(403, "PATCH /topics/v", off);
+
+    let violator = |pointer| column(&api.get("/topics/v/violations")["clients"], pointer);
+    assert_eq!([violator("/user"), violator("/invalid_records")], [[json!("alice")], [json!(1)]]);
+    assert_eq!(violator("/last_reason"), [Value::Null]);
+    registry.run("acl create --principal alice --operation read --topic v");
+    assert_eq!(violator("/last_reason"), [reason]);
+    assert_eq!(api.get("/topics/v/partitions")["items"][0]["end_offset"], 2);
+    assert_eq!(api.status("GET /topics/t/violations"), 403);
+}

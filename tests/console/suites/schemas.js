@@ -71,6 +71,19 @@ export function schemas({ cluster, tab, test, get }) {
     await tab.sees('"id": 9007199254740993');
     await tab.inspect("record-decoded");
   });
+
+  test("a topic that validates shows who violates its schemas", async () => {
+    await tab.open("/console/topics/sales/violations");
+    await tab.sees("This topic does not validate its records");
+    const rules = ["confluent.value.schema.validation=true", "schema.validation.mode=count"];
+    command(["topic", "create", "trial", ...rules.flatMap((rule) => ["--config", rule])]);
+    command(["produce", "trial"], "one\ntwo\n");
+    await get("/topics/trial/violations", (answer) => answer.clients.length === 1);
+    await tab.open("/console/topics/trial/violations");
+    await tab.sees("counted and stored");
+    await tab.counts(tab.rows("there is no schema id"), 1);
+    await tab.inspect("violations");
+  });
 }
 
 export function withoutRegistry({ tab, test }) {

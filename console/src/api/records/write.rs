@@ -58,7 +58,9 @@ pub async fn write(call: Call) -> Result<Reply> {
                 }
             }
         }
-        let sending = by_leader.into_iter().map(|(node, data)| send(&call, &topic, node, data));
+        let index_of = |number, place| places.iter().position(|it| *it == ((round, number), place));
+        let sending =
+            by_leader.into_iter().map(|(node, data)| send(&call, &topic, node, data, index_of));
         let sent = rt::join_all(sending).await.into_iter().flatten();
         outcomes.extend(sent.map(|(number, outcome)| ((round, number), outcome)));
     }
@@ -138,11 +140,13 @@ fn bad_record(number: usize, cause: &NoRecord) -> Error {
     Error::invalid(format!("Record {number} {cause}{advice}. Nothing is written."))
 }
 
+/// `index_of` gives the position in the request for a partition and a place in its batch.
 async fn send(
     call: &Call,
     topic: &Topic,
     node: NodeId,
     batches: Vec<(i32, Bytes)>,
+    index_of: impl Fn(i32, i32) -> Option<usize>,
 ) -> Vec<(i32, Result<i64>)> {
     let numbers = Vec::from_iter(batches.iter().map(|it| it.0));
     let request = client::produce::request(("", topic.id.0), batches, TIMEOUT_MS);
@@ -150,7 +154,10 @@ async fn send(
     let outcome = |number: i32| {
         let all = &answer.as_ref().map_err(Error::clone)?.partition_responses;
         let own = all.iter().find(|it| it.index == number).ok_or_else(Error::malformed_answer)?;
-        let reason = own.record_errors.first().and_then(|it| it.batch_index_error_message.clone());
+        let reason = own.record_errors.first().and_then(|it| {
+            let (index, why) = (index_of(number, it.batch_index)?, &it.batch_index_error_message);
+            Some(format!("Record {}: {}", index + 1, why.as_deref()?).into())
+        });
         checked(own.error_code, &reason.or(own.error_message.clone())).map(|()| own.base_offset)
     };
     numbers.into_iter().map(|number| (number, outcome(number))).collect()

@@ -15,6 +15,7 @@ import { AddPartitions, DeleteTopic } from "./dialogs";
 import { Partitions } from "./Partitions";
 import { Settings } from "./Settings";
 import { TopicHealth } from "./TopicHealth";
+import { Violations } from "./Violations";
 import { Badge } from "../../ui/marks";
 
 export const TOPIC_TABS = {
@@ -22,6 +23,7 @@ export const TOPIC_TABS = {
   records: "Records",
   groups: "Groups",
   settings: "Settings",
+  violations: "Violations",
 };
 
 export function TopicPage({ name, tab = "partitions" }: { name: string; tab?: string }) {
@@ -57,6 +59,7 @@ export function TopicPage({ name, tab = "partitions" }: { name: string; tab?: st
             {tab === "records" && <Records key={topic.id} topic={topic} />}
             {tab === "groups" && <GroupList topic={name} shownNotes={topic.notes} />}
             {tab === "settings" && <Settings topic={topic} />}
+            {tab === "violations" && <Violations name={name} />}
           </>
         )}
       </Loaded>

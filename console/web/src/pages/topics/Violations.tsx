@@ -1,0 +1,50 @@
+// The clients whose records do not match the topic's schemas.
+import { useResource } from "../../api/resource";
+import type { Violator } from "../../api/types";
+import { ago, count, UNKNOWN } from "../../lib/format";
+import { Card } from "../../ui/layout";
+import { Empty, Loaded } from "../../ui/states";
+import { Table, type Column } from "../../ui/Table";
+import { Text } from "../../ui/Text";
+
+const COLUMNS: Column<Violator>[] = [
+  { title: "Client id", kind: "name", cell: (row) => <Text of={row.client_id} /> },
+  { title: "User", kind: "name", cell: (row) => <Text of={row.user} /> },
+  { title: "Invalid records", kind: "number", cell: (row) => count(row.invalid_records) },
+  { title: "Unchecked records", kind: "number", cell: (row) => count(row.unchecked_records) },
+  { title: "Last seen", kind: "number", cell: (row) => ago(row.last_ms) },
+  { title: "Last reason", kind: "long", cell: (row) => <Text of={row.last_reason ?? UNKNOWN} /> },
+];
+
+const TITLES = {
+  off: "Schema violations",
+  enforce: "Schema violations, which are rejected",
+  count: "Schema violations, which are counted and stored",
+};
+
+export function Violations({ name }: { name: string }) {
+  const resource = useResource("/topics/{name}/violations", { name }, 5000);
+  return (
+    <Card title={TITLES[resource.data?.mode ?? "off"]}>
+      <Loaded resource={resource} what="the violations">
+        {({ mode, clients }) =>
+          mode === "off" ? (
+            <Empty title="This topic does not validate its records">
+              Set confluent.value.schema.validation to true. With schema.validation.mode=count,
+              nothing is rejected.
+            </Empty>
+          ) : clients.length === 0 ? (
+            <Empty title="No violations">A client appears with its first invalid record.</Empty>
+          ) : (
+            <Table
+              label="violations"
+              columns={COLUMNS}
+              rows={clients}
+              rowKey={(row) => JSON.stringify([row.user, row.client_id])}
+            />
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
