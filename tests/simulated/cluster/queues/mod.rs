@@ -401,6 +401,19 @@ fn compacted_and_transactional_queues_survive_every_fault() {
     }
 }
 
+/// A leader keeps its majority but cannot reach the coordinator, and then crashes.
+fn lose_unstored_changes(stage: &Stage) -> Result<(), String> {
+    let coordinator = stage.cluster.ask(async |client| client.coordinator(1, GROUP).await);
+    let leader = (coordinator + stage.below(0, 1) as usize) % 3 + 1;
+    stage.cluster.block(leader, coordinator);
+    // Only after their acknowledgements have timed out do workers see what they have acquired.
+    stage.run_for(6_000, 8_000)?;
+    stage.cluster.crash(leader, CrashKind::Kill);
+    stage.heal();
+    stage.restart_stopped();
+    stage.run_for(3_000, 5_000)
+}
+
 fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usize, String> {
     let stage = Stage::on(Cluster::new(seed, 3), 3, 3);
     mutation.inspect(|it| stage.cluster.world.mutate(*it));
@@ -408,6 +421,9 @@ fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usi
     stage.history.borrow_mut().has_keys = is_ordered;
     let workers = Workers::start(&stage);
     stage.run_for(2_000, 3_000)?;
+    for _ in 0..if is_ordered { 3 } else { 0 } {
+        lose_unstored_changes(&stage)?;
+    }
     for _ in 0..6 {
         stage.round()?;
     }
