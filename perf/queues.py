@@ -3,10 +3,11 @@
 
     perf/queues.py BINARY rate KAFKA_LIB    ShareConsumerPerformance with 1 and 50 partitions, in turns with Apache Kafka 4.4
     perf/queues.py BINARY failover          from kill -9 of a leader or a coordinator to the next confirmed acknowledgement
+    perf/queues.py BINARY order             16 workers of 5 ms a record on 1,000 keys, with and without key ordering
     perf/queues.py BINARY memory            resident memory during ten million acknowledgements of single records
 
 KAFKA_LIB is a directory with Kafka's jars, such as the one that tests/clients/queues.sh fills.
-SCALE=0.01 shortens failover and memory, to try the script.
+SCALE=0.01 shortens failover, order and memory, to try the script.
 """
 
 import contextlib
@@ -14,6 +15,7 @@ import io
 import itertools
 import json
 import os
+import random
 import socket
 import statistics
 import struct
@@ -22,6 +24,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
@@ -146,9 +149,10 @@ class Response(io.BytesIO):
 
 
 class Worker:
-    """A share session of the group `workers` for partition 0 of `jobs`. Unlike a client library, it never backs off."""
+    """A share session for partition 0 of `jobs`. Unlike a client library, it never backs off."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, group: str = "workers", member: str = "only") -> None:
+        self.names = text(group) + text(member)
         self.socket, self.epoch = socket.create_connection(("127.0.0.1", port), timeout=10), 0
         self.file = self.socket.makefile("rb")
         self.topic = self.call(3, 12, b"\2" + bytes(16) + text("jobs") + bytes(4)).read().partition(text("jobs"))[2][:16]
@@ -160,7 +164,7 @@ class Worker:
     def fetch(self, accepted: list[int]) -> list[int]:
         """Accepts each offset as a range of its own, and returns the next 100. An error raises ConnectionError."""
         ranges = varint(len(accepted) + 1) + b"".join(struct.pack(">qqbbb", offset, offset, 2, 1, 0) for offset in accepted)
-        head = text("workers") + text("only") + struct.pack(">6ibb", self.epoch, 20, 1, 1 << 20, 100, 100, 1, 0)
+        head = self.names + struct.pack(">6ibb", self.epoch, 20, 1, 1 << 20, 100, 100, 1, 0)
         response = self.call(78, 2, head + b"\2" + self.topic + b"\2" + bytes(4) + ranges + b"\0\0\1\0")
         self.epoch += 1
         codes, offsets = [response.number(6)], list[int]()
@@ -200,12 +204,54 @@ def fill(lab: Lab, port: int, flags: str, records: int) -> None:
         lab.command(port, "produce jobs", b"job\n" * 10_000)
 
 
-def failover(lab: Lab) -> None:
+def three_nodes(lab: Lab) -> tuple[dict[int, int], str, dict[int, subprocess.Popen[bytes]]]:
+    """Their ports, their flags and their processes."""
     ports = {number: PORT + 2 * number for number in (1, 2, 3)}
     flags = "--shards 1 --peers " + ",".join(f"{number}@127.0.0.1:{port}" for number, port in ports.items())
     nodes = {number: lab.node(number, f"{flags} --node-id {number}") for number in ports}
     for port in ports.values():
         lab.command(port, "cluster status")
+    return ports, flags, nodes
+
+
+def work(worker: Worker, end: float) -> int:
+    """The records that it has processed until then."""
+    done, held = 0, list[int]()
+    while True:
+        held = worker.fetch(held)
+        for _ in held:
+            time.sleep(0.005)
+            if time.monotonic() > end:
+                return done
+            done += 1
+        if time.monotonic() > end:
+            return done
+
+
+def order(lab: Lab) -> None:
+    ports, seconds = three_nodes(lab)[0], max(1.0, 20 * SCALE)
+    lab.command(ports[1], "topic create jobs --partitions 1 --replication-factor 3")
+    for _ in range(int(seconds * 3300) // 60):
+        lab.command(ports[1], "produce jobs -k :", b"".join(b"%d:%s\n" % (random.randrange(1000), b"x" * 256) for _ in range(60)))
+
+    def rate_of(group: str, flags: str) -> float:
+        lab.command(ports[1], f"group reset-offsets {group} --share-group --topic jobs --to-earliest")
+        lab.command(ports[1], f"group config {group} {flags}")
+        leader = json.loads(lab.command(ports[1], "topic describe jobs --output json"))["topics"][0]["partitions"][0]["leader"]
+        workers = [Worker(ports[leader], group, str(number)) for number in range(16)]
+        with ThreadPoolExecutor(len(workers)) as threads:
+            return sum(threads.map(work, workers, itertools.repeat(time.monotonic() + seconds))) / seconds
+
+    # The unordered group gets the largest window, in which all its workers have room.
+    groups = {"unordered": "share.partition.max.record.locks=4000", "ordered": "share.key.ordering.enable=true"}
+    turns = [[rate_of(f"{name}-{turn}", flags) for name, flags in groups.items()] for turn in range(TURNS)]
+    for name, rates in zip(groups, zip(*turns, strict=True), strict=True):
+        print(f"{name}: {summary(list(rates), 0)} records/s")
+    print(f"ordered to unordered: {summary([ordered / unordered for unordered, ordered in turns], 2)}")
+
+
+def failover(lab: Lab) -> None:
+    ports, flags, nodes = three_nodes(lab)
     fill(lab, ports[1], "--replication-factor 3", 100_000)
     confirmed, seconds = confirmations(list(ports.values())), dict[str, list[float]]()
     for role in ["leader", "coordinator", "both"] * max(1, int(4 * SCALE)):
@@ -247,6 +293,8 @@ def main() -> None:
                 rate(Lab(binary, stack), kafka_lib)
             case [binary, "failover"]:
                 failover(Lab(binary, stack))
+            case [binary, "order"]:
+                order(Lab(binary, stack))
             case [binary, "memory"]:
                 memory(Lab(binary, stack))
             case _:

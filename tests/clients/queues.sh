@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Apache Kafka's own programs for share groups and streams groups, unchanged, against three brokers on free ports.
 #
-#   tests/clients/queues.sh BINARY [PART…]        parts: tools failover streams (default: all)
+#   tests/clients/queues.sh BINARY [PART…]        parts: tools failover ordered streams (default: all)
 #
 # It installs what exactly-once.sh does, but Apache Kafka 4.4.0.
 set -u
@@ -11,7 +11,7 @@ KAFKA_VERSION=4.4.0
 . "$here/../launcher.sh"
 binary=${1:?usage: queues.sh BINARY [PART…]}
 shift
-[ $# -gt 0 ] || set -- tools failover streams
+[ $# -gt 0 ] || set -- tools failover ordered streams
 need kcat kcat
 need curl curl
 need javac default-jdk-headless
@@ -41,7 +41,7 @@ part_tools() {
 part_failover() {
     local node
     check "the worker of the manual finishes every job, although each broker is killed once"
-    sed -n '/^...java$/,/^}$/p' "$here/../../docs/queues.md" | tail -n +2 >"$folder/Worker.java"
+    manual_worker >"$folder/Worker.java"
     run "$binary" topic create orders --partitions 3
     run "$binary" topic create dlq.orders --config errors.deadletterqueue.group.enable=true
     run "$binary" group config workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.orders \
@@ -58,6 +58,26 @@ part_failover() {
     stop TERM worker
 }
 
+part_ordered() {
+    local name
+    check "three workers of the manual keep the order of each key in one partition, while a fourth releases records"
+    manual_worker | sed 's/"workers"/"accounts"/; s/"orders"/"transfers"/' >"$folder/Ordered.java"
+    sed 's/isValid = .*;/isValid = record.deliveryCount().get() > 1;/; s/REJECT/RELEASE/' "$folder/Ordered.java" >"$folder/Failing.java"
+    run "$binary" topic create transfers --partitions 1
+    run "$binary" group config accounts share.auto.offset.reset=earliest share.key.ordering.enable=true share.retry.backoff.ms=20
+    for name in Ordered.1 Ordered.2 Ordered.3 Failing.4; do
+        # All append to one file, which so has the order of their work.
+        start $name bash -c 'exec "${@:2}" >>"$1"' - "$folder/transfers" "${java[@]}" "$folder/${name%.*}.java" "$brokers"
+    done
+    eventually shows 'members +4' chronik group describe accounts
+    run "$binary" produce transfers -k : --compression zstd < <(seq 3000 | awk '{print $1 % 20 ":" $1}')
+    eventually is "$(seq 3000 | by_key)" transferred
+    for name in Ordered.1 Ordered.2 Ordered.3 Failing.4; do stop TERM $name; done
+}
+
+manual_worker() { sed -n '/^...java$/,/^}$/p' "$here/../../docs/queues.md" | tail -n +2; }
+by_key() { awk '{print $1 % 20, $1}' | sort -sn -k1,1; }
+transferred() { sed -n 's/^order //p' "$folder/transfers" | by_key; }
 finished() { sed -n 's/^order //p' "$folder/worker.log" | sort -nu; }
 dead_letters() { records dlq.orders | sort -u; }
 
