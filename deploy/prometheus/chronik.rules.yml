@@ -416,7 +416,11 @@ groups:
       - alert: ChronikConsumerBehind
         expr: |
           count by (job, group, topic) (
-            job_group_topic_partition:chronik_consumer_next_offset:max
+            (
+              job_group_topic_partition:chronik_consumer_next_offset:max
+              + max by (job, group, topic, partition) (chronik_share_waiting_records)
+              or job_group_topic_partition:chronik_consumer_next_offset:max
+            )
             < on (job, topic, partition) group_left ()
             (job_topic_partition:chronik_partition_high_watermark:max offset 15m)
           )
@@ -433,6 +437,7 @@ groups:
         expr: |
           max by (job, group, topic) (last_over_time(chronik_consumer_lag_seconds[2m])) > 900
           unless on (job, group, topic) ALERTS{alertname="ChronikConsumerBehind", alertstate="firing"}
+          unless on (job, group, topic) max_over_time(chronik_share_waiting_records[2m]) > 0
         for: 20m
         labels:
           severity: warning
@@ -459,6 +464,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped dead letters, or has written them without their records."
           action: The log of {{ $labels.instance }} names the group, and what to change.
+
+      - alert: ChronikShareKeyStuck
+        expr: |
+          max by (job, group, topic, partition) (chronik_share_blocking_offset)
+          == max by (job, group, topic, partition) (chronik_share_blocking_offset offset 10m)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The record at offset {{ $value | printf "%.0f" }} of {{ $labels.topic }}-{{ $labels.partition }} holds up its key in the group {{ $labels.group }}.'
+          action: Check the worker that holds the record, or start one. It may renew the lock without making progress.
 
       - alert: ChronikShareRecordsSkipped
         expr: |

@@ -146,6 +146,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikShareKeyStuck, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkLags, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkPaused, exp_alerts: []}
@@ -847,6 +848,40 @@ tests:
             exp_annotations:
               summary: 'A link of chronik does not copy all that it should.'
               action: 'Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.'
+
+  - name: two share groups have a delay of an hour, and the workers of one have stopped
+    interval: 1m
+    input_series:
+      - {series: 'chronik_partition_high_watermark{job="chronik",instance="node2:9092",topic="orders",partition="0"}', values: '3600+60x70'}
+      - {series: 'chronik_consumer_committed_offset{job="chronik",instance="node1:9092",group="healthy",topic="orders",partition="0"}', values: '0+60x70'}
+      - {series: 'chronik_share_waiting_records{job="chronik",instance="node1:9092",group="healthy",topic="orders",partition="0"}', values: '3600x70'}
+      - {series: 'chronik_consumer_lag_seconds{job="chronik",instance="node1:9092",group="healthy",topic="orders"}', values: '3600x70'}
+      - {series: 'chronik_consumer_committed_offset{job="chronik",instance="node1:9092",group="stopped",topic="orders",partition="0"}', values: '0x70'}
+      - {series: 'chronik_share_waiting_records{job="chronik",instance="node1:9092",group="stopped",topic="orders",partition="0"}', values: '3600x70'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: ChronikConsumerLagsInTime, exp_alerts: []}
+      - eval_time: 60m
+        alertname: ChronikConsumerBehind
+        exp_alerts:
+          - exp_labels: {job: chronik, group: stopped, topic: orders, severity: warning}
+            exp_annotations:
+              summary: 'The group stopped is more than 15 minutes behind in up to 1 partitions of orders.'
+              action: 'Check the group''s consumers, or start more of them. If nobody needs the group, delete it ("chronik-server group delete").'
+
+  - name: a key is stuck in one ordered group, and another group works off a backlog
+    interval: 1m
+    input_series:
+      - {series: 'chronik_share_blocking_offset{job="chronik",instance="node1:9092",group="accounts",topic="orders",partition="0"}', values: '12345678x20'}
+      - {series: 'chronik_share_blocking_offset{job="chronik",instance="node1:9092",group="busy",topic="orders",partition="0"}', values: '0+9x20'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ChronikShareKeyStuck, exp_alerts: []}
+      - eval_time: 16m
+        alertname: ChronikShareKeyStuck
+        exp_alerts:
+          - exp_labels: {job: chronik, group: accounts, topic: orders, partition: '0', severity: warning}
+            exp_annotations:
+              summary: 'The record at offset 12345678 of orders-0 holds up its key in the group accounts.'
+              action: 'Check the worker that holds the record, or start one. It may renew the lock without making progress.'
 
   - name: a share group loses one record, and the copy of another
     interval: 1m
