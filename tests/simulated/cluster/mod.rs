@@ -62,6 +62,7 @@ mod streams;
 mod successions;
 mod transactional;
 mod two_clusters;
+mod validation;
 mod workers;
 mod write_caching;
 

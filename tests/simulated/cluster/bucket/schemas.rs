@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{consistent_points, Plan, Site};
 use crate::cluster::schemas::Book;
+use crate::cluster::validation::{batch_of, framed, INVALID_RECORD, VALUES};
 
 impl Site {
     fn register(&self, book: &Book, count: usize) -> Result<Vec<i64>, String> {
@@ -75,5 +76,28 @@ fn every_record_of_a_restore_point_has_its_schema() {
             client.any_registry(("GET", &format!("/schemas/ids/{id}")), &Value::Null).await.0,
             200
         );
+    });
+}
+
+#[test]
+fn a_restored_topic_has_what_it_once_accepted_and_validates_again() {
+    let site = Plan { has_registry: true, ..Plan::new(3, 3, None) }.found();
+    let id = site.ask(|client| async move {
+        let leader = client.create_with("events", 3, &[]).await;
+        assert_eq!(client.produce(leader, "events", 0, "plain").await.0, 0);
+        client.set(1, "events", VALUES.0, VALUES.1).await;
+        let body = serde_json::json!({ "schema": "\"null\"" });
+        let (_, body) =
+            client.any_registry(("POST", "/subjects/events-value/versions"), &body).await;
+        body["id"].as_i64().unwrap()
+    });
+    site.await_backup().unwrap();
+    let restored = site.restored(*consistent_points(&site.bucket).last().unwrap()).unwrap();
+    restored.ask(move |client| async move {
+        assert_eq!(client.committed_records("events", 0).await, [(0, "plain".to_owned())]);
+        let leader = client.leaders(1, "events").await[0];
+        assert_eq!(client.produce(leader, "events", 0, "plain").await.0, INVALID_RECORD);
+        let valid = batch_of(&[&framed(id, b"")]);
+        assert_eq!(client.produce_batch(leader, "events", 0, valid).await.0, 0);
     });
 }

@@ -8,9 +8,9 @@ use shards::config::Options;
 use super::{with_sources, Pair, OTHER};
 use crate::cluster::ground::{options, Cluster};
 use crate::cluster::schemas::{with_registry, Book};
+use crate::cluster::validation::{INVALID_RECORD, VALUES};
 
-#[test]
-fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
+fn pair() -> Pair {
     let tune = |options: &mut Options| {
         *options = with_registry(with_sources(options.clone(), vec![OTHER.into()]))
     };
@@ -18,7 +18,12 @@ fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
     cluster.await_starts(1);
     let alone = Options { cluster: None, advertised_addr: Some(OTHER.into()), ..options(1, 1) };
     let other = cluster.start_stranger(OTHER, with_registry(with_sources(alone, Vec::new())));
-    Pair { cluster, other }.run(async |source, target| {
+    Pair { cluster, other }
+}
+
+#[test]
+fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
+    pair().run(async |source, target| {
         let book = Book::default();
         target.acquainted(3).await;
         book.add(&source, 3).await.unwrap();
@@ -46,5 +51,24 @@ fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
         target.promote("&force=true").await;
         book.add(&target, 5).await.unwrap();
         book.audit(&target).await.unwrap();
+    });
+}
+
+#[test]
+fn a_link_copies_neither_validation_nor_is_subject_to_it() {
+    pair().run(async |source, target| {
+        target.acquainted(3).await;
+        source.create_with("copied", 1, &[VALUES]).await;
+        source.create_with("guarded", 1, &[]).await;
+        target.link_order("create", "").await;
+        target.caught_up().await;
+        target.set(1, "guarded", VALUES.0, VALUES.1).await;
+        source.put("guarded", "plain").await;
+        target.caught_up().await;
+        target.promote("").await;
+        assert_eq!(target.committed_records("guarded", 0).await, [(0, "plain".to_owned())]);
+        let leader = target.leader("guarded").await;
+        assert_eq!(target.produce(leader, "guarded", 0, "plain").await.0, INVALID_RECORD);
+        target.put("copied", "plain").await;
     });
 }

@@ -52,7 +52,7 @@ pub(super) enum Kind {
     UnmountedBucket,
     /// With three nodes or more, a topic moves to a second cluster and back.
     Link,
-    /// Clients register and delete schemas on all nodes.
+    /// Clients register and delete schemas on all nodes, and write to a topic that validates them.
     Schemas,
     TightDisks,
     BusyDisks,

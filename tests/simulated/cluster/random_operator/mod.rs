@@ -55,6 +55,7 @@ use crate::cluster::mirrors;
 use crate::cluster::queues::Workers;
 use crate::cluster::schemas::{with_registry, Book};
 use crate::cluster::streams::Application;
+use crate::cluster::validation::Inspection;
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
@@ -68,6 +69,8 @@ const SECOND_DISK: &str = "/second";
 const HEAVY_EVERY: u64 = 11;
 /// From seed `HEAVY_EVERY` on, each seed that is a multiple of this number runs with a bystander.
 const BYSTANDER_EVERY: u64 = 3;
+/// One in so many seeds has a share group with key ordering, a back-off and a delay.
+const ORDERED_EVERY: u64 = 4;
 const LINES_SHOWN_MAX: usize = 150;
 
 /// How the cluster is founded.
@@ -230,6 +233,7 @@ impl Operator {
         cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&services));
         let stage = Stage::on(cluster, nodes, nodes.min(3));
         stage.history.borrow_mut().is_light = !is_heavy;
+        stage.history.borrow_mut().has_keys = !is_heavy && seed % ORDERED_EVERY == 1;
         let replicas = nodes.min(if kinds.contains(&Kind::Spares) { 2 } else { 3 });
         stage.cluster.client(move |client| async move {
             client.set(1, TOPIC, "segment.ms", "1500").await;
@@ -267,6 +271,7 @@ impl Operator {
             self.begin_migration();
         }
         let schemas = self.settings.borrow().has_registry.then(|| Book::start(&self.stage, 1_500));
+        let inspection = schemas.as_ref().map(|_| Inspection::start(&self.stage, 1_000));
         self.stage.run_for(2_000, 4_000)?;
         if self.bucket().is_some() {
             self.begin_tiering()?;
@@ -296,6 +301,7 @@ impl Operator {
         workers.drain(&self.stage)?;
         application.finish(&self.stage)?;
         schemas.map(|book| book.finish(&self.stage)).transpose()?;
+        inspection.map(|it| it.finish(&self.stage)).transpose()?;
         let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;
