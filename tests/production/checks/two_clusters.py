@@ -3,7 +3,9 @@
 import json
 
 import manual
+from confluent_kafka import Producer
 from harness import contains, equal, wait_until
+from kinds import FLAGS
 from production import Source
 
 from checks import check
@@ -39,6 +41,35 @@ def schemas(cluster, avro, compatibility, protobuf):
     shell.run("chronik-server schema create money money.proto; chronik-server topic create sales")
     contains(protobuf.run(), "message Sale")
     equal(json.loads(shell.run("chronik-server consume sales --from-beginning -e --decode")), {"price": {"cents": 5}}, "the sale")
+
+
+@check("schemas#Validate records", mixed=False)
+def validation(cluster, recipe):
+    cluster.add_user("clerk", "--operation create,read,write --topic payments --prefixed", "--operation write --transactional-id payments")
+    clerk = recipe.shell = cluster.shell("clerk")
+    contains(recipe.run(), "there is no schema id")
+    equal(json.loads(clerk.run("chronik-server consume payments --from-beginning -e --decode")), {"cents": 250}, "the only record")
+    switch_off = "chronik-server topic alter payments --config confluent.value.schema.validation=false"
+    contains(clerk.run(switch_off, code=1), "the missing permission")
+    violators = json.loads(clerk.run("curl https://node1:9094/api/v1/topics/payments/violations"))["clients"]
+    equal([(it["user"], it["invalid_records"]) for it in violators], [("clerk", 1)], "the violations")
+    contains(cluster.metrics(), 'chronik_schema_invalid_records_total{topic="payments",user="clerk"')
+
+    producer, errors = Producer(cluster.client("clerk") | {"transactional.id": "payments", "compression.type": "zstd", "log_level": 0}), []
+    producer.init_transactions(60)
+    for kind in ("compacted", "tiered", "single", "spare"):
+        topic = f"payments-{kind}"
+        cluster.create(topic, f"{FLAGS[kind]} --config redpanda.value.schema.id.validation=true --config schema.validation.level=contents")
+        prefix = b"\0" + json.loads(clerk.run(f"chronik-server schema create {topic}-value payment.avsc --output json"))["id"].to_bytes(4, "big")
+        for payload, end in ((b"\x02", producer.commit_transaction), (b"\x80", producer.abort_transaction)):
+            producer.begin_transaction()
+            producer.produce(topic, prefix + payload, "k" * 500, on_delivery=lambda error, _: errors.append(error and error.name()))
+            producer.flush(60)
+            end(60)
+        equal(json.loads(clerk.run(f"chronik-server consume {topic} --from-beginning -e --decode")), {"cents": 1}, topic)
+    equal(errors, [None, "INVALID_RECORD"] * 4, "the outcomes")
+    cluster.run(switch_off)
+    wait_until("the topic takes any record", lambda: clerk.run("echo plain | chronik-server produce payments") is not None, AssertionError)
 
 
 @check("links#Create a link")
