@@ -42,9 +42,11 @@ briefly links.py "$binary" promotion
 briefly paired.py fetch "$binary" "$binary" --loadgen "$loadgen" --rounds 2 --seconds 1
 briefly paired_secured.py "$binary" "$binary" --strict --rounds 2 --requests 1000
 briefly queues.py "$binary" failover
+briefly queues.py "$binary" order
 briefly queues.py "$binary" memory
 briefly reads.py tls,follower "chronik=$binary"
 briefly schemas.py "$binary"
+briefly validation.py "$binary"
 
 need losetup mount
 need mkfs.xfs xfsprogs
