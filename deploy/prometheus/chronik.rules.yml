@@ -474,7 +474,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The record at offset {{ $value | printf "%.0f" }} of {{ $labels.topic }}-{{ $labels.partition }} holds up its key in the group {{ $labels.group }}.'
-          action: Check the worker that holds the record, or start one. It may renew the lock without making progress.
+          action: Check the worker that holds the record. It may renew the lock without making progress.
 
       - alert: ChronikShareRecordsSkipped
         expr: |

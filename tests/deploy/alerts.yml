@@ -881,7 +881,7 @@ tests:
           - exp_labels: {job: chronik, group: accounts, topic: orders, partition: '0', severity: warning}
             exp_annotations:
               summary: 'The record at offset 12345678 of orders-0 holds up its key in the group accounts.'
-              action: 'Check the worker that holds the record, or start one. It may renew the lock without making progress.'
+              action: 'Check the worker that holds the record. It may renew the lock without making progress.'
 
   - name: a share group loses one record, and the copy of another
     interval: 1m

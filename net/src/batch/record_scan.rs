@@ -6,6 +6,7 @@
 //! window, no matter how large its records are. Treats the contents as untrusted, like
 //! `records.rs`. Pure; on any shard.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::io;
 use std::ops::{ControlFlow, Range};
 
@@ -46,6 +47,35 @@ pub fn scan(
     }
     let mut window = Window::new(Decompression::new(codec, body, limit_bytes)?, None);
     window.records(&batch.header, &mut see)
+}
+
+/// Calls `see` with the offset of each record and a hash of its key, until it breaks. The hash is
+/// valid only in this process. Fails like [`scan`], but does not check values and headers.
+#[doc(hidden)]
+pub fn scan_keys(
+    batch: &Batch,
+    limit_bytes: usize,
+    mut see: impl FnMut(i64, Option<u64>) -> ControlFlow<()>,
+) -> Result<(), RecordError> {
+    let codec = batch.header.codec().ok_or(RecordError::UnknownCodec)?;
+    let body = &batch.bytes[HEADER_BYTES..];
+    let mut scan_all = |codec, bytes: &[u8], limit_bytes| {
+        let from = Decompression::new(codec, bytes, limit_bytes)?;
+        let size = if codec == Codec::None { bytes.len().min(STEP_BYTES) } else { STEP_BYTES };
+        let mut window =
+            Window { from, tap: None, buffer: vec![0; size], filled: 0..0, record_bytes: 0 };
+        let mut last_delta = -1;
+        for _ in 0..batch.header.record_count {
+            window.begin_record(&batch.header, &mut last_delta)?;
+            if see(batch.header.base_offset.wrapping_add(last_delta), window.key()?).is_break() {
+                break;
+            }
+            window.skip(window.record_bytes)?;
+        }
+        Ok(())
+    };
+    with_decompressed(codec, body, limit_bytes, |it| scan_all(Codec::None, it, usize::MAX))
+        .unwrap_or_else(|| scan_all(codec, body, limit_bytes))
 }
 
 /// The largest timestamp of a stored batch. Its records are read only if its header lacks it.
@@ -191,6 +221,19 @@ impl<'a> Window<'a> {
     }
 
     fn record(&mut self, header: &BatchHeader, last_delta: &mut i64) -> Result<Seen, RecordError> {
+        let seen = self.begin_record(header, last_delta)?;
+        let has_key = self.field()?;
+        self.field()?;
+        self.headers()?;
+        Ok(Seen { has_key, ..seen })
+    }
+
+    /// Reads the fields before the key.
+    fn begin_record(
+        &mut self,
+        header: &BatchHeader,
+        last_delta: &mut i64,
+    ) -> Result<Seen, RecordError> {
         self.record_bytes = VARINT_MAX_BYTES;
         self.record_bytes = self.length()?.ok_or(RecordError::Malformed)?;
         let unfolded_bytes = self.record_bytes;
@@ -201,12 +244,17 @@ impl<'a> Window<'a> {
             return Err(RecordError::Offset(offset_delta));
         }
         *last_delta = offset_delta;
-        let has_key = self.field()?;
-        self.field()?;
-        self.headers()?;
         let timestamp = header.timestamp_of(timestamp_delta);
         let offset = header.base_offset.wrapping_add(offset_delta);
-        Ok(Seen { offset, timestamp, has_key, unfolded_bytes })
+        Ok(Seen { offset, timestamp, has_key: false, unfolded_bytes })
+    }
+
+    fn key(&mut self) -> Result<Option<u64>, RecordError> {
+        let (Some(length), mut hasher) = (self.length()?, DefaultHasher::new()) else {
+            return Ok(None);
+        };
+        self.pass(length, |piece| hasher.write(piece))?;
+        Ok(Some(hasher.finish()))
     }
 
     fn headers(&mut self) -> Result<(), RecordError> {
@@ -266,10 +314,15 @@ impl<'a> Window<'a> {
     }
 
     fn skip(&mut self, bytes: usize) -> Result<(), RecordError> {
+        self.pass(bytes, |_| ())
+    }
+
+    fn pass(&mut self, bytes: usize, mut see: impl FnMut(&[u8])) -> Result<(), RecordError> {
         let mut left = bytes;
         while left > 0 {
             self.ensure(left)?;
             let step = left.min(self.filled.len());
+            see(&self.buffer[self.filled.start..][..step]);
             self.filled.start += step;
             self.record_bytes -= step;
             left -= step;

@@ -43,6 +43,8 @@ async fn follow_arrivals(queue: &Rc<Queue>, mut arrivals: VecDeque<Arrival>) {
         let rescheduled = queue.rescheduled.notified();
         let step = (delay_ms / STEPS).max(STEP_MIN_MS);
         let (time, end) = ((now / step + 1) * step, queue.partition.borrow().high_watermark());
+        // A longer delay had longer steps.
+        arrivals.iter_mut().rev().take_while(|it| it.0 > time).for_each(|it| it.0 = time);
         match arrivals.back_mut() {
             _ if end <= seen => {}
             Some(last) if last.0 == time => last.1 = end,

@@ -79,14 +79,16 @@ async fn deliver(
 ) -> Result<Option<Delivery>, ErrorCode> {
     if queue.is_ordered {
         queue.note_member(holder);
+        let read = keys::read_more(queue).await;
+        if queue.next_offset()?.is_none() {
+            return read.map(|()| None);
+        }
         // A leader that was replaced could offer a record after later ones of its key have ended.
-        let has_work = queue.next_offset()?.is_some() || queue.next_unread().is_some();
-        if !has_work || !confirm_leader(&queue.partition).await {
+        if !confirm_leader(&queue.partition).await {
             return Ok(None);
         }
     }
     let _turn = queue.reading.acquire(1).await;
-    keys::read_more(queue).await?;
     let Some(from) = queue.next_offset()? else { return Ok(None) };
     let Some(count) = queue.next_isolated() else {
         return collect(queue, holder, from, room).await;

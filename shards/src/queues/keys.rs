@@ -1,14 +1,16 @@
 //! Reads the keys of an ordered queue's next records, before any of them can be acquired.
 //!
-//! Only their hashes are kept. Batches are decompressed on a thread, never on the shard.
+//! Only their hashes are kept. Batches are decompressed piece by piece, on a thread.
 
-use std::hash::{DefaultHasher, Hasher};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use net::batch::Batch;
-use net::compress::DECOMPRESSED_MAX_BYTES;
-use net::records::DecompressedRecords;
+use net::compress::CompressError;
+use net::decompress::SCANNED_MAX_BYTES;
+use net::record_scan::scan_keys;
+use net::records::RecordError;
 use net::ErrorCode;
 
 use super::delivery;
@@ -19,50 +21,95 @@ use super::window::{Key, Keys};
 /// In one read. They bound the shard's time for it, and by how much it exceeds the limit on waiting records.
 const READ_MAX_BYTES: usize = 1 << 20;
 const RECORDS_MAX: usize = 2000;
+/// A read with a batch that decompresses to more times its size may take seconds. A shard has only one such at a time.
+const USUAL_RATIO: usize = 64;
 
-/// Reads more keys if the members need them. The caller holds [`Queue::reading`].
+/// Reads more keys if the members need them.
 pub(super) async fn read_more(queue: &Rc<Queue>) -> Result<(), ErrorCode> {
+    let _turn = queue.reading.acquire(1).await;
     let Some(Range { start: from, end }) = queue.next_unread() else { return Ok(()) };
     let records = RECORDS_MAX.min((end - from) as usize);
     let bytes = delivery::expected_bytes(queue, records).min(READ_MAX_BYTES);
-    let (batches, aborted) = delivery::batches(queue, from, bytes, (usize::MAX, true)).await?;
-    if batches.is_empty() {
+    let read = Arc::new(delivery::batches(queue, from, bytes, (usize::MAX, true)).await?);
+    if read.0.is_empty() {
         return Ok(());
     }
     let shard = queue.broker.shard();
-    let keys = shard.blocking(move || keys(from, &batches, &aborted)).await;
-    let keys = keys.or(Err(ErrorCode::KafkaStorageError))?;
-    queue.change(|window, settings| window.admit(&keys, shard.now(), settings.rules));
+    let attempt = |ratio| {
+        let read = read.clone();
+        shard.blocking(move || keys(from, &read.0, &read.1, ratio))
+    };
+    let mut found = attempt(USUAL_RATIO).await;
+    if let Ok(None) = found {
+        let _turn = queue.broker.validation_workers().huge.acquire(1).await;
+        found = attempt(usize::MAX).await;
+    }
+    let found = found.ok().flatten().ok_or(ErrorCode::KafkaStorageError)?;
+    queue.change(|window, settings| window.admit(&found, shard.now(), settings.rules));
     Ok(())
 }
 
-fn keys(from: i64, batches: &[Batch], aborted: &Aborted) -> Keys {
-    let mut keys = Keys { offsets: from..from, records: Vec::new() };
+/// `None` if a batch decompresses to more than `ratio` times its size.
+fn keys(from: i64, batches: &[Batch], aborted: &Aborted, ratio: usize) -> Option<Keys> {
+    let (mut records, mut end) = (Vec::new(), from);
     for batch in batches {
-        let (header, wanted) = (&batch.header, RECORDS_MAX - keys.records.len());
-        if has_jobs(header, aborted) {
-            // The records of a batch that cannot be read are ordered among themselves.
-            let offsets = header.base_offset.max(from)..header.next_offset();
-            let unknown = || offsets.take(wanted).map(|it| (it, Some(Key::MIN))).collect();
-            keys.records.extend(of_batch(batch, from, wanted).unwrap_or_else(unknown));
+        let limit = batch.bytes.len().saturating_mul(ratio).min(SCANNED_MAX_BYTES);
+        let see = |offset, hash: Option<u64>| {
+            if offset >= end {
+                records.push((offset, hash.map(|it| Key::new(it).unwrap_or(Key::MIN))));
+                end = offset + 1;
+            }
+            match records.len() {
+                RECORDS_MAX => ControlFlow::Break(()),
+                _ => ControlFlow::Continue(()),
+            }
+        };
+        match has_jobs(&batch.header, aborted).then(|| scan_keys(batch, limit, see)) {
+            None | Some(Ok(())) => {}
+            Some(Err(RecordError::Compress(CompressError::TooLarge { .. })))
+                if limit < SCANNED_MAX_BYTES =>
+            {
+                return None
+            }
+            // No worker can read the rest either. It is delivered singly, until it is exhausted.
+            Some(Err(_)) => {
+                let rest = end.max(batch.header.base_offset)..batch.header.next_offset();
+                let room = RECORDS_MAX - records.len();
+                records.extend(rest.take(room).map(|it| (it, Some(Key::MIN))));
+            }
         }
-        if let Some((last, _)) = keys.records.get(RECORDS_MAX - 1) {
-            keys.offsets.end = last + 1;
-            break;
+        if let Some((last, _)) = records.get(RECORDS_MAX - 1) {
+            return Some(Keys { offsets: from..last + 1, records });
         }
-        keys.offsets.end = header.next_offset();
+        end = batch.header.next_offset();
     }
-    keys
+    Some(Keys { offsets: from..end, records })
 }
 
-fn of_batch(batch: &Batch, from: i64, wanted: usize) -> Option<Vec<(i64, Option<Key>)>> {
-    let records = DecompressedRecords::new(batch, DECOMPRESSED_MAX_BYTES).ok()?;
-    let records = records.iter().filter(|it| !it.as_ref().is_ok_and(|it| it.offset < from));
-    records.take(wanted).map(|it| it.ok().map(|it| (it.offset, it.key.map(hash)))).collect()
-}
+#[cfg(test)]
+mod tests {
+    use net::builder::BatchBuilder;
+    use net::compress::Codec;
 
-fn hash(key: &[u8]) -> Key {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(key);
-    Key::new(hasher.finish()).unwrap_or(Key::MIN)
+    use super::*;
+
+    #[test]
+    fn a_key_has_one_hash_in_any_batch() {
+        let (long, padding) = (vec![7; 100_000], vec![0; 3 << 20]);
+        let batch = |codec, padding: &[u8]| {
+            let builder = BatchBuilder::new().codec(codec).record(0, None, Some(padding));
+            let builder = builder.record(0, Some(&long), None).record(0, Some(b""), None);
+            [builder.build().unwrap()]
+        };
+        let found = |codec, padding, ratio| {
+            keys(0, &batch(codec, padding), &Aborted::new(), ratio).map(|it| it.records)
+        };
+        let plain = found(Codec::None, b"", USUAL_RATIO).unwrap();
+        assert!(matches!(plain[..], [(0, None), (1, Some(a)), (2, Some(b))] if a != b));
+        for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            assert_eq!(found(codec, &padding, usize::MAX).as_ref(), Some(&plain));
+            assert_eq!(found(codec, b"a", usize::MAX).as_ref(), Some(&plain));
+        }
+        assert_eq!(found(Codec::Zstd, &padding, USUAL_RATIO), None);
+    }
 }

@@ -74,8 +74,8 @@ pub(super) struct Queue {
     /// The bytes for each offset in the last read; 0 before the first one.
     pub record_bytes: Cell<usize>,
     pub is_queued_for_store: Cell<bool>,
-    /// The earliest time of the next store.
-    pub paced_until: Cell<Instant>,
+    /// The size of the window in the last store.
+    pub stored_bytes: Cell<usize>,
     /// With the version of the metadata from which they come.
     settings: Cell<Option<(u64, Settings)>>,
     memory: RefCell<Share>,
@@ -132,7 +132,7 @@ impl Queue {
             reading: Semaphore::new(1),
             record_bytes: Cell::default(),
             is_queued_for_store: Cell::default(),
-            paced_until: Cell::default(),
+            stored_bytes: Cell::default(),
             settings: Cell::default(),
             memory: RefCell::new(broker.allowances().groups.share(kept_bytes(group))),
         });

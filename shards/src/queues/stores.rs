@@ -3,13 +3,14 @@
 //! A shard has at most one call in flight to each partition of `__consumer_offsets`. The call carries the present state of
 //! all windows that wait, and a failed one is repeated until its queues close.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::POLICY_LEVEL;
+use rt::Instant;
 use wal::GroupId;
 
 use super::calls::{self, RETRY};
@@ -19,9 +20,9 @@ use crate::shard::Broker;
 
 /// A call takes no further window beyond this size. The longest window has about 730 KB.
 pub(super) const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 4;
-/// A longer window is stored at no more than 20 MB/s, so that its coordinator has time for other groups.
-const PACED_BYTES: usize = 64 << 10;
-const PACE_PER_BYTE: Duration = Duration::from_nanos(50);
+/// A shard stores sparse windows of more bytes at 10 MB/s together, so that it and the coordinators have time for others.
+const PACED_BYTES: usize = 16 << 10;
+const PACE_PER_BYTE: Duration = Duration::from_nanos(100);
 
 /// A queue, and the version of it that a call carries.
 type Sent = (Rc<Queue>, u64);
@@ -30,6 +31,8 @@ type Sent = (Rc<Queue>, u64);
 pub(super) struct Stores {
     /// By coordinator partition. An entry exists while its task runs.
     waiting: RefCell<BTreeMap<GroupId, VecDeque<Rc<Queue>>>>,
+    /// When the next long window may be stored.
+    paced_until: Cell<Instant>,
 }
 
 impl Stores {
@@ -37,12 +40,14 @@ impl Stores {
         if queue.is_queued_for_store.replace(true) {
             return;
         }
-        if queue.paced_until.get() <= queue.broker.shard().now() {
+        let bytes = queue.stored_bytes.get();
+        if bytes <= PACED_BYTES || !queue.settings().rules.is_sparse() {
             return self.enqueue(queue);
         }
-        let paced = queue.clone();
+        let (paced, at) = (queue.clone(), self.paced_until.get().max(queue.broker.shard().now()));
+        self.paced_until.set(at + PACE_PER_BYTE * bytes as u32);
         let later = async move {
-            paced.broker.shard().sleep_until(paced.paced_until.get()).await;
+            paced.broker.shard().sleep_until(at).await;
             paced.queues.stores.enqueue(&paced);
         };
         queue.broker.shard().spawn(later).detach();
@@ -73,10 +78,7 @@ impl Stores {
             if queue.is_open() {
                 let may_pack = queue.broker.with_image(|it| it.format_level() >= POLICY_LEVEL);
                 let (window, version) = (queue.named_window().encode_as(may_pack), queue.version());
-                if window.len() > PACED_BYTES {
-                    let pause = PACE_PER_BYTE * window.len() as u32;
-                    queue.paced_until.set(queue.broker.shard().now() + pause);
-                }
+                queue.stored_bytes.set(window.len());
                 bytes += window.len();
                 windows.push(window);
                 queues.push((queue, version));

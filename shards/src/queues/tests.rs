@@ -219,6 +219,7 @@ impl Model {
                 let stored = self.window.stored();
                 self.window = Window::new(stored.start.unwrap(), &stored.runs);
                 self.window.resume(self.now, self.rules);
+                self.settle();
                 assert_eq!(self.window.stored(), stored);
                 self.window.follow_log_start(self.log_start);
                 std::mem::take(&mut self.held)

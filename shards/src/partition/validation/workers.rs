@@ -15,7 +15,7 @@ pub struct Workers {
     turn_bytes: Cell<u64>,
     /// The queue for batches that decompress to a usual size.
     pub usual: Semaphore,
-    /// The queue for all others, which may take seconds each. Only that of shard 0 is used.
+    /// The queue for all others, which may take seconds each. Producers use only that of shard 0.
     pub huge: Semaphore,
 }
 

@@ -147,8 +147,14 @@ pub struct Window {
     start: i64,
     runs: VecDeque<Run>,
     waiting: Waiting,
-    /// The keys below this offset were read.
+    /// The parked records below this offset are scheduled, or behind another one of their key.
     read_end: i64,
+    /// Where the parked records ended at the load.
+    loaded_end: i64,
+    /// The start, and since when it has not moved.
+    start_since: (i64, Instant),
+    /// What may wait in an ordered window beyond [`Window::usual_waiting`], because a key was stuck.
+    backlog: usize,
     /// Whether the last event has found records deleted.
     has_skipped: bool,
     /// The version that says so, until it is stored. Ordered records wait for it, because the next
@@ -363,7 +369,11 @@ impl Window {
     /// and dead letters are still written, without their records.
     pub fn follow_log_start(&mut self, log_start: i64) {
         if log_start > self.start {
-            self.tally.deleted += self.skip(self.start..log_start);
+            let deleted = self.skip(self.start..log_start);
+            self.tally.deleted += deleted;
+            if deleted > 0 {
+                self.waiting.drop_below(log_start);
+            }
             self.tidy();
         }
     }

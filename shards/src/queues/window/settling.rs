@@ -5,6 +5,7 @@
 //! starts each wait anew. Pure.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use coordinators::consumer_groups::share_protocol::RecordState::{Available, Finished};
 use rt::Instant;
@@ -14,6 +15,8 @@ use super::{Rules, Run, Window};
 
 /// With this many offsets, a window takes no more. That bounds the size of its stored form.
 const SPAN_MAX: i64 = 1 << 30;
+/// A first record that is unfinished for so long counts as stuck.
+const STUCK: Duration = Duration::from_secs(1);
 
 /// Versions of a window.
 #[derive(Debug, Clone, Copy)]
@@ -34,21 +37,19 @@ pub struct Keys {
 impl Window {
     /// Event: the window was loaded.
     pub fn resume(&mut self, now: Instant, rules: Rules) {
+        self.start_since = (self.start, now);
         if !rules.is_sparse() && self.sum_of(Run::is_free) <= 2 * rules.window_limit {
             return;
         }
         for run in self.runs.iter_mut().filter(|run| run.is_free()) {
             self.waiting.park(run.offsets.clone(), run.delivery_count);
-            // An ordered record is scheduled when its key is known.
-            for offset in run.offsets.clone().filter(|_| !rules.is_ordered) {
-                self.waiting.schedule((offset, None), rules.retry_at(now, run.delivery_count));
-            }
             run.finish();
         }
+        (self.loaded_end, self.backlog) = (self.end(), self.waiting.len());
         self.tidy();
     }
 
-    /// Must follow each event and each store. Returns whether records have become available.
+    /// Must follow each event and each store. Returns whether there may be more records to deliver.
     pub fn settle(&mut self, now: Instant, versions: Versions, rules: Rules) -> bool {
         if !rules.is_sparse() && self.waiting.is_empty() {
             return false;
@@ -66,6 +67,7 @@ impl Window {
         while let Some((key, offset)) = self.waiting.take_stored_end(versions.stored) {
             self.follow(key, offset, now, rules);
         }
+        self.schedule_loaded(now, rules);
         self.waiting.advance_time(now, now + rules.longest_backoff());
         if std::mem::take(&mut self.has_skipped) && rules.is_ordered {
             self.unstored_skip = Some(versions.next);
@@ -73,7 +75,38 @@ impl Window {
         self.unstored_skip.take_if(|version| *version <= versions.stored);
         let has_refilled = self.unstored_skip.is_none() && self.refill(now, rules);
         self.tidy();
-        has_refilled
+        let was_full = self.is_full(rules);
+        self.adjust_backlog(now);
+        has_refilled || was_full && !self.is_full(rules)
+    }
+
+    /// As many as the limit allows. An ordered record is scheduled when its key is known.
+    fn schedule_loaded(&mut self, now: Instant, rules: Rules) {
+        let room = rules.waiting_limit.saturating_sub(self.waiting.entries());
+        let loaded = self.waiting.ranges(self.read_end).flat_map(|(offsets, _)| offsets);
+        let loaded = loaded.take_while(|it| !rules.is_ordered && *it < self.loaded_end);
+        for offset in Vec::from_iter(loaded.take(room)) {
+            self.schedule((offset, None), now, rules);
+            self.read_end = offset + 1;
+        }
+    }
+
+    /// Each acknowledgement stores the whole window. So it grows to the limit only behind a stuck record or a retry,
+    /// and not behind a busy key, which that would slow down further. It keeps its size until that key catches up.
+    fn adjust_backlog(&mut self, now: Instant) {
+        if self.start != self.start_since.0 || self.runs.is_empty() {
+            self.start_since = (self.start, now);
+        }
+        let is_stuck = now >= self.start_since.1 + STUCK || self.next_retry().is_some();
+        let waiting = self.waiting.len();
+        self.backlog = if is_stuck { waiting } else { self.backlog.min(waiting) };
+    }
+
+    fn usual_waiting(rules: Rules) -> usize {
+        match rules.is_ordered {
+            true => 2 * rules.window_limit as usize,
+            false => rules.waiting_limit,
+        }
     }
 
     /// The first record of a key has ended for good, so it is the next one's turn.
@@ -117,12 +150,14 @@ impl Window {
     }
 
     fn is_full(&self, rules: Rules) -> bool {
-        self.waiting.len() >= rules.waiting_limit || self.end() - self.start >= SPAN_MAX
+        let limit = rules.waiting_limit.min(self.backlog + Window::usual_waiting(rules));
+        self.waiting.len() >= limit || self.end() - self.start >= SPAN_MAX
     }
 
     /// The offsets from whose start keys are to be read, if an ordered window has fewer available records than `wanted`.
     pub fn next_unread(&self, wanted: usize, rules: Rules) -> Option<Range<i64>> {
-        if !rules.is_ordered || self.unstored_skip.is_some() {
+        let has_room = self.waiting.entries() < rules.waiting_limit;
+        if !rules.is_ordered || !has_room || self.unstored_skip.is_some() {
             return None;
         }
         let available = self.sum_of(Run::is_free) as usize + self.waiting.ready();

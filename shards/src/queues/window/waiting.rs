@@ -46,9 +46,13 @@ pub struct Waits {
 }
 
 impl Waiting {
-    /// The number that the limit on waiting records applies to.
     pub fn len(&self) -> usize {
-        self.parked.max(self.chains.len()).max(self.timers.len() + self.ready.len())
+        self.parked.max(self.entries())
+    }
+
+    /// The records that take memory singly. After a load, others are only in `ranges`.
+    pub fn entries(&self) -> usize {
+        self.chains.len().max(self.timers.len() + self.ready.len())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -143,6 +147,16 @@ impl Waiting {
             self.timers.pop_first();
             self.ready.insert(entry);
         }
+    }
+
+    /// The records below this offset are deleted, so nothing is to wait for them.
+    pub fn drop_below(&mut self, log_start: i64) {
+        let deleted = self.timers.iter().map(|(_, entry)| entry).filter(|it| it.0 < log_start);
+        self.ready.extend(deleted);
+        self.timers.retain(|(_, entry)| entry.0 >= log_start);
+        // The first record of a key may be acquired, and its end starts the next one.
+        let mut last = None;
+        self.chains.retain(|&(key, offset)| last.replace(key) != Some(key) || offset >= log_start);
     }
 
     pub fn next_timer(&self) -> Option<Instant> {

@@ -101,6 +101,48 @@ fn waiting_records_do_not_fill_the_window() {
 }
 
 #[test]
+fn nothing_waits_for_deleted_records_or_for_a_former_delay() {
+    let configs = &[("share.retry.backoff.ms", "600000"), ("share.key.ordering.enable", "true")];
+    queue(configs).ask(async |client| {
+        produce(&client, [1, 1, 1, 1, 2]).await;
+        let mut worker = Worker::join(&client).await;
+        let held = worker.take().await;
+        worker.poll(&held, RELEASE).await;
+        assert_eq!(client.trim(TOPIC, 3).await, 0);
+        assert_eq!(next(&client, &mut worker).await, (vec![3], 0));
+        assert_eq!(lag(&client).await, (2, 1));
+
+        set(&client, "share.delivery.delay.ms", 600_000_000).await;
+        client.shard.sleep(2 * SECOND).await;
+        produce(&client, [3]).await;
+        // Any change makes the leader note the arrival.
+        set(&client, "share.retry.backoff.max.ms", 600_000).await;
+        assert_eq!(worker.poll(&[], ACCEPT).await, []);
+        set(&client, "share.delivery.delay.ms", 100).await;
+        assert_eq!(next(&client, &mut worker).await, (vec![5], 0));
+    });
+}
+
+#[test]
+fn a_window_grows_behind_a_stuck_key_but_not_behind_a_busy_one() {
+    queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
+        produce(&client, (0..10_000).map(|it| it % 2 * it)).await;
+        let mut worker = Worker::join(&client).await;
+        let (mut held, mut last) = (worker.take().await, 0);
+        for _ in 0..100 {
+            last = held.iter().map(|it| it.1).fold(last, i64::max);
+            held = worker.poll(&held, ACCEPT).await;
+        }
+        assert_eq!(last, 1999);
+        while last < 9999 {
+            held.retain(|it| it.1 % 2 == 1);
+            last = held.iter().map(|it| it.1).fold(last, i64::max);
+            held = worker.poll(&held, ACCEPT).await;
+        }
+    });
+}
+
+#[test]
 fn a_delay_counts_from_the_arrival_and_survives_a_restart_with_the_brokers_timestamps() {
     for (timestamps, rest) in [("CreateTime", 48..=48), ("LogAppendTime", 7..=11)] {
         let cluster = queue(&[("share.delivery.delay.ms", "48000")]);
@@ -144,14 +186,15 @@ fn waiting_workers_share_the_free_keys() {
 #[test]
 fn a_key_that_lags_does_not_take_every_response() {
     queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
-        for _ in 0..30 {
+        set(&client, "share.partition.max.record.locks", 4000).await;
+        for _ in 0..15 {
             produce(&client, [0; 500]).await;
         }
         produce(&client, 1..=50).await;
         let mut worker = Worker::join(&client).await;
         let (mut held, mut others) = (worker.take().await, 0);
         for _ in 0..40 {
-            others += held.iter().filter(|it| it.1 >= 15_000).count();
+            others += held.iter().filter(|it| it.1 >= 7500).count();
             // As with `commitSync`, so the first key is always free for the fetch.
             worker.max_records = 0;
             worker.poll(&held, ACCEPT).await;
