@@ -105,6 +105,14 @@ impl Layout {
         while let Some(next) = found.0.get_index(messages.len()).map(|(_, it)| it.clone()) {
             messages.push(found.message(&next));
         }
+        // The default for a map's missing value is an empty message, which lacks its required fields.
+        for (entry, _) in found.0.values().enumerate().filter(|(_, it)| it.is_map_entry()) {
+            if let [_, Field { shape: Shape::Message(value), .. }] = messages[entry].fields[..] {
+                let is_required = messages[value].has_required;
+                messages[entry].fields[1].is_required |= is_required;
+                messages[entry].has_required |= is_required;
+            }
+        }
         Layout { messages, outermost }
     }
 

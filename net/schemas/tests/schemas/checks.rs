@@ -81,10 +81,11 @@ fn an_invalid_protobuf_record_names_its_field() {
     let text = "syntax = 'proto2'; package p;
         message M { required int32 id = 1; repeated fixed32 codes = 2; optional Line line = 3;
           optional group Part = 4 { optional string name = 1; } extensions 100 to 199;
-          message Line { optional string text = 1; } }
+          map<int32, M> parts = 6; message Line { optional string text = 1; } }
         extend M { optional string note = 100; }";
     let checker = checker(Format::Protobuf, text);
-    let rows: [(&[u8], &str); 12] = [
+    let rows: [(&[u8], &str); 13] = [
+        (b"\0\x08\x01\x32\x02\x08\x01", "/parts/value: the required field is missing"),
         (b"\0\x08\x01\x12\x04abcd\x15abcd\x1a\x03\x0a\x01a\x23\x0a\0\x24", ""),
         (b"\0\x08\x01\x48\x07\x4b\x08\x01\x4c", ""),
         (b"\x08\x01", ""),
