@@ -13,6 +13,9 @@ use crate::cluster::client::ClusterClient;
 const REGISTRY: usize = 1;
 const FOLLOWING: Duration = Duration::from_secs(2);
 
+/// A key or a value.
+type Part<'a> = Option<&'a [u8]>;
+
 struct Topic<'a> {
     client: &'a ClusterClient,
     name: &'a str,
@@ -60,7 +63,7 @@ fn an_id_must_be_registered_in_the_subject_of_its_part() {
         let id = topic.register("t-value", &avro("V")).await;
         let staged = topic.register(":.staging:t-value", &avro("S")).await;
         let value = framed(id, b"not decoded at this level");
-        let pairs: [(Option<&[u8]>, Option<&[u8]>); 8] = [
+        let pairs: [(Part<'_>, Part<'_>); 8] = [
             (Some(&key), Some(&value)),
             (None, Some(&value)),
             (Some(&key), None),
