@@ -1,6 +1,7 @@
 """Topics, records and groups."""
 
 import json
+import time
 from datetime import datetime
 
 from harness import contains, equal, wait_until
@@ -81,6 +82,30 @@ def queues(cluster, worker, dead_letters, operate):
         contains(clerk.run(f"{work} {group}"), "job")
     operate.step()
     assert "workers" not in str(cluster.ask("group list"))
+
+
+@check("queues#Keep each key's order", "queues#Retries and delays", mixed=False)
+def ordered_queues(cluster, ordering, waits):
+    cluster.create("orders", "--partitions 1")
+    cluster.add_user("clerk", f"--consumer --topic orders,{','.join(cluster.kinds)} --group accounts --group reminders --group kinds")
+    clerk = cluster.shell("clerk")
+    ordering.run(2)
+    ordering.shell = clerk
+    equal(ordering.step().split(), ["open", "open", "close"], "the records, of which the second waits for the first")
+    waits.run()
+    began = time.monotonic()
+    contains(clerk.run("chronik-server consume orders --share-group reminders -n 3"), "close")
+    assert time.monotonic() - began >= 5
+    equal([it["waiting_records"] for it in cluster.ask("group describe reminders")["partitions"]], [0], "the waiting records")
+
+    options = "key.ordering.enable=true retry.backoff.ms=100 delivery.delay.ms=500 isolation.level=read_committed auto.offset.reset=earliest"
+    cluster.ask("group config kinds " + " ".join(f"share.{it}" for it in options.split()))
+    count = sum(len(kind.values) for kind in cluster.kinds.values())
+    lines = clerk.run(f"chronik-server consume {' '.join(cluster.kinds)} --share-group kinds -n {count} -f '%t %s\\n'").splitlines()
+    for topic, kind in cluster.kinds.items():
+        values = [line.split()[1] for line in lines if line.startswith(f"{topic} ")]
+        # The keys of a compacted topic differ, so its records have no order.
+        equal(sorted(values) if "compacted" in topic else values, kind.values, topic)
 
 
 @check("backup#Tiered storage", "backup#Restore points and RPO", "backup#Restore a topic")
