@@ -150,6 +150,12 @@ fn metrics_are_current() {
          - `chronik_peer_round_trip_seconds`, in a cluster: the median of the last 50 round-trip \
          times to each live `peer`.\n\n\
          A cluster with [links](link-events.md) also has the metrics `chronik_link_*`.\n\n\
+         A share group with [key ordering, a back-off or a \
+         delay](../queues.md#keep-each-keys-order) has the gauge \
+         `chronik_share_waiting_records` for each `group`, `topic` and `partition`, at the \
+         partition's leader. While a record that does not wait for a retry holds up others of \
+         its key, it also has `chronik_share_blocking_offset` and \
+         `chronik_share_blocked_records`.\n\n\
          {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {
