@@ -12,7 +12,7 @@ use crate::walk::{Budget, Walked};
 use crate::{avro, protobuf, Body, DataError, Framed, Schema};
 
 /// A step of JSON's validation takes as long as this many steps of a walk.
-const JSON_STEP: usize = 16;
+pub(crate) const JSON_STEP: usize = 16;
 /// Building the two trees of a JSON record.
 const JSON_BYTE_STEPS: usize = 2;
 /// Checking that text is UTF-8 takes one step for this many bytes.

@@ -11,16 +11,26 @@ use crate::DataError;
 
 pub(crate) type Walked<T = ()> = Result<T, Box<DataError>>;
 
+/// The steps between two yields.
+pub(crate) const SLICE_STEPS: usize = 1 << 16;
+
 /// The work that checks may still do. A step stands for one value of an Avro or Protobuf record.
 #[derive(Debug)]
 pub struct Budget {
     /// `None` once it has been exceeded.
     left: Option<usize>,
+    yields: bool,
 }
 
 impl Budget {
     pub fn new(steps: usize) -> Budget {
-        Budget { left: Some(steps) }
+        Budget { left: Some(steps), yields: false }
+    }
+
+    /// For a plain thread, which then yields its CPU several times in a millisecond. In a cgroup, even
+    /// an idle thread would keep the kernel's workers from completing writes until the next tick.
+    pub fn yielding(steps: usize) -> Budget {
+        Budget { yields: true, ..Budget::new(steps) }
     }
 
     pub fn left(&self) -> usize {
@@ -35,6 +45,9 @@ impl Budget {
     /// Returns whether the steps were left.
     #[inline]
     pub fn take(&mut self, steps: usize) -> bool {
+        if self.yields && steps > self.left() % SLICE_STEPS {
+            std::thread::yield_now();
+        }
         self.left = self.left.and_then(|left| left.checked_sub(steps));
         self.left.is_some()
     }

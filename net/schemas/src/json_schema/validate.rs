@@ -14,8 +14,10 @@ use super::graph::{keyword, Graph, Shape};
 use super::keywords::is_multiple;
 use super::pattern::Patterns;
 use super::{JsonSchema, Node, ANYTHING, NOTHING};
+use crate::checker::JSON_STEP;
 use crate::json::{self, Json};
 use crate::limits::{at_most, check_depth, Exceeded, Steps, DEPTH_MAX};
+use crate::walk::SLICE_STEPS;
 use crate::{DataError, SchemaError};
 
 const URL: &str = "schema:///flat";
@@ -132,7 +134,8 @@ impl JsonSchema {
     }
 
     pub(crate) fn validate_within(&self, json: &Json, steps: &mut Steps) -> Result<(), DataError> {
-        DryRun { schema: self, steps, recursion: 0 }.visit(self.root, json, 1)?;
+        let slice = steps.spent() / (SLICE_STEPS / JSON_STEP);
+        DryRun { schema: self, steps, recursion: 0, slice }.visit(self.root, json, 1)?;
         let value = json.to_serde();
         let Err(mut error) = self.compiled.schemas.validate(&value, self.compiled.root) else {
             return Ok(());
@@ -168,12 +171,18 @@ struct DryRun<'a> {
     schema: &'a JsonSchema,
     steps: &'a mut Steps,
     recursion: usize,
+    /// The thread yields when this changes, as with [`crate::Budget::yielding`].
+    slice: usize,
 }
 
 impl DryRun<'_> {
     fn visit(&mut self, id: usize, json: &Json, depth: usize) -> Result<(), Exceeded> {
         let (node, patterns) = (&self.schema.nodes[id], &self.schema.patterns);
         check_depth(depth)?;
+        let slice = self.steps.spent() / (SLICE_STEPS / JSON_STEP);
+        if std::mem::replace(&mut self.slice, slice) != slice {
+            std::thread::yield_now();
+        }
         self.recursion += 1;
         at_most(self.recursion, RECURSION_MAX, "levels of subschemas for one value")?;
         // An error holds its whole path.

@@ -138,7 +138,7 @@ impl Scan<'_> {
             scan: self,
             memo,
             last: [None, None],
-            budget: Budget::new(steps),
+            budget: if self.place == Place::Shard { Budget::new } else { Budget::yielding }(steps),
             parsed_bytes: 0,
         };
         let scanned = pass.records(&records);
