@@ -67,6 +67,7 @@ part_ordered() {
     run "$binary" group config accounts share.auto.offset.reset=earliest share.key.ordering.enable=true share.retry.backoff.ms=20
     for name in Ordered.1 Ordered.2 Ordered.3 Failing.4; do
         # All append to one file, which so has the order of their work.
+        # shellcheck disable=SC2016
         start $name bash -c 'exec "${@:2}" >>"$1"' - "$folder/transfers" "${java[@]}" "$folder/${name%.*}.java" "$brokers"
     done
     eventually shows 'members +4' chronik group describe accounts

@@ -6,7 +6,7 @@ import { unansweredOperations } from "./harness/contract.js";
 import { stage } from "./harness/stage.js";
 import { access, restrictedUser } from "./suites/access.js";
 import { firstPage, lostNode, maintenance, startingCluster } from "./suites/cluster.js";
-import { groups, transactions } from "./suites/groups.js";
+import { groups, queues, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
 import { behindNginx } from "./suites/proxy.js";
 import { records } from "./suites/records.js";
@@ -27,6 +27,7 @@ describe("an open cluster", () => {
   transactions(open);
   rareStates(open);
   schemas(open);
+  queues(open);
   adminToken(open);
   maintenance(open);
   lostNode(open);

@@ -49,6 +49,17 @@ export function access({ tab, test }) {
     await tab.counts(tab.rows(), 3);
   });
 
+  test("access is explained", async () => {
+    await tab.begin("Check access");
+    await tab.fill({ User: "alice", "Resource name": "ledger" });
+    await tab.press("Check");
+    await tab.sees("Denied");
+    await tab.fill({ Operation: "Describe" });
+    await tab.press("Check");
+    await tab.sees("Allowed");
+    await tab.press("Close");
+  });
+
   test("a quota is set, changed and deleted", async () => {
     await tab.follow("Quotas");
     await tab.begin("Set quota");

@@ -1,5 +1,6 @@
 // Consumer groups of both protocols, and transactions.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { MARKUP } from "../harness/cluster.js";
 
 export function groups({ cluster, tab, test, get }) {
@@ -91,6 +92,24 @@ export function groups({ cluster, tab, test, get }) {
       await tab.confirm("Delete group", shown);
     }
     await tab.counts(tab.rows(), 4);
+  });
+}
+
+export function queues({ cluster, tab, test, get }) {
+  test("a share group with a delay shows its waiting records", async () => {
+    const server = process.env.CONSOLE_SERVER;
+    const words = (line) => [...line.split(" "), "-b", cluster.address(1)];
+    const run = (line, input) => execFileSync(server, words(line), { input, stdio: "pipe" });
+    run("topic create reminders --partitions 1");
+    run("produce reminders", "one\ntwo\n");
+    run("group config later share.auto.offset.reset=earliest share.delivery.delay.ms=600000");
+    cluster.spawn("worker", [server, ...words("consume reminders --share-group later")]);
+    await get("/groups/later/offsets", ({ items }) => items[0]?.waiting_records === 2);
+    await tab.section("Groups");
+    await tab.follow("later");
+    await tab.sees("Blocking offset");
+    await tab.inspect("group-waits");
+    await cluster.kill("worker");
   });
 }
 
