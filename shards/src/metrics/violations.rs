@@ -118,8 +118,8 @@ pub(crate) fn note(
     judged: &Result<Findings, String>,
 ) {
     let (invalid, unchecked, reason) = match judged {
-        Ok(Findings { count, named }) => match named.first() {
-            Some((_, reason)) => (*count, 0, reason),
+        Ok(Findings { count, unchecked, named }) => match named.first() {
+            Some((_, reason)) => (*count, *unchecked, reason),
             None => return,
         },
         Err(why) => (0, batch.header.record_count as u64, why),

@@ -168,6 +168,16 @@ impl Partition {
         replicas.is_some_and(|replicas| replicas.lack_space(group, &voters))
     }
 
+    /// The append that a batch repeats, if any. It appends nothing.
+    pub(crate) fn earlier_append(
+        &mut self,
+        batch: &Batch,
+    ) -> Result<Option<Appended>, AppendError> {
+        self.check_open()?;
+        let verdict = producer_of(&batch.header, &batch.bytes).map(|it| self.producers.check(&it));
+        matches!(verdict, Some(Verdict::Duplicate { .. })).then(|| self.append(batch)).transpose()
+    }
+
     /// Appends a batch in this replica's term, or finds the earlier append that it repeats.
     pub fn append(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
         let term = self.check_open()?;

@@ -39,6 +39,8 @@ pub trait Validator {
 #[derive(Debug, Default)]
 pub struct Findings {
     pub count: u64,
+    /// The records after the one at which the check has given up.
+    pub unchecked: u64,
     /// The first of them: (place in the batch, reason).
     pub named: Vec<(i32, String)>,
 }

@@ -171,6 +171,10 @@ pub fn checked(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), 
     Ok(client::checked(what, code, message)?)
 }
 
+const SCHEMA_VIOLATED: &str =
+    "correct that record, which is counted from 0 in its batch, or encode the input with --schema \
+     and the topic's subject, such as TOPIC-value";
+
 /// Describes an error of the broker.
 pub fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
     let known = ErrorCode::from_code(code);
@@ -190,6 +194,9 @@ pub fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
                     | ErrorCode::KafkaStorageError
             )
         );
+    if message.is_some_and(|it| it.starts_with("Schema validation")) {
+        return failure.hint(SCHEMA_VIOLATED);
+    }
     match known.and_then(what_to_do).filter(|_| !is_explained) {
         Some(hint) => failure.hint(hint),
         None => failure,
@@ -292,6 +299,8 @@ mod tests {
         assert_eq!((failure.details[0].as_str(), failure.hint), (collides, None));
         assert!(refused("x", 17, None).hint.unwrap().contains("249"));
         assert!(refused("x", 29, None).hint.unwrap().contains("`chronik-server acl create`"));
+        let violation = refused("x", 87, Some(&text("Schema validation has rejected")));
+        assert!(violation.hint.unwrap().contains("--schema"));
         assert!(refused("x", 6, None).hint.unwrap().contains("try again"));
         assert_eq!(refused("x", 4242, None).message, "x: error 4242");
     }

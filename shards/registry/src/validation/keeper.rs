@@ -29,15 +29,17 @@ pub(crate) struct Keeper {
     /// The last round that has succeeded, and the number of the copy that it has completed.
     succeeded: Cell<(u64, u64)>,
     is_running: Cell<bool>,
+    /// A batch has waited in vain since the last success, so others do not hold up their connections too.
+    is_failing: Cell<bool>,
     wanted: Notify,
     finished: Notify,
 }
 
 impl Keeper {
     pub fn new(follower: Rc<Follower>) -> Keeper {
-        let (begun, succeeded, is_running) = Default::default();
+        let (begun, succeeded, is_running, is_failing) = Default::default();
         let (wanted, finished) = (Notify::new(), Notify::new());
-        Keeper { follower, begun, succeeded, is_running, wanted, finished }
+        Keeper { follower, begun, succeeded, is_running, is_failing, wanted, finished }
     }
 
     async fn run(self: Rc<Self>, broker: Broker) {
@@ -46,6 +48,7 @@ impl Keeper {
             self.begun.update(|it| it + 1);
             if self.follower.catch_up(&broker).await.is_ok() {
                 self.succeeded.set((self.begun.get(), self.follower.progress.copy()));
+                self.is_failing.set(false);
                 self.finished.notify_all();
             }
             shard.sleep(PAUSE).await;
@@ -66,11 +69,16 @@ pub(super) async fn confirm(broker: Broker) -> Confirmation {
         true => keeper.wanted.notify_one(),
         false => broker.shard().spawn(keeper.clone().run(broker.clone())).detach(),
     }
+    if keeper.is_failing.get() {
+        return Confirmation::Failed;
+    }
     let waiting = async {
         while keeper.succeeded.get().0 <= earlier {
             keeper.finished.notified().await;
         }
         Confirmation::Given(keeper.succeeded.get().1)
     };
-    broker.shard().timeout(PATIENCE, waiting).await.unwrap_or(Confirmation::Failed)
+    let confirmation = broker.shard().timeout(PATIENCE, waiting).await;
+    keeper.is_failing.set(confirmation.is_err());
+    confirmation.unwrap_or(Confirmation::Failed)
 }

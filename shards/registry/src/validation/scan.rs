@@ -18,6 +18,7 @@ use crate::stored::Bundle;
 
 const PARTS: [&str; 2] = ["key", "value"];
 const HEADERS: [&[u8]; 2] = [b"__key_schema_id", b"__value_schema_id"];
+const NO_ID: &str = "there is no schema id. Use a serializer that writes Confluent's wire format.";
 /// The invalid records of a batch that get a reason.
 const NAMED_MAX: usize = 100;
 /// The schemas that a topic remembers on each shard. They are searched linearly.
@@ -37,15 +38,23 @@ pub(super) enum Place {
 
 impl Place {
     /// Usual records take a tenth of a step for each byte in Avro and Protobuf, and about ten in JSON.
-    /// So only records that are built to be expensive move on, and the maxima keep a shard's turn
-    /// short, a thread's below a second, and the idle thread's to seconds.
-    fn steps(self, size_bytes: usize) -> usize {
-        let (base, per_byte, max) = match self {
-            Place::Shard => (4 << 10, 2, 128 << 10),
-            Place::Thread => (32 << 10, 32, 16 << 20),
-            Place::IdleThread => (16 << 20, 32, 256 << 20),
+    /// Patterns, or a `oneOf` of forty objects, add about 10,000 for each record. The maxima keep a
+    /// shard's turn short, a thread's below a second, and the idle thread's to seconds.
+    fn steps(self, size_bytes: usize, records: usize) -> usize {
+        let (base, per_byte, per_record, max) = match self {
+            Place::Shard => (4 << 10, 2, 0, 128 << 10),
+            Place::Thread => (32 << 10, 32, 16 << 10, 128 << 20),
+            Place::IdleThread => (16 << 20, 32, 64 << 10, 2 << 30),
         };
-        size_bytes.saturating_mul(per_byte).saturating_add(base).min(max)
+        (base + size_bytes * per_byte + records * per_record).min(max)
+    }
+
+    /// A batch keeps the schemas that it has parsed, so that they cannot displace each other.
+    fn kept_max_bytes(self) -> usize {
+        match self {
+            Place::IdleThread => 128 << 20,
+            _ => 16 << 20,
+        }
     }
 
     fn decompressed_max_bytes(self, batch: &Batch) -> usize {
@@ -129,24 +138,27 @@ impl Scan<'_> {
         if is_compressed && batch.bytes.len() > limit_bytes {
             return (Err(Stop::Limit), 0);
         }
+        let count = batch.header.record_count.max(1) as usize;
         let records = match DecompressedRecords::new(batch, limit_bytes) {
             Ok(records) => records,
-            Err(error) => return (self.unreadable(error), limit_bytes / 8),
+            Err(error) => return (self.unreadable(error, count), limit_bytes / 8),
         };
-        let steps = self.place.steps(records.size_bytes());
+        // A header may claim more records than the batch has room for.
+        let steps = self.place.steps(records.size_bytes(), count.min(records.size_bytes() / 7));
         let mut pass = Pass {
             scan: self,
             memo,
             last: [None, None],
             budget: if self.place == Place::Shard { Budget::new } else { Budget::yielding }(steps),
             parsed_bytes: 0,
+            kept: Vec::new(),
         };
-        let scanned = pass.records(&records);
+        let scanned = pass.records(&records, count);
         let decompression_steps = usize::from(is_compressed) * records.size_bytes() / 8;
         (scanned, decompression_steps + steps - pass.budget.left())
     }
 
-    fn unreadable(&self, error: RecordError) -> Result<Findings, Stop> {
+    fn unreadable(&self, error: RecordError, count: usize) -> Result<Findings, Stop> {
         let reason = match error {
             _ if self.place == Place::Shard => return Err(Stop::Limit),
             RecordError::Compress(CompressError::TooLarge { limit_bytes }) => {
@@ -154,7 +166,7 @@ impl Scan<'_> {
             }
             _ => format!("the records of the batch cannot be read: {error}"),
         };
-        Ok(Findings { count: 1, named: vec![(0, reason)] })
+        Ok(Findings { count: 1, unchecked: count as u64 - 1, named: vec![(0, reason)] })
     }
 
     /// This node does not find something that the record needs.
@@ -173,15 +185,17 @@ struct Pass<'a> {
     last: [Option<Accepted<Arc<Checker>>>; 2],
     budget: Budget,
     parsed_bytes: usize,
+    /// What it has parsed.
+    kept: Vec<Arc<Checker>>,
 }
 
 impl Pass<'_> {
-    fn records(&mut self, records: &DecompressedRecords) -> Result<Findings, Stop> {
+    fn records(&mut self, records: &DecompressedRecords, count: usize) -> Result<Findings, Stop> {
         let mut findings = Findings::default();
         for (place, record) in (0..).zip(records) {
             let record = match record {
                 Ok(record) => record,
-                Err(error) => return self.scan.unreadable(error),
+                Err(error) => return self.scan.unreadable(error, count),
             };
             let checked = match self.part(0, record.key, &record) {
                 Ok(()) => self.part(1, record.value, &record).map_err(|it| (1, it)),
@@ -199,6 +213,7 @@ impl Pass<'_> {
             findings.count += 1;
             findings.named.extend((findings.named.len() < NAMED_MAX).then_some((place, reason)));
             if self.budget.is_spent() {
+                findings.unchecked = (count as u64).saturating_sub(place as u64 + 1);
                 break;
             }
             self.budget.take(LOOKUP_STEPS / 4);
@@ -211,11 +226,17 @@ impl Pass<'_> {
         let rules = &self.scan.rules;
         let (Some(strategy), Some(data)) = (rules.strategies[part], data) else { return Ok(()) };
         let mut header = None;
-        for found in record.headers().flatten() {
+        for found in record.headers() {
             self.budget.take(1);
-            header = if found.key == HEADERS[part] { found.value } else { header };
+            let found = found.map_err(|_| violation("the record's headers are malformed"))?;
+            // Some consumers take the first of them, and others the last.
+            if found.key == HEADERS[part] && *header.get_or_insert(found.value) != found.value {
+                return Err(violation(
+                    "the record has headers with different schema ids. Send one.",
+                ));
+            }
         }
-        let framed = unframe(data, header).ok_or_else(no_id)?;
+        let framed = unframe(data, header.flatten()).ok_or_else(|| violation(NO_ID))?;
         if !self.last[part].as_ref().is_some_and(|it| it.covers(&framed)) {
             self.last[part] = Some(self.accept(part, strategy, &framed)?);
         }
@@ -319,7 +340,13 @@ impl Pass<'_> {
                 if self.parsed_bytes > place.parsed_max_bytes() {
                     return Err(Stop::Limit.into());
                 }
-                catalog.parse(bundle)
+                let kept_bytes: usize = self.kept.iter().map(|it| it.size_bytes()).sum();
+                if kept_bytes > place.kept_max_bytes() {
+                    // A retry would fare no better.
+                    self.budget.take(usize::MAX);
+                    return Err(Stop::Limit.into());
+                }
+                catalog.parse(bundle).inspect(|it| self.kept.push(it.clone()))
             }
         };
         parsed.map_err(|why| Failure::Violation(unusable(id, &why)))
@@ -327,8 +354,7 @@ impl Pass<'_> {
 }
 
 #[cold]
-fn no_id() -> Failure {
-    let reason = "there is no schema id. Use a serializer that writes Confluent's wire format.";
+fn violation(reason: &str) -> Failure {
     Failure::Violation(reason.to_owned())
 }
 

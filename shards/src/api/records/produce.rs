@@ -123,6 +123,8 @@ struct Append {
     terms: Terms,
     /// Set if the batch is transactional.
     claim: Option<Claim>,
+    /// Why the batch is refused, unless it repeats one that was stored under earlier schema rules.
+    violation: Option<Box<Refused>>,
     /// The producer's previous batch has failed on the shard of the connection.
     follows_failure: bool,
     /// Set if the producer is not idempotent, and gets a response.

@@ -34,6 +34,23 @@ fn a_batch_that_waits_is_not_overtaken_and_a_rejection_uses_no_sequence() {
     });
 }
 
+#[test]
+fn the_retry_of_a_stored_batch_succeeds_under_stricter_rules() {
+    three(4, 3).ask(async |client| {
+        let leader = client.create_with("t", 3, &[VALUES, COUNTS]).await;
+        let producer = client.call(leader, &requests::init_producer(None, 60_000), 2).await;
+        let offer = async |sequence| {
+            let batch = batch_of(&[b"plain"]).producer(producer.producer_id.0, 0, sequence);
+            let result = client.offer(leader, "t", batch).await;
+            (result.error_code, result.base_offset)
+        };
+        assert_eq!(offer(0).await, (0, 0));
+        client.set(leader, "t", COUNTS.0, "enforce").await;
+        assert_eq!([offer(0).await, offer(1).await], [(0, 0), (INVALID_RECORD, -1)]);
+        assert_eq!(client.stored_values("t").await.len(), 1);
+    });
+}
+
 /// A read of `_schemas` is followed by a pause of 20 ms, so the time shows how many there were.
 #[test]
 fn unknown_ids_share_their_reads_of_the_registry() {
@@ -93,6 +110,9 @@ fn without_the_registry_known_schemas_pass_and_others_are_retried_or_counted() {
             client.shows(1, "/metrics", &series("invalid", topic, 2)).await;
             client.shows(1, "/metrics", &series("unchecked", topic, 2)).await;
         }
+        let start = client.shard.now();
+        assert_eq!(code("t", &unknown).await, NOT_ENOUGH_REPLICAS);
+        assert!(client.shard.now().saturating_since(start) < Duration::from_millis(500));
     });
     [2, 3].into_iter().for_each(|node| cluster.revive(node));
     cluster.ask(async move |client| {

@@ -97,6 +97,10 @@ fn an_id_must_be_registered_in_the_subject_of_its_part() {
             let batch = BatchBuilder::new().record_with_headers(0, None, Some(data), &headers);
             assert_eq!(topic.reasons(batch).await.is_empty(), is_valid, "{header:?}");
         }
+        let valid = framed(id, b"");
+        let headers = [&key, &valid].map(|it| ("__value_schema_id", Some(&**it)));
+        let batch = BatchBuilder::new().record_with_headers(0, None, Some(b"plain"), &headers);
+        assert!(topic.reasons(batch).await.contains("different schema ids"));
     });
 }
 
@@ -201,5 +205,16 @@ fn an_expensive_record_passes_within_the_limits_and_is_rejected_beyond_them() {
         assert!(topic.reason(&endless).await.contains("takes too much work"));
         let bomb = batch_of(&[&framed(id, &vec![0; 33 << 20])]).codec(Codec::Zstd);
         assert!(topic.reasons(bomb).await.contains("Send smaller batches"));
+    });
+}
+
+#[test]
+fn ordinary_patterns_pass_in_a_large_batch() {
+    three(6, REGISTRY).ask(async |client| {
+        let topic = Topic::new(&client, "t", &[VALUES, CONTENTS]).await;
+        let schema = typed("JSON", json!({ "type": "string", "pattern": "^.{1,255}$" }));
+        let value = format!("{:?}", "a".repeat(30));
+        let value = framed(topic.register("t-value", &schema).await, value.as_bytes());
+        assert_eq!(topic.reasons(batch_of(&[&*value; 10_000]).codec(Codec::Lz4)).await, "");
     });
 }

@@ -5,6 +5,7 @@ use std::pin::{pin, Pin};
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
+use net::batch::Batch;
 use net::phases::{Phase, Stopwatch, Timed};
 use net::retry_order::Sent;
 use net::ErrorCode;
@@ -19,6 +20,7 @@ use crate::api::transactions::admission_code;
 use crate::config::spare_replicas::demandable;
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
+use crate::partition::validation::Refused;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted};
 use crate::shard::health::Operation;
@@ -162,7 +164,7 @@ pub(super) fn start(
     group: GroupId,
     request: &PartitionRequest,
 ) -> Result<Started, PartitionAnswer> {
-    let Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, timed_since } =
+    let append @ Append { batch, log_append_time_ms, terms, claim, follows_failure, sent, .. } =
         match request {
             PartitionRequest::Append(append) => append,
             PartitionRequest::Refuse(refused) => {
@@ -189,15 +191,34 @@ pub(super) fn start(
         records: batch.header.record_count as u32,
         end,
     };
-    let stage = match claim {
-        Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, batch)),
-        None => match broker.backlog().append_sent(&partition, batch, sent.as_ref()) {
+    let stage = match (&append.violation, claim) {
+        (Some(refused), _) => stage_of(
+            broker,
+            &partition,
+            &what,
+            Begun::Appended(repeated(&partition, batch, refused)?),
+        ),
+        (None, Some(claim)) => {
+            Stage::Admitting(admission::append(broker, &partition, claim, batch))
+        }
+        (None, None) => match broker.backlog().append_sent(&partition, batch, sent.as_ref()) {
             Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
             Ok(begun) => stage_of(broker, &partition, &what, begun),
             Err(error) => return Err(refused_by(&partition, &error)),
         },
     };
-    Ok(Started { partition, stage, what, timed_since: *timed_since })
+    Ok(Started { partition, stage, what, timed_since: append.timed_since })
+}
+
+/// A producer that saw the retry of a stored batch refused would store its later batches twice.
+fn repeated(
+    partition: &PartitionRef,
+    batch: &Batch,
+    refused: &Refused,
+) -> Result<Appended, PartitionAnswer> {
+    let earlier = partition.borrow_mut().earlier_append(batch);
+    let earlier = earlier.map_err(|error| refused_by(partition, &error))?;
+    earlier.ok_or_else(|| PartitionAnswer::refused(refused.clone(), partition.borrow().log_start()))
 }
 
 fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {

@@ -116,14 +116,14 @@ impl Checks {
         if must_yield || produced.needs_codec() {
             return deferred();
         }
-        let mut validated = produced.run(&self.effort);
+        let (validated, mut verdict) = (produced.run(&self.effort), Ok(()));
         if let (Some(topic), Ok(stored)) = (schemas, &validated) {
             let client = self.client(request.client_id.as_deref().unwrap_or_default());
             let check = SchemaCheck { broker, topic, client, effort: &self.effort };
             let Some(checked) = check.at_once(&stored.batch) else { return deferred() };
-            validated = checked.and(validated);
+            verdict = checked;
         }
-        self.validated(group, terms, data, validated)
+        self.validated(group, terms, data, (validated, verdict))
     }
 
     fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
@@ -151,16 +151,17 @@ impl Checks {
         for ((_, data), result) in batches(body).zip(results) {
             let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
             let produced = self.produced(name, config, data);
-            let mut validated = match produced.needs_codec() {
+            let mut verdict = Ok(());
+            let validated = match produced.needs_codec() {
                 true => produced.validate(broker, &mut effort).await,
                 false => produced.run(&effort),
             };
             if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
                 let client = self.client(client_id);
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
-                validated = check.run(&stored.batch, &mut confirmation).await.and(validated);
+                verdict = check.run(&stored.batch, &mut confirmation).await;
             }
-            *result = self.validated(*group, *terms, data, validated);
+            *result = self.validated(*group, *terms, data, (validated, verdict));
         }
     }
 
@@ -179,13 +180,22 @@ impl Checks {
         Some(self.context.retry_order().sent(group.0, &header))
     }
 
+    /// `verdict` is that of the schema rules.
     fn validated(
         &self,
         group: GroupId,
         terms: Terms,
         data: &PartitionProduceData,
-        result: Result<Stored, Refused>,
+        (mut result, verdict): (Result<Stored, Refused>, Result<(), Refused>),
     ) -> Checked {
+        let mut violation = None;
+        if let Err(refused) = verdict {
+            let has_producer = result.as_ref().is_ok_and(|it| it.batch.header.has_producer());
+            match has_producer && !refused.error.is_retriable() {
+                true => violation = Some(Box::new(refused)),
+                false => result = Err(refused),
+            }
+        }
         let sent = self.sent(group, terms, data);
         if result.as_ref().is_err_and(|refused| refused.error == ErrorCode::NotEnoughReplicas) {
             sent.iter().for_each(Sent::refused);
@@ -198,6 +208,7 @@ impl Checks {
                     log_append_time_ms,
                     terms,
                     claim,
+                    violation,
                     follows_failure: false,
                     sent,
                     timed_since: None,

@@ -71,7 +71,7 @@ impl SchemaCheck<'_> {
         violations::note(self.broker, self.topic, self.client, batch, &judged);
         match judged {
             _ if self.topic.rules.only_counts => Ok(()),
-            Ok(Findings { count, named }) => {
+            Ok(Findings { count, named, .. }) => {
                 let Some((place, reason)) = named.first() else { return Ok(()) };
                 let total = batch.header.record_count;
                 let message = format!(
