@@ -202,6 +202,8 @@ fn a_stuck_key_lets_other_keys_pass_and_all_views_name_its_record() {
         gauge(&subject, "chronik_share_waiting_records") == Some(99_999.0)
     });
     assert_eq!(gauge(&subject, "chronik_share_blocking_offset"), None);
+    let row = &subject.json(&["group", "describe", "workers"])["partitions"][0];
+    assert_eq!(waits(row), json!([99_999, 2, 99_998]));
 
     say(&subject, "group config workers share.key.ordering.enable=false share.retry.backoff.ms=0");
     assert_eq!(worker.take()[..3], [(2, 2), (4, 1), (6, 1)]);

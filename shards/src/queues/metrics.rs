@@ -144,7 +144,7 @@ pub(super) fn add_waits(broker: &Broker, samples: &mut Samples, queues: &[Rc<Que
         let help = "Records of a share group that wait for their delay or a retry, or behind a \
                     record of their key that does.";
         samples.gauge("chronik_share_waiting_records", help, labels, waits.records as f64);
-        let Some((offset, blocked)) = waits.blocker else { continue };
+        let Some((offset, blocked)) = waits.stuck else { continue };
         let help = "The oldest record of an ordered share group that holds up others of its key, \
                     and does not wait for a retry.";
         samples.gauge("chronik_share_blocking_offset", help, labels, offset as f64);

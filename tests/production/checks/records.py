@@ -91,7 +91,7 @@ def ordered_queues(cluster, ordering, waits):
     clerk = cluster.shell("clerk")
     ordering.run(2)
     ordering.shell = clerk
-    equal(ordering.step().split(), ["open", "open", "close"], "the records, of which the second waits for the first")
+    equal(ordering.step().split(), ["alice:open", "bob:open", "alice:close"], "the records, of which the second waits for the first")
     waits.run()
     began = time.monotonic()
     contains(clerk.run("chronik-server consume orders --share-group reminders -n 3"), "close")

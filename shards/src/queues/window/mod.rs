@@ -58,17 +58,17 @@ impl Rules {
     }
 
     fn longest_backoff(self) -> Duration {
-        match self.backoff {
-            Duration::ZERO => Duration::ZERO,
-            first => first.max(self.backoff_max),
-        }
+        self.wait_after(self.delivery_limit.saturating_sub(1))
     }
 
-    /// The end of the wait of a record that was delivered so often, if it has one.
+    /// The wait of a record that was delivered so often.
+    fn wait_after(self, count: u8) -> Duration {
+        let factor = count.checked_sub(1).map_or(0, |it| 2_u32.saturating_pow(it.into()));
+        self.backoff.saturating_mul(factor).min(self.backoff.max(self.backoff_max))
+    }
+
     fn retry_at(self, now: Instant, count: u8) -> Option<Instant> {
-        let factor = 2_u32.saturating_pow(count.checked_sub(1)?.into());
-        let wait = self.backoff.saturating_mul(factor).min(self.longest_backoff());
-        (!wait.is_zero()).then(|| now + wait)
+        Some(now + self.wait_after(count)).filter(|at| *at > now)
     }
 
     /// Whether records that were delivered so often get a response without others.

@@ -40,9 +40,10 @@ pub(super) struct Waiting {
 pub struct Waits {
     /// The records that wait for a time, and those behind them.
     pub records: i64,
-    /// The oldest record that holds up others of its key and does not wait for a retry, and their
-    /// number.
+    /// The oldest record that holds up others of its key, and their number.
     pub blocker: Option<(i64, i64)>,
+    /// The same among the records that do not wait for a retry.
+    pub stuck: Option<(i64, i64)>,
 }
 
 impl Waiting {
@@ -174,17 +175,19 @@ impl Waiting {
 
     /// Visits every ordered record.
     pub fn waits(&self) -> Waits {
-        let mut waits = Waits { records: self.timers.len() as i64, blocker: None };
+        let mut waits = Waits { records: self.timers.len() as i64, ..Waits::default() };
         let mut chains = self.chains.iter().peekable();
         while let Some(&(key, first)) = chains.next() {
             let behind = std::iter::from_fn(|| chains.next_if(|it| it.0 == key)).count() as i64;
             if behind == 0 {
                 continue;
             }
-            if self.count_of(first).is_some() && !self.ready.contains(&(first, Some(key))) {
-                waits.records += behind;
-            } else if waits.blocker.is_none_or(|(oldest, _)| first < oldest) {
-                waits.blocker = Some((first, behind));
+            let older =
+                |it: Option<_>| Some(it.map_or((first, behind), |it| (first, behind).min(it)));
+            waits.blocker = older(waits.blocker);
+            match self.count_of(first).is_some() && !self.ready.contains(&(first, Some(key))) {
+                true => waits.records += behind,
+                false => waits.stuck = older(waits.stuck),
             }
         }
         waits

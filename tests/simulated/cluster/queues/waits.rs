@@ -95,8 +95,9 @@ fn waiting_records_do_not_fill_the_window() {
         }
         assert_eq!(delivered, Vec::from_iter(0..5000));
         assert_eq!(lag(&client).await, (5000, 5000));
-        set(&client, "share.retry.backoff.ms", 0).await;
-        assert_eq!(worker.take().await[0], (0, 0));
+        set(&client, "share.retry.backoff.ms", 1000).await;
+        let (offsets, seconds) = next(&client, &mut worker).await;
+        assert_eq!((offsets[0], seconds), (0, 2));
     });
 }
 
