@@ -50,7 +50,8 @@ const DETAILS: [&str; FORMAT_LEVEL as usize] = [
     "[Links](links.md)",
     "[Kept WAL files](durability.md#kept-wal-files)",
     "[Stopping nodes](stopping.md), [balancing](balancing.md)",
-    "[Strict profile](security.md#strict-profile), [teams](teams.md)",
+    "[Strict profile](security.md#strict-profile), [teams](teams.md), [schemas](schemas.md), \
+     [queues](queues.md)",
 ];
 
 /// The newest release that cannot open a cluster of this level.
