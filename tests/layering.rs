@@ -172,6 +172,9 @@ const BANNED: &[(&str, &str)] = &[
 
 /// Where a banned name stands all the same, and why that is no breach.
 const EXCEPTIONS: &[(&str, &str)] = &[
+    // A long check yields its CPU, which changes no result and starts no thread.
+    ("net/schemas/src/walk.rs", "std::thread"),
+    ("net/schemas/src/json_schema/validate.rs", "std::thread"),
     // The empty message that a getter of an absent field refers to: a constant in all but type.
     ("raft/proto/src/accessors.rs", "OnceLock"),
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
