@@ -47,7 +47,7 @@ fn the_retry_of_a_stored_batch_succeeds_under_stricter_rules() {
         assert_eq!(offer(0).await, (0, 0));
         client.set(leader, "t", COUNTS.0, "enforce").await;
         assert_eq!([offer(0).await, offer(1).await], [(0, 0), (INVALID_RECORD, -1)]);
-        assert_eq!(client.stored_values("t").await.len(), 1);
+        assert_eq!(client.end(leader, "t", 0).await, (0, 1));
     });
 }
 
