@@ -57,7 +57,7 @@ export function access({ tab, test }) {
     await tab.fill({ Operation: "Describe" });
     await tab.press("Check");
     await tab.sees("Allowed");
-    await tab.press("Close");
+    await tab.page.keyboard.press("Escape");
   });
 
   test("a quota is set, changed and deleted", async () => {

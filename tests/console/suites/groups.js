@@ -107,6 +107,7 @@ export function queues({ cluster, tab, test, get }) {
     await get("/groups/later/offsets", ({ items }) => items[0]?.waiting_records === 2);
     await tab.section("Groups");
     await tab.follow("later");
+    await tab.follow("Offsets");
     await tab.sees("Blocking offset");
     await tab.inspect("group-waits");
     await cluster.kill("worker");
