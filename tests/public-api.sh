@@ -13,7 +13,7 @@
 set -euo pipefail
 [ $# -le 1 ] || { sed -n '2,/^set/{s/^# \{0,1\}//p}' "$0" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-last=0025e03
+last=763679c
 # 0.4.0. Unlike `last`, this never changes.
 complete=37d7be3
 for release in "${1:-$last}" $complete; do

@@ -151,10 +151,6 @@ class Production(Cluster):
         *exports, start, status = manual.commands(BACKUP)
         for number, node in self.nodes.items():
             settings = self.settings if number < 4 else re.sub("peers = .*", 'node_id = 4\njoin = "node1"', self.settings)
-            if last_release and number == 2:
-                # That release has no profiles, and expects the shared name unless it is told another.
-                name = (self.directory / "certs/node.name").read_text().strip()
-                settings = re.sub("security_profile = .*", f'raft.ssl_name = "{name}"', settings)
             self.install(node, settings + f'advertised_addr = "{node.name}"\nrack = "{RACKS[number]}"\nobject_store.interval_ms = 1000\n')
             node.run("".join(exports) + "CHRONIK_CONFIG=chronik.toml")
         if last_release:

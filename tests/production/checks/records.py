@@ -84,7 +84,7 @@ def queues(cluster, worker, dead_letters, operate):
     assert "workers" not in str(cluster.ask("group list"))
 
 
-@check("queues#Keep each key's order", "queues#Retries and delays", mixed=False)
+@check("queues#Keep each key's order", "queues#Retries and delays")
 def ordered_queues(cluster, ordering, waits):
     cluster.create("orders", "--partitions 1")
     cluster.add_user("clerk", f"--consumer --topic orders,{','.join(cluster.kinds)} --group accounts --group reminders --group kinds")

@@ -43,7 +43,7 @@ def schemas(cluster, avro, compatibility, protobuf):
     equal(json.loads(shell.run("chronik-server consume sales --from-beginning -e --decode")), {"price": {"cents": 5}}, "the sale")
 
 
-@check("schemas#Validate records", mixed=False)
+@check("schemas#Validate records")
 def validation(cluster, recipe):
     cluster.add_user("clerk", "--operation create,read,write --topic payments --prefixed", "--operation write --transactional-id payments")
     clerk = recipe.shell = cluster.shell("clerk")
