@@ -56,13 +56,13 @@ impl DataFolder {
 
     /// Fails if no claim could succeed, and changes nothing. For a missing directory it only
     /// returns a warning, because systemd may create that before the start.
-    pub(crate) fn check(path: &Path) -> Result<Option<String>, Failure> {
+    pub(crate) fn check(path: &Path) -> Result<Option<Failure>, Failure> {
         let denied = |what| unusable(path, what, &ErrorKind::PermissionDenied.into());
         match fs::read_dir(path) {
             Ok(_) if rt::is_writable(path) && rt::is_writable(&path.join(LOCK_FILE)) => Ok(None),
             Ok(_) => Err(denied("cannot be written")),
             Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
-                Ok((!rt::is_writable(path)).then(|| denied("cannot be created").message))
+                Ok((!rt::is_writable(path)).then(|| denied("cannot be created")))
             }
             Err(error) => Err(unusable(path, "cannot be opened", &error)),
         }

@@ -77,7 +77,7 @@ inside() {
 
     check "data_dir in the file: the node stays with its records until they are moved, and so do the commands"
     local file=/etc/chronik/chronik.toml
-    run chronik-server config check --config $file
+    run chronik-server config check --this-host --config $file
     prints '^data_dir = "/var/lib/chronik"'
     run install -d -m 700 -o chronik -g chronik /nvme/chronik
     echo 'data_dir = "/nvme/chronik"' >>$file

@@ -26,7 +26,11 @@ pub fn command() -> Command {
                 .long("all")
                 .action(ArgAction::SetTrue)
                 .help("Include settings that have their default value"),
-        );
+        )
+        .arg(Arg::new("this-host").long("this-host").action(ArgAction::SetTrue).help(
+            "Fail if the node cannot start on this host. Without this flag, that is only a \
+             warning if none of its data directories exists",
+        ));
     let file = Arg::new("file").value_name("FILE").value_parser(path::parser());
     let convert = Command::new("convert")
         .about("Convert Kafka's server.properties or KAFKA_ variables, and print the Chronik TOML")
@@ -69,7 +73,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
     options::refuse_doubts(&resolved)?;
-    resolved.warnings.extend(validation::dry_run(resolved.config.clone())?);
+    resolved
+        .warnings
+        .extend(validation::dry_run(resolved.config.clone(), matches.get_flag("this-host"))?);
     let warnings = Vec::from_iter(resolved.warnings.iter().chain(resolved.sizing.warnings()));
     for warning in &warnings {
         note(&format!("warning: {warning}"));

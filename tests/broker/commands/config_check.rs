@@ -1,4 +1,5 @@
-//! `config check` rejects what a start rejects, beside a running node and without a trace.
+//! `config check` rejects what a start rejects, beside a running node and without a trace. On another
+//! machine, it rejects only what is wrong on every machine.
 
 use std::fs;
 
@@ -40,7 +41,7 @@ fn the_check_and_the_start_agree() {
         &format!("data {} --admin-port {}", flags.join(" "), broker.port()),
     ));
     printed(run("config check", &format!("data {}", offline.join(" "))));
-    let checked = MISTAKES.map(|(rest, _)| refusal(run("config check", rest)));
+    let checked = MISTAKES.map(|(rest, _)| refusal(run("config check --this-host", rest)));
     assert!(!root.join("new").exists() && !root.join("data/offline").exists());
 
     assert!(broker.terminate().success());
@@ -52,4 +53,37 @@ fn the_check_and_the_start_agree() {
     broker.restart_with(&offline);
     printed(run("config check", &format!("data {}", offline.join(" "))));
     assert_eq!(refusal(run("config check", "data")).0, 4);
+}
+
+#[test]
+fn findings_about_a_host_without_the_data_directories_are_warnings() {
+    let directory = tempfile::tempdir().unwrap();
+    let check = |rest: &str| {
+        let line = format!("config check --data-dir first {rest}");
+        let ended = output(chronik().args(line.split(' ')).current_dir(&directory));
+        (ended.status.code().unwrap(), String::from_utf8(ended.stderr).unwrap())
+    };
+    let findings = [
+        ("--more-data-dirs second", 4, "there is no directory"),
+        ("--bind-addr 192.0.2.1", 3, "192.0.2.1"),
+        ("--audit-log-file absent/audit", 2, "audit_log_file"),
+        ("--cluster-id MkU3OEVBNTcwNTJENDM2Qg", 2, "no cluster to join"),
+    ];
+    let expect = |rest: &str, code: i32, reason: &str| {
+        let found = check(rest);
+        assert!(found.0 == code && found.1.contains(reason), "{rest}: {found:?}");
+    };
+    for (rest, code, reason) in findings {
+        expect(rest, 0, reason);
+        expect(&format!("{rest} --this-host"), code, reason);
+        // A finding about the host hides no mistake in the settings.
+        expect(&format!("{rest} --cordoned-log-dirs /misspelt"), 2, "cordoned.log.dirs");
+        expect(&format!("{rest} --admin-token-file absent/token"), 2, "absent/token");
+    }
+    fs::create_dir(directory.path().join("third")).unwrap();
+    for offline in ["", " --offline-data-dirs third"] {
+        expect(&format!("--more-data-dirs second,third{offline}"), 4, "there is no directory");
+    }
+    fs::create_dir(directory.path().join("first")).unwrap();
+    findings.into_iter().for_each(|(rest, code, reason)| expect(rest, code, reason));
 }

@@ -45,6 +45,8 @@ def packets():
 @check("upgrading#Rolling upgrade or restart", scripts=["rolling-restart"])
 def rolling_restart(cluster, recipe):
     shell, before = recipe.shell, {it.pid() for it in cluster.running()}
+    as_user = "setpriv --reuid chronik --regid chronik --clear-groups"
+    equal(recipe.step({"sudo -u chronik": as_user, "/etc/chronik/": ""}).count("# valid"), 3, "the valid configurations")
     shell.write("spy/curl", '#!/bin/sh\necho "$@" >>~/arguments\nexec /usr/bin/curl "$@"\n')
     shell.run("rm .curlrc; chmod +x spy/curl; PATH=~/spy:$PATH")
     with packets() as seen:

@@ -79,12 +79,9 @@ impl PortClaim {
     }
 }
 
-/// Rejects the addresses that cannot be bound even if no other process has a port.
-pub(super) fn check(config: &Config) -> Result<(), Failure> {
-    let mut all = vec![(SocketAddr::new(config.bind_addr, config.kafka_port), Use::Kafka)];
-    all.extend(config.security.listeners.iter().skip(1).map(|it| (it.bind, Use::Kafka)));
-    all.extend(config.own_peer().map(|it| ((config.raft_ip(), it.raft_port).into(), Use::Raft)));
-    all.extend(http_ports(config));
+/// Fails if two listeners would need the same port.
+pub(super) fn check_distinct(config: &Config) -> Result<(), Failure> {
+    let all = tcp_addresses(config);
     for (place, &(address, purpose)) in all.iter().enumerate() {
         let (ip, port) = (address.ip(), address.port());
         let overlaps = |other: IpAddr| other == ip || other.is_unspecified() || ip.is_unspecified();
@@ -92,7 +89,23 @@ pub(super) fn check(config: &Config) -> Result<(), Failure> {
             let message = format!("the configuration uses port {port} twice");
             return Err(Failure::new(Exit::Machine, message).hint(purpose.change()));
         }
-        claim(SocketAddr::new(ip, 0)).map_err(|error| refused(address, purpose, &error))?;
+    }
+    Ok(())
+}
+
+fn tcp_addresses(config: &Config) -> Vec<(SocketAddr, Use)> {
+    let mut all = vec![(SocketAddr::new(config.bind_addr, config.kafka_port), Use::Kafka)];
+    all.extend(config.security.listeners.iter().skip(1).map(|it| (it.bind, Use::Kafka)));
+    all.extend(config.own_peer().map(|it| ((config.raft_ip(), it.raft_port).into(), Use::Raft)));
+    all.extend(http_ports(config));
+    all
+}
+
+/// Fails if an address does not belong to this host. It binds no configured port.
+pub(super) fn check_addresses(config: &Config) -> Result<(), Failure> {
+    for (address, purpose) in tcp_addresses(config) {
+        claim(SocketAddr::new(address.ip(), 0))
+            .map_err(|error| refused(address, purpose, &error))?;
     }
     let Some(gossip) = config.gossip_bind.filter(|_| config.own_peer().is_some()) else {
         return Ok(());

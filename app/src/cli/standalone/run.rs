@@ -28,7 +28,7 @@ use super::port::{dual_stack, http_ports, PortClaim, Use};
 use super::screen::Screen;
 use super::signals::{self, Signals, StopSwitch};
 use super::systemd;
-use super::validation::{choose_node_id, identity_options, validate, Validated};
+use super::validation::{choose_node_id, identity_options, validate, validate_host, Validated};
 use crate::audit_log::AuditLog;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
@@ -80,9 +80,10 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let Validated { mut security, protection, mut reloader, bucket, backend, warnings } =
-        validate(&mut config, Probe::Write)?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let Validated { mut security, protection, mut reloader, bucket, warnings } =
+        validate(&mut config)?;
+    let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
+    warnings.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;

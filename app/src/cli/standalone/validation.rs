@@ -1,9 +1,12 @@
 //! The validation of a resolved configuration, which `standalone` and `config check` both run.
 //!
-//! A refusal that follows from the settings or the files that they name belongs in [`validate`].
+//! A refusal that follows from the settings, or from the secrets and certificates that they name, belongs
+//! in [`validate`]. One that could differ on another machine belongs in [`validate_host`].
 //! Nothing here takes a lock or a configured port, so it works beside a running node. Main thread.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use rt::preflight::Severity;
 use shards::config::protection::Protection;
@@ -26,20 +29,46 @@ pub(super) struct Validated {
     pub protection: Protection,
     pub reloader: Reloader,
     pub bucket: Option<BucketOptions>,
-    pub backend: Backend,
     pub warnings: Vec<String>,
 }
 
 /// Fails as a start would, and changes no file. Returns warnings.
-pub(crate) fn dry_run(mut config: Config) -> Result<Vec<String>, Failure> {
+///
+/// A pipeline checks a file on another machine, which has none of the data directories. A finding about
+/// such a machine is only a warning, unless the caller says that the node runs on it.
+pub(crate) fn dry_run(mut config: Config, is_own_host: bool) -> Result<Vec<String>, Failure> {
+    let mut warnings = validate(&mut config)?.warnings;
+    let offline = config.offline_data_dirs.iter().map(|path| path.as_path());
+    let is_elsewhere = !is_own_host && config.data_dirs().chain(offline).all(is_absent);
+    match dry_run_on_host(config, is_own_host) {
+        Ok(more) => warnings.extend(more),
+        Err(failure) if is_elsewhere => warnings.push(format!(
+            "this host has none of the data directories, and a start on it would fail: {}",
+            [vec![failure.message], failure.details].concat().join("; ")
+        )),
+        Err(failure) => return Err(failure),
+    }
+    Ok(warnings)
+}
+
+/// A path that this user may not look at could exist.
+fn is_absent(path: &Path) -> bool {
+    let kinds = [ErrorKind::NotFound, ErrorKind::NotADirectory];
+    path.symlink_metadata().is_err_and(|error| kinds.contains(&error.kind()))
+}
+
+fn dry_run_on_host(mut config: Config, is_own_host: bool) -> Result<Vec<String>, Failure> {
     // A start does this too, and warns if it fails.
     let _ = rt::raise_open_files();
-    let mut warnings = validate(&mut config, Probe::Read)?.warnings;
+    let (_, mut warnings) = validate_host(&mut config, Probe::Read)?;
     let offline = config.offline_data_dirs.iter();
     warnings.extend(offline.map(|it| format!("the data directory {} is offline", it.display())));
     // A start applies the remaining rules while it locks and opens the directories.
     for path in config.data_dirs() {
-        warnings.extend(DataFolder::check(path)?);
+        match DataFolder::check(path)? {
+            Some(failure) if is_own_host => return Err(failure),
+            doubt => warnings.extend(doubt.map(|it| it.message)),
+        }
     }
     choose_node_id(&mut config);
     let options = identity_options(&config);
@@ -55,20 +84,16 @@ pub(crate) fn dry_run(mut config: Config) -> Result<Vec<String>, Failure> {
     })
 }
 
-pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, Failure> {
+pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
     logging::check(&config.log_filter)?;
     let ((security, protection, reloader), bucket) =
         (secrets::load(config)?, config.open_bucket()?);
     check_settings(config, &security)?;
-    config.security.audit_file.iter().try_for_each(|path| crate::audit_log::check(path))?;
     if config.force_bootstrap {
         force::own_peer(config)?;
     }
-    let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
-    preflight()?;
-    port::check(config)?;
-    offline_dirs::leave_out_unusable(config, probe);
-    let mut warnings = further_folders::check(config)?;
+    port::check_distinct(config)?;
+    let mut warnings = Vec::new();
     if protection.is_strict && secrets::has_shared_name(config) {
         warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
@@ -81,7 +106,20 @@ pub(super) fn validate(config: &mut Config, probe: Probe) -> Result<Validated, F
             config.node_id, ids[0]
         ));
     }
-    Ok(Validated { security, protection, reloader, bucket, backend, warnings })
+    Ok(Validated { security, protection, reloader, bucket, warnings })
+}
+
+/// Returns the I/O backend, and warnings.
+pub(super) fn validate_host(
+    config: &mut Config,
+    probe: Probe,
+) -> Result<(Backend, Vec<String>), Failure> {
+    config.security.audit_file.iter().try_for_each(|path| crate::audit_log::check(path))?;
+    let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
+    preflight()?;
+    port::check_addresses(config)?;
+    offline_dirs::leave_out_unusable(config, probe);
+    Ok((backend, further_folders::check(config)?))
 }
 
 fn check_settings(config: &Config, security: &SecurityOptions) -> Result<(), Failure> {
