@@ -56,6 +56,8 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     let image = broker.image();
     // A rebalance is what activates a standby.
     let able = broker.nodes_that(|view| view.with(Reason::Standby, false).may_receive());
+    let mut full = broker.nodes_that(|view| view.with(Reason::FullDisk, false).may_receive());
+    full.retain(|node| !able.contains(node));
     let waiting = Vec::from_iter(image.standing_by().filter(|node| able.contains(node)));
     // A cordoned node may have its replicas already.
     let nodes = broker.nodes_that(NodeView::may_store).len() + waiting.len();
@@ -71,7 +73,8 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     let goals = Goal::of_rebalance(asked.all_nodes, asked.replicas);
     let (settings, seen) = (broker.options().settings.clone(), image.clone());
     let planning = broker.shard().blocking(move || {
-        let facts = Facts { image: &seen, settings: &settings, loads: &loads, able: &able, budget };
+        let (able, full) = (&able, &full);
+        let facts = Facts { image: &seen, settings: &settings, loads: &loads, able, full, budget };
         (planner::plan(facts, &goals, Pace::AtOnce), loads)
     });
     let (planned, loads) =

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::support::wire::Wire;
 use crate::support::{eventually, http, ports, run, Broker};
 
 /// A node on loopback, whose Raft port follows its Kafka port. It may not serve yet.
@@ -138,6 +139,34 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
     eventually("all are refilled", || json(fourth, "/cluster/moves")["partitions"] == 0);
     assert_eq!([records(first, "orders"), records(first, "pairs")], [3, 3]);
     produce(first, "singles");
+}
+
+#[test]
+fn a_rebalance_moves_replicas_from_a_full_node_to_a_new_one() {
+    let [first, second, third] = [(); 3].map(|()| reserve_pair());
+    let join = raft_address(first);
+    let mut one = node(first, &["--node-id", "1", "--bootstrap"]);
+    one.wait_until_ready();
+    let joining = ["--node-id", "2", "--join", &join];
+    let mut two = node(second, &joining);
+    two.wait_until_ready();
+    succeeds(first, "topic create orders --partitions 6 --replication-factor 1");
+    (0..6).for_each(|_| produce(first, "orders"));
+    two.terminate();
+    // No disk has this reserve.
+    let reserve = ["--disk-reserve-bytes", "1000TiB"];
+    two.restart_with(&[&own_flags(&second.to_string())[..], &joining, &reserve].concat());
+    let mut three = node(third, &["--node-id", "3", "--join", &join]);
+    three.wait_until_ready();
+    eventually("node 2 is full", || http::get(first, "/health").body.contains("disk_full"));
+    let replicas = |id| {
+        let mut shown = Wire::connect(first).request(12, &requests::metadata(&["orders"]));
+        shown.topics.remove(0).partitions.iter().filter(|it| it.replica_nodes[0].0 == id).count()
+    };
+    assert_eq!(replicas(2), 3);
+    eventually("the new node gets its share", || command(first, "cluster rebalance").0);
+    eventually("the full node has given some", || replicas(2) < 3 && replicas(3) >= 2);
+    assert_eq!(records(first, "orders"), 18);
 }
 
 /// The lost batch has three records, and its placeholder one.

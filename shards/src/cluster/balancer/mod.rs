@@ -237,8 +237,15 @@ async fn plan(
     };
     let pace = Pace::Step { moves_max, bytes_max, now_ms: broker.shard().wall_ms() };
     let planning = broker.shard().blocking(move || {
-        let facts =
-            Facts { image: &image, settings: &settings, loads: &loads, able: &able, budget };
+        // A full disk is an obstacle, so no step is planned for it.
+        let facts = Facts {
+            image: &image,
+            settings: &settings,
+            loads: &loads,
+            able: &able,
+            full: &[],
+            budget,
+        };
         let Planned { moves, imbalance } =
             planner::plan(facts, &Goal::OF_BALANCER, pace).expect("these goals add no replicas");
         let status = match (moves.first(), imbalance) {

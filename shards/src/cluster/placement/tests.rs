@@ -99,7 +99,7 @@ proptest! {
         let partitions = &image.topic("old").unwrap().partitions;
         let loads = &partitions.iter().map(|partition| (partition.group, Load::default())).collect();
         let settings = &Settings::new(all[0]);
-        let facts = Facts { image: &image, settings, loads, able: &all, budget: Budget::default() };
+        let facts = Facts { image: &image, settings, loads, able: &all, full: &[], budget: Budget::default() };
         let balanced = planner::plan(facts, &Goal::of_rebalance(true, None), Pace::AtOnce).unwrap();
         let mut spread = Spread::of(&image, Budget::default());
         let healed = partitions.iter().filter_map(|old| spread.without_dead(old, all[0], &all[1..]));

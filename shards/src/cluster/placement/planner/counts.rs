@@ -1,6 +1,7 @@
 //! The goals of `cluster rebalance`: exact counts with the fewest copies. Pure; any thread.
 //!
-//! A replica moves only from a node with at least two more than its new one, so no move is wasted. Among those that
+//! Disks that are nearly full are relieved first, however few replicas they have. After that,
+//! a replica moves only from a node with at least two more than its new one, so no move is wasted. Among those that
 //! could, the one is taken that evens out the bytes best, and then the topics. The replicas of clients' topics are
 //! balanced before those of internal ones.
 
@@ -67,6 +68,7 @@ impl Plan<'_> {
     pub fn even_replica_counts(&mut self, only_empty_nodes: bool) {
         let takers = self.able().filter(|(_, node)| !only_empty_nodes || node.replicas(false) == 0);
         let takers = Vec::from_iter(takers.map(|(id, _)| id));
+        self.relieve(&takers);
         for is_internal in [false, true] {
             self.fill_up(takers.clone(), is_internal);
         }
@@ -81,7 +83,7 @@ impl Plan<'_> {
         {
             let fewest = self.nodes[&to].replicas(is_internal);
             let surplus = |node: &Node| node.replicas(is_internal).saturating_sub(fewest);
-            let mut givers = Vec::from_iter(self.able().filter(|(_, node)| surplus(node) > 1));
+            let mut givers = Vec::from_iter(self.givers().filter(|(_, node)| surplus(node) > 1));
             givers.sort_by_key(|(_, node)| Reverse((surplus(node), node.bytes())));
             givers.retain(|(from, _)| !exhausted.contains(&(*from, to)));
             let choose = |(from, node)| {

@@ -32,6 +32,8 @@ pub(crate) struct Facts<'a> {
     pub loads: &'a BTreeMap<GroupId, Load>,
     /// The nodes that replicas may move to and from. The others can only get leaderships.
     pub able: &'a [NodeId],
+    /// The nodes that would be able if their disks were not full. Replicas may move from them.
+    pub full: &'a [NodeId],
     pub budget: Budget,
 }
 
@@ -49,7 +51,8 @@ pub(crate) enum Goal {
     ReplicationFactor(usize),
     /// Each partition is in as many racks as it can be.
     Racks,
-    /// The numbers of replicas differ by at most one. It can be limited to filling empty nodes.
+    /// Replicas leave disks that are nearly full, and then their numbers differ by at most one. It can
+    /// be limited to filling empty nodes.
     ReplicaCounts { only_empty_nodes: bool },
     /// Replicas are exchanged until the nodes have about the same bytes.
     Bytes,
@@ -117,6 +120,7 @@ struct Item<'a> {
 #[derive(Default)]
 struct Node {
     is_able: bool,
+    may_give: bool,
     /// Places in the list of items.
     items: BTreeSet<usize>,
     /// How many of them are of each topic.
@@ -153,7 +157,7 @@ pub(crate) fn plan(facts: Facts<'_>, goals: &[Goal], pace: Pace) -> Result<Plann
             Goal::ReplicaCounts { only_empty_nodes } => plan.even_replica_counts(only_empty_nodes),
             Goal::Bytes => plan.even_bytes(),
             Goal::LeaderCounts { only_of_moved } => plan.even_leader_counts(only_of_moved),
-            Goal::Relief => plan.relieve(),
+            Goal::Relief => plan.relieve(&Vec::from_iter(plan.able().map(|(id, _)| id))),
             Goal::ReplicaShares => plan.approach_shares(Kind::Replica),
             Goal::TrafficShares => plan.approach_shares(Kind::Leader),
         }
@@ -181,10 +185,13 @@ enum Kind {
 impl<'a> Plan<'a> {
     fn new(facts: Facts<'a>, pace: Pace) -> Plan<'a> {
         let items = items(&facts, pace);
-        let Facts { image, loads, able, mut budget, .. } = facts;
+        let Facts { image, loads, able, full, mut budget, .. } = facts;
         budget.sizes.extend(loads.iter().map(|(group, load)| (*group, load.bytes)));
         let ids = image.staying().map(|node| node.id).chain(able.iter().copied());
-        let node = |id| (id, Node { is_able: able.contains(&id), ..Node::default() });
+        let node = |id| {
+            let is_able = able.contains(&id);
+            (id, Node { is_able, may_give: is_able || full.contains(&id), ..Node::default() })
+        };
         let mut plan = Plan {
             pace,
             spread: Spread::of(image, budget),
@@ -207,6 +214,10 @@ impl<'a> Plan<'a> {
 
     fn able(&self) -> impl Iterator<Item = (NodeId, &Node)> + Clone {
         self.nodes.iter().filter(|(_, node)| node.is_able).map(|(id, node)| (*id, node))
+    }
+
+    fn givers(&self) -> impl Iterator<Item = (NodeId, &Node)> {
+        self.nodes.iter().filter(|(_, node)| node.may_give).map(|(id, node)| (*id, node))
     }
 
     fn is_complete(&self) -> bool {

@@ -95,12 +95,12 @@ impl Plan<'_> {
         (deviation > TOLERANCE).then_some(text)
     }
 
-    pub fn relieve(&mut self) {
-        let mut crowded = Vec::from_iter(self.able().map(|(id, node)| (node.fill(0), id)));
+    pub fn relieve(&mut self, takers: &[NodeId]) {
+        let mut crowded = Vec::from_iter(self.givers().map(|(id, node)| (node.fill(0), id)));
         crowded.sort_by(|left, right| right.0.total_cmp(&left.0));
         for (_, from) in crowded {
             while !self.is_complete() && self.nodes[&from].fill(0) > FILL_URGENT {
-                let Some((place, to)) = self.relief(from) else { break };
+                let Some((place, to)) = self.relief(from, takers) else { break };
                 let percent = 100.0 * self.nodes[&from].fill(0);
                 self.shift(
                     place,
@@ -113,7 +113,7 @@ impl Plan<'_> {
     }
 
     /// The replica that comes nearest to what a node has too much, and the emptiest node that can take it.
-    fn relief(&self, from: NodeId) -> Option<(usize, NodeId)> {
+    fn relief(&self, from: NodeId, takers: &[NodeId]) -> Option<(usize, NodeId)> {
         let giver = &self.nodes[&from];
         let excess = (giver.has.bytes - FILL_MAX * giver.capacity) as u64;
         let bytes = |place: usize| self.items[place].load.bytes;
@@ -121,7 +121,7 @@ impl Plan<'_> {
         // By ratio, so that neither a huge replica nor a tiny one is preferred to a fitting one.
         places.sort_by_key(|place| bytes(*place).ilog2().abs_diff(excess.max(1).ilog2()));
         places.into_iter().find_map(|place| {
-            let fills = self.able().map(|(to, node)| (node.fill(bytes(place)), to));
+            let fills = takers.iter().map(|to| (self.nodes[to].fill(bytes(place)), *to));
             let is_allowed = |&(fill, to): &(f64, NodeId)| {
                 fill <= FILL_MAX && self.allows(Kind::Replica, place, from, to)
             };

@@ -103,7 +103,7 @@ impl Cluster {
         let (image, settings) = (&self.state.image(), &self.settings);
         let mut able = Vec::from_iter(image.brokers().map(|node| node.id));
         able.retain(|node| !image.balancing().cordoned.contains(node));
-        let facts = Facts { image, settings, loads: &self.loads, able: &able, budget };
+        let facts = Facts { image, settings, loads: &self.loads, able: &able, full: &[], budget };
         let pace = Pace::Step { moves_max, bytes_max: u64::MAX, now_ms: self.now_ms };
         let moves = plan(facts, &Goal::OF_BALANCER, pace).unwrap().moves;
         self.now_ms += 1000;

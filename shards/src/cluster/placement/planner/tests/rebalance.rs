@@ -19,7 +19,7 @@ fn planned(racks: &[&str], partitions: &[(Vec<i32>, u64)], wish: Wish) -> (Vec<V
     planned_within(racks, partitions, wish, &[]).unwrap()
 }
 
-/// The same with limited disks: `spare` lists empty nodes, each with its free MiB.
+/// The same with limited disks: `spare` lists nodes, each with its free MiB. One without any is full.
 fn planned_within(
     racks: &[&str],
     partitions: &[(Vec<i32>, u64)],
@@ -58,7 +58,8 @@ fn planned_within(
     let rooms = spare.iter().map(|(node, mebibytes)| (NodeId(*node), room(mebibytes << 20)));
     let budget = Budget { rooms: rooms.collect(), ..Budget::default() };
     let (image, settings) = (&state.image(), &Settings::new(NodeId(1)));
-    let facts = Facts { image, settings, loads: &loads, able: &able, budget };
+    let (full, able): (Vec<_>, Vec<_>) = able.iter().partition(|it| spare.contains(&(it.0, 0)));
+    let facts = Facts { image, settings, loads: &loads, able: &able, full: &full, budget };
     let planned = plan(facts, &Goal::of_rebalance(wish.all_nodes, wish.replicas), Pace::AtOnce)?;
     for PlannedMove { group, to: nodes, .. } in planned.moves {
         let old = &mut after[group.0 as usize - 1];
@@ -122,6 +123,29 @@ fn a_small_disk_gets_only_what_fits() {
     let four = Wish { all_nodes: false, replicas: Some(4) };
     assert_eq!(copied(&on_three(6), four, 67), Ok(6));
     assert_eq!(copied(&on_three(6), four, 65), Err(NoRoom(1)));
+}
+
+#[test]
+fn a_full_node_gives_its_share_to_a_new_one_and_gets_nothing() {
+    for wish in [Wish::default(), ALL] {
+        let (after, copied) = planned_within(&[""; 4], &on_three(12), wish, &[(2, 0)]).unwrap();
+        let count = |node| after.iter().filter(|nodes| nodes.contains(&node)).count();
+        assert_eq!((copied, [1, 2, 3, 4].map(count)), (9, [9; 4]), "{after:?}");
+    }
+    let empty = vec![(vec![1], 0); 4];
+    assert_eq!(planned_within(&[""; 2], &empty, ALL, &[(2, 0)]).unwrap().1, 0);
+}
+
+#[test]
+fn a_full_or_nearly_full_node_is_relieved_although_it_has_the_fewest_replicas() {
+    let partitions = [vec![(vec![1], 40); 2], vec![(vec![2], 1); 12]].concat();
+    for (wish, spare) in [(Wish::default(), 0), (Wish::default(), 5), (ALL, 0), (ALL, 5)] {
+        let (after, _) = planned_within(&[""; 3], &partitions, wish, &[(1, spare)]).unwrap();
+        assert!(after[..2].iter().any(|nodes| *nodes != [1]), "{after:?}");
+    }
+    // Without `--replicas`, only empty nodes get any.
+    let planned = planned_within(&[""; 2], &partitions, Wish::default(), &[(1, 0)]);
+    assert_eq!(planned.unwrap().1, 0);
 }
 
 #[test]
