@@ -5,8 +5,8 @@ It fails if a run breaks one of these rules:
 - No client loses a record that was acknowledged with acks=all.
 - An idempotent or transactional client never doubles or reorders an acknowledged record.
 - Any other client has no lost, doubled, reordered or failed record while memory is ample, the leaders stay the same, and no disk
-  pauses for as long as its request timeout.
-- Unless a disk pauses, no producer or consumer waits for 30 seconds.
+  delays a request for as long as its timeout.
+- Unless a disk is paused or saturated, no producer or consumer waits for 30 seconds.
 - Every producer works again after the trouble.
 """
 

@@ -89,6 +89,7 @@ def observe(plan: Plan, scene: Scene, producers: Producers) -> Result:
 def judge(result: Result) -> list[str]:
     """A closed connection is no excuse: while leaders stay and requests do not time out, only the broker can have closed it."""
     plan, violations = result.plan, []
+    delay_seconds = plan.pause_seconds or TROUBLES[plan.trouble].delay_seconds
     is_undisturbed = plan.memory == "ample" and result.leaders_stayed
     for topic, cells in result.cells.items():
         for name, cell in cells.items():
@@ -96,13 +97,13 @@ def judge(result: Result) -> list[str]:
             forbidden = {"lost"} if name not in ("rdkafka-acks0", "rdkafka-acks1") else set()
             if client.is_idempotent:
                 forbidden |= {"doubled", "reordered"}
-            elif is_undisturbed and plan.pause_seconds < client.timeout_seconds:
+            elif is_undisturbed and delay_seconds < client.timeout_seconds:
                 forbidden |= {"lost", "doubled", "reordered", "failed"}
             violations += [f"{name}: {getattr(cell, kind)} {kind} in {topic}" for kind in sorted(forbidden) if getattr(cell, kind)]
     waits = {name: max(result.cells[topic][name].wait_seconds for topic in TOPICS) for name in CLIENTS}
     waits["a consumer"] = max(result.consumer_wait_seconds.values())
     stopped = [f"{name} {seconds:.0f} s" for name, seconds in waits.items() if seconds >= WAIT_MAX_SECONDS]
-    if stopped and not plan.pause_seconds:
+    if stopped and not delay_seconds:
         violations.append(f"neighbours made clients wait: {', '.join(stopped)}")
     needs_every_replica = len(TROUBLES[plan.trouble].troubled) < len(IDS)
     if needs_every_replica and result.consumer_wait_seconds[TROUBLED] < plan.pause_seconds / 2:

@@ -55,11 +55,11 @@ def write_history(_: Scene) -> None:
             wait_until("a batch is stored", functools.partial(append, nth % COLD_READERS))
 
 
-def saturate_disk(scene: Scene) -> None:
+def saturate_disk(scene: Scene, cold_readers: int = 0) -> None:
     assert scene.device
     with scene.device.slow(), Writers(12), contextlib.ExitStack() as stack:
         time.sleep(5)
-        readers = [Reader("history", stack, partition) for partition in range(COLD_READERS)]
+        readers = [Reader("history", stack, partition) for partition in range(cold_readers)]
         time.sleep(LASTS_SECONDS)
         scene.expect(all(reader.received_at for reader in readers), "a consumer of old records has received none")
     errors = metric("chronik_request_errors_total", '"Fetch"', "KAFKA_STORAGE_ERROR")
@@ -112,7 +112,7 @@ def fill_state_limits(scene: Scene) -> None:
 
 def crowd_slow_line(_: Scene) -> None:
     """A request takes 18 seconds to arrive, and the unfinished ones together are larger than the scarce memory."""
-    with Writers(40, line_bytes=50_000):
+    with Writers(80, line_bytes=50_000):
         time.sleep(18 + LASTS_SECONDS)
 
 
@@ -125,6 +125,8 @@ class Trouble:
     healthy: tuple[int, ...] = (1, 3, 2)
     # The node whose disk is a `Device`. The others are in memory.
     device_node: int | None = None
+    # For how long the queue of a busy disk may delay a request.
+    delay_seconds: int = 0
     disk_size: str = "1g"
     topic_config: dict[str, str] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
@@ -153,11 +155,20 @@ TROUBLES = {
         topic_config={"spare.replica": "false"},
     ),
     "saturated-disk": Trouble(
-        "neighbours saturate the disk of both topics' only replica, while others read old records",
+        "neighbours saturate the disk of both topics' only replica",
         saturate_disk,
         troubled=(1,),
         healthy=(1,),
         device_node=1,
+        delay_seconds=15,
+    ),
+    "cold-readers": Trouble(
+        "the same, while other neighbours read old records from that disk",
+        functools.partial(saturate_disk, cold_readers=COLD_READERS),
+        troubled=(1,),
+        healthy=(1,),
+        device_node=1,
+        delay_seconds=LASTS_SECONDS,
         prepare=write_history,
     ),
     "quota": Trouble("a neighbour with 40 connections exceeds its quota", exceed_quota),
@@ -174,5 +185,5 @@ TROUBLES = {
         fill_state_limits,
         settings={"transactions-max-bytes": "1MiB", "producers-max": "200"},
     ),
-    "slow-line": Trouble("40 neighbours send large batches over a slow line", crowd_slow_line),
+    "slow-line": Trouble("80 neighbours send large batches over a slow line", crowd_slow_line),
 }
