@@ -2,11 +2,13 @@
 //!
 //! The shard of a partition sets its rate (`backlog`), and the shard of a connection charges it. As
 //! under a quota, a batch is accepted and answered at once, and its connection is muted afterwards.
-//! So a slowed producer holds no memory. Only Produce requests are charged, and never markers, offset
-//! commits or replication. One per shard; the rates are shared.
+//! So a slowed producer holds no memory. A connection waits only for its own bytes, at an even share of
+//! the rate, so a light producer is hardly delayed beside heavy ones. Only Produce requests are
+//! charged, and never markers, offset commits or replication. One per shard; the rates are shared.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,9 +40,35 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Rates {
-    /// The bytes a second, and until when the bytes so far use them up.
-    by_group: BTreeMap<GroupId, (f64, Instant)>,
+    by_group: BTreeMap<GroupId, Rate>,
     muted_at: BTreeMap<GroupId, Instant>,
+}
+
+#[derive(Debug)]
+struct Rate {
+    bytes_per_s: f64,
+    /// Until when the bytes so far use it up.
+    used_until: Instant,
+    /// The ends of the waits that it has caused.
+    waits: BinaryHeap<Reverse<Instant>>,
+}
+
+impl Rate {
+    /// Returns for how long the connection must wait.
+    fn charge(&mut self, bytes: usize, now: Instant) -> Duration {
+        let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s.max(1.0));
+        let ahead = (self.used_until.saturating_since(now) + cost).min(BURST + MUTED_MAX);
+        self.used_until = now + ahead;
+        while self.waits.peek().is_some_and(|Reverse(end)| *end <= now) {
+            self.waits.pop();
+        }
+        // The connections that wait divide the rate evenly. A light one seldom waits, and so
+        // leaves the rest of its share to the others.
+        let sharers = self.waits.len() as u32 + 1;
+        let wait = ahead.saturating_sub(BURST).min(cost.saturating_mul(sharers));
+        self.waits.push(Reverse(now + wait));
+        wait
+    }
 }
 
 impl Slowing {
@@ -54,8 +82,9 @@ impl Slowing {
         for group in before.iter().filter(|group| !own.contains_key(group)) {
             rates.by_group.remove(group).expect("only this shard removes its rates");
         }
-        for (group, rate) in own {
-            rates.by_group.entry(group).or_insert((rate, shard.now())).0 = rate;
+        for (group, bytes_per_s) in own {
+            let new = Rate { bytes_per_s, used_until: shard.now(), waits: BinaryHeap::new() };
+            rates.by_group.entry(group).or_insert(new).bytes_per_s = bytes_per_s;
         }
         rates.muted_at.retain(|_, at| shard.now() < *at + REPORTED_FOR);
         self.shared(shard).has_rates.store(!rates.by_group.is_empty(), Relaxed);
@@ -72,13 +101,11 @@ impl Slowing {
         }
         let (mut rates, now, mut longest) = (self.rates(shard), shard.now(), Duration::ZERO);
         for (group, bytes) in batches {
-            let Some((rate, used_until)) = rates.by_group.get_mut(&group) else { continue };
-            let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1.0));
-            let ahead = (used_until.saturating_since(now) + cost).min(BURST + MUTED_MAX);
-            *used_until = now + ahead;
-            if ahead > BURST {
+            let Some(rate) = rates.by_group.get_mut(&group) else { continue };
+            let wait = rate.charge(bytes, now);
+            if !wait.is_zero() {
                 rates.muted_at.insert(group, now);
-                longest = longest.max(ahead - BURST);
+                longest = longest.max(wait);
             }
         }
         longest
