@@ -19,7 +19,7 @@ use rt::Either;
 
 use crate::frames::{Ended, Expected, FrameReader, Idleness};
 use crate::header::{self, RequestHeader};
-use crate::limits::{Charge, Network};
+use crate::limits::{Charge, Network, Pace};
 use crate::listener::Listener;
 use crate::login::Login;
 use crate::moving::{Departure, Moving};
@@ -218,6 +218,11 @@ impl Connection {
         time
     }
 
+    fn note_hang_up(&self) {
+        self.pipeline.borrow_mut().hung_up = true;
+        self.context.retry_order().client_has_left();
+    }
+
     fn frames(&self) -> FrameReader {
         FrameReader::new(&self.shard, &self.stream, &self.network)
     }
@@ -353,8 +358,9 @@ impl Connection {
             let (frame, charge) = match self.next_frame(&mut frames, login.as_deref()).await {
                 Ok(next) => next,
                 Err(ended) => {
-                    let gone = matches!(ended, Ended::Eof | Ended::CutFrame | Ended::Io(_));
-                    self.pipeline.borrow_mut().hung_up |= gone;
+                    if matches!(ended, Ended::Eof | Ended::CutFrame | Ended::Io(_)) {
+                        self.note_hang_up();
+                    }
                     return ended;
                 }
             };
@@ -458,6 +464,13 @@ impl Connection {
                 return Ok(());
             }
         }
+        if let RequestKind::Produce(request) = &body {
+            // A client that has given up waiting sends the records again, on another connection.
+            if request.acks != 0 && self.context.retry_order().is_abandoned() {
+                return Err(Ended::Eof);
+            }
+            self.judge_holdings(size_bytes);
+        }
         let started = self.round_time();
         let of_login = match login {
             Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
@@ -540,7 +553,7 @@ impl Connection {
     /// of its frame, and returns it. Waits for room in the budget first if they are very many.
     async fn afford(&self, charge: &mut Charge, elements: u32, is_produce: bool) -> usize {
         if elements > ELEMENTS_FREE {
-            self.network.memory.room_for(charge, || self.is_idle()).await;
+            self.network.memory.room_for(charge, Pace::Prompt, || self.is_idle()).await;
         } else if !is_produce || elements <= PRODUCE_ELEMENTS_FREE {
             return 0;
         }
@@ -578,7 +591,7 @@ impl Connection {
         if !self.pipeline.borrow().hung_up {
             match rt::either(turn(), self.stream.socket().closed()).await {
                 Either::Left(result) => return result,
-                Either::Right(()) => self.pipeline.borrow_mut().hung_up = true,
+                Either::Right(()) => self.note_hang_up(),
             }
         }
         turn().await
@@ -659,10 +672,10 @@ impl Connection {
     /// to their end.
     async fn respond(&self, entry: &mut Entry, responses: &mut Responses, timer: &mut rt::Sleep) {
         let is_fetch = entry.api.is_fetch();
-        let is_overdraft = entry.charge.is_overdraft();
         // A large JoinGroup or Fetch may wait for long. Produce requests share one timer instead.
-        let bytes = entry.charge.bytes();
-        let may_linger = entry.api.key != ApiKey::Produce && bytes > LINGERING_MIN_BYTES;
+        let (bytes, is_produce) = (entry.charge.bytes(), entry.api.key == ApiKey::Produce);
+        let is_overdraft = !is_produce && entry.charge.is_overdraft();
+        let may_linger = !is_produce && bytes > LINGERING_MIN_BYTES;
         let held = (may_linger && !is_overdraft).then(|| entry.charge.split(bytes));
         let added = poll_fn(|context| match entry.state {
             State::Running(_) if is_fetch && self.pipeline.borrow().hung_up => {
@@ -671,7 +684,7 @@ impl Connection {
             }
             _ => {
                 let polled = self.poll_response(entry, responses, context);
-                if polled.is_pending() && entry.api.key == ApiKey::Produce {
+                if polled.is_pending() && is_produce {
                     self.poll_lingering(entry, timer, context);
                 }
                 polled

@@ -5,13 +5,16 @@
 //! how much memory is allocated: the buffer grows with the bytes that arrive, and with the size of
 //! earlier frames of the connection. Frames are slices of the buffer, never copies. Reads stop just
 //! after the present frame, so that a large frame is not copied when the next one begins.
+//!
+//! A frame that trickles in keeps its memory for long. It therefore returns what it has reserved in
+//! advance, and continues only within the memory of slow producers.
 
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::header::{self, HeaderError};
-use crate::limits::{Charge, Network};
+use crate::limits::{Charge, Network, Pace};
 use crate::moving::Departure;
 use crate::stats::add;
 use crate::tls::Transport;
@@ -58,7 +61,12 @@ const LOOK_AHEAD_BYTES: usize = 64;
 /// The next read reuses the buffer if its free space holds this number of frames of the last frame's size.
 const SHARING_FRAMES: usize = 16;
 /// Frames above this wait for room in the shard's memory budget.
-const LARGE_FRAME_BYTES: usize = 16 * 1024;
+pub(crate) const LARGE_FRAME_BYTES: usize = 16 * 1024;
+/// A large frame trickles if its bytes take longer than this. With less, one retransmission would put
+/// a fast client behind the slow ones; with more, those would take much of the prompt producers' reserve.
+const TRICKLES_AFTER: Duration = Duration::from_millis(250);
+/// The room that such a frame keeps, so that it asks for more only if more bytes have arrived.
+const TRICKLE_SPARE_BYTES: usize = 1024;
 /// The buffer that a connection gets at least for a large frame.
 const FIRST_GROWTH_BYTES: usize = 64 * 1024;
 /// The buffer that a waiting connection keeps after [`SHRINK_AFTER`].
@@ -79,7 +87,9 @@ pub(crate) struct FrameReader {
     buffer: BytesMut,
     /// The memory of the buffer, including what is reserved for the present frame.
     charge: Charge,
-    /// The size of the last frame. The next one is expected to be similar.
+    /// Of the present frame.
+    pace: Pace,
+    /// The size of the last frame, unless it trickled. The next one is expected to be similar.
     last_frame_bytes: usize,
     /// Whether the next wait for a frame reserves only a small buffer, whatever the last frame's size.
     is_shrunk: bool,
@@ -116,6 +126,7 @@ impl FrameReader {
             network: network.clone(),
             buffer: BytesMut::new(),
             charge: network.memory.charge_for_requests(),
+            pace: Pace::Prompt,
             last_frame_bytes: 0,
             is_shrunk: false,
             receive_time: Duration::ZERO,
@@ -142,9 +153,9 @@ impl FrameReader {
         Ok(first)
     }
 
-    /// Whether the frame that has [begun](Self::first_bytes) needs room in the memory budget.
-    pub(crate) fn next_is_large(&self) -> bool {
-        (&self.buffer[..LENGTH_BYTES]).get_u32() as usize > LARGE_FRAME_BYTES - LENGTH_BYTES
+    /// The length that the frame claims which has [begun](Self::first_bytes).
+    pub(crate) fn next_length(&self) -> usize {
+        (&self.buffer[..LENGTH_BYTES]).get_u32() as usize
     }
 
     /// Sets whether the next frames count for a slow producer.
@@ -206,7 +217,8 @@ impl FrameReader {
             }
         }
         self.fill(whole, whole, &mut started, idleness).await?;
-        self.last_frame_bytes = whole;
+        let pace = std::mem::replace(&mut self.pace, Pace::Prompt);
+        self.last_frame_bytes = if pace == Pace::Prompt { whole } else { 0 };
         self.receive_time =
             started.map_or(Duration::ZERO, |at| self.shard.now().saturating_since(at));
         self.buffer.advance(LENGTH_BYTES);
@@ -281,36 +293,59 @@ impl FrameReader {
         started: &mut Option<rt::Instant>,
         idleness: &impl Idleness,
     ) -> Result<(), Ended> {
-        let is_large = whole > LARGE_FRAME_BYTES;
         while self.buffer.len() < want {
             let started = started.get_or_insert_with(|| self.shard.now());
-            if is_large && self.network.memory.is_short() {
-                let since = self.shard.now();
-                self.network.memory.room_for(&mut self.charge, || idleness.is_idle()).await;
-                let waited = self.shard.now().saturating_since(since);
-                add(&self.network.stats.memory_waits, u64::from(!waited.is_zero()));
-                *started = *started + waited;
+            if self.charge.bytes() <= self.buffer.len() {
+                *started = *started + self.await_room(whole, idleness).await;
+                self.charge.set(self.buffer.len() + self.growth_bytes(whole));
             }
             self.grow(whole);
-            self.read_some(*started, is_large).await?;
+            self.read_some(*started, whole).await?;
         }
         Ok(())
     }
 
-    /// Waits for bytes as long as the client has time left, and reads them.
-    async fn read_some(&mut self, started: rt::Instant, is_large: bool) -> Result<(), Ended> {
-        let short = self.network.limits.stall_when_short;
+    /// Waits until the frame may take more memory, and returns how long that took.
+    async fn await_room(&mut self, whole: usize, idleness: &impl Idleness) -> Duration {
+        let Network { memory, stats, .. } = &self.network;
+        let is_modest = || whole <= self.network.fair_share_bytes() && !memory.is_short();
+        if whole <= LARGE_FRAME_BYTES || memory.has_room(self.pace) || is_modest() {
+            return Duration::ZERO;
+        }
+        let (pace, since) = (self.pace, self.shard.now());
+        // No prompt frame may wait for the overdraft while its holder waits for an earlier request.
+        let may_overdraw = || pace == Pace::Trickle || idleness.is_idle();
+        memory.room_for(&mut self.charge, pace, may_overdraw).await;
+        let waited = self.shard.now().saturating_since(since);
+        add(&stats.memory_waits, u64::from(!waited.is_zero()));
+        waited
+    }
+
+    /// Waits for bytes as long as the client has time left, and reads them. It may also return without
+    /// any, when the frame begins to trickle.
+    async fn read_some(&mut self, started: rt::Instant, whole: usize) -> Result<(), Ended> {
+        let is_large = whole > LARGE_FRAME_BYTES;
         loop {
-            let patience = self.patience(started)?;
+            let waited = self.shard.now().saturating_since(started);
+            let mut patience = self.patience(waited)?.min(self.network.limits.stall_when_short);
+            if is_large && self.pace == Pace::Prompt {
+                if waited >= TRICKLES_AFTER {
+                    self.begin_trickle();
+                    return Ok(());
+                }
+                patience = patience.min(TRICKLES_AFTER - waited);
+            }
             let read = self.stream.read_into(&mut self.buffer);
-            match self.shard.timeout(patience.min(short), read).await {
+            match self.shard.timeout(patience, read).await {
                 Ok(Ok(0)) => return Err(Ended::CutFrame),
                 Ok(Ok(bytes)) => {
                     add(&self.network.stats.bytes_in, bytes as u64);
                     return Ok(());
                 }
                 Ok(Err(error)) => return Err(Ended::Io(error)),
-                Err(rt::Elapsed) if is_large && self.network.memory.is_short() => {
+                Err(rt::Elapsed)
+                    if self.pace == Pace::Trickle && self.network.memory.is_wanted() =>
+                {
                     return Err(Ended::Stalled);
                 }
                 Err(rt::Elapsed) => {}
@@ -318,13 +353,41 @@ impl FrameReader {
         }
     }
 
-    /// Reserves memory for the rest of the frame, but at most the size of the last frame, twice the
-    /// bytes that have arrived, or a small buffer.
+    #[cold]
+    fn begin_trickle(&mut self) {
+        let have = self.buffer.len();
+        self.pace = Pace::Trickle;
+        self.set_slow(true);
+        // A longer buffer has reserved about as much as it holds, and its copy would delay the shard.
+        if have < READ_AHEAD_MAX_BYTES && self.expected == Expected::Request {
+            let arrived = std::mem::take(&mut self.buffer);
+            self.buffer = BytesMut::with_capacity(have + TRICKLE_SPARE_BYTES);
+            self.buffer.extend_from_slice(&arrived);
+            self.charge.set(have + TRICKLE_SPARE_BYTES);
+        }
+        // If longer frames returned it too, one after the other could exceed the budget without limit.
+        if have <= FIRST_GROWTH_BYTES {
+            self.charge.return_overdraft();
+        }
+    }
+
+    /// The rest of the frame, but at most the size of the last frame, the bytes that have arrived, or
+    /// a small buffer.
+    fn growth_bytes(&self, whole: usize) -> usize {
+        let have = self.buffer.len();
+        let expected = match self.pace {
+            Pace::Prompt => self.last_frame_bytes,
+            Pace::Trickle if self.network.memory.has_plenty(whole) => 0,
+            // Frames that all grew in small steps would all wait before any of them is complete.
+            Pace::Trickle => READ_AHEAD_MAX_BYTES,
+        };
+        whole.saturating_sub(have).clamp(1, expected.max(have).max(FIRST_GROWTH_BYTES))
+    }
+
+    /// Gives the buffer the room that is charged for this frame.
     fn grow(&mut self, whole: usize) {
         let have = self.buffer.len();
-        let missing = whole.saturating_sub(have).max(1);
-        let trusted = self.last_frame_bytes.max(have).max(FIRST_GROWTH_BYTES);
-        let wanted = missing.min(trusted);
+        let wanted = self.charge.bytes().min(whole) - have;
         if self.buffer.capacity() - have < wanted {
             match self.expected {
                 Expected::Request => self.buffer.reserve(wanted + LOOK_AHEAD_BYTES),
@@ -335,7 +398,6 @@ impl FrameReader {
                 drop(self.buffer.split_off(whole + LOOK_AHEAD_BYTES));
             }
         }
-        self.charge.set(have + wanted);
     }
 
     /// Takes a buffer for the longest frame of a stranger. Reserving could double the present one,
@@ -348,11 +410,10 @@ impl FrameReader {
 
     /// The time that is left for a frame: its grace period, and more for every byte that has
     /// arrived.
-    fn patience(&self, started: rt::Instant) -> Result<Duration, Ended> {
+    fn patience(&self, waited: Duration) -> Result<Duration, Ended> {
         let limits = &self.network.limits;
         let earned = self.buffer.len() as u64 / u64::from(limits.frame_bytes_per_s.max(1));
         let allowed = limits.frame_grace + Duration::from_secs(earned);
-        let waited = self.shard.now().saturating_since(started);
         allowed.checked_sub(waited).filter(|left| !left.is_zero()).ok_or(Ended::Slow)
     }
 }

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::clients::Clients;
+use crate::frames::LARGE_FRAME_BYTES;
 use crate::phases::Phases;
 use crate::pool::Pool;
 use crate::registry::FRAME_MAX_BYTES;
@@ -177,6 +178,13 @@ impl Network {
         }
     }
 
+    /// What a connection may hold without giving way to others. All shares together are the reserve
+    /// of prompt producers, so that those within their share cannot use up the memory.
+    pub(crate) fn fair_share_bytes(&self) -> usize {
+        let connections = self.stats.connections_open.get().max(1) as usize;
+        (self.memory.max_bytes() / PROMPT_SHARE / connections).max(LARGE_FRAME_BYTES)
+    }
+
     /// The most that one fetch reads from segments, so that several can do so at a time.
     pub fn disk_read_max_bytes(&self) -> usize {
         (self.memory.max_bytes() / 8).max(GRANT_MIN_BYTES)
@@ -240,12 +248,13 @@ impl LineBudget {
 }
 
 /// The memory that requests and answers of one shard use. Invariant: `used` is the sum of the live
-/// charges, and at most one of them has the overdraft.
+/// charges, and at most one of them has each overdraft.
 ///
 /// Large frames are read only while there is room. If the budget were used up by incomplete frames,
 /// they would wait for each other. So one request at a time may exceed it (the overdraft), from its
-/// frame to its answer. Memory is therefore limited by the budget, one frame, the small frames,
-/// and a reserve for responses.
+/// frame to its answer. Frames that arrive slowly have an overdraft of their own, because they keep
+/// it for long. Memory is therefore limited by the budget, two frames, the small frames, and a
+/// reserve for responses.
 #[derive(Clone)]
 pub struct MemoryBudget {
     shared: Rc<Shared>,
@@ -260,6 +269,21 @@ struct Shared {
     of_slow: Cell<usize>,
     /// Counts what is used beyond `max_bytes`.
     pool: OnceCell<Pool>,
+    /// By [`Pace`].
+    lanes: [Lane; 2],
+}
+
+/// How fast a frame arrives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    Prompt,
+    /// It may use only the memory of slow producers.
+    Trickle,
+}
+
+/// Each pace has its own waiters, so that a prompt request does not wake hundreds of slow frames.
+#[derive(Default)]
+struct Lane {
     overdrawn: Cell<bool>,
     freed: rt::Notify,
 }
@@ -280,6 +304,11 @@ impl Shared {
         self.used.get() >= self.max_bytes - self.max_bytes / PROMPT_SHARE
     }
 
+    fn leaves_only_reserve(&self, bytes: usize) -> bool {
+        bytes >= self.max_bytes - self.max_bytes / PROMPT_SHARE
+            && self.pool.get().is_none_or(|pool| pool.free() <= pool.size() / PROMPT_SHARE)
+    }
+
     fn free_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.used.get()) + self.pool.get().map_or(0, Pool::free)
     }
@@ -294,16 +323,14 @@ impl MemoryBudget {
     }
 
     pub fn new(max_bytes: usize) -> MemoryBudget {
-        let (used, overdrawn, freed) = (Cell::new(0), Cell::new(false), rt::Notify::new());
         MemoryBudget {
             shared: Rc::new(Shared {
                 max_bytes,
-                used,
+                used: Cell::new(0),
                 of_requests: Cell::new(0),
                 of_slow: Cell::new(0),
                 pool: OnceCell::new(),
-                overdrawn,
-                freed,
+                lanes: Default::default(),
             }),
         }
     }
@@ -324,20 +351,17 @@ impl MemoryBudget {
 
     /// Whether slow producers have all of the budget that they may take.
     pub(crate) fn is_crowded(&self) -> bool {
-        let Shared { max_bytes, of_slow, pool, .. } = &*self.shared;
-        of_slow.get() >= max_bytes - max_bytes / PROMPT_SHARE
-            && pool.get().is_none_or(|pool| pool.free() <= pool.size() / PROMPT_SHARE)
+        self.shared.leaves_only_reserve(self.shared.of_slow.get())
     }
 
-    /// Whether some producers must wait for memory.
-    #[doc(hidden)]
-    pub fn is_wanted(&self) -> bool {
-        self.is_short() || self.is_crowded()
+    /// Whether no more than the reserve of prompt producers is free.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.shared.leaves_only_reserve(self.used_bytes())
     }
 
     /// Resolves when a charge shrinks while the budget is crowded or short.
     pub(crate) async fn freed(&self) {
-        self.shared.freed.notified().await;
+        self.lane(Pace::Prompt).freed.notified().await;
     }
 
     /// Whether a quarter of the budget is used. Fetches then keep no records that they cannot send.
@@ -354,18 +378,12 @@ impl MemoryBudget {
     /// Counts bytes that are already in memory, even if the budget is used up.
     pub fn charge(&self, bytes: usize) -> Charge {
         self.shared.set_used(self.shared.used.get() + bytes);
-        Charge { budget: self.clone(), bytes, overdraft: false, is_request: false, is_slow: false }
+        Charge { budget: self.clone(), bytes, overdraft: None, is_request: false, is_slow: false }
     }
 
     /// An empty charge for the requests of a connection.
     pub(crate) fn charge_for_requests(&self) -> Charge {
-        Charge {
-            budget: self.clone(),
-            bytes: 0,
-            overdraft: false,
-            is_request: true,
-            is_slow: false,
-        }
+        Charge { budget: self.clone(), bytes: 0, overdraft: None, is_request: true, is_slow: false }
     }
 
     /// Waits until there is room, then charges the bytes that a fetch may read now: `wanted`, but
@@ -373,7 +391,7 @@ impl MemoryBudget {
     /// the actual size afterwards.
     pub async fn grant(&self, wanted: usize) -> Charge {
         loop {
-            let notified = self.shared.freed.notified();
+            let notified = self.lane(Pace::Prompt).freed.notified();
             // Batches that wait for a full log can use the budget up, and must not stop consumers.
             let of_responses = self.used_bytes() - self.shared.of_requests.get();
             let reserve = (self.shared.max_bytes / RESERVE_SHARE).saturating_sub(of_responses);
@@ -385,21 +403,31 @@ impl MemoryBudget {
         }
     }
 
-    /// Waits until a frame may be read further: there is room, or `charge` has the overdraft, or it
-    /// gets the overdraft, which is possible while `may_overdraw` returns true.
-    pub(crate) async fn room_for(&self, charge: &mut Charge, may_overdraw: impl Fn() -> bool) {
-        loop {
-            let notified = self.shared.freed.notified();
-            if charge.overdraft || !self.is_short() {
+    /// Waits until a frame may be read further: there is room, or `charge` has an overdraft, or it
+    /// gets that of its pace, which is possible while `may_overdraw` returns true.
+    pub(crate) async fn room_for(
+        &self,
+        charge: &mut Charge,
+        pace: Pace,
+        may_overdraw: impl Fn() -> bool,
+    ) {
+        let lane = self.lane(pace);
+        while !charge.is_overdraft() && !self.has_room(pace) {
+            if !lane.overdrawn.get() && may_overdraw() {
+                lane.overdrawn.set(true);
+                charge.overdraft = Some(pace);
                 return;
             }
-            if !self.shared.overdrawn.get() && may_overdraw() {
-                self.shared.overdrawn.set(true);
-                charge.overdraft = true;
-                return;
-            }
-            notified.await;
+            lane.freed.notified().await;
         }
+    }
+
+    pub(crate) fn has_room(&self, pace: Pace) -> bool {
+        !self.is_short() && (pace == Pace::Prompt || !self.is_crowded())
+    }
+
+    fn lane(&self, pace: Pace) -> &Lane {
+        &self.shared.lanes[pace as usize]
     }
 }
 
@@ -417,7 +445,7 @@ const GRANT_MIN_BYTES: usize = 1024 * 1024;
 pub struct Charge {
     budget: MemoryBudget,
     bytes: usize,
-    overdraft: bool,
+    overdraft: Option<Pace>,
     is_request: bool,
     is_slow: bool,
 }
@@ -432,9 +460,17 @@ impl Charge {
         self.budget.is_short()
     }
 
-    /// Whether this charge has the overdraft.
+    /// Whether this charge has an overdraft.
     pub(crate) fn is_overdraft(&self) -> bool {
-        self.overdraft
+        self.overdraft.is_some()
+    }
+
+    /// Lets another request have the overdraft, even if the budget is still used up.
+    pub(crate) fn return_overdraft(&mut self) {
+        if let Some(lane) = self.overdraft.take().map(|pace| self.budget.lane(pace)) {
+            assert!(lane.overdrawn.replace(false), "only its holder returns an overdraft");
+            lane.freed.notify_all();
+        }
     }
 
     /// Changes the number of bytes.
@@ -451,7 +487,10 @@ impl Charge {
         let less = bytes < self.bytes;
         self.bytes = bytes;
         if is_awaited && less {
-            shared.freed.notify_all();
+            self.budget.lane(Pace::Prompt).freed.notify_all();
+            if self.budget.has_room(Pace::Trickle) {
+                self.budget.lane(Pace::Trickle).freed.notify_all();
+            }
         }
     }
 
@@ -475,11 +514,7 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.set(0);
-        if self.overdraft {
-            // Another request may have it now, even if the budget is still used up.
-            self.budget.shared.overdrawn.set(false);
-            self.budget.shared.freed.notify_all();
-        }
+        self.return_overdraft();
     }
 }
 
@@ -522,7 +557,7 @@ mod tests {
         let full = budget.charge(10);
         let (mut first, mut second) = (budget.charge(0), budget.charge(0));
         let ready = |charge: &mut Charge, may| {
-            let room = budget.room_for(charge, || may);
+            let room = budget.room_for(charge, Pace::Prompt, || may);
             std::pin::pin!(room).poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };
         assert!(!ready(&mut first, false), "not while another request must be answered first");

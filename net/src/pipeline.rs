@@ -126,6 +126,11 @@ impl Pipeline {
         self.in_flight_bytes -= size_bytes;
     }
 
+    /// Getter: the bytes of all requests in flight.
+    pub(crate) fn bytes(&self) -> usize {
+        self.in_flight_bytes
+    }
+
     /// Getter: the bytes of the commits in flight.
     pub(crate) fn commit_bytes(&self) -> usize {
         if self.api == Some(ApiKey::OffsetCommit) {

@@ -6,8 +6,9 @@
 //!
 //! Nothing marks a retry, so it is recognised by its header. A client may also build other batches,
 //! or never retry. The refusals therefore end as soon as the connection has run dry, which shows that
-//! nothing is in flight any more. The connection's shard and the shards of its partitions share this
-//! state, and take its lock only after a refusal.
+//! nothing is in flight any more. Until then the connection has one request in flight at a time, so no
+//! batch is undecided when they end. The connection's shard and the shards of its partitions share
+//! this state, and take its lock only after a refusal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -35,6 +36,7 @@ pub struct RetryOrder {
     sent_count: AtomicU64,
     /// Whether `awaited` has an entry.
     is_open: AtomicBool,
+    is_abandoned: AtomicBool,
     awaited: Mutex<BTreeMap<u64, Awaited>>,
 }
 
@@ -43,10 +45,18 @@ pub struct RetryOrder {
 struct Awaited {
     /// Ordered by number, and never empty.
     batches: VecDeque<Mark>,
-    /// When the client got its first refusal.
-    told_at: Option<Instant>,
-    /// How long the broker has waited for requests since then, or since the last retry.
+    /// When the connection's last Produce request got its response.
+    responded_at: Option<Instant>,
+    /// When the first request arrived after the refusal, or after the last retry.
+    since: Option<Instant>,
+    /// How long the broker has waited for requests in that time.
     quiet: Duration,
+}
+
+impl Awaited {
+    fn note_retry(&mut self) {
+        (self.since, self.quiet) = (None, Duration::ZERO);
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,47 +79,50 @@ impl Mark {
 impl RetryOrder {
     /// Numbers a batch. `header` is the one that the client has sent, and `partition` any id.
     pub fn sent(self: &Arc<Self>, partition: u64, header: &BatchHeader) -> Sent {
-        let number = self.sent_count() + 1;
+        let number = self.sent_count.load(Relaxed) + 1;
         self.sent_count.store(number, Relaxed);
         let BatchHeader { base_timestamp, crc, record_count: records, .. } = *header;
         Sent { order: self.clone(), partition, mark: Mark { number, base_timestamp, crc, records } }
     }
 
-    pub fn sent_count(&self) -> u64 {
-        self.sent_count.load(Relaxed)
-    }
-
-    /// Event: the first `count` batches have their responses.
-    pub fn responded(&self, count: u64, now: impl FnOnce() -> Instant) {
+    /// Event: a request gets its response.
+    pub fn responded(&self, now: impl FnOnce() -> Instant) {
         self.if_open(|all| {
             let now = now();
-            for awaited in all.values_mut().filter(|it| it.batches[0].number <= count) {
-                awaited.told_at.get_or_insert(now);
-            }
+            all.values_mut().for_each(|awaited| awaited.responded_at = Some(now));
         });
     }
 
-    /// Whether the client has not learnt of a refusal yet.
-    pub(crate) fn has_untold(&self) -> bool {
-        self.if_open(|all| all.values().any(|it| it.told_at.is_none())).unwrap_or(false)
+    pub(crate) fn awaits_retries(&self) -> bool {
+        self.is_open.load(Relaxed)
     }
 
-    /// Event: the next request begins to arrive, after a wait that began at `waited_since`. A client
-    /// that has never pipelined its requests has nothing in flight.
+    /// Event: all requests have their responses, and the next one has begun to arrive, after a wait that
+    /// began at `waited_since`. A client that has never pipelined its requests has nothing in flight.
     pub(crate) fn next_arrives(
         &self,
         waited_since: Option<Instant>,
         pipelines: bool,
-        now: impl FnOnce() -> Instant,
+        now: Instant,
     ) {
         self.if_open(|all| {
-            let now = now();
             all.retain(|_, awaited| {
-                let Some(told_at) = awaited.told_at else { return true };
-                awaited.quiet += now.saturating_since(waited_since.unwrap_or(now).max(told_at));
-                pipelines && awaited.quiet < QUIET && now.saturating_since(told_at) < REFUSING_MAX
+                let idle_since =
+                    waited_since.unwrap_or(now).max(awaited.responded_at.unwrap_or(now));
+                awaited.quiet += now.saturating_since(idle_since);
+                let refusing = now.saturating_since(*awaited.since.get_or_insert(now));
+                pipelines && awaited.quiet < QUIET && refusing < REFUSING_MAX
             });
         });
+    }
+
+    /// Event: the client has closed the connection.
+    pub(crate) fn client_has_left(&self) {
+        self.is_abandoned.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Relaxed)
     }
 
     fn if_open<T>(&self, change: impl FnOnce(&mut BTreeMap<u64, Awaited>) -> T) -> Option<T> {
@@ -140,6 +153,12 @@ impl Sent {
         first.is_some_and(|first| first.number < self.mark.number && !self.mark.repeats(&first))
     }
 
+    /// Whether its client has left without the response, and will probably send it again.
+    #[doc(hidden)]
+    pub fn is_abandoned(&self) -> bool {
+        self.order.is_abandoned()
+    }
+
     /// Event: it is in the log.
     pub fn appended(&self) {
         self.order.if_open(|all| {
@@ -147,7 +166,7 @@ impl Sent {
             let first = awaited.batches[0];
             if first.number < self.mark.number {
                 awaited.batches.pop_front();
-                awaited.quiet = Duration::ZERO;
+                awaited.note_retry();
                 // Once the client has cut one batch differently, its others cannot be recognised.
                 if awaited.batches.is_empty() || first.crc != self.mark.crc {
                     all.remove(&self.partition);
@@ -162,10 +181,11 @@ impl Sent {
             if all.values().map(|it| it.batches.len()).sum::<usize>() >= REMEMBERED_MAX {
                 return;
             }
-            let Awaited { batches, quiet, .. } = all.entry(self.partition).or_default();
+            let awaited = all.entry(self.partition).or_default();
+            let batches = &mut awaited.batches;
             match batches.iter().position(|earlier| self.mark.repeats(earlier)) {
                 // A retry that fails again keeps the place of its first attempt.
-                Some(0) => *quiet = Duration::ZERO,
+                Some(0) => awaited.note_retry(),
                 Some(_) => {}
                 None => {
                     let place = batches.partition_point(|it| it.number < self.mark.number);
@@ -237,9 +257,9 @@ mod tests {
         ] {
             let order = Arc::default();
             send(&order, "a").refused();
-            order.next_arrives(Some(at(0)), false, || at(900));
-            order.responded(1, || at(1000));
-            order.next_arrives(since.map(at), pipelines, || at(now));
+            order.responded(|| at(1000));
+            order.next_arrives(None, true, at(1000));
+            order.next_arrives(since.map(at), pipelines, at(now));
             assert_eq!(taken(&order, "b"), expected, "{since:?} {now} {pipelines}");
         }
     }

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::atomic::AtomicBool;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -154,6 +155,10 @@ pub struct ConnectionContext {
     /// The topics of which the audit log shows a read, and a write.
     audited_topics: RefCell<[BTreeSet<Arc<str>>; 2]>,
     retry_order: Arc<RetryOrder>,
+    /// Whether others need the request memory, and this connection holds more than its share. Its
+    /// batches then do not wait for a stalled partition, on whichever shard that is.
+    #[doc(hidden)]
+    pub must_yield: Arc<AtomicBool>,
     /// Whether a batch was refused for lack of room since the last responses were written.
     pub(crate) was_refused: Cell<bool>,
     pub(crate) affinity: RefCell<Affinity>,
@@ -195,6 +200,7 @@ impl ConnectionContext {
             holder: OnceCell::new(),
             audited_topics: RefCell::default(),
             retry_order: Arc::default(),
+            must_yield: Arc::default(),
             was_refused: Cell::new(false),
             affinity: RefCell::default(),
             sections: RefCell::default(),
@@ -253,6 +259,7 @@ impl ConnectionContext {
             request_bytes: _,
             delays_next_request: _,
             audited_commit: _,
+            must_yield: _,
             was_refused: _,
             holder: _,
             groups,

@@ -3,9 +3,11 @@
 //! A connection waits for the end of a throttle, and while the memory that is left is reserved for
 //! producers whose batches do not wait long. Its request stays in the socket meanwhile. Produce requests
 //! that have been read, and can neither end nor fail, leave the shard's budget when others need it.
+//! A connection that holds no more than its share of the memory never waits or fails for others.
 
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use crate::pipeline::Entry;
 /// all producers from the reserve; with more, those of a lagging partition would use it.
 const SLOW_RESPONSE: Duration = Duration::from_secs(1);
 /// Produce requests linger after this time. By then a stalled partition has refused what it can, and
-/// appends nothing, so it cannot fill the freed memory with batches of the same kind.
+/// it refuses new batches before they fill the reserve of prompt producers.
 #[doc(hidden)]
 pub const PRODUCE_LINGERS_AFTER: Duration = Duration::from_millis(3500);
 const LINGER_CHECK: Duration = Duration::from_millis(250);
@@ -40,21 +42,22 @@ impl Connection {
         let waited_since = frames.waited_since.take();
         self.pipelines.update(|before| before || waited_since.is_none() || !self.is_idle());
         let order = self.context.retry_order();
-        // Until the client learns of a refusal, all that it sends to that partition would be refused.
-        let will_respond = || !self.is_idle() && self.pipeline.borrow().stopped.is_none();
-        let is_told = |_: &mut Context<'_>| match order.has_untold() && will_respond() {
-            true => Poll::Pending,
-            false => Poll::Ready(()),
-        };
-        poll_fn(is_told).await;
-        order.next_arrives(waited_since, self.pipelines.get(), || self.shard.now());
+        if order.awaits_retries() {
+            // The refusals may end only when every batch so far has its response.
+            poll_fn(|_| match self.is_idle() || self.pipeline.borrow().stopped.is_some() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            })
+            .await;
+            order.next_arrives(waited_since, self.pipelines.get(), self.shard.now());
+        }
         if is_muted() {
             frames.shrink();
             Box::pin(self.stay_muted()).await?;
         }
         if self.must_give_way(frames) {
             frames.shrink();
-            Box::pin(self.give_way(frames)).await;
+            Box::pin(self.unless_client_leaves(self.give_way(frames))).await?;
         }
         frames.set_slow(self.slow_since.get().is_some());
         Ok(())
@@ -64,24 +67,41 @@ impl Connection {
     /// only if the one before it has caused the throttle while it was being read.
     pub(super) async fn stay_muted(&self) -> Result<(), Ended> {
         let Some(until) = self.context.muted_until.take() else { return Ok(()) };
+        self.unless_client_leaves(self.shard.sleep_until(until)).await
+    }
+
+    /// Waits while requests stay in the socket, where the client may give up on them.
+    async fn unless_client_leaves(&self, wait: impl Future<Output = ()>) -> Result<(), Ended> {
         let gone = async {
             self.shard.sleep(HANGUP_WATCH_AFTER).await;
             self.stream.socket().closed().await;
+            self.context.retry_order().client_has_left();
             // A producer with acks=0 leaves while its last requests wait here.
             self.shard.sleep(self.network.limits.linger).await;
         };
-        match rt::either(self.shard.sleep_until(until), gone).await {
+        match rt::either(wait, gone).await {
             Either::Left(()) => Ok(()),
             Either::Right(()) => Err(Ended::Eof),
         }
     }
 
-    /// One small request always passes, because it may be a heartbeat.
     fn must_give_way(&self, frames: &FrameReader) -> bool {
         self.slow_since.get().is_some()
             && self.network.memory.is_crowded()
-            && (frames.next_is_large() || !self.is_idle())
+            && self.exceeds_share(frames.next_length())
+    }
+
+    /// Whether the connection holds too much with a further request of this size. One small request
+    /// never does, so heartbeats pass.
+    fn exceeds_share(&self, next_bytes: usize) -> bool {
+        self.pipeline.borrow().bytes() + next_bytes > self.network.fair_share_bytes()
             && !self.shard.is_mutated(AnyMutation::UnboundedBacklog)
+    }
+
+    /// Decides whether the connection's batches must yield their memory.
+    pub(super) fn judge_holdings(&self, next_bytes: usize) {
+        let must_yield = self.network.memory.is_wanted() && self.exceeds_share(next_bytes);
+        self.context.must_yield.store(must_yield, Relaxed);
     }
 
     /// A producer waits at most as long as it has been slow, so one late response costs it little. The
@@ -112,13 +132,14 @@ impl Connection {
         while Pin::new(&mut *timer).poll(context).is_ready() {
             let now = self.shard.now();
             timer.reset(now + LINGER_CHECK);
+            self.judge_holdings(0);
             if now < oldest.started + PRODUCE_LINGERS_AFTER
                 || self.shard.is_mutated(AnyMutation::UnboundedBacklog)
             {
                 continue;
             }
-            // Even if the pool is full, others must get the overdraft. Splitting moves it.
-            drop(oldest.charge.split(0));
+            // Even if the pool is full, others must get the overdraft.
+            oldest.charge.return_overdraft();
             let mut pipeline = self.pipeline.borrow_mut();
             let all = [&mut *oldest].into_iter().chain(pipeline.queued());
             for entry in all.filter(|it| it.loan.is_none() && network.memory.is_wanted()) {

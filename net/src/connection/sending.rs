@@ -54,7 +54,7 @@ impl Connection {
                     self.context.count(|usage| usage.sent_bytes += bytes as u64);
                 }
                 Err(_) => {
-                    self.pipeline.borrow_mut().hung_up = true;
+                    self.note_hang_up();
                     // This ends the reading half too.
                     self.stream.socket().shutdown();
                 }

@@ -239,6 +239,11 @@ fn requests(broker: &Broker, samples: &mut Samples) {
                     partition or other item in a response counts once.";
         samples.counter("chronik_request_errors_total", help, &labels, count);
     }
+    for (cause, count) in broker.stats().refusals.by_cause() {
+        let help = "Batches rejected with NOT_ENOUGH_REPLICAS, by cause.";
+        let labels = Labels::of(&[("cause", cause)]);
+        samples.counter("chronik_produce_refusals_total", help, &labels, count);
+    }
 }
 
 fn executor(broker: &Broker, samples: &mut Samples, labels: &Labels) {

@@ -72,7 +72,7 @@ pub enum AppendError {
     #[error("the topic is a mirror of link {0}, and takes no records until `chronik-server link promote {0}`")]
     Mirror(Arc<str>),
     /// There is no room at the moment.
-    #[error("the write-ahead log cannot accept more data now: {0}")]
+    #[error("{0}")]
     Full(Full),
     /// The batch is longer than a request may be, or than the log of a node holds that may run an older release.
     #[error(
@@ -125,7 +125,7 @@ pub enum Full {
     #[error("the disk has no room for such a long batch")]
     Segment,
     /// Too many appends wait for one of the above.
-    #[error("too many appends wait for room in the log")]
+    #[error("the batch would have to wait, and other clients need its request_memory_bytes")]
     Backlog,
 }
 

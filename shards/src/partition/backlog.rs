@@ -11,17 +11,18 @@
 //! `net::retry_order` does so for producers without idempotence.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use net::batch::Batch;
 use net::retry_order::Sent;
 use raft::Groups;
 use rt::local::oneshot;
-use rt::Notify;
+use rt::{Instant, Notify};
 use wal::{GroupId, Wal};
 
 use crate::partition::failed_batches::{Boundary, FailedBatches};
@@ -31,6 +32,8 @@ pub(crate) mod stalls;
 
 /// The memory of a waiting append without its batch.
 const WAITING_OVERHEAD_BYTES: u64 = 256;
+/// Under load, batches wait for a shorter time than this, and are not read again.
+const VERIFY_AFTER: Duration = Duration::from_millis(500);
 
 /// The state of a new append.
 pub enum Begun {
@@ -60,8 +63,8 @@ struct Shared {
 struct Queue {
     /// In order of arrival.
     waiting: VecDeque<Waiting>,
-    /// The groups of the waiting appends.
-    groups: BTreeSet<GroupId>,
+    /// The groups of the waiting appends, and what each waits for.
+    groups: BTreeMap<GroupId, Full>,
     /// The sum of their costs: at most `max_bytes`.
     bytes: u64,
     max_bytes: u64,
@@ -76,10 +79,22 @@ struct Waiting {
     partition: PartitionRef,
     batch: Batch,
     sent: Option<Sent>,
+    verified_at: Instant,
     answer: oneshot::Sender<Result<Appended, AppendError>>,
 }
 
 impl Waiting {
+    /// Refuses a batch that has changed in memory during a long wait.
+    fn verify(&mut self) -> Result<(), AppendError> {
+        let partition = self.partition.borrow();
+        let now = partition.groups.shard().now();
+        if now < self.verified_at + VERIFY_AFTER {
+            return Ok(());
+        }
+        self.verified_at = now;
+        partition.verify_waited(&self.batch)
+    }
+
     /// The longest batches must be able to wait too. They count fully in the memory of requests.
     fn cost_bytes(&self, max_bytes: u64) -> u64 {
         (self.batch.bytes.len() as u64).min(max_bytes / 2) + WAITING_OVERHEAD_BYTES
@@ -109,17 +124,22 @@ impl Backlog {
         let group = partition.borrow().identity().owner.group;
         // Adding an append to the queue changes nothing for the earlier ones.
         let joins = self.shared.queue.borrow().must_wait(group);
-        if !joins {
-            match self.try_append(partition, batch, sent) {
-                Ok(appended) => return Ok(Begun::Appended(appended)),
-                Err(AppendError::Full(full)) => self.shared.queue.borrow_mut().note(full),
-                Err(error) => return Err(self.noted(group, batch, sent, error)),
-            }
+        match self.take_turn(partition, batch, sent) {
+            Ok(Some(appended)) => return Ok(Begun::Appended(appended)),
+            Ok(None) => {}
+            Err(error) => return Err(self.noted(group, batch, sent, error)),
         }
         let (answer, receiver) = rt::oneshot();
         let partition = partition.clone();
-        let waiting =
-            Waiting { group, partition, batch: batch.clone(), sent: sent.cloned(), answer };
+        let verified_at = partition.borrow().groups.shard().now();
+        let waiting = Waiting {
+            group,
+            partition,
+            batch: batch.clone(),
+            sent: sent.cloned(),
+            verified_at,
+            answer,
+        };
         if !self.shared.queue.borrow_mut().push(waiting) {
             return Err(self.noted(group, batch, sent, AppendError::Full(Full::Backlog)));
         }
@@ -129,28 +149,42 @@ impl Backlog {
         Ok(Begun::Waits(Place { receiver, backlog: Some(self.clone()) }))
     }
 
-    /// Appends a batch now, unless it would overtake the retry of the batch before it.
-    fn try_append(
+    /// Appends a batch now, unless it would overtake the retry of the batch before it. `None` if it
+    /// must wait in the queue.
+    fn take_turn(
         &self,
         partition: &PartitionRef,
         batch: &Batch,
         sent: Option<&Sent>,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<Option<Appended>, AppendError> {
         let mut partition = partition.borrow_mut();
         let group = partition.identity().owner.group;
-        let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
         // A follower gives its usual answer, so that the client looks for the leader.
-        let overtakes = partition.is_leader()
-            && ((follows_failure && partition.may_lack_earlier(batch))
-                || sent.is_some_and(Sent::overtakes));
+        let is_leader = partition.is_leader();
+        // The retry cannot come before the client has the responses to all batches behind it.
+        if is_leader && sent.is_some_and(Sent::overtakes) {
+            return Err(AppendError::AheadOfRetry);
+        }
+        if self.shared.queue.borrow().must_wait(group) {
+            return partition.check_open().map(|_| None);
+        }
+        let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
+        let overtakes = is_leader && follows_failure && partition.may_lack_earlier(batch);
         // This comes first, so that a batch for which both hold is refused only once.
         if partition.refuses_latecomer(batch) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
-        if self.must_commit_first(&partition) {
-            return Err(AppendError::Full(Full::Group));
+        match partition.append_of_client(batch) {
+            Ok(appended) => {
+                sent.into_iter().for_each(Sent::appended);
+                Ok(Some(appended))
+            }
+            Err(AppendError::Full(full)) => {
+                self.shared.queue.borrow_mut().note(group, full);
+                Ok(None)
+            }
+            Err(error) => Err(error),
         }
-        partition.append_of_client(batch).inspect(|_| sent.into_iter().for_each(Sent::appended))
     }
 
     /// The batch that ends at `end` has failed with a retriable error. Callers must report their
@@ -172,6 +206,11 @@ impl Backlog {
             sent.into_iter().for_each(Sent::refused);
         }
         error
+    }
+
+    /// What the queued appends of a group wait for.
+    pub(crate) fn obstacle(&self, group: GroupId) -> Full {
+        self.shared.queue.borrow().groups.get(&group).copied().unwrap_or(Full::Log)
     }
 
     /// How many appends wait.
@@ -213,27 +252,21 @@ impl Backlog {
             std::mem::replace(&mut *queue, rest).waiting
         };
         // There is no await below, so no other append can come between.
-        for waiting in waiting {
-            if waiting.answer.is_closed() {
+        for mut waiting in waiting {
+            let is_next = !self.shared.queue.borrow().must_wait(waiting.group);
+            let verified = if is_next { waiting.verify() } else { Ok(()) };
+            let sent = waiting.sent.as_ref();
+            // A client that has left sends its batch again, so this one would be a duplicate.
+            if waiting.answer.is_closed() || sent.is_some_and(Sent::is_abandoned) {
                 self.note_failure(waiting.group, Boundary::after(&waiting.batch.header));
                 continue;
             }
-            let sent = waiting.sent.as_ref();
-            let outcome = match self.shared.queue.borrow().must_wait(waiting.group) {
-                true => waiting.partition.borrow().check_open().map(|_| None),
-                false => self.try_append(&waiting.partition, &waiting.batch, sent).map(Some),
-            };
-            match outcome {
+            match verified.and_then(|()| self.take_turn(&waiting.partition, &waiting.batch, sent)) {
                 Ok(Some(appended)) => {
                     self.shared.appended_count.update(|count| count + 1);
                     drop(waiting.answer.send(Ok(appended)));
                 }
                 Ok(None) => self.shared.queue.borrow_mut().keep(waiting),
-                Err(AppendError::Full(full)) => {
-                    let mut queue = self.shared.queue.borrow_mut();
-                    queue.note(full);
-                    queue.keep(waiting);
-                }
                 Err(error) => {
                     let error = self.noted(waiting.group, &waiting.batch, sent, error);
                     drop(waiting.answer.send(Err(error)));
@@ -246,7 +279,7 @@ impl Backlog {
 impl Queue {
     /// Whether an append of this group would overtake another.
     fn must_wait(&self, group: GroupId) -> bool {
-        !self.waiting.is_empty() && (self.log_is_full || self.groups.contains(&group))
+        !self.waiting.is_empty() && (self.log_is_full || self.groups.contains_key(&group))
     }
 
     /// False if there is no room for it.
@@ -258,14 +291,15 @@ impl Queue {
         fits
     }
 
-    fn note(&mut self, full: Full) {
+    fn note(&mut self, group: GroupId, full: Full) {
+        self.groups.insert(group, full);
         self.log_is_full |= full == Full::Log;
         self.group_is_full |= matches!(full, Full::Group | Full::Segment);
     }
 
     fn keep(&mut self, waiting: Waiting) {
         self.bytes += waiting.cost_bytes(self.max_bytes);
-        self.groups.insert(waiting.group);
+        self.groups.entry(waiting.group).or_insert(Full::Log);
         self.waiting.push_back(waiting);
     }
 }
@@ -285,7 +319,7 @@ impl Future for Place {
         let told = Pin::new(&mut self.receiver).poll(context);
         told.map(|told| {
             self.backlog = None;
-            // The queue answers every append that it removes.
+            // The queue answers every append that it removes, unless its client has left.
             told.unwrap_or(Err(AppendError::Full(Full::Backlog)))
         })
     }

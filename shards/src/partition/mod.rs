@@ -24,6 +24,7 @@ pub mod log_staging;
 mod machine;
 mod overtaken;
 pub mod producers;
+pub(crate) mod refusals;
 mod remote;
 mod traffic;
 mod transaction_ages;

@@ -14,6 +14,7 @@ const BATCH_MAX_BYTES: u64 = 1 << 31;
 const EMPTY_PRODUCE_LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 use crate::config::ConnectionRefusal;
+use crate::partition::refusals::Refusals;
 use crate::shard::disks::backlog::Backlog;
 use crate::shard::health::{Cache, Failures};
 
@@ -33,6 +34,7 @@ pub struct Stats {
     /// Errors returned to clients, by API key and code.
     errors: RefCell<BTreeMap<(i16, i16), u64>>,
     empty_produce_logged_at: Cell<Option<Instant>>,
+    pub(crate) refusals: Refusals,
     pub(crate) failures: Failures,
     pub(super) health: Cache,
     pub(crate) backlog: Backlog,
@@ -54,6 +56,7 @@ impl Default for Stats {
             batch_bytes: RefCell::new(batch_bytes.expect("constant, legal bounds")),
             errors: RefCell::default(),
             empty_produce_logged_at: Cell::default(),
+            refusals: Refusals::default(),
             failures: Failures::default(),
             health: Cache::default(),
             backlog: Backlog::default(),

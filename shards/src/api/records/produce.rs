@@ -14,7 +14,7 @@
 //! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
 //! (`partition/failed_batches.rs`), and so do the batches in flight of a producer without
 //! idempotence (`net/src/retry_order.rs`). A stalled partition fails batches before their timeout
-//! if others need their memory (`patience.rs`).
+//! if others need their memory (`patience.rs`). With `acks=0`, such refusals do not close the connection.
 
 mod append;
 mod check;
@@ -23,6 +23,8 @@ mod queue;
 mod schemas;
 
 use std::future::poll_fn;
+use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -33,21 +35,14 @@ use net::retry_order::Sent;
 use net::wire::{Leader, ProducePartition, RefusedRecord};
 use net::{Answer, ErrorCode, LocalFuture, Request};
 
-use self::patience::Origin;
 pub(crate) use self::queue::Queue;
+use crate::partition::backlog::stalls::Acks;
 use crate::partition::validation::Refused;
 use crate::shard::coordination::admission::Claim;
 use crate::shard::Broker;
 
 /// From this version on, clients do not send AddPartitionsToTxn.
 const ADDS_PARTITIONS_SINCE: i16 = 12;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Acks {
-    None,
-    Leader,
-    All,
-}
 
 /// The answer for one partition.
 #[derive(Clone, Debug)]
@@ -121,6 +116,8 @@ struct Append {
     /// With LogAppendTime: the time that was stamped into the batch.
     log_append_time_ms: i64,
     terms: Terms,
+    /// See [`net::ConnectionContext::must_yield`].
+    must_yield: Arc<AtomicBool>,
     /// Set if the batch is transactional.
     claim: Option<Claim>,
     /// Why the batch is refused, unless it repeats one that was stored under earlier schema rules.
@@ -140,7 +137,6 @@ struct Terms {
     timeout: Duration,
     /// Of the request.
     version: i16,
-    origin: Origin,
 }
 
 fn timeout(body: &ProduceRequest) -> Duration {

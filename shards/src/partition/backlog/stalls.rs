@@ -17,7 +17,15 @@ use crate::partition::Partition;
 pub(crate) const STALL: Duration = Duration::from_secs(3);
 const _: () = assert!(STALL.as_millis() < net::PRODUCE_LINGERS_AFTER.as_millis());
 
-pub(super) type Stalls = BTreeMap<GroupId, Stall>;
+/// What a producer waits for. A partition whose follower hangs is stalled only for those with `All`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Acks {
+    None,
+    Leader,
+    All,
+}
+
+pub(super) type Stalls = BTreeMap<(GroupId, Acks), Stall>;
 
 /// A period in which batches have waited, and their partition has not advanced.
 #[derive(Clone, Copy)]
@@ -36,31 +44,23 @@ impl Stall {
 
 impl Backlog {
     /// Event: a batch still waits, in this queue or for its commit.
-    pub(crate) fn note_waiting(&self, partition: &Partition, now: Instant) {
-        let since = self.present_stall(partition, now).map_or(now, |stall| stall.since);
+    pub(crate) fn note_waiting(&self, partition: &Partition, acks: Acks, now: Instant) {
+        let since = self.present_stall(partition, acks, now).map_or(now, |stall| stall.since);
         let stall = Stall { progress: self.progress(partition), since, last_seen: now };
         let mut stalls = self.shared.stalls.borrow_mut();
-        let is_new = stalls.insert(partition.identity.owner.group, stall).is_none();
+        let is_new = stalls.insert((partition.identity.owner.group, acks), stall).is_none();
         if is_new && stalls.len().is_power_of_two() {
             stalls.retain(|_, stall| stall.is_recent(now));
         }
     }
 
-    pub(crate) fn is_stalled(&self, partition: &Partition, now: Instant) -> bool {
-        let stall = self.present_stall(partition, now);
+    pub(crate) fn is_stalled(&self, partition: &Partition, acks: Acks, now: Instant) -> bool {
+        let stall = self.present_stall(partition, acks, now);
         stall.is_some_and(|stall| stall.last_seen.saturating_since(stall.since) >= STALL)
     }
 
-    /// Whether a new batch must wait in the queue, from which it can still be refused.
-    pub(super) fn must_commit_first(&self, partition: &Partition) -> bool {
-        self.shared.stalls.borrow().contains_key(&partition.identity.owner.group)
-            && partition.check_open().is_ok()
-            && partition.next_offset > partition.high_watermark()
-            && self.is_stalled(partition, partition.groups.shard().now())
-    }
-
-    fn present_stall(&self, partition: &Partition, now: Instant) -> Option<Stall> {
-        let stall = *self.shared.stalls.borrow().get(&partition.identity.owner.group)?;
+    fn present_stall(&self, partition: &Partition, acks: Acks, now: Instant) -> Option<Stall> {
+        let stall = *self.shared.stalls.borrow().get(&(partition.identity.owner.group, acks))?;
         (stall.progress == self.progress(partition) && stall.is_recent(now)).then_some(stall)
     }
 

@@ -2,6 +2,8 @@
 
 use std::future::Future;
 use std::pin::{pin, Pin};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::Arc;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ use crate::api::transactions::admission_code;
 use crate::config::spare_replicas::demandable;
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
+use crate::partition::refusals::Refusal;
 use crate::partition::validation::Refused;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted};
@@ -141,6 +144,7 @@ impl Started {
 /// What is still needed of an [`Append`] when the partition has its batch.
 struct Facts {
     terms: Terms,
+    must_yield: Arc<AtomicBool>,
     log_append_time_ms: i64,
     is_transactional: bool,
     is_cached: bool,
@@ -177,13 +181,14 @@ pub(super) fn start(
         broker.backlog().note_failure(group, Boundary::before(&batch.header));
     }
     let end = Boundary::after(&batch.header);
-    let partition = partition_for_append(broker, group, terms).inspect_err(|_| {
+    let partition = partition_for_append(broker, group, append).inspect_err(|_| {
         broker.backlog().note_failure(group, end);
         sent.iter().for_each(Sent::refused);
     })?;
     let default = broker.options().acknowledge;
     let what = Facts {
         terms: *terms,
+        must_yield: append.must_yield.clone(),
         log_append_time_ms: *log_append_time_ms,
         is_transactional: claim.is_some(),
         is_cached: broker.with_image(|image| partition.borrow_mut().caches_writes(image, default)),
@@ -196,7 +201,7 @@ pub(super) fn start(
             broker,
             &partition,
             &what,
-            Begun::Appended(repeated(&partition, batch, refused)?),
+            Begun::Appended(repeated(broker, &partition, batch, refused)?),
         ),
         (None, Some(claim)) => {
             Stage::Admitting(admission::append(broker, &partition, claim, batch))
@@ -204,7 +209,7 @@ pub(super) fn start(
         (None, None) => match broker.backlog().append_sent(&partition, batch, sent.as_ref()) {
             Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
             Ok(begun) => stage_of(broker, &partition, &what, begun),
-            Err(error) => return Err(refused_by(&partition, &error)),
+            Err(error) => return Err(refused_by(broker, &partition, &error)),
         },
     };
     Ok(Started { partition, stage, what, timed_since: append.timed_since })
@@ -212,12 +217,13 @@ pub(super) fn start(
 
 /// A producer that saw the retry of a stored batch refused would store its later batches twice.
 fn repeated(
+    broker: &Broker,
     partition: &PartitionRef,
     batch: &Batch,
     refused: &Refused,
 ) -> Result<Appended, PartitionAnswer> {
     let earlier = partition.borrow_mut().earlier_append(batch);
-    let earlier = earlier.map_err(|error| refused_by(partition, &error))?;
+    let earlier = earlier.map_err(|error| refused_by(broker, partition, &error))?;
     earlier.ok_or_else(|| PartitionAnswer::refused(refused.clone(), partition.borrow().log_start()))
 }
 
@@ -229,21 +235,26 @@ fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, Partiti
 fn partition_for_append(
     broker: &Broker,
     group: GroupId,
-    terms: &Terms,
+    append: &Append,
 ) -> Result<PartitionRef, PartitionAnswer> {
     let partition = partition_of(broker, group)?;
     rt::prefetch(&*partition);
     partition.borrow().log().prefetch();
-    let message = if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
-        "fewer replicas are in sync than min.insync.replicas asks for"
-    } else if terms.origin.cannot_wait_for(broker, &partition) {
-        "the partition commits nothing, and others need request_memory_bytes"
-    } else {
-        return Ok(partition);
-    };
-    let refused = PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
-    let log_start = partition.borrow().log_start();
-    Err(PartitionAnswer { log_start, ..refused })
+    let (acks, state) = (append.terms.acks, partition.borrow());
+    if acks == Acks::All && !state.has_min_in_sync() {
+        let reason = "fewer replicas are in sync than min.insync.replicas asks for";
+        let message = broker.stats().refusals.note(Refusal::MinInSync, reason);
+        let refused = PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
+        return Err(PartitionAnswer { log_start: state.log_start(), ..refused });
+    }
+    // A new batch would only add to those that must give way.
+    if append.must_yield.load(Relaxed)
+        && broker.backlog().is_stalled(&state, acks, broker.shard().now())
+    {
+        return Err(refused_by(broker, &partition, &AppendError::Full(Full::Backlog)));
+    }
+    drop(state);
+    Ok(partition)
 }
 
 fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
@@ -255,22 +266,34 @@ fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begu
     }
 }
 
-fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -> PartitionAnswer {
+fn not_admitted(
+    broker: &Broker,
+    partition: &PartitionRef,
+    error: AdmissionError,
+    version: i16,
+) -> PartitionAnswer {
     let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
         // Kafka finds an old epoch before it looks at the log, and tells no log start.
         (_, code @ ErrorCode::InvalidProducerEpoch) => code,
-        (AdmissionError::Partition(error), _) => return refused_by(partition, error),
+        (AdmissionError::Partition(error), _) => return refused_by(broker, partition, error),
         (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
         // Every producer retries this code.
-        _ if error.is_undecided() => ErrorCode::NotEnoughReplicas,
+        _ if error.is_undecided() => {
+            let message = broker.stats().refusals.note(Refusal::Coordinator, &error);
+            return PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message));
+        }
         (_, code) => code,
     };
     PartitionAnswer::failed(code, Some(error.to_string()))
 }
 
-fn refused_by(partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
+fn refused_by(broker: &Broker, partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
+    let message = match Refusal::of(error) {
+        Some(cause) => broker.stats().refusals.note(cause, error),
+        None => error.to_string(),
+    };
     let log_start = partition.borrow().log_start();
-    PartitionAnswer { log_start, ..PartitionAnswer::failed(error.code(), Some(error.to_string())) }
+    PartitionAnswer { log_start, ..PartitionAnswer::failed(error.code(), Some(message)) }
 }
 
 /// Counts an append, and returns what the request must wait for.
@@ -308,7 +331,8 @@ async fn finish(
 ) -> PartitionAnswer {
     let Started { partition, mut stage, what, .. } = started;
     let (until, own) = (at + what.terms.timeout, Cause::Partition(&partition));
-    let mut patience = Patience::new(broker, what.terms.origin, at);
+    let group = partition.borrow().identity().owner.group;
+    let mut patience = Patience::new(broker, &what.must_yield, what.terms.acks, at);
     let (appended, mut wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
@@ -321,12 +345,14 @@ async fn finish(
                 }
             }
             Stage::Queued(place, sent) => {
-                // Half of the request's time, so that the client still waits for the answer.
-                let appended = patience.wait(own, at + what.terms.timeout / 2, place).await;
+                // A refusal costs some producers their order, or the batch. So it comes as late as it
+                // can while the client still waits for the answer.
+                let appended = patience.wait(own, at + what.terms.timeout * 9 / 10, place).await;
                 stopwatch.lap(broker.shard(), Phase::Disk);
                 let appended = appended.unwrap_or_else(|| {
                     sent.iter().for_each(Sent::refused);
-                    let full = if patience.gives_way { Full::Backlog } else { Full::Log };
+                    let obstacle = broker.backlog().obstacle(group);
+                    let full = if patience.gives_way { Full::Backlog } else { obstacle };
                     Err(AppendError::Full(full))
                 });
                 appended.map(Begun::Appended).map_err(AdmissionError::from)
@@ -334,7 +360,7 @@ async fn finish(
         };
         match begun {
             Ok(begun) => stage = stage_of(broker, &partition, &what, begun),
-            Err(error) => return not_admitted(&partition, error, what.terms.version),
+            Err(error) => return not_admitted(broker, &partition, error, what.terms.version),
         }
     };
     patience.appended(what.end.is_some());
@@ -364,7 +390,7 @@ async fn finish(
         None => ErrorCode::RequestTimedOut,
     };
     // The batch was appended, but a new leader may remove it. Then its retry must come first.
-    broker.backlog().note_failure(partition.borrow().identity().owner.group, what.end);
+    broker.backlog().note_failure(group, what.end);
     PartitionAnswer::failed(error, None)
 }
 

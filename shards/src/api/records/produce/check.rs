@@ -15,12 +15,13 @@ use net::{ConnectionContext, ErrorCode, Request};
 use wal::GroupId;
 
 use super::schemas::SchemaCheck;
-use super::{Acks, Append, Origin, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
+use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
 use crate::config::TopicConfig;
 use crate::metrics::violations::Client;
 use crate::partition::failed_batches::Boundary;
+use crate::partition::refusals::Refusal;
 use crate::partition::validation::{Effort, Refused, Stored};
 use crate::shard::coordination::admission::Claim;
 use crate::shard::validators::{Confirmation, ValidatedTopic};
@@ -74,7 +75,7 @@ impl Checks {
         results: &mut Vec<Checked>,
     ) {
         let (caller, version) = (Caller::of(broker, request), self.version);
-        let terms = terms(body, version, Origin::here(broker));
+        let terms = terms(body, version);
         let terms = caller.iter().try_for_each(|it| it.check_transaction(body)).and(terms);
         for topic in &body.topic_data {
             let allowed =
@@ -123,7 +124,7 @@ impl Checks {
             let Some(checked) = check.at_once(&stored.batch) else { return deferred() };
             verdict = checked;
         }
-        self.validated(group, terms, data, (validated, verdict))
+        self.validated(broker, group, terms, data, (validated, verdict))
     }
 
     fn client<'a>(&'a self, id: &'a str) -> Client<'a> {
@@ -161,7 +162,7 @@ impl Checks {
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
                 verdict = check.run(&stored.batch, &mut confirmation).await;
             }
-            *result = self.validated(*group, *terms, data, (validated, verdict));
+            *result = self.validated(broker, *group, *terms, data, (validated, verdict));
         }
     }
 
@@ -183,11 +184,13 @@ impl Checks {
     /// `verdict` is that of the schema rules.
     fn validated(
         &self,
+        broker: &Broker,
         group: GroupId,
         terms: Terms,
         data: &PartitionProduceData,
         (mut result, verdict): (Result<Stored, Refused>, Result<(), Refused>),
     ) -> Checked {
+        let cause = if verdict.is_err() { Refusal::SchemaRegistry } else { Refusal::Decompression };
         let mut violation = None;
         if let Err(refused) = verdict {
             let has_producer = result.as_ref().is_ok_and(|it| it.batch.header.has_producer());
@@ -197,7 +200,9 @@ impl Checks {
             }
         }
         let sent = self.sent(group, terms, data);
-        if result.as_ref().is_err_and(|refused| refused.error == ErrorCode::NotEnoughReplicas) {
+        if let Err(Refused { error: ErrorCode::NotEnoughReplicas, message, .. }) = &mut result {
+            *message =
+                Some(broker.stats().refusals.note(cause, message.take().unwrap_or_default()));
             sent.iter().for_each(Sent::refused);
         }
         let what = match result {
@@ -207,6 +212,7 @@ impl Checks {
                     batch,
                     log_append_time_ms,
                     terms,
+                    must_yield: self.context.must_yield.clone(),
                     claim,
                     violation,
                     follows_failure: false,
@@ -231,7 +237,7 @@ pub(super) fn batches(
 }
 
 /// The kind of acknowledgement, or why the whole request is refused.
-fn terms(body: &ProduceRequest, version: i16, origin: Origin) -> Result<Terms, ErrorCode> {
+fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
     let mut producers = batches(body).filter_map(|(_, data)| transactional_producer(data));
     match producers.next() {
         Some(_) if body.transactional_id.is_none() => {
@@ -251,7 +257,7 @@ fn terms(body: &ProduceRequest, version: i16, origin: Origin) -> Result<Terms, E
         -1 => Acks::All,
         _ => return Err(ErrorCode::InvalidRequiredAcks),
     };
-    Ok(Terms { acks, timeout: super::timeout(body), version, origin })
+    Ok(Terms { acks, timeout: super::timeout(body), version })
 }
 
 fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {

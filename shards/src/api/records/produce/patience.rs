@@ -2,42 +2,21 @@
 //!
 //! A batch holds memory on the shard of its connection until it has its response. Backpressure is
 //! enough while its partition commits, however slowly. But a stalled partition returns nothing, so its
-//! batches fail with a retriable error while that memory is used up, unless a retry would duplicate
-//! them. Runs on the partition's shard.
+//! batches fail with a retriable error while their connection must yield that memory, unless a retry
+//! would duplicate them. Runs on the partition's shard.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use rt::{AnyMutation, Instant, ShardId};
+use rt::Instant;
 
-use crate::partition::backlog::stalls::STALL;
+use crate::partition::backlog::stalls::{Acks, STALL};
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
 /// How often a batch that waits checks whether it must give way. A shorter wait costs no check.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The shard that holds the memory of a request.
-#[derive(Clone, Copy)]
-pub(super) struct Origin {
-    shard: ShardId,
-    was_wanted: bool,
-}
-
-impl Origin {
-    pub fn here(broker: &Broker) -> Origin {
-        Origin { shard: broker.shard().id(), was_wanted: is_wanted(broker) }
-    }
-
-    /// Whether a new batch would only add to those that must give way.
-    pub fn cannot_wait_for(self, broker: &Broker, partition: &PartitionRef) -> bool {
-        self.was_wanted && broker.backlog().is_stalled(&partition.borrow(), broker.shard().now())
-    }
-}
-
-fn is_wanted(broker: &Broker) -> bool {
-    broker.network().memory.is_wanted() && !broker.shard().is_mutated(AnyMutation::UnboundedBacklog)
-}
 
 /// What a batch waits for.
 #[derive(Clone, Copy)]
@@ -50,7 +29,8 @@ pub(super) enum Cause<'a> {
 /// The waits of one batch.
 pub(super) struct Patience<'a> {
     broker: &'a Broker,
-    origin: ShardId,
+    must_yield: &'a AtomicBool,
+    acks: Acks,
     since: Instant,
     next_check: Instant,
     /// Cleared when a batch without idempotence is in the log.
@@ -59,12 +39,13 @@ pub(super) struct Patience<'a> {
     pub gives_way: bool,
 }
 
-impl Patience<'_> {
-    pub fn new(broker: &Broker, origin: Origin, since: Instant) -> Patience<'_> {
+impl<'a> Patience<'a> {
+    pub fn new(broker: &'a Broker, must_yield: &'a AtomicBool, acks: Acks, since: Instant) -> Self {
         let next_check = since + CHECK_INTERVAL;
         Patience {
             broker,
-            origin: origin.shard,
+            must_yield,
+            acks,
             since,
             next_check,
             may_give_way: true,
@@ -90,22 +71,21 @@ impl Patience<'_> {
             match self.broker.shard().timeout_at(next, &mut event).await {
                 Ok(result) => return Some(result),
                 Err(_) if next == until || self.gives_way => return None,
-                Err(_) => Box::pin(self.check(cause)).await,
+                Err(_) => self.check(cause),
             }
         }
     }
 
-    async fn check(&mut self, cause: Cause<'_>) {
+    fn check(&mut self, cause: Cause<'_>) {
         let (broker, now) = (self.broker, self.broker.shard().now());
         let is_stalled = match cause {
             Cause::Partition(partition) => {
-                broker.backlog().note_waiting(&partition.borrow(), now);
-                broker.backlog().is_stalled(&partition.borrow(), now)
+                broker.backlog().note_waiting(&partition.borrow(), self.acks, now);
+                broker.backlog().is_stalled(&partition.borrow(), self.acks, now)
             }
             Cause::Other => now >= self.since + STALL,
         };
-        let ask = |origin: Broker| async move { is_wanted(&origin) };
-        self.gives_way = is_stalled && self.may_give_way && broker.call(self.origin, ask).await;
+        self.gives_way = is_stalled && self.may_give_way && self.must_yield.load(Relaxed);
         if !self.gives_way {
             self.next_check = now + CHECK_INTERVAL;
         }

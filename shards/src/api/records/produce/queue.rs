@@ -65,8 +65,6 @@ struct Pending {
     until: Instant,
     topics: usize,
     batches: usize,
-    /// The count of the connection's `RetryOrder`, with the batches of this request.
-    sent_count: u64,
     /// The answers for its batches on other shards.
     elsewhere: Option<LocalFuture<Vec<PartitionAnswer>>>,
 }
@@ -123,7 +121,6 @@ impl Queue {
             until: now + super::timeout(body),
             topics: body.topic_data.len(),
             batches: batches(body).count(),
-            sent_count: 0,
             elsewhere: None,
         };
         if pending.batches == 0 {
@@ -213,7 +210,6 @@ impl InFlight {
         let topics = body.topic_data.iter();
         self.topics
             .extend(topics.map(|it| (it.name.clone(), it.topic_id, it.partition_data.len())));
-        request.sent_count = self.context.retry_order().sent_count();
         self.requests.push_back(request);
         checked.shrink_to(KEPT_ITEMS);
         self.checked = checked;
@@ -269,7 +265,7 @@ impl InFlight {
 
     fn reply(&mut self, response: &mut BytesMut) -> Reply {
         let request = self.requests.pop_front().expect("a request was started");
-        self.context.retry_order().responded(request.sent_count, || self.broker.shard().now());
+        self.context.retry_order().responded(|| self.broker.shard().now());
         let topics = self.topics.drain(..request.topics);
         let mut answers = self.batches.drain(..request.batches).map(|batch| {
             let Progress::Answered(answer) = batch.progress else {
@@ -282,7 +278,14 @@ impl InFlight {
             (batch.partition, batch.group, answer)
         });
         if request.is_unanswered {
-            return match answers.filter(|(.., answer)| !answer.error.is_none()).count() {
+            // Closing makes the client look for the leaders, but also drops the requests that are on
+            // their way. So a refusal that spares the node's other partitions must not close.
+            let closes = |error| match error {
+                ErrorCode::None | ErrorCode::NotEnoughReplicas => false,
+                ErrorCode::KafkaStorageError => self.broker.is_disk_full(),
+                _ => true,
+            };
+            return match answers.filter(|(.., answer)| closes(answer.error)).count() {
                 0 => Reply::None,
                 _ => Reply::Close { reason: "a produce with acks=0 failed" },
             };
