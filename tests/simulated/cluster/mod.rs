@@ -23,6 +23,7 @@ mod follower_reads;
 mod gossip;
 mod ground;
 mod growing;
+mod habits;
 mod healing;
 mod health;
 mod history;

@@ -154,6 +154,37 @@ fn a_slow_partition_gets_no_error_and_leaves_memory_to_others() {
     }
 }
 
+/// Each frame takes five seconds on its line. In the second case, the lines were fast until now.
+#[test]
+fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
+    for was_fast in [false, true] {
+        let node = Node::start(1, |options| {
+            (options.request_memory_bytes, options.wal_budget_bytes) = (4 << 20, 64 << 20);
+        });
+        let far = async move |shard: &rt::Shard, client: &mut Client| {
+            let request = produce(0, 100_000, 60_000);
+            if was_fast {
+                client.call(&request, PRODUCE_VERSION).await.unwrap();
+            }
+            shard.sleep(SECOND).await;
+            for _ in 0..2 {
+                let frame = client.encode(&request, PRODUCE_VERSION).unwrap();
+                for piece in frame.chunks(2000) {
+                    client.send_bytes(frame.slice_ref(piece)).await.unwrap();
+                    shard.sleep(SECOND / 10).await;
+                }
+                client.receive_frame().await.unwrap();
+            }
+        };
+        let site = Vec::from_iter((0..100).map(|_| begin_client(&node.world, node.address, far)));
+        node.world.run_for(4 * SECOND);
+        let time = node.time_of_large_request();
+        assert!(time < SECOND / 4, "{time:?}");
+        // One frame at a time would take a quarter of an hour.
+        assert!(node.world.run_until(|_| site.iter().all(Job::is_done), 30 * SECOND));
+    }
+}
+
 #[test]
 fn a_slow_reader_delays_no_other_large_response() {
     let node = Node::start(1, |options| options.request_memory_bytes = 2 << 20);

@@ -11,6 +11,7 @@ use shards::config::Options;
 
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::ground::{options, Cluster};
+use crate::cluster::habits::producer::{Habits, LIBRDKAFKA};
 
 const SECOND_DISK: &str = "/disk2";
 const VALUE_BYTES: usize = 50_000;
@@ -105,6 +106,25 @@ fn producers_are_slowed_down_before_the_disk_is_full() {
     cluster.world.run_for(Duration::from_secs(60));
     assert_eq!(metric(&cluster, "chronik_io_backlog_bytes"), 0.0);
     assert!(!page(&cluster, "/health").contains("slows down"));
+}
+
+#[test]
+fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
+    let cluster = with_slow_cleaner();
+    leave_little_room(&cluster);
+    let light = cluster.job(async |client| {
+        let habits = Habits { interval: INTERVAL, ..LIBRDKAFKA };
+        habits.run(&client, &["table", "spread"], Duration::from_secs(60)).await
+    });
+    let heavy = cluster.job(async |client| loop {
+        let throttle_ms = write(&client, "table", 0, 10 * VALUE_BYTES).await.1;
+        client.shard.sleep(Duration::from_millis(throttle_ms.max(500) as u64)).await;
+    });
+    cluster.world.run_for(Duration::from_secs(30));
+    assert!(page(&cluster, "/health").contains("slows down the producers of 1 partition"));
+    let report = light.finish(&cluster.world, Duration::from_secs(200));
+    assert!(report.longest_wait < Duration::from_secs(1), "{report:?}");
+    assert!(report.errors.is_empty() && !heavy.is_done(), "{report:?}");
 }
 
 #[test]

@@ -51,11 +51,13 @@ pub(super) enum Trouble {
     MovedReplica,
     Restart,
     CatchUp,
+    SlowLines,
+    RealClients,
 }
 
 impl Trouble {
     /// The drills that count reads precede those that leave holes to fill.
-    pub const ALL: [Trouble; 12] = [
+    pub const ALL: [Trouble; 14] = [
         Trouble::Throttled,
         Trouble::SlowReaders,
         Trouble::HangingFollower,
@@ -63,6 +65,8 @@ impl Trouble {
         Trouble::Jobs,
         Trouble::ShortRetention,
         Trouble::PassingTopics,
+        Trouble::SlowLines,
+        Trouble::RealClients,
         Trouble::Restart,
         Trouble::CatchUp,
         Trouble::Changelog,

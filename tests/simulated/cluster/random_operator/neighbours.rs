@@ -7,16 +7,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, ProduceRequest};
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::protocol::Request;
-use net::client::{Client, ClientError};
+use net::client::{encode_frame, Client, ClientError};
 use rt::sim::{CrashKind, DiskState};
 
 use super::bystander::{batch, describe_configs, Neighbourhood, Trouble, SECOND, VICTIM};
 use crate::cluster::client::{commit_request, fetch_request, produce_request, ClusterClient};
 use crate::cluster::ground::PORT;
+use crate::cluster::habits::limit_rate;
+use crate::cluster::habits::producer::{self, Flaws, Habits, Report};
 use crate::cluster::transactional::Producer;
+use crate::job::Job;
 
 const STAY: Duration = Duration::from_secs(30);
 const BATCH_BYTES: usize = 100_000;
@@ -28,6 +30,8 @@ const ARCHIVE: &str = "archive";
 const ARCHIVED: usize = 20;
 const OUTPUT: &str = "output";
 const SHORT: &str = "short";
+/// Its only follower is on the node that hangs.
+const STUCK: &str = "stuck";
 const SHORT_BYTES_PER_SECOND: usize = 200_000;
 /// `retention.ms`, `segment.ms`, the check of retention and two flush rounds, rounded up.
 const RETAINED_SECONDS_MAX: usize = 2 + 1 + 1 + 10;
@@ -47,11 +51,12 @@ impl Neighbourhood {
         }
         self.create(OUTPUT, 1, &[1, 2], &[]);
         self.create(SHORT, 1, &[1, 2, 3], &[("retention.ms", "2000"), ("segment.ms", "1000")]);
-        self.create("stuck", 1, &[1, VICTIM as i32], &[]);
+        self.create(STUCK, 1, &[1, VICTIM as i32], &[]);
         for trouble in troubles {
             match trouble {
                 Trouble::Throttled => self.add_throttled(),
                 Trouble::SlowReaders => self.add_slow_readers(),
+                Trouble::SlowLines => self.add_slow_lines(),
                 Trouble::Replay => self.add_client(async |client| replay(&client).await),
                 Trouble::Jobs => self.add_jobs(),
                 Trouble::ShortRetention => {
@@ -61,10 +66,12 @@ impl Neighbourhood {
                 _ => {}
             }
         }
+        let real = producer::ALL.iter().filter(|_| has(Trouble::RealClients));
+        let real = Vec::from_iter(real.map(|habits| (*habits, self.start_real_client(*habits))));
         if has(Trouble::HangingFollower) {
             self.note("the disk of node 3 hangs");
             self.cluster.disk(VICTIM).set_state(DiskState::WritesHang);
-            self.add_producers("stuck", IN_FLIGHT);
+            self.add_producers(STUCK, IN_FLIGHT);
         }
         let (short, bound) = (self.directory(SHORT), RETAINED_SECONDS_MAX * SHORT_BYTES_PER_SECOND);
         self.watch(STAY, || match self.stored(1, &short).iter().sum::<u64>() {
@@ -75,18 +82,59 @@ impl Neighbourhood {
         self.cluster.disk(VICTIM).set_state(DiskState::Working);
         self.run_for(5 * SECOND)?;
         self.cluster.ask(async |client| client.in_sync(1, SHORT, &[1, 2, 3]).await);
-        Ok(())
+        real.into_iter().try_for_each(|(habits, job)| self.judge_real_client(habits, job))
+    }
+
+    fn start_real_client(&self, habits: Habits) -> Job<Report> {
+        self.cluster.job(async move |client| habits.run(&client, &[STUCK, OUTPUT], STAY).await)
+    }
+
+    /// The stuck topic may refuse records, so some libraries give up, or reverse their retries.
+    fn judge_real_client(&self, habits: Habits, job: Job<Report>) -> Result<(), String> {
+        let report = job.finish(&self.cluster.world, 4 * STAY);
+        self.cluster.ask(async move |client| {
+            let stuck = habits.flaws(&client, STUCK, &report).await;
+            let healthy = habits.flaws(&client, OUTPUT, &report).await;
+            let may_repeat = report.is_excused() || report.longest_wait >= habits.patience / 2;
+            let keeps_order = habits.attempts_max == u32::MAX && !habits.reverses_retries;
+            let is_right = match habits.acks {
+                // It cannot tell whether node 1 has closed the connection as a follower.
+                0 => healthy == Flaws::default() || report.reconnections > 0,
+                _ if stuck.lost + healthy.lost > 0 => false,
+                _ if may_repeat || report.reconnections > 0 => true,
+                _ => {
+                    healthy.doubled == 0
+                        && (!keeps_order || stuck.reordered + healthy.reordered == 0)
+                }
+            };
+            let harm =
+                || format!("HARMED: {} has {stuck:?} and {healthy:?}: {report:?}", habits.name);
+            is_right.then_some(()).ok_or_else(harm)
+        })
+    }
+
+    /// Each request takes ten seconds to arrive, and together they are twice the request memory.
+    fn add_slow_lines(&self) {
+        const PIECES: usize = 20;
+        let count = (2 * self.request_memory_bytes / BATCH_BYTES) as u32;
+        self.add_client(async move |client| {
+            let request = produce_request(OUTPUT, 0, batch(&client, BATCH_BYTES));
+            let frame = encode_frame(&"far".into(), 1, &request.with_acks(0), 9).expect("a frame");
+            let producer = async |number| {
+                client.shard.sleep(5 * SECOND * number / count).await;
+                let Ok(mut connection) = client.connect(1).await else { return };
+                for piece in frame.chunks(BATCH_BYTES / PIECES).cycle() {
+                    let _ = connection.send_bytes(frame.slice_ref(piece)).await;
+                    client.shard.sleep(SECOND / 2).await;
+                }
+            };
+            rt::join_all((0..count).map(producer)).await;
+            Ok(())
+        });
     }
 
     fn add_throttled(&self) {
-        let entity = EntityData::default()
-            .with_entity_type("client-id".into())
-            .with_entity_name(Some(OUTPUT.into()));
-        let rate = OpData::default().with_key("producer_byte_rate".into()).with_value(1e5);
-        let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![rate]);
-        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-        let response = self.cluster.ask(async move |client| client.call(1, &request, 1).await);
-        assert_eq!(response.entries[0].error_code, 0);
+        self.cluster.ask(async |client| limit_rate(&client, OUTPUT, 1e5).await);
         self.add_producers(OUTPUT, 1);
     }
 
