@@ -170,16 +170,28 @@ impl Allowance {
     #[doc(hidden)]
     pub fn admits_for(&self, more: usize, claimant: Claimant, holder: Option<&Holder>) -> bool {
         let (max, after) = (self.max(), |now: u64| now.saturating_add(more as u64));
-        let holds_little = holder.is_some_and(|it| after(self.held_by(it)) <= max / LITTLE_DIVISOR);
+        let holds_little = holder.is_some_and(|it| self.is_little(after(self.held_by(it))));
         let fits =
             |sixteenths: u64| after(self.used()) <= max.saturating_add(max / 16 * sixteenths);
         let has_hoarder = || self.holders().all().iter().any(|it| self.held_by(it) > max / 2);
         // New state leaves room for known state, of which a hoarder may have taken the usual reserve.
         let is_reserved = || match claimant {
             Claimant::Known => fits(6),
-            Claimant::New => fits(2) || (fits(5) && has_hoarder()),
+            Claimant::New => self.has_small_reserve(more) || (fits(5) && has_hoarder()),
         };
         (holds_little && is_reserved()) || self.admits(more, claimant)
+    }
+
+    /// Whether a user with this amount holds little.
+    #[doc(hidden)]
+    pub fn is_little(&self, amount: u64) -> bool {
+        amount <= self.max() / LITTLE_DIVISOR
+    }
+
+    /// Whether this much new state of a user who holds little fits into the eighth beyond the limit.
+    #[doc(hidden)]
+    pub fn has_small_reserve(&self, more: usize) -> bool {
+        self.used().saturating_add(more as u64) <= self.max().saturating_add(self.max() / 8)
     }
 
     #[doc(hidden)]

@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
 # Apache Flink's exactly-once sink and Apache Iceberg's sink for Kafka Connect, unchanged, against a cluster of three
-# brokers that this script starts on free ports. Each broker restarts while records flow.
+# brokers that this script starts on free ports. Each broker restarts while records flow. The part `fenced` runs
+# librdkafka producers whose transactional ids expire early.
 #
-#   tests/clients/pipelines.sh BINARY [PART…]        parts: flink iceberg (default: both)
+#   tests/clients/pipelines.sh BINARY [PART…]        parts: flink fenced iceberg (default: all)
 #
-# Installs, when missing: kcat, curl, a JDK and Maven (Debian packages), and Kafka, Flink and Iceberg (Maven Central).
+# Installs, when missing: kcat, curl, a JDK and Maven (Debian packages), and Kafka, Flink and Iceberg (Maven Central),
+# and the packages of python/requirements.txt (PyPI).
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 . "$here/../launcher.sh"
 binary=${1:?usage: pipelines.sh BINARY [PART…]}
 shift
-[ $# -gt 0 ] || set -- flink iceberg
+[ $# -gt 0 ] || set -- flink fenced iceberg
 need kcat kcat
 need curl curl
 need javac default-jdk-headless
@@ -48,6 +50,16 @@ part_flink() {
 
 copied() { records output 2>/dev/null | wc -l; }
 metrics() { curl -fsS -m 30 "http://${nodes[1]}/metrics" "http://${nodes[2]}/metrics" "http://${nodes[3]}/metrics"; }
+
+part_fenced() {
+    need_python_clients
+    check "a replaced librdkafka producer does not start again with an id that has expired early"
+    run "$binary" topic create payments --partitions 1
+    timeout "$WAIT_SECONDS" "$venv/bin/python" "$here/python/fenced.py" "$brokers" payments >"$out" 2>&1 || wrong "the producers have failed"
+    prints_count 2 'FENCED$'
+    eventually shows '^chronik_transactional_ids_expired_early_total\S* [1-9]' metrics
+    is $'paid 0\npaid 1' records payments >"$out" 2>&1 || wrong "read_committed does not show each record once"
+}
 
 part_iceberg() {
     fetch_kafka

@@ -14,7 +14,7 @@ use net::allowances::{Allowance, Claimant, Share};
 use net::builder::Marker;
 use rt::Instant;
 
-use super::idle::{IdleIds, NodeIds, User};
+use super::idle::{IdleIds, NodeIds, Origin, Usage, User};
 use super::{records, Producer, State, TopicPartition, Transaction, TransactionError};
 use crate::journal::{max_bytes, RawRecord};
 use crate::Now;
@@ -39,10 +39,10 @@ pub(super) struct Coordinator {
 
 impl Coordinator {
     /// Continues from the last record of each id.
-    pub fn restore(now: Now, transactions: BTreeMap<String, (Transaction, User)>) -> Coordinator {
+    pub fn restore(now: Now, transactions: BTreeMap<String, (Transaction, Origin)>) -> Coordinator {
         let mut coordinator = Coordinator::default();
-        for (id, (found, user)) in transactions {
-            coordinator.idle.set_user(&id, user);
+        for (id, (found, origin)) in transactions {
+            coordinator.idle.set_origin(&id, origin);
             coordinator.apply(now, &id, found);
         }
         coordinator
@@ -75,6 +75,24 @@ impl Coordinator {
         allowance.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
     }
 
+    fn check_new(
+        &self,
+        (id, user): (&str, User),
+        is_recovery: bool,
+    ) -> Result<(), TransactionError> {
+        let allowance = self.kept.allowance();
+        // Its id may have expired early, and with it the proof that a successor has fenced this producer. Early
+        // expiry keeps a node near 90%. After an ordinary expiry the producer recovers, as in Kafka.
+        if is_recovery && allowance.used() > allowance.max() / 5 * 4 {
+            return Err(TransactionError::Fenced);
+        }
+        // Ids in repeated use never give way, so one user could otherwise lock out all others.
+        if self.idle.holds_little(user) && allowance.has_small_reserve(id_bytes(id)) {
+            return Ok(());
+        }
+        self.check_room(id_bytes(id), Claimant::New)
+    }
+
     pub fn transactions(&self) -> &BTreeMap<String, Transaction> {
         &self.transactions
     }
@@ -90,7 +108,7 @@ impl Coordinator {
     ) -> Result<Producer, TransactionError> {
         let (producer, former_id) = match self.transactions.get(id).cloned() {
             None => {
-                self.check_room(id_bytes(id), Claimant::New)?;
+                self.check_new((id, user), expected.is_some())?;
                 (self.new_producer()?, None)
             }
             Some(known) if known.state.is_ending() => return Err(TransactionError::Concurrent),
@@ -105,6 +123,7 @@ impl Coordinator {
             }
             Some(known) if known.state == State::Ongoing => {
                 let known = Transaction { allows_retry: expected.is_some(), ..known };
+                self.idle.note_repetition(id);
                 self.decide(now, id, known, Marker::Abort, true)?;
                 return Err(TransactionError::Concurrent);
             }
@@ -126,7 +145,11 @@ impl Coordinator {
             next_id: None,
             allows_retry: expected.is_some(),
         };
-        self.idle.set_user(id, user);
+        let usage = match self.transactions.contains_key(id) {
+            true => Usage::Repeated,
+            false => Usage::Single { created_ms: now.wall_ms },
+        };
+        self.idle.set_origin(id, Origin { user, usage });
         self.store(now, id, empty);
         Ok(producer)
     }
@@ -143,6 +166,9 @@ impl Coordinator {
             Err(TransactionError::NotAdded) => self.transactions[id].clone(),
             outcome => return outcome,
         };
+        if matches!(next.state, State::CompleteCommit | State::CompleteAbort) {
+            self.idle.note_repetition(id);
+        }
         if next.state != State::Ongoing {
             (next.state, next.started_ms, next.allows_retry) = (State::Ongoing, now.wall_ms, false);
         }
@@ -339,7 +365,7 @@ impl Coordinator {
     }
 
     fn record(&self, id: &str, transaction: &Transaction) -> RawRecord {
-        records::encode_with_user(id, Some(transaction), self.idle.user(id))
+        records::encode_with_origin(id, Some(transaction), self.idle.origin(id))
     }
 
     fn apply(&mut self, now: Now, id: &str, next: Transaction) {
@@ -411,7 +437,7 @@ mod tests {
     /// The coordinator after a fail-over, once it has written the missing markers.
     fn successor(before: &Coordinator) -> Coordinator {
         let (key, value) = before.records.last().unwrap();
-        let (id, found) = records::decode_with_user(key, value.as_deref()).unwrap();
+        let (id, found) = records::decode_with_origin(key, value.as_deref()).unwrap();
         let mut next = Coordinator::restore(NOW, [(id, found.unwrap())].into());
         assert_eq!(next.transactions, before.transactions);
         if next.decided.pop().is_some() {

@@ -5,6 +5,10 @@
 //! that differ only in the last number: one writer of that job). The choice descends from the user that
 //! holds most to the largest family and series that have ids to spare, and takes the longest-idle id there.
 //!
+//! Only ids that newer ones have replaced give way. One that was initialised again, or has begun a second
+//! transaction, is in *repeated use* and takes no part. Nor does a holder give way whose ids have all been
+//! used since it last took a new one.
+//!
 //! The ids of a job are spread over all coordinators, so the shards of a node share one [`Index`]. Any
 //! coordinator may choose an id, which is then *due*. Only its own coordinator expires it, unless it is
 //! used first. Each operation takes logarithmic time, and nothing waits while it holds the lock.
@@ -51,13 +55,32 @@ impl User {
     }
 }
 
+/// What is stored of an id's past, so that the next coordinator makes the same choice.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub user: User,
+    pub usage: Usage,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// An older release has written the record. The id counts as created at its last use.
+    #[default]
+    Unknown,
+    /// It was initialised once, at this wall-clock time, and has begun at most one transaction.
+    Single {
+        created_ms: i64,
+    },
+    Repeated,
+}
+
 /// The ids of one coordinator.
 #[derive(Default)]
 pub(super) struct IdleIds {
     /// With the number of this coordinator. None while it takes no part.
     node: Option<(NodeIds, u64)>,
     /// An id has a stamp exactly while it is in the node's index.
-    all: BTreeMap<Arc<str>, (User, Option<Stamp>)>,
+    all: BTreeMap<Arc<str>, (Origin, Option<Stamp>)>,
 }
 
 impl IdleIds {
@@ -65,40 +88,61 @@ impl IdleIds {
     pub fn join<'a>(&mut self, node: NodeIds, idle: impl Iterator<Item = (&'a str, i64)>) {
         let number = {
             let mut index = node.lock();
+            self.all.iter().for_each(|(id, (origin, _))| index.count(origin.user, id, true));
             index.coordinators += 1;
             index.coordinators
         };
         self.node = Some((node, number));
-        idle.for_each(|(id, used_ms)| self.enter(id, |index| index.stamp_at(used_ms)));
+        idle.for_each(|(id, used_ms)| self.enter(id, used_ms, |index| index.stamp_at(used_ms)));
     }
 
     pub fn leave(&mut self) {
         let Some((node, _)) = self.node.take() else { return };
-        let stamps = self.all.values_mut().filter_map(|(_, stamp)| stamp.take());
-        stamps.for_each(|stamp| node.lock().remove(stamp));
+        for (id, (origin, stamp)) in &mut self.all {
+            let mut index = node.lock();
+            index.count(origin.user, id, false);
+            stamp.take().into_iter().for_each(|stamp| index.remove(stamp));
+        }
     }
 
-    pub fn user(&self, id: &str) -> User {
-        self.all.get(id).map_or(User::ANONYMOUS, |(user, _)| *user)
+    pub fn origin(&self, id: &str) -> Origin {
+        self.all.get(id).map(|(origin, _)| *origin).unwrap_or_default()
     }
 
-    /// To be called before any other event of this id.
-    pub fn set_user(&mut self, id: &str, user: User) {
-        self.all.entry(id.into()).or_default().0 = user;
+    /// To be called before any other event of this id. The id then takes no part until it is [`Self::used`].
+    pub fn set_origin(&mut self, id: &str, origin: Origin) {
+        self.remove(id);
+        self.node.iter().for_each(|(node, _)| node.lock().count(origin.user, id, true));
+        self.all.insert(id.into(), (origin, None));
+    }
+
+    pub fn note_repetition(&mut self, id: &str) {
+        self.withdraw(id);
+        self.all.get_mut(id).expect("it has an origin").0.usage = Usage::Repeated;
+    }
+
+    /// Whether a user has so few ids on this node that it may take one from the reserve.
+    pub fn holds_little(&self, user: User) -> bool {
+        self.node.as_ref().is_some_and(|(node, _)| {
+            let bytes = node.lock().user_bytes.get(&user).copied().unwrap_or(0);
+            user != User::ANONYMOUS && node.allowance.is_little(bytes as u64)
+        })
     }
 
     pub fn used(&mut self, id: &str, wall_ms: i64, is_idle: bool) {
         self.withdraw(id);
         if is_idle {
             // A clock that was set back must not make the newest ids the oldest.
-            self.enter(id, |index| index.stamp_at(wall_ms).max(Stamp(index.newest.0 + 1)));
+            self.enter(id, wall_ms, |index| index.stamp_at(wall_ms).max(Stamp(index.newest.0 + 1)));
         }
     }
 
     /// To be called after its memory was given back. Otherwise another shard would choose an id in its place.
     pub fn remove(&mut self, id: &str) {
         self.withdraw(id);
-        self.all.remove(id);
+        if let (Some((origin, _)), Some((node, _))) = (self.all.remove(id), &self.node) {
+            node.lock().count(origin.user, id, false);
+        }
     }
 
     /// Chooses ids for the excess of the node. Returns those that this coordinator must expire, and
@@ -147,14 +191,20 @@ impl IdleIds {
         }
     }
 
-    fn enter(&mut self, id: &str, stamp: impl FnOnce(&Index) -> Stamp) {
+    fn enter(&mut self, id: &str, used_ms: i64, stamp: impl FnOnce(&Index) -> Stamp) {
         let Some((node, coordinator)) = &self.node else { return };
-        let (id, (user, _)) = self.all.get_key_value(id).expect("it has a user");
-        let (id, series) = (id.clone(), Holder::series_of(*user, id));
+        let (id, (origin, _)) = self.all.get_key_value(id).expect("it has an origin");
+        let created = match origin.usage {
+            Usage::Repeated => return,
+            Usage::Single { created_ms } if created_ms != used_ms => Some(Stamp::at(created_ms)),
+            Usage::Single { .. } | Usage::Unknown => None,
+        };
+        let (id, origin, series) = (id.clone(), *origin, Holder::series_of(origin.user, id));
         let mut index = node.lock();
         let stamp = stamp(&index);
-        index.insert(stamp, Entry { id: id.clone(), series, coordinator: *coordinator });
-        self.all.insert(id, (series.user, Some(stamp)));
+        let created = created.unwrap_or(stamp);
+        index.insert(stamp, Entry { id: id.clone(), series, coordinator: *coordinator, created });
+        self.all.insert(id, (origin, Some(stamp)));
     }
 
     fn withdraw(&mut self, id: &str) {
@@ -214,6 +264,13 @@ impl NodeIds {
 /// When an id was last used: wall-clock milliseconds and a serial number. Unique on a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Stamp(u64);
+
+impl Stamp {
+    /// The first one of this millisecond.
+    fn at(wall_ms: i64) -> Stamp {
+        Stamp((wall_ms.clamp(0, i64::MAX >> SERIAL_BITS) as u64) << SERIAL_BITS)
+    }
+}
 
 /// A series, a family (`series` is 0), or a user (`family` is 0 too). Equal hashes only merge two
 /// holders of one user.
@@ -280,6 +337,7 @@ struct Entry {
     id: Arc<str>,
     series: Holder,
     coordinator: u64,
+    created: Stamp,
 }
 
 /// Each of `ids` is either among `due`, or held by its three holders.
@@ -287,9 +345,11 @@ struct Entry {
 struct Index {
     ids: BTreeMap<Stamp, Entry>,
     held: BTreeSet<(Holder, Stamp)>,
-    /// The number and the bytes of the ids of each holder that has any.
-    sizes: BTreeMap<Holder, (usize, usize)>,
-    /// By parent and bytes: the holders that have more ids than they keep, and the parents of those.
+    /// The number and the bytes of the ids of each holder that has any, and when it last took a new one.
+    sizes: BTreeMap<Holder, (usize, usize, Stamp)>,
+    /// The bytes of all ids of each user, also of those that take no part.
+    user_bytes: BTreeMap<User, usize>,
+    /// By parent and bytes: the holders that have ids to spare, and the parents of those.
     sparing: BTreeSet<(Option<Holder>, usize, Holder)>,
     /// By coordinator.
     due: BTreeSet<(u64, Stamp)>,
@@ -303,7 +363,7 @@ struct Index {
 impl Index {
     /// An unused stamp after those of this millisecond.
     fn stamp_at(&self, wall_ms: i64) -> Stamp {
-        let first = (wall_ms.clamp(0, i64::MAX >> SERIAL_BITS) as u64) << SERIAL_BITS;
+        let Stamp(first) = Stamp::at(wall_ms);
         let last = self.ids.range(Stamp(first)..Stamp(first + (1 << SERIAL_BITS))).next_back();
         let mut later = (last.map_or(first, |(stamp, _)| stamp.0)..u64::MAX).map(Stamp);
         later.find(|stamp| !self.ids.contains_key(stamp)).expect("half of all stamps are later")
@@ -332,8 +392,17 @@ impl Index {
             return None;
         }
         let descent = std::iter::successors(self.largest(None), |it| self.largest(Some(*it)));
-        let (_, stamp) = self.held.range((descent.last()?, Stamp(0))..).next().expect("it has ids");
-        Some(*stamp)
+        descent.last().map(|holder| self.longest_idle(holder))
+    }
+
+    fn longest_idle(&self, holder: Holder) -> Stamp {
+        self.held.range((holder, Stamp(0))..).next().expect("it has ids").1
+    }
+
+    fn count(&mut self, user: User, id: &str, is_added: bool) {
+        let before = self.user_bytes.remove(&user).unwrap_or(0);
+        let bytes = if is_added { before + id_bytes(id) } else { before - id_bytes(id) };
+        self.user_bytes.extend((bytes > 0).then_some((user, bytes)));
     }
 
     fn make_due(&mut self, stamp: Stamp) {
@@ -352,23 +421,25 @@ impl Index {
 
     fn set_held(&mut self, stamp: Stamp, is_held: bool) {
         let entry = &self.ids[&stamp];
-        let (series, more) = (entry.series, id_bytes(&entry.id));
+        let (series, more, created) = (entry.series, id_bytes(&entry.id), entry.created);
         // The series comes first, since a parent's entry in `sparing` depends on its children.
         for holder in std::iter::successors(Some(series), |it| it.parent()) {
-            let (count, bytes) = self.sizes.remove(&holder).unwrap_or_default();
+            let (count, bytes, grown) = self.sizes.remove(&holder).unwrap_or_default();
+            let grown = grown.max(created);
             self.sparing.remove(&(holder.parent(), bytes, holder));
             let (has_changed, count, bytes) = match is_held {
                 true => (self.held.insert((holder, stamp)), count + 1, bytes + more),
                 false => (self.held.remove(&(holder, stamp)), count - 1, bytes - more),
             };
             assert!(has_changed, "an id is counted once");
-            self.sizes.extend((count > 0).then_some((holder, (count, bytes))));
+            self.sizes.extend((count > 0).then_some((holder, (count, bytes, grown))));
             let keeps = match holder {
                 Holder { user: User::ANONYMOUS, family: 0, .. } => usize::MAX,
                 Holder { series: 0, .. } => self.family_keeps,
                 _ => SERIES_KEEPS,
             };
-            if count > keeps || self.largest(Some(holder)).is_some() {
+            let has_spare = count > keeps && self.longest_idle(holder) < grown;
+            if has_spare || self.largest(Some(holder)).is_some() {
                 self.sparing.insert((holder.parent(), bytes, holder));
             }
         }

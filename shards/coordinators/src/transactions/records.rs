@@ -3,7 +3,7 @@
 //!
 //! Unlike Kafka 4.1, the value has all that a retry after a fail-over needs (KAFKA-20310). Pure.
 
-use super::idle::User;
+use super::idle::{Origin, Usage, User};
 use super::{Producer, State, Transaction};
 use crate::journal::RawRecord;
 use crate::wire::{by_topic, exactly, Reader, RecordError, Writer};
@@ -16,24 +16,26 @@ const NEXT_ID_TAG: u32 = 1;
 const ALLOWS_RETRY_TAG: u32 = 10_000;
 /// Absent for the anonymous user. Older releases skip it.
 const USER_TAG: u32 = 10_001;
+/// When the id was created, or no bytes if it is in repeated use. Older releases skip it.
+const USAGE_TAG: u32 = 10_002;
 
 /// The record of a transactional id.
 pub fn encode(id: &str, transaction: Option<&Transaction>) -> RawRecord {
-    encode_with_user(id, transaction, User::ANONYMOUS)
+    encode_with_origin(id, transaction, Origin::default())
 }
 
-pub(super) fn encode_with_user(
+pub(super) fn encode_with_origin(
     id: &str,
     transaction: Option<&Transaction>,
-    user: User,
+    origin: Origin,
 ) -> RawRecord {
     let mut key = Writer::new();
     key.i16(KEY);
     key.string(id);
-    (key.finish(), transaction.map(|it| encode_value(it, user)))
+    (key.finish(), transaction.map(|it| encode_value(it, origin)))
 }
 
-fn encode_value(value: &Transaction, user: User) -> bytes::Bytes {
+fn encode_value(value: &Transaction, Origin { user, usage }: Origin) -> bytes::Bytes {
     let mut out = Writer::new();
     out.i16(VALUE_VERSION);
     out.i64(value.producer.id);
@@ -54,11 +56,17 @@ fn encode_value(value: &Transaction, user: User) -> bytes::Bytes {
     let (former, next) =
         (value.former_id.map(i64::to_be_bytes), value.next_id.map(i64::to_be_bytes));
     let user = (user != User::ANONYMOUS).then_some(user.0.to_be_bytes());
+    let created = match usage {
+        Usage::Single { created_ms } => Some(created_ms.to_be_bytes()),
+        Usage::Unknown | Usage::Repeated => None,
+    };
     let tagged = [
         former.as_ref().map(|id| (FORMER_ID_TAG, &id[..])),
         next.as_ref().map(|id| (NEXT_ID_TAG, &id[..])),
         value.allows_retry.then_some((ALLOWS_RETRY_TAG, &[][..])),
         user.as_ref().map(|user| (USER_TAG, &user[..])),
+        created.as_ref().map(|time| (USAGE_TAG, &time[..])),
+        (usage == Usage::Repeated).then_some((USAGE_TAG, &[][..])),
     ];
     out.tagged(&tagged.into_iter().flatten().collect::<Vec<_>>());
     out.finish()
@@ -69,13 +77,14 @@ pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(String, Option<Transaction>), RecordError> {
-    decode_with_user(key, value).map(|(id, found)| (id, found.map(|(transaction, _)| transaction)))
+    decode_with_origin(key, value)
+        .map(|(id, found)| (id, found.map(|(transaction, _)| transaction)))
 }
 
-pub(super) fn decode_with_user(
+pub(super) fn decode_with_origin(
     key: &[u8],
     value: Option<&[u8]>,
-) -> Result<(String, Option<(Transaction, User)>), RecordError> {
+) -> Result<(String, Option<(Transaction, Origin)>), RecordError> {
     let mut reader = Reader::new(key);
     match reader.i16("key version")? {
         KEY => Ok((reader.string("transactional id")?, value.map(decode_value).transpose()?)),
@@ -83,7 +92,7 @@ pub(super) fn decode_with_user(
     }
 }
 
-fn decode_value(bytes: &[u8]) -> Result<(Transaction, User), RecordError> {
+fn decode_value(bytes: &[u8]) -> Result<(Transaction, Origin), RecordError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16("value version")?;
     if version != VALUE_VERSION {
@@ -109,7 +118,10 @@ fn decode_value(bytes: &[u8]) -> Result<(Transaction, User), RecordError> {
         next_id: None,
         allows_retry: false,
     };
-    let mut user = User::ANONYMOUS;
+    // A single use raises the epoch at most once, which helps if an older release has written the record.
+    let is_repeated = producer.epoch > 1 || (producer.epoch == 1 && value.state == State::Empty);
+    let (mut user, mut usage) =
+        (User::ANONYMOUS, if is_repeated { Usage::Repeated } else { Usage::Unknown });
     reader.tagged(|tag, bytes| {
         match tag {
             FORMER_ID_TAG => {
@@ -118,10 +130,15 @@ fn decode_value(bytes: &[u8]) -> Result<(Transaction, User), RecordError> {
             NEXT_ID_TAG => value.next_id = Some(i64::from_be_bytes(exactly(bytes, "next id")?)),
             ALLOWS_RETRY_TAG => value.allows_retry = true,
             USER_TAG => user = User(u64::from_be_bytes(exactly(bytes, "user")?)),
+            USAGE_TAG if bytes.is_empty() => usage = Usage::Repeated,
+            USAGE_TAG => {
+                usage =
+                    Usage::Single { created_ms: i64::from_be_bytes(exactly(bytes, "creation")?) }
+            }
             _ => {}
         }
         Ok(())
     })?;
     reader.finish()?;
-    Ok((value, user))
+    Ok((value, Origin { user, usage }))
 }

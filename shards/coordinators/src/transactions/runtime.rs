@@ -297,7 +297,7 @@ impl Transactions {
 async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, String> {
     let mut transactions = BTreeMap::new();
     let reading = read_all(shard, log, |batch, record| {
-        match records::decode_with_user(record.key.unwrap_or_default(), record.value) {
+        match records::decode_with_origin(record.key.unwrap_or_default(), record.value) {
             _ if batch.header.is_control() => {}
             Ok((id, Some(found))) => drop(transactions.insert(id, found)),
             Ok((id, None)) => drop(transactions.remove(&id)),

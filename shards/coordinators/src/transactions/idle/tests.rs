@@ -25,11 +25,13 @@ impl Node {
     fn replaying(before: &[Coordinator; 2], limit_bytes: u64) -> Node {
         let allowance = Allowance::default();
         allowance.set_max(limit_bytes);
-        let (ids, now) = (NodeIds::new(allowance), Now { mono: Instant::ZERO, wall_ms: 1 << 40 });
+        let known = before.iter().flat_map(|it| it.transactions().values());
+        let wall_ms = known.map(|it| it.updated_ms).max().unwrap_or(1 << 40);
+        let (ids, now) = (NodeIds::new(allowance), Now { mono: Instant::ZERO, wall_ms });
         let coordinators = before.each_ref().map(|before| {
             let mut found = BTreeMap::new();
             for (key, value) in &before.records {
-                match records::decode_with_user(key, value.as_deref()).unwrap() {
+                match records::decode_with_origin(key, value.as_deref()).unwrap() {
                     (id, Some(state)) => found.insert(id, state),
                     (id, None) => found.remove(&id),
                 };
@@ -57,6 +59,25 @@ impl Node {
 
     fn init_all(&mut self, user: User, ids: &[String]) {
         ids.iter().for_each(|id| assert!(self.init(user, id).is_ok(), "{id}"));
+    }
+
+    /// One transaction for each id, without a new epoch.
+    fn commit_all(&mut self, ids: &[String]) {
+        for id in ids {
+            self.now.wall_ms += 1;
+            let (now, home) = (self.now, self.home(id));
+            let writer = (id.as_str(), home.transactions()[id].producer);
+            home.add(now, writer, &[], 1000).unwrap();
+            home.end(now, writer, Marker::Commit, false).unwrap();
+            home.complete(now, id);
+            home.give_way(now);
+        }
+    }
+
+    /// Initialises unrelated ids until one is refused.
+    fn fill(&mut self, user: User) {
+        let refusal = words(3000).iter().find_map(|id| self.init(user, id).err());
+        assert_eq!(refusal, Some(TransactionError::NodeIsFull));
     }
 
     fn has_all(&mut self, ids: &[String]) -> bool {
@@ -124,9 +145,91 @@ fn the_user_that_holds_most_gives_way_also_after_a_restart() {
 #[test]
 fn unrelated_ids_without_a_user_never_give_way() {
     let mut node = Node::new();
-    let refusal = words(3000).iter().find_map(|id| node.init(ANYONE, id).err());
-    assert_eq!(refusal, Some(TransactionError::NodeIsFull));
+    node.fill(ANYONE);
     assert_eq!(node.ids.expired(), Expired::default());
+}
+
+fn workers(numbers: std::ops::Range<usize>) -> Vec<String> {
+    numbers.map(|it| format!("payments-{it}")).collect()
+}
+
+#[test]
+fn ids_in_repeated_use_stay_also_after_a_restart() {
+    for restarts in [false, true] {
+        let mut node = Node::new();
+        let (busy, restarted) = (workers(0..150), workers(150..300));
+        for id in busy.chunks(1) {
+            node.init_all(ANYONE, id);
+            node.commit_all(&[id, id].concat());
+        }
+        node.init_all(ANYONE, &[&restarted[..], &restarted].concat());
+        if restarts {
+            node = Node::replaying(&node.coordinators, LIMIT_BYTES);
+        }
+        node.init_all(ANYONE, &workers(300..3000));
+        assert!(node.has_all(&workers(0..300)) && !node.has_all(&workers(300..301)));
+    }
+}
+
+#[test]
+fn ids_that_no_new_one_has_replaced_stay_also_after_a_restart() {
+    for restarts in [false, true] {
+        let mut node = Node::new();
+        node.init_all(ANYONE, &workers(0..150));
+        node.commit_all(&workers(0..150));
+        for checkpoint in checkpoints("job", 0..20).chunks(8) {
+            node.init_all(ANYONE, checkpoint);
+            node.commit_all(checkpoint);
+        }
+        if restarts {
+            node = Node::replaying(&node.coordinators, LIMIT_BYTES);
+        }
+        node.fill(ANYONE);
+        assert!(node.has_all(&workers(0..150)) && node.has_all(&checkpoints("job", 8..20)));
+        assert_eq!(node.ids.expired().early, 60, "the job's family keeps 100");
+    }
+}
+
+#[test]
+fn an_older_release_shows_repeated_use_by_the_epoch() {
+    let mut node = Node::new();
+    let usages = [(); 2].map(|()| {
+        node.init(ANYONE, "a").unwrap();
+        let (key, value) = records::encode("a", node.home("a").transactions().get("a"));
+        records::decode_with_origin(&key, value.as_deref()).unwrap().1.unwrap().1.usage
+    });
+    assert_eq!(usages, [Usage::Unknown, Usage::Repeated]);
+}
+
+#[test]
+fn a_producer_recovers_from_an_ordinary_expiry_but_not_from_an_early_one() {
+    let (mut node, id) = (Node::new(), "payments-0");
+    let recover = |node: &mut Node, producer| {
+        let (now, home) = (node.now, node.home(id));
+        assert!(!home.transactions().contains_key(id));
+        home.spare_id = Some(2);
+        home.init(now, (id, ANYONE), 60_000, Some(producer))
+    };
+    let (first, now) = (node.init(ANYONE, id).unwrap(), node.now);
+    node.home(id).expire(now, 0);
+    let second = recover(&mut node, first).unwrap();
+    node.init_all(ANYONE, &workers(1..3000));
+    let mut next = Node::replaying(&node.coordinators, LIMIT_BYTES);
+    assert_eq!(recover(&mut next, second), Err(TransactionError::Fenced));
+}
+
+#[test]
+fn a_user_whose_ids_are_all_in_repeated_use_locks_out_nobody_else() {
+    let (mut first, eve) = (Node::new(), User::named("User:eve"));
+    let is_refused = |id: &String| first.init(eve, id).and_then(|_| first.init(eve, id)).is_err();
+    assert!(words(3000).iter().any(is_refused));
+    let mut next = Node::replaying(&first.coordinators, LIMIT_BYTES);
+    next.init_all(User::named("User:bob"), &workers(0..50));
+    for user in [eve, ANYONE] {
+        assert_eq!(next.init(user, "new"), Err(TransactionError::NodeIsFull));
+    }
+    next.coordinators.iter_mut().for_each(Coordinator::retire);
+    assert!(next.ids.lock().user_bytes.is_empty());
 }
 
 #[test]
