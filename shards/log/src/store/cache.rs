@@ -143,6 +143,25 @@ impl Files {
         chunk.bytes.get_or_init(|| Some(bytes));
     }
 
+    /// See [`crate::PartitionLog::edit_cached`].
+    pub fn edit_chunks(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+        edit: &dyn Fn(&mut [u8]),
+    ) {
+        let key = self.cache_key(identity, base);
+        let chunks = self.cache.chunks.borrow().get(&key).cloned().unwrap_or_default();
+        for chunk in chunks.into_values() {
+            let Some(Some(bytes)) = chunk.bytes.get() else { continue };
+            let mut copy = bytes.to_vec();
+            edit(&mut copy);
+            let edited = self.cache.insert(key, chunk.positions.clone(), chunk.slab.clone());
+            edited.verified.replace(chunk.verified.borrow().clone());
+            edited.bytes.get_or_init(|| Some(copy.into()));
+        }
+    }
+
     async fn load(
         &self,
         segment: Sealed<'_>,
@@ -185,6 +204,11 @@ impl Cache {
     /// An empty buffer for a write to a segment; see [`Files::keep_written`].
     pub fn buffer(&self, capacity: usize) -> Buf {
         self.allocate(Queue::Main, capacity).0
+    }
+
+    /// The same for bytes that nobody is expected to read, if they displace no others.
+    pub fn spare_buffer(&self, capacity: usize) -> Option<Buf> {
+        self.slabs.borrow_mut().allocate_spare(&self.shard, capacity, |slab| self.evict(slab))
     }
 
     /// Frees what other shards or the host need, and memory that has long been unused.

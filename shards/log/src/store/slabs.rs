@@ -3,7 +3,8 @@
 //! A slab is evicted as a whole, so the cache does not fragment, and can use huge pages. Slabs of
 //! written bytes enter the *main* queue. Those of disk reads enter the *probation* queue, which
 //! gets an eighth of a full cache. From there they move to the main queue unless they were read
-//! exactly once, so a single scan evicts little.
+//! exactly once, so a single scan evicts little. The *spare* queue has the bytes of followers that
+//! nobody reads. It gets only unused memory, and is evicted first.
 //!
 //! Each shard has its own slabs. Their age counts the bytes that entered their queue on any shard,
 //! so the node's oldest ones go first, and a busy shard takes over the memory of an idle one.
@@ -42,7 +43,7 @@ struct Counters {
     limit_bytes: AtomicU64,
     used_bytes: AtomicU64,
     /// All bytes that have ever entered each queue.
-    clocks: [AtomicU64; 2],
+    clocks: [AtomicU64; 3],
 }
 
 impl CacheBudget {
@@ -81,6 +82,7 @@ impl CacheBudget {
 pub(super) enum Queue {
     Main,
     Probation,
+    Spare,
 }
 
 pub(super) struct Slab {
@@ -112,9 +114,9 @@ impl Slab {
 pub(super) struct Slabs {
     budget: CacheBudget,
     /// The oldest first.
-    queues: [VecDeque<Rc<Slab>>; 2],
+    queues: [VecDeque<Rc<Slab>>; 3],
     /// The slab from which each queue's next buffer is cut.
-    open: [Option<Rc<Slab>>; 2],
+    open: [Option<Rc<Slab>>; 3],
     /// All their chunks are gone, and their memory cannot be used again.
     empty: Vec<Rc<Slab>>,
     stock: Rc<Stock>,
@@ -149,9 +151,58 @@ impl Slabs {
         (buf, slab)
     }
 
-    fn find_memory(&mut self, shard: &Shard, capacity: usize, evict: impl Fn(&Rc<Slab>)) -> Buf {
+    /// An empty buffer in the spare queue, if there is memory for that.
+    pub fn allocate_spare(
+        &mut self,
+        shard: &Shard,
+        capacity: usize,
+        evict: impl Fn(&Rc<Slab>),
+    ) -> Option<Buf> {
+        let open = &self.open[Queue::Spare as usize];
+        if open.as_ref().is_none_or(|it| it.rest.borrow().capacity() < capacity) {
+            let memory = self.find_spare_memory(shard, capacity, &evict)?;
+            self.add(Queue::Spare, memory, shard.now());
+        }
+        Some(self.allocate(shard, Queue::Spare, capacity, evict).0)
+    }
+
+    /// Once the shard has large slabs, only idle CPUs clear pages for these, so producers do not pay for it.
+    fn find_spare_memory(
+        &mut self,
+        shard: &Shard,
+        capacity: usize,
+        evict: impl Fn(&Rc<Slab>),
+    ) -> Option<Buf> {
+        let (large_from_bytes, slab_bytes) = SLAB_SIZES[0];
+        // One slab stays for the other queues.
+        if self.stock.bytes() > slab_bytes as u64 {
+            self.stock.replenish(slab_bytes, self.ahead_bytes(), false);
+            return self.stock.take(capacity);
+        }
+        let bytes = self.next_sizes(capacity).1 as u64;
+        while self.budget.used_bytes() + bytes > self.budget.target_bytes() {
+            let oldest = self.queues[Queue::Spare as usize].pop_front()?;
+            let stock_bytes = self.stock.bytes();
+            self.recycle(oldest, &evict);
+            if self.stock.bytes() > stock_bytes {
+                return self.stock.take(capacity);
+            }
+        }
+        if self.bytes() < large_from_bytes {
+            return Some(self.find_memory(shard, capacity, evict));
+        }
+        self.stock.replenish(slab_bytes, self.ahead_bytes().max(2 * slab_bytes as u64), false);
+        None
+    }
+
+    /// The usual size of this shard's slabs, and that of a new one for this buffer.
+    fn next_sizes(&self, capacity: usize) -> (Option<usize>, usize) {
         let usual = SLAB_SIZES.iter().find(|(from, _)| self.bytes() >= *from).map(|size| size.1);
-        let bytes = capacity.max(usual.unwrap_or(1)).next_multiple_of(BLOCK_BYTES);
+        (usual, capacity.max(usual.unwrap_or(1)).next_multiple_of(BLOCK_BYTES))
+    }
+
+    fn find_memory(&mut self, shard: &Shard, capacity: usize, evict: impl Fn(&Rc<Slab>)) -> Buf {
+        let (usual, bytes) = self.next_sizes(capacity);
         // A larger stock is the memory of deleted segments, which goes before any record.
         let has_surplus = self.stock.bytes() > self.ahead_bytes();
         if let Some(memory) = has_surplus.then(|| self.stock.take(capacity)).flatten() {
@@ -164,8 +215,9 @@ impl Slabs {
             usual == Some(SLAB_SIZES[0].1) && oldest.is_some()
         };
         if self.stock.bytes() == 0 && can_reuse(self) {
-            let oldest = self.queues[Queue::Main as usize].pop_front().expect("it is old");
-            self.recycle(oldest, &evict);
+            let spare = self.queues[Queue::Spare as usize].pop_front();
+            let oldest = spare.or_else(|| self.queues[Queue::Main as usize].pop_front());
+            self.recycle(oldest.expect("it is old"), &evict);
         }
         let memory = self.stock.take(capacity).unwrap_or_else(|| shard.bulk_buffer(bytes));
         if let Some(slab_bytes) = usual {
@@ -233,7 +285,8 @@ impl Slabs {
     /// The slab with a buffer that was allocated for writing, unless it has been evicted.
     pub fn holding(&self, bytes: &[u8]) -> Option<Rc<Slab>> {
         let address = bytes.as_ptr().addr();
-        let mut newest = self.queues[Queue::Main as usize].iter().rev().take(SEARCHED_SLABS);
+        let of = |queue: Queue| self.queues[queue as usize].iter().rev().take(SEARCHED_SLABS);
+        let mut newest = of(Queue::Main).chain(of(Queue::Spare));
         newest.find(|it| (it.address..it.address + it.bytes as usize).contains(&address)).cloned()
     }
 
@@ -277,6 +330,9 @@ impl Slabs {
         let target = self.budget.target_bytes().saturating_sub(needed_bytes);
         if self.budget.used_bytes() <= target {
             return None;
+        }
+        if let Some(spare) = self.queues[Queue::Spare as usize].pop_front() {
+            return Some(spare);
         }
         while let Some(slab) = self.take_older_than(Queue::Probation, target / 8) {
             if slab.was_scanned() {
