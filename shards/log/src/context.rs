@@ -66,6 +66,7 @@ pub struct LogContext {
     pub(super) reader: Reader,
     pub(super) options: LogOptions,
     pub(super) stats: Cell<LogStats>,
+    pub(super) corrupt_in_memory: Cell<u64>,
     pub(super) dirty: RefCell<DirtyList>,
     pub(super) crowding: Rc<Crowding>,
     /// Notified when a round may be due.
@@ -142,6 +143,7 @@ impl LogContext {
             crowding: Crowding::new(options.cache_bytes),
             options,
             stats: Cell::default(),
+            corrupt_in_memory: Cell::new(0),
             dirty: RefCell::default(),
             bell: Notify::new(),
             round: Semaphore::new(1),

@@ -14,6 +14,7 @@ mod codec;
 mod compaction;
 mod compat;
 mod context;
+mod corruption;
 mod directory_move;
 mod epochs;
 mod flush;

@@ -317,7 +317,7 @@ impl PartitionLog {
         self.inner.is_mirror.set(is_mirror);
     }
 
-    /// Rounds leave the cache to other logs while nobody is expected to read this one.
+    /// While nobody is expected to read this log, rounds cache it only in memory that is to spare.
     #[doc(hidden)]
     pub fn set_unread(&self, is_unread: bool) {
         self.inner.is_unread.set(is_unread);

@@ -87,14 +87,10 @@ pub(super) struct Applied {
 pub(super) enum Source {
     /// Batches in memory, and the offset after the last.
     Memory(Vec<Bytes>, Offset),
+    /// The batch with this base offset has changed in memory.
+    Corrupt(Offset),
     /// One batch in the WAL.
-    Wal {
-        index: Index,
-        location: Location,
-        length: u32,
-        next_offset: Offset,
-        staged: Option<StagedAt>,
-    },
+    Wal(CommittedBatch, Location),
     /// A segment file.
     Segment(SegmentPart),
     /// Within the log, but no segment covers it.
@@ -123,7 +119,7 @@ pub(super) struct ReadBound {
     pub slices: Slices,
 }
 
-/// Whether neighbours in a segment are returned as one slice.
+/// Whether neighbours in a segment are returned as one slice. Such reads trust cached checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Slices {
     Batches,
@@ -149,7 +145,7 @@ pub(super) struct LogState {
     pub epochs: EpochList,
     /// The last batches of the log, without gaps. The flushed ones are a cache, the others are not
     /// flushed yet.
-    tail: VecDeque<CommittedBatch>,
+    pub tail: VecDeque<CommittedBatch>,
     /// Entries without records above `flushed.index`.
     pub bare: VecDeque<BareEntry>,
     pub flushed: Flushed,
@@ -246,7 +242,7 @@ impl LogState {
         let flushed = self.flushed.index;
         for entry in staged.iter().filter(|entry| entry.index > flushed) {
             let StagedEntry { index, base_offset, at, .. } = *entry;
-            self.positions.pin(Pin { index, base_offset, at });
+            self.positions.pin(Pin { index, base_offset, at, edges_crc: None });
         }
     }
 
@@ -655,17 +651,12 @@ impl LogState {
                 break;
             }
             match &batch.payload {
-                Payload::Memory { bytes: payload, .. } => batches.push(payload.clone()),
-                Payload::Wal(_) if !batches.is_empty() => break,
-                Payload::Wal(location) => {
-                    return Source::Wal {
-                        index: batch.index,
-                        location: *location,
-                        length: batch.length,
-                        next_offset: batch.next_offset(),
-                        staged: batch.staged,
-                    }
+                Payload::Memory { bytes, .. } if batch.verify_for(bound.slices, bytes).is_ok() => {
+                    batches.push(bytes.clone())
                 }
+                _ if !batches.is_empty() => break,
+                Payload::Memory { .. } => return Source::Corrupt(batch.base_offset),
+                Payload::Wal(location) => return Source::Wal(batch.clone(), *location),
             }
             bytes += u64::from(batch.length);
             next = batch.next_offset();

@@ -10,7 +10,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use net::batch::{Batch, BatchError};
+use net::batch::{Batch, BatchError, BatchHeader};
 use wal::{Index, Term};
 
 use super::compaction::{swap, Compacted, Pace, SegmentWriter, Space};
@@ -233,6 +233,12 @@ impl PartitionLog {
             let mut writer = SegmentWriter::new(log, late_debt(pace.lateness()));
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
                 self.check_present()?;
+                let BatchHeader { base_offset, partition_leader_epoch, .. } = fitting.header;
+                let epoch = log.state.borrow().epochs.epoch_at(Offset(base_offset));
+                if epoch.is_some_and(|epoch| epoch != partition_leader_epoch) {
+                    let what = format!("it sent offset {base_offset} with another leader epoch");
+                    return Err(io::Error::other(what).into());
+                }
                 if !space.take(fitting.bytes.len() as u64).await {
                     return Err(no_room(beginning));
                 }

@@ -16,6 +16,7 @@ mod behaviour;
 mod cache;
 mod cache_model;
 mod compaction;
+mod corruption;
 mod damage;
 mod entries;
 mod golden;

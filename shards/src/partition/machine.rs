@@ -178,8 +178,7 @@ impl Partition {
     fn account_for_batch(&mut self, entry: &Committed) -> Result<(), String> {
         let header = net::batch::BatchHeader::parse(prefix(&entry.payload))
             .map_err(|error| format!("it holds no record batch: {error}"))?;
-        assert_eq!(header.crc, entry.descriptor.crc, "the descriptor belongs to this batch");
-        assert_eq!(header.base_offset, entry.descriptor.base_offset, "the batch has its offset");
+        // The log compares the header with the descriptor whenever it reads or flushes the batch.
         if let Some(info) = producer_of(&header, prefix(&entry.payload)) {
             let base_offset = entry.descriptor.base_offset;
             self.producers.appended_committed(

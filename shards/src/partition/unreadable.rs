@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use log::{Offset, ReadError};
+use net::batch::{checksum, Batch, HEADER_BYTES};
 use rt::Instant;
 use wal::read_errors::{is_denial, DENIAL_HINT};
 
-use super::Partition;
+use super::{AppendError, Partition};
 
 /// If no replica can read some records, the group must not change its leader all the time.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,9 +36,7 @@ impl Partition {
     /// and again, so the log gets each reason once.
     pub fn note_unreadable(&mut self, error: &ReadError) {
         let reason = error.to_string();
-        // Deletion and retention go on during a read.
-        let is_gone = matches!(error, ReadError::Removed | ReadError::OutOfRange { .. });
-        if is_gone || self.unreadable() == Some(&reason) {
+        if self.log.is_deleted(error) || self.unreadable() == Some(&reason) {
             return;
         }
         let (topic, partition) = (&*self.identity.topic, self.identity.partition);
@@ -60,14 +59,27 @@ impl Partition {
              stop the broker and run `chronik-server repair`"
         );
         if let ReadError::Damaged { offset, .. } | ReadError::Wal { offset, .. } = *error {
-            // A segment that retention has just deleted must not hide corruption.
+            // Damage below the log start must not hide corruption above it.
             if offset >= self.log.log_start() || self.unreadable().is_none() {
                 self.unreadable = Some(Unreadable { offset, reason });
             }
         }
     }
 
-    /// Takes note of damage that a read for another replica has found.
+    /// Refuses a batch that was intact when it arrived, and has changed while it waited for its append.
+    pub(crate) fn verify_waited(&self, batch: &Batch) -> Result<(), AppendError> {
+        // The header may have been rewritten.
+        let crc = rt::crc32c_append(checksum(&batch.header.encode()), &batch.bytes[HEADER_BYTES..]);
+        if crc == batch.header.crc {
+            return Ok(());
+        }
+        self.log.note_corrupt_memory(&"before its append");
+        Err(AppendError::Failed(
+            "the batch was corrupted in the broker's memory; send it again".into(),
+        ))
+    }
+
+    /// Takes note of damage that a flush or a read for another replica has found.
     pub fn note_failed_copy(&mut self) {
         let of_entries = self.successors.as_ref().and_then(|it| it.fault.take());
         if let Some(error) = of_entries.or_else(|| self.log.take_failed_read()) {

@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use log::{Offset, ReadRequest};
 use net::batch::Batches;
 use net::ErrorCode;
 use wal::GroupId;
@@ -182,11 +183,21 @@ async fn read_copies(queue: &Queue, letters: &[Letter]) -> Result<(Copies, i64),
         return Err(Obstacle::Temporary);
     }
     let offsets = Vec::from_iter(letters.iter().map(|letter| letter.0));
-    let batches = found.records.into_iter().flat_map(Batches::new).flatten();
+    let batches = found.records.into_iter().flat_map(Batches::new);
+    let batches = batches.map(|batch| batch.ok().filter(|it| it.check_crc().is_ok()));
+    let Some(batches) = batches.collect::<Option<Vec<_>>>() else {
+        // A letter gets a new checksum. This read replaces the corrupt batches in the cache.
+        let log = queue.partition.borrow().log().clone();
+        let (from, up_to) = (Offset(letters[0].0), log.log_end());
+        let request =
+            ReadRequest { from, up_to, max_bytes: ROUND_BYTES as u64, at_least_one: true };
+        drop(log.read(request).await);
+        return Err(Obstacle::Temporary);
+    };
     queue
         .broker
         .shard()
-        .blocking(move || copy(batches, &offsets))
+        .blocking(move || copy(batches.into_iter(), &offsets))
         .await
         .or(Err(Obstacle::Temporary))
 }

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rt::disk::{give_way, Disk};
 use rt::{AnyMutation, Buf, File, Mutation};
+use wal::Location;
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
 use super::keeping::{self, Hole};
@@ -18,6 +19,7 @@ use super::segment_flush::{CheckpointSink, FlushError};
 use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
 use crate::partition::{PartitionInner, Strays};
+use crate::read::ReadError;
 use crate::segment::index::INDEX_BLOCK_BYTES;
 use crate::segment::map::SegmentMap;
 use crate::state::Applied;
@@ -168,8 +170,7 @@ async fn write_segment(
             Some(hole) => {
                 let Range { start, end } = hole.positions;
                 holes.entry(base).or_insert(hole);
-                let from = if partition.is_unread.get() { end } else { start };
-                let cached = in_memory(segment, run.slice(from..end));
+                let cached = in_memory(segment, run.slice(start..end));
                 write_run(partition, segment, &cached, Target::Cache(&file)).await?;
                 partition.context.round_debt.written(cached.position - start);
                 vec![run.slice(run.position..start), run.slice(end..run.end)]
@@ -233,8 +234,14 @@ async fn write_run(
             Target::Disk(_) => context.writes(&partition.identity).acquire(1).await,
             Target::Cache(_) => context.caching.acquire(1).await,
         };
-        let is_cached = !partition.is_unread.get();
-        let mut unwritten = chunk_buffer(partition, end - position, is_cached);
+        let (mut unwritten, is_cached) = match (chunk_buffer(partition, end - position), target) {
+            (Ok(buf), _) => (buf, true),
+            (Err(capacity), Target::Disk(_)) => (context.shard.bulk_buffer(capacity), false),
+            (Err(_), Target::Cache(_)) => {
+                context.round_debt.written(end - position);
+                break;
+            }
+        };
         let mut chunk = unwritten.split_to(0);
         let chunk_position = position;
         let mut unpadded = 0;
@@ -245,7 +252,7 @@ async fn write_run(
             while buf.len() < length {
                 if current.is_empty() {
                     if loaded.is_empty() {
-                        copy_from_memory(segment, &mut pieces, &mut buf);
+                        copy_from_memory(partition, segment, &mut pieces, &mut buf);
                         load(partition, segment, &mut pieces, &mut loaded).await?;
                     }
                     let Some(next) = loaded.pop_front() else { break };
@@ -280,19 +287,25 @@ async fn write_run(
 }
 
 /// The writes may be short, but the cache's chunks must be long: a batch that crosses into
-/// the next chunk is copied for each reader, and interrupts a zero-copy send.
-fn chunk_buffer(partition: &PartitionInner, left_bytes: u64, is_cached: bool) -> Buf {
+/// the next chunk is copied for each reader, and interrupts a zero-copy send. If the cache has
+/// no memory for this log, the error is the capacity that is needed.
+fn chunk_buffer(partition: &PartitionInner, left_bytes: u64) -> Result<Buf, usize> {
     let context = &partition.context;
     let most = (context.options.write_bytes as u64).next_multiple_of(BLOCK).max(BLOCK);
     let capacity = left_bytes.min(most) as usize;
-    match is_cached {
-        true => context.files.cache.buffer(capacity),
-        false => context.shard.bulk_buffer(capacity),
+    match partition.is_unread.get() {
+        true => context.files.cache.spare_buffer(capacity).ok_or(capacity),
+        false => Ok(context.files.cache.buffer(capacity)),
     }
 }
 
-/// Copies the next pieces as long as they are in memory and fit.
-fn copy_from_memory(segment: &SegmentWrite, pieces: &mut &[Piece], buf: &mut Buf) {
+/// Copies the next pieces as long as they are intact in memory and fit.
+fn copy_from_memory(
+    partition: &PartitionInner,
+    segment: &SegmentWrite,
+    pieces: &mut &[Piece],
+    buf: &mut Buf,
+) {
     let bytes = |piece: &Piece| match &segment.batches[piece.batch].payload {
         Payload::Memory { bytes, .. } => Some(&bytes[piece.bytes.clone()]),
         Payload::Wal(_) => None,
@@ -300,13 +313,28 @@ fn copy_from_memory(segment: &SegmentWrite, pieces: &mut &[Piece], buf: &mut Buf
     while let Some(next) =
         pieces.first().and_then(bytes).filter(|it| buf.len() + it.len() < buf.capacity())
     {
-        *pieces = &pieces[1..];
         // Each batch is in another frame, so the processor cannot foresee the next.
-        if let Some(later) = pieces.get(1).and_then(bytes) {
+        if let Some(later) = pieces.get(2).and_then(bytes) {
             rt::prefetch(&later[..later.len().min(PREFETCH_BYTES)]);
         }
+        if intact(partition, &segment.batches[pieces[0].batch]).is_none() {
+            return;
+        }
+        *pieces = &pieces[1..];
         buf.extend_from_slice(next);
     }
+}
+
+/// The batch, if it is in memory and what a round copies of it has not changed. The check comes
+/// directly before the copy, which then finds the bytes in the processor's cache.
+fn intact<'a>(partition: &PartitionInner, batch: &'a CommittedBatch) -> Option<&'a Bytes> {
+    let Payload::Memory { bytes, .. } = &batch.payload else { return None };
+    let edges_crc = |at| Some((at, partition.state.borrow().positions.edges_crc(batch.index)?));
+    let is_intact = match batch.staged.and_then(edges_crc) {
+        Some((at, crc)) => Layout::new(at.position, batch.length).edges_crc(bytes) == crc,
+        None => batch.verify(bytes).is_ok(),
+    };
+    is_intact.then_some(bytes)
 }
 
 /// Takes the next piece, if there is one. If it has left the cache, the following ones are read from the WAL at the same
@@ -344,11 +372,19 @@ async fn piece(
     batch: &CommittedBatch,
     bytes: Range<usize>,
 ) -> Result<Bytes, FlushError> {
-    let (Payload::Wal(location), Some(at)) = (&batch.payload, batch.staged) else {
-        return Ok(payload(partition, batch).await?.slice(bytes));
+    let location = match (intact(partition, batch), &batch.payload) {
+        (Some(whole), _) => return Ok(whole.slice(bytes)),
+        (None, Payload::Wal(location)) => *location,
+        (None, Payload::Memory { location, .. }) => {
+            partition.evict_corrupt(batch.base_offset);
+            location.ok_or_else(|| lost(partition, batch, "it has no place there".to_owned()))?
+        }
+    };
+    let Some(at) = batch.staged else {
+        return Ok(read_back(partition, batch, location).await?.slice(bytes));
     };
     let owner = partition.identity.owner;
-    let read = partition.context.reader.read_edges(owner, batch.index, *location).await;
+    let read = partition.context.reader.read_edges(owner, batch.index, location).await;
     let edge = read.and_then(|(_, edges)| {
         let edge = Layout::new(at.position, batch.length).edge(&edges, &bytes);
         edge.ok_or(format!("its pointer has {} bytes of edges", edges.len()))
@@ -356,14 +392,21 @@ async fn piece(
     edge.map_err(|what| lost(partition, batch, what))
 }
 
-async fn payload(partition: &PartitionInner, batch: &CommittedBatch) -> Result<Bytes, FlushError> {
-    let location = match &batch.payload {
-        Payload::Memory { bytes, .. } => return Ok(bytes.clone()),
-        Payload::Wal(location) => *location,
-    };
+async fn read_back(
+    partition: &PartitionInner,
+    batch: &CommittedBatch,
+    location: Location,
+) -> Result<Bytes, FlushError> {
     let read = partition.context.reader.read(partition.identity.owner, batch.index, location).await;
     let what = match read {
-        Ok(bytes) if bytes.len() == batch.length as usize => return Ok(bytes),
+        Ok(bytes) if bytes.len() == batch.length as usize => {
+            // Releases before 0.7.0 have stored such batches. In its segment it hinders only its own readers.
+            if let Err(fault) = batch.verify(&bytes) {
+                let (offset, what) = (batch.base_offset, fault.to_string());
+                partition.failed_read.replace(Some(ReadError::Wal { offset, what }));
+            }
+            return Ok(bytes);
+        }
         Ok(bytes) => format!("it has {} bytes instead of {}", bytes.len(), batch.length),
         Err(what) => what,
     };

@@ -87,6 +87,11 @@ impl Layout {
         self.head().len() + self.tail().len()
     }
 
+    /// The CRC-32C of the edges of this whole batch.
+    pub fn edges_crc(&self, batch: &[u8]) -> u32 {
+        rt::crc32c_append(rt::crc32c_append(0, &batch[self.head()]), &batch[self.tail()])
+    }
+
     /// Returns a part of the batch from its edges; `None` if the edges do not match the batch.
     pub fn edge(&self, edges: &Bytes, part: &Range<usize>) -> Option<Bytes> {
         let (head, tail) = (self.head(), self.tail());
@@ -178,9 +183,11 @@ impl PartitionLog {
         let file = inner.room_for(at, next.length)?;
         let Upcoming { index, base_offset, length, .. } = *next;
         inner.state.borrow().assert_unwritten(at);
-        inner.state.borrow_mut().positions.pin(Pin { index, base_offset, at });
+        let staged = inner.submit(file, at, length, payload);
+        let edges_crc = Some(rt::crc32c_append(0, &staged.edges));
+        inner.state.borrow_mut().positions.pin(Pin { index, base_offset, at, edges_crc });
         inner.context.count(|stats| stats.staged_bytes += u64::from(length));
-        Some(inner.submit(file, at, length, payload))
+        Some(staged)
     }
 
     /// Uncommitted entries from `from` on are truncated.
@@ -200,10 +207,13 @@ impl PartitionLog {
         length: u32,
         at: StagedAt,
     ) -> Result<Bytes, String> {
+        let is_committed = index <= self.last_entry().0;
         let read = self.inner.read_staged(index, location, length, at).await;
         read.map_err(|error| {
-            // A wrong checksum is no proof here: the entry may have been truncated meanwhile.
-            if is_corruption(&self.inner.context.shard, &error) {
+            // Another wrong checksum is no proof: the entry may have been truncated or deleted meanwhile.
+            let is_pending = is_committed && index > self.flushed();
+            let is_wrong = is_pending && error.kind() == io::ErrorKind::InvalidData;
+            if is_wrong || is_corruption(&self.inner.context.shard, &error) {
                 let (offset, fault) = (self.log_end(), Damage::Unreadable(error.to_string()));
                 let StagedAt { segment: base_offset, position } = at;
                 let damaged = ReadError::Damaged { base_offset, position, offset, fault };
@@ -376,8 +386,8 @@ pub(crate) async fn read_blocks(
     batch.extend_from_slice(&edges[..head.len()]);
     batch.extend_from_slice(&middle);
     batch.extend_from_slice(&edges[edges.len() - tail.len()..]);
-    if batch.len() != length as usize || crc32c::crc32c(&batch) != crc {
-        return Err(io::Error::other("its checksum is wrong"));
+    if batch.len() != length as usize || rt::crc32c_append(0, &batch) != crc {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its checksum is wrong"));
     }
     Ok(batch.freeze())
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use thiserror::Error;
 use wal::{Index, Term};
 
-use super::{BatchStart, Damage, ReadError, SegmentWalk};
+use super::{doubted, BatchStart, Damage, ReadError, SegmentWalk};
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::segment::batch::BatchFault;
 use crate::segment::index::Seek;
@@ -65,12 +65,15 @@ impl PartitionLog {
         self.inner.state.borrow().entries_start
     }
 
-    /// The batch of an entry, if the tail has it in memory.
+    /// The batch of an entry, if the tail has an intact copy in memory.
     #[doc(hidden)]
     pub fn cached_batch(&self, index: Index, term: Term) -> Option<Bytes> {
-        let state = self.inner.state.borrow();
-        let batch = state.pending_after(index.previous()).next()?;
+        let batch = self.inner.state.borrow().pending_after(index.previous()).next()?.clone();
         let Payload::Memory { bytes, .. } = &batch.payload else { return None };
+        if batch.verify(bytes).is_err() {
+            self.inner.evict_corrupt(batch.base_offset);
+            return None;
+        }
         ((batch.index, batch.term) == (index, term)).then(|| bytes.clone())
     }
 
@@ -203,14 +206,29 @@ impl PartitionInner {
             return Err(self.contradiction(segment.part, "counts more entries than there are"));
         };
         let (part, from) = (segment.part, reading.next);
+        let (room, count) = (reading.room, reading.entries.len());
         let (start, indexed) = self.locate(part, Seek::Ordinal(ordinal)).await?;
-        match self.walk_entries(&segment, start, ordinal, reading).await {
-            Err(error @ ReadError::Damaged { .. }) if indexed && reading.next == from => {
-                match self.relocate(part, Seek::Ordinal(ordinal), start).await? {
-                    Some(start) => self.walk_entries(&segment, start, ordinal, reading).await,
-                    None => Err(error),
-                }
+        let cached = |start| SegmentWalk::cached(self, part, start);
+        let mut read = self.walk_entries(&segment, cached(start), ordinal, reading).await;
+        if let Some(offset) = doubted(&read) {
+            // A flipped length can have led the walk astray before it has found anything wrong.
+            (reading.next, reading.room) = (from, room);
+            reading.entries.truncate(count);
+            let walk = SegmentWalk::new(self, part, start);
+            read = self.walk_entries(&segment, walk, ordinal, reading).await;
+            if read.is_ok() {
+                self.context.files.forget_chunks(&self.identity, part.base_offset);
+                self.note_corrupt_memory(&format_args!("offset {offset}"));
             }
+        }
+        match read {
+            Err(error @ ReadError::Damaged { .. }) if indexed && reading.next == from => match self
+                .relocate(part, Seek::Ordinal(ordinal), start)
+                .await?
+            {
+                Some(start) => self.walk_entries(&segment, cached(start), ordinal, reading).await,
+                None => Err(error),
+            },
             done => done,
         }
     }
@@ -218,12 +236,11 @@ impl PartitionInner {
     async fn walk_entries(
         &self,
         segment: &MappedSegment,
-        start: BatchStart,
+        mut walk: SegmentWalk<'_>,
         ordinal: u64,
         reading: &mut Reading,
     ) -> Result<(), ReadError> {
         let part = segment.part;
-        let mut walk = SegmentWalk::cached(self, part, start);
         walk.read_ahead(reading.room).await;
         while walk.at().ordinal < ordinal {
             let head = walk.head(WALK_BYTES).await?;

@@ -2,8 +2,8 @@
 //!
 //! Batches from segments are verified before they are returned: the checksum, the magic, and the
 //! fields that the checksum does not cover, which are the base offset (it must follow the previous
-//! batch) and the epoch (it must match the history). Damaged data is never returned. Belongs to one
-//! shard.
+//! batch) and the epoch (it must match the history). Damaged data is never returned. `corruption.rs`
+//! says what is verified of batches in memory. Belongs to one shard.
 
 pub(crate) mod blocks;
 pub(crate) mod entries;
@@ -23,7 +23,7 @@ use wal::read_errors::is_corruption;
 
 use super::partition::{PartitionInner, PartitionLog};
 use super::state::{ReadBound, SegmentPart, Slices, Source};
-use super::types::{Local, Offset, Position};
+use super::types::{CommittedBatch, Local, Offset, Position};
 use crate::read::index_rebuild::rebuild_index;
 use crate::read::segment_identity::ForeignSegment;
 use crate::segment::batch::BatchFault;
@@ -135,13 +135,14 @@ pub enum Damage {
 
 impl PartitionLog {
     /// Reads whole batches, from the one that contains `from` on. Empty when there is nothing
-    /// below `up_to`, or no room for the first batch.
+    /// below `up_to`, or no room for the first batch. It verifies cached batches too.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
         self.read_as(request, Slices::Batches).await
     }
 
     /// As [`Self::read`], but a slice may hold several batches, so that many short ones are sent
     /// as fast as a long one. Control batches and batches without records have their own slices.
+    /// It is for consumers, and does not verify the checksums of cached batches again.
     pub async fn read_joined(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
         self.read_as(request, Slices::Joined).await
     }
@@ -199,8 +200,23 @@ impl PartitionLog {
         })
     }
 
-    /// The damage that a read for another replica has found since the last call, if it was not
-    /// returned as a [`ReadError`].
+    /// Whether a read has failed only because its records were deleted meanwhile.
+    #[doc(hidden)]
+    pub fn is_deleted(&self, error: &ReadError) -> bool {
+        let state = self.inner.state.borrow();
+        match *error {
+            ReadError::Removed | ReadError::OutOfRange { .. } => true,
+            ReadError::Wal { offset, .. } => offset < state.log_start,
+            ReadError::Damaged { base_offset, offset, .. } => {
+                let part = state.segment_at(base_offset);
+                offset < state.log_start && part.is_none_or(|it| it.next_offset <= state.log_start)
+            }
+            ReadError::Search { .. } | ReadError::Io(_) => false,
+        }
+    }
+
+    /// The damage that a flush or a read for another replica has found since the last call, if it was
+    /// not returned as a [`ReadError`].
     pub fn take_failed_read(&self) -> Option<ReadError> {
         self.inner.failed_read.take()
     }
@@ -232,7 +248,10 @@ impl PartitionInner {
                     self.context.count(|stats| stats.read_cache_bytes += bytes);
                     answer.take(batches, bytes, next);
                 }
-                Source::Wal { index, location, length, next_offset, staged } => {
+                Source::Corrupt(base_offset) if self.evict_corrupt(base_offset) => {}
+                Source::Corrupt(_) => return Err(wal_error(at, "it has no copy".to_owned())),
+                Source::Wal(batch, location) => {
+                    let CommittedBatch { index, length, staged, .. } = batch;
                     let read = match staged {
                         Some(at) => {
                             let read = self.read_staged(index, location, length, at).await;
@@ -242,16 +261,16 @@ impl PartitionInner {
                             self.context.reader.read(self.identity.owner, index, location).await
                         }
                     };
-                    match read {
-                        Ok(bytes) if bytes.len() == length as usize => {
-                            answer.take(vec![bytes], u64::from(length), next_offset);
-                        }
+                    let verified = |bytes: Bytes| {
+                        batch.verify(&bytes).map(|()| bytes).map_err(|it| it.to_string())
+                    };
+                    match read.and_then(verified) {
+                        Ok(bytes) => answer.take(vec![bytes], length.into(), batch.next_offset()),
                         // A round may have flushed the batch in the meantime, so that the WAL does
                         // not have it any more.
                         _ if self.state.borrow().flushed.index >= index => {
                             self.evict_flushed(at);
                         }
-                        Ok(_) => return Err(wal_error(at, "another length".to_owned())),
                         Err(what) => return Err(wal_error(at, what)),
                     }
                 }
@@ -306,8 +325,18 @@ impl PartitionInner {
     ) -> Result<(), ReadError> {
         let from = answer.next_offset;
         let (start, indexed) = self.locate(part, Seek::Offset(from)).await?;
-        let mut walk = SegmentWalk::cached(self, part, start);
-        match walk.collect(from, bound, answer).await {
+        let before_bytes = answer.bytes;
+        let mut read = SegmentWalk::cached(self, part, start).collect(from, bound, answer).await;
+        if let Some(offset) = doubted(&read) {
+            let max_bytes = bound.max_bytes.saturating_sub(answer.bytes - before_bytes);
+            let (from, bound) = (answer.next_offset, ReadBound { max_bytes, ..bound });
+            read = SegmentWalk::new(self, part, start).collect(from, bound, answer).await;
+            if read.is_ok() {
+                self.context.files.forget_chunks(&self.identity, part.base_offset);
+                self.note_corrupt_memory(&format_args!("offset {offset}"));
+            }
+        }
+        match read {
             Err(error @ ReadError::Damaged { .. }) if indexed && answer.next_offset == from => {
                 match self.relocate(part, Seek::Offset(from), start).await? {
                     Some(start) => {
@@ -451,6 +480,15 @@ impl ReadAnswer {
         self.batches.extend(batches);
         self.bytes += bytes;
         self.next_offset = next_offset;
+    }
+}
+
+/// The offset of damage that may be only in the cache. The disk must confirm it.
+fn doubted(read: &Result<(), ReadError>) -> Option<Offset> {
+    match read {
+        Err(ReadError::Damaged { fault: Damage::Missing | Damage::Unreadable(_), .. }) => None,
+        Err(ReadError::Damaged { offset, .. }) => Some(*offset),
+        _ => None,
     }
 }
 

@@ -31,9 +31,11 @@ impl PartitionLog {
         }
         let part = inner.state.borrow().segment_at(from).ok_or_else(|| inner.missing(from))?;
         let verified = inner.verify_part(part, from, max_bytes).await;
-        match inner.removed.get() {
-            true => Err(ReadError::Removed),
-            false => verified.map(Some),
+        match verified {
+            _ if inner.removed.get() => Err(ReadError::Removed),
+            // Retention has deleted the segment during the read.
+            Err(_) if part.next_offset <= self.log_start() => Ok(Some((self.log_start(), 0))),
+            verified => verified.map(Some),
         }
     }
 }

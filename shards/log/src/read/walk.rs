@@ -1,7 +1,8 @@
 //! Iterates over the batches of a segment, and verifies each of them.
 //!
-//! Consumers, followers and the backup read through the cache, where a checksum is verified once
-//! for all of them. The scrub, compaction and searches read the disk. Belongs to one shard.
+//! Consumers, followers and the backup read through the cache. A checksum is verified once for all
+//! consumers, and each time for the others, which make copies. The scrub, compaction and searches read
+//! the disk. Belongs to one shard.
 
 use std::io;
 
@@ -124,9 +125,9 @@ impl<'a> SegmentWalk<'a> {
             }
             let length = head.length as usize;
             if self.bytes.len() < length {
-                self.fill(length, room).await?;
+                self.fill_batch(&head, room).await?;
             }
-            self.check(&head)?;
+            self.check(&head, bound.slices)?;
             let may_join = bound.slices == Slices::Joined
                 && length > HEADER_BYTES
                 && BatchHeader::parse(&self.bytes).is_ok_and(|it| !it.is_control());
@@ -196,9 +197,9 @@ impl<'a> SegmentWalk<'a> {
     ) -> Result<Bytes, ReadError> {
         let length = head.length as usize;
         if self.bytes.len() < length {
-            self.fill(length, want).await?;
+            self.fill_batch(head, want).await?;
         }
-        self.check(head)?;
+        self.check(head, Slices::Batches)?;
         let batch = self.bytes.slice(..length);
         self.pass(head);
         Ok(batch)
@@ -211,12 +212,12 @@ impl<'a> SegmentWalk<'a> {
         self.at = BatchStart { position, offset: head.next_offset(), ordinal: self.at.ordinal + 1 };
     }
 
-    /// Verifies the checksum of the next batch, unless that has been done, and counts the read.
-    fn check(&self, head: &BatchHead) -> Result<(), ReadError> {
+    /// Verifies the checksum of the next batch, unless an earlier check suffices, and counts the read.
+    fn check(&self, head: &BatchHead, slices: Slices) -> Result<(), ReadError> {
         let length = u64::from(head.length);
         let positions = self.at.position.0..self.at.position.0 + length;
         let is_hit = self.origin.is_verified(&positions);
-        if !is_hit {
+        if !is_hit || slices == Slices::Batches {
             head.verify_crc(&self.bytes[..length as usize]).map_err(|fault| self.fault(fault))?;
         }
         self.origin.serve(&positions);
@@ -227,6 +228,15 @@ impl<'a> SegmentWalk<'a> {
             });
         }
         Ok(())
+    }
+
+    /// Gets the whole batch. It may come from another chunk than the header that has been checked.
+    async fn fill_batch(&mut self, head: &BatchHead, want: u64) -> Result<(), ReadError> {
+        self.fill(head.length as usize, want).await?;
+        match BatchHead::parse(&self.bytes) == Ok(*head) {
+            true => Ok(()),
+            false => Err(self.fault(BatchFault::Checksum)),
+        }
     }
 
     /// Gets at least `need` bytes from the next batch on.

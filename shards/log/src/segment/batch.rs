@@ -66,8 +66,8 @@ pub enum BatchFault {
     },
 }
 
-/// The CRC-32C of all bytes of an intact batch, derived from the checksum in its header. The leader has
-/// verified that one, and the transport protects it on the way to a follower.
+/// The CRC-32C of all bytes of an intact batch, derived from the checksum in its header. Each replica has
+/// verified that one.
 pub(crate) fn whole_checksum(batch: &[u8]) -> u32 {
     let (before, covered) = batch.split_at(CRC_START);
     let crc = u32::from_be_bytes(*before.last_chunk().expect("the checksum precedes its bytes"));

@@ -65,6 +65,8 @@ pub(crate) struct Pin {
     pub index: Index,
     pub base_offset: Offset,
     pub at: StagedAt,
+    /// The CRC-32C of its edges, if this process has staged it.
+    pub edges_crc: Option<u32>,
 }
 
 /// The end of the batches that have a position.
@@ -197,6 +199,10 @@ impl BatchPositions {
 
     // Getters.
 
+    pub fn edges_crc(&self, index: Index) -> Option<u32> {
+        self.pins[self.pins.binary_search_by_key(&index, |pin| pin.index).ok()?].edges_crc
+    }
+
     /// The segment that begins at this offset, if there is one.
     pub fn begin_at(&self, offset: Offset) -> Option<Begin> {
         let at = self.begins.partition_point(|begin| begin.base_offset < offset);
@@ -315,7 +321,12 @@ mod tests {
     #[test]
     fn after_a_restart_a_pin_holds_its_segment_together() {
         let (config, (mut positions, mut cursor)) = (config(), fresh());
-        positions.pin(Pin { index: Index(13), base_offset: Offset(3), at: at(1, 1200) });
+        positions.pin(Pin {
+            index: Index(13),
+            base_offset: Offset(3),
+            at: at(1, 1200),
+            edges_crc: None,
+        });
         let step = |positions: &mut BatchPositions, cursor: &mut Cursor, offset, length| {
             positions.step(cursor, &batch(offset, length), &input(&config))
         };
@@ -342,7 +353,12 @@ mod tests {
         let (config, (mut positions, mut cursor)) = (config(), fresh());
         positions.step(&mut cursor, &batch(0, 900), &input(&config));
         positions.step(&mut cursor, &batch(1, 200), &input(&config));
-        positions.pin(Pin { index: Index(11), base_offset: Offset(1), at: at(1, 0) });
+        positions.pin(Pin {
+            index: Index(11),
+            base_offset: Offset(1),
+            at: at(1, 0),
+            edges_crc: None,
+        });
         assert!(positions.holds(Index(10), Offset(2)) && !positions.holds(Index(10), Offset(1)));
         assert_eq!(positions.truncated(Index(11), Index(10), Offset(1)), [Offset(1)]);
         assert!(!positions.holds(Index(10), Offset(2)) && !positions.names(Offset(1)));

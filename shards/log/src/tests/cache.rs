@@ -78,15 +78,25 @@ fn the_tail_grows_for_batches_that_a_round_will_write_and_follows_the_limit() {
 }
 
 #[test]
-fn a_round_caches_nothing_of_a_log_without_readers() {
+fn a_log_without_readers_is_cached_while_it_displaces_nothing() {
     rt::sim::run(1, |shard| async move {
         let (bench, budget) = bench(&shard, 8 * MIB).await;
-        let partition = bench.open(0, SegmentConfig::default()).await;
-        partition.log.set_unread(true);
-        (0..100).for_each(|_| drop(partition.batch(1, 9_939, 1)));
-        bench.flusher.round().await.unwrap();
-        assert_eq!(budget.used_bytes(), 0);
-        assert!(loaded(&bench, &partition, 1).await > 900_000);
+        let read = filled(&bench, 0, 2 * MIB).await;
+        let unread = bench.open(1, SegmentConfig::default()).await;
+        unread.log.set_unread(true);
+        let follow = async |bytes: u64| {
+            (0..bytes / 10_000).for_each(|_| drop(unread.batch(1, 9_939, 1)));
+            bench.flusher.round().await.unwrap();
+        };
+        follow(2 * MIB).await;
+        assert_eq!(loaded(&bench, &unread, 1).await, 0);
+
+        follow(10 * MIB).await;
+        assert!(unread.log.is_cached(Offset(unread.log.log_end().0 - 400), 3 * MIB));
+        assert!(!unread.log.is_cached(Offset(0), 1) && budget.used_bytes() <= 8 * MIB);
+        let newer = filled(&bench, 2, 5 * MIB).await;
+        follow(2 * MIB).await;
+        assert_eq!(loaded(&bench, &read, 1).await + loaded(&bench, &newer, 1).await, 0);
     });
 }
 

@@ -137,9 +137,11 @@ impl Model {
         let log = &self.partition.log;
         let cached = read_all(log, 1 + self.dice.below(100_000)).await;
         let stored = self.with_limit_of_0(async |_| read_all(log, u64::MAX).await.unwrap()).await;
-        let rebuilds = self.bench.context.stats().index_rebuilds;
+        // A reader that meets a stale chunk may recover from the disk in either way.
+        let context = &self.bench.context;
+        let recoveries = context.stats().index_rebuilds + context.corrupt_in_memory();
         assert!(
-            cached.is_ok_and(|it| it == stored) && rebuilds == 0,
+            cached.is_ok_and(|it| it == stored) && recoveries == 0,
             "stale: it differs from disk"
         );
         let from = Offset(log.log_start().0 - 1);

@@ -5,6 +5,7 @@
 //! another leader goes on where this one has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -241,13 +242,7 @@ impl Fill<'_> {
         let batches = match found {
             Found::Batches(batches) => batches,
             Found::Listed(..) => unreachable!("a restore reads the batches"),
-            Found::Hole(offsets, error) => {
-                self.accepts(&target.name(), &offsets, &error).then_some(())?;
-                self.check(target, import.skip_to(offsets.start).await)?;
-                // Their markers may be lost, and the next marker of the same producer would decide for them.
-                self.check(target, import.abort_open(offsets.end).await)?;
-                return self.check(target, import.skip_to(offsets.end).await);
-            }
+            Found::Hole(offsets, error) => return self.lose(target, offsets, &error).await,
         };
         for batch in batches {
             let (base, end) = (batch.header.base_offset, batch.header.next_offset());
@@ -255,12 +250,30 @@ impl Fill<'_> {
             // Only fillers can reach beyond what was expected.
             if base < import.log_end() || end > target.state.end {
                 self.check(target, import.skip_to(end.min(target.state.end)).await)?;
+            } else if let Err(error) = batch.check_crc() {
+                // Releases before 0.7.0 have uploaded such batches in intact blocks.
+                self.lose(target, base..end, &error).await?;
             } else {
                 self.check(target, import.append(&batch).await)?;
                 self.bucket.progress.borrow_mut().bytes += batch.bytes.len() as u64;
             }
         }
         Some(())
+    }
+
+    /// Goes on without these records, if the restore accepts that.
+    async fn lose(
+        &mut self,
+        target: &Target,
+        offsets: Range<i64>,
+        error: &dyn Display,
+    ) -> Option<()> {
+        let import = target.import(self.broker);
+        self.accepts(&target.name(), &offsets, error).then_some(())?;
+        self.check(target, import.skip_to(offsets.start).await)?;
+        // Their markers may be lost, and the next marker of the same producer would decide for them.
+        self.check(target, import.abort_open(offsets.end).await)?;
+        self.check(target, import.skip_to(offsets.end).await)
     }
 
     /// `None` if a step has failed. That is no problem if the restore or the term has ended.
@@ -272,7 +285,7 @@ impl Fill<'_> {
     }
 
     /// Whether the restore goes on without these records.
-    fn accepts(&mut self, name: &str, offsets: &Range<i64>, error: &Error) -> bool {
+    fn accepts(&mut self, name: &str, offsets: &Range<i64>, error: &dyn Display) -> bool {
         let loss =
             format!("offsets {} to {} of {name} are lost: {error}", offsets.start, offsets.end - 1);
         match self.restore.accepts_loss {

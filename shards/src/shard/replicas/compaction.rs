@@ -74,7 +74,7 @@ async fn compact_all(broker: &Broker) -> bool {
                 has_worked |= has_run;
                 waiting.extend(waits_for.map(|node| (topic, number, node)));
             }
-            Err(ReadError::Removed) => {}
+            Err(error) if partition.borrow().log().is_deleted(&error) => {}
             Err(error) => {
                 failed += 1;
                 tracing::error!("cannot compact {topic}-{number}: {error}");

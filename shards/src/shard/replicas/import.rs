@@ -36,11 +36,14 @@ impl Import<'_> {
         self.partition.borrow().log_end()
     }
 
-    /// Appends a batch that begins at the end of the log, without the checks of its producer.
+    /// Appends a verified batch that begins at the end of the log, without the checks of its producer.
     pub async fn append(&self, batch: &Batch) -> Result<(), AppendError> {
         let append = |partition: &mut Partition| match partition.log_end() {
             _ if self.broker.is_disk_full() || partition.lacks_space() => Err(AppendError::NoSpace),
-            end if end == batch.header.base_offset => partition.append_restored(batch).map(drop),
+            end if end == batch.header.base_offset => {
+                partition.verify_waited(batch)?;
+                partition.append_restored(batch).map(drop)
+            }
             // Another import has come between.
             _ => Err(AppendError::NotLeader),
         };

@@ -16,9 +16,16 @@ pub async fn search(
     end: i64,
 ) -> Result<Option<TimeHit>, ErrorCode> {
     let log = partition.borrow().log().clone();
-    let local = match time {
-        MAX_TIMESTAMP => log.max_timestamp(&Search).await,
-        time => log.first_at_or_after(time, Offset(end), &Search).await,
+    let local = loop {
+        let start = log.log_start();
+        let found = match time {
+            MAX_TIMESTAMP => log.max_timestamp(&Search).await,
+            time => log.first_at_or_after(time, Offset(end), &Search).await,
+        };
+        // Retention may have deleted a segment during the search.
+        if found.is_ok() || log.log_start() == start {
+            break found;
+        }
     };
     let local = local.map_err(|error| {
         partition.borrow_mut().note_unreadable(&error);
