@@ -9,6 +9,7 @@
 //! log has room for it. If the log fails, no decision can be made durable any more: the loop ends,
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
+mod checksums;
 mod healing;
 mod overtaken;
 mod room;
@@ -456,7 +457,7 @@ impl Groups {
 
     /// Reads the payload of an [`crate::driver::OutgoingPayload::Wal`]: from the archive's memory,
     /// from the log, or from the archive if a checkpoint has passed the entry meanwhile. `None` if
-    /// this replica no longer has the entry; the message must not be sent then.
+    /// this replica has no intact copy of the entry; the message must not be sent then.
     pub async fn read_to_send(
         &self,
         owner: Owner,
@@ -468,6 +469,12 @@ impl Groups {
         let mut payload = archive().filter(|_| uses_cache).and_then(|it| it.cached(index, term));
         if payload.is_none() {
             payload = self.read_payload(owner, index).await?;
+            // Releases before 0.7.0 have stored corrupt payloads in intact records.
+            let mut driver = self.inner.driver.borrow_mut();
+            if payload.as_ref().is_some_and(|it| driver.is_corrupt(owner, index, term, it)) {
+                driver.checksums.corrupt.insert(owner, index);
+                return Ok(None);
+            }
         }
         if let Some(archive) = archive().filter(|_| payload.is_none()) {
             let read = archive.read(Wanted { from: index, last: index, max_bytes: 0 }).await;
@@ -553,9 +560,14 @@ impl Groups {
 
 /// Passes durable frames to the driver, in order.
 async fn watch_log(inner: Rc<Inner>) {
+    let mut durable_at = inner.shard.now();
     loop {
         match inner.wal.next_durable().await {
             Ok(frame) => {
+                let before = std::mem::replace(&mut durable_at, inner.shard.now());
+                if durable_at >= before + checksums::VERIFY_AFTER {
+                    inner.driver.borrow_mut().verify_waiting_frames();
+                }
                 inner.driver.borrow_mut().durable(frame.number, &frame.bytes);
                 run(&inner);
             }

@@ -19,6 +19,7 @@
 //! `group/messages.rs` decides when a message may be sent.
 
 mod archived;
+mod checksums;
 mod elections;
 mod install;
 mod membership;
@@ -158,6 +159,9 @@ pub(crate) struct Group {
     conflict: Option<(Index, Term)>,
     /// Why the latest entries from a leader were refused.
     refusal: Option<&'static str>,
+    /// The index and term of the last entry that has arrived corrupt.
+    refused: Option<(u64, u64)>,
+    crc_from_bytes: Option<usize>,
     pub queued: bool,
     /// Something other than a proposal, an append, its response or a durable frame has happened since
     /// the last turn, or is still in progress.
@@ -236,6 +240,8 @@ impl Group {
             rules_from: None,
             conflict: None,
             refusal: None,
+            refused: None,
+            crc_from_bytes: options.crc_from_bytes,
             queued: false,
             is_unusual: true,
             lane: None,

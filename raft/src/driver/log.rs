@@ -350,6 +350,13 @@ impl GroupLog {
         }
     }
 
+    /// Gives a durable entry another copy of its payload.
+    pub fn replace_payload(&mut self, index: Index, payload: Bytes) {
+        let at = self.place_of(index);
+        assert!(at < self.durable_slots, "entry {index} is not written again");
+        self.slots[at].payload = SlotPayload::Durable(payload);
+    }
+
     /// Removes the slots of entries up to `index`, which are durable in segments. Call this only
     /// while raft-rs has no message to send, because a message may carry them.
     pub fn compact(&mut self, index: Index) {

@@ -9,6 +9,7 @@
 //! If the journal fails during a turn, the driver returns the error and must not be used any more.
 //! A panic inside raft-rs is not caught.
 
+mod checksums;
 mod compat;
 mod effects;
 mod feeding;
@@ -85,6 +86,7 @@ pub struct Driver {
     effects: Effects,
     pub(crate) sending: Sending,
     receipts: Vec<MachineRef>,
+    pub(crate) checksums: checksums::Checksums,
     /// The commit indexes that followers have lately reached before this leader's disk.
     pub(crate) overtaken: BTreeMap<GroupId, Index>,
     /// Entries wait until staged payloads before them are written. False once the driver is closed.
@@ -132,6 +134,7 @@ impl Driver {
             effects: Effects::default(),
             sending: Sending::default(),
             receipts: Vec::new(),
+            checksums: Default::default(),
             overtaken: BTreeMap::new(),
             waits: true,
             waiting_bytes: 0,
@@ -349,7 +352,16 @@ impl Driver {
     /// is addressed to the replica on this node. Gives the replica if the message proves that it has forgotten what
     /// it had acknowledged: it must be fenced.
     pub fn receive(&mut self, incoming: Incoming) -> Option<(Owner, Damage)> {
-        let Incoming { group, message, payloads } = incoming;
+        self.receive_summed(incoming, None)
+    }
+
+    /// The same if the transport knows the CRC-32C of all payloads in a row, which saves reading them.
+    pub(crate) fn receive_summed(
+        &mut self,
+        incoming: Incoming,
+        payloads_crc: Option<u32>,
+    ) -> Option<(Owner, Damage)> {
+        let Incoming { group, mut message, mut payloads } = incoming;
         let Ok((key, group)) = self.running(group) else { return None };
         rt::prefetch(group);
         let owner = group.owner();
@@ -367,6 +379,11 @@ impl Driver {
         let is_append =
             matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgAppendResponse);
         group.is_unusual |= !is_append || message.reject;
+        if let Some((index, term)) = group.corrupt_refused(&message) {
+            self.checksums.reread = Some((owner, index, term));
+        } else if group.refuse_corrupt(&mut message, &mut payloads, payloads_crc) {
+            self.checksums.refusals += 1;
+        }
         if !group_at(&mut self.members, key)?.step(message, payloads, &mut self.random) {
             self.end_rest(key);
         }
@@ -509,6 +526,9 @@ impl Driver {
             self.effects.calls.reserve(2 * keys.len());
             for (at, &key) in keys.iter().enumerate() {
                 self.prefetch(&keys[at..]);
+                if frame <= self.checksums.delayed {
+                    self.fence_if_corrupt(key, frame, bytes);
+                }
                 // The group may have been removed and its key reused. The frame means nothing to
                 // the new group.
                 if let Some(Some(Member::Running(group))) = self.members.get_mut(key) {

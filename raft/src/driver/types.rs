@@ -44,7 +44,7 @@ pub struct DriverOptions {
     /// always allowed.
     pub shard_uncommitted_max_bytes: u64,
     /// Set if the `crc` of each proposed data entry is the CRC-32C of its payload from this position
-    /// on. The log then derives its own checksum from it.
+    /// on. Followers then verify it, and the log derives its own checksum from it.
     pub crc_from_bytes: Option<usize>,
 }
 

@@ -99,7 +99,8 @@ impl Network {
         written.map_err(|error| lost(error.into()))?;
         let mut reader = Reader::new();
         let limit = |kind| max_bytes(&net.config.limits, Purpose::Founding, kind);
-        let (kind, body) = reader.next(&net.shard, &wire, patience, limit).await.map_err(lost)?;
+        let (kind, frame) = reader.next(&net.shard, &wire, patience, limit).await.map_err(lost)?;
+        let body = frame.body();
         net.stats.received(Purpose::Founding, body.len());
         let response = match kind {
             Kind::Response => Response::decode(body),

@@ -12,7 +12,8 @@ use rt::{Either, Instant, Shard};
 
 use crate::config::{Limits, BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES, NOTICE_MAX_BYTES};
 use crate::frame::{
-    count_raft, Batch, FrameError, Kind, HEADER_BYTES, NOTICE_HEADER_BYTES, REQUEST_HEADER_BYTES,
+    count_raft, Batch, FrameError, Kind, Verified, HEADER_BYTES, NOTICE_HEADER_BYTES,
+    REQUEST_HEADER_BYTES,
 };
 use crate::hello::Purpose;
 use crate::outbox::{Outbox, Sender};
@@ -30,6 +31,11 @@ pub(crate) const BEATS_MAX_BYTES: usize = 8 << 20;
 pub(crate) trait Sink {
     /// Handles a frame of a kind that this connection may carry. An error closes the connection.
     fn take(&self, kind: Kind, body: Bytes) -> Result<(), FrameError>;
+
+    /// The same for a frame of Raft messages.
+    fn take_raft(&self, body: Bytes, _frame: &Verified) -> Result<(), FrameError> {
+        self.take(Kind::Raft, body)
+    }
 
     /// Something has arrived from the peer.
     fn heard(&self) {}
@@ -71,10 +77,11 @@ impl Connection<'_> {
         loop {
             let limit = |kind| max_bytes(self.limits, self.purpose, kind);
             let next = reader.next(self.shard, self.wire, silence, limit);
-            let (kind, body) = match next.await {
+            let (kind, frame) = match next.await {
                 Ok(frame) => frame,
                 Err(ended) => return ended,
             };
+            let body = frame.body();
             self.stats.received(self.purpose, HEADER_BYTES + body.len());
             let messages = if kind == Kind::Raft { count_raft(&body) } else { 1 };
             turn_bytes += body.len().max((1 + messages) * MESSAGE_MIN_BYTES);
@@ -89,6 +96,7 @@ impl Connection<'_> {
                     Ok(())
                 }
                 (Kind::Ping | Kind::Pong, Err(_)) => Err(FrameError::Body(kind)),
+                (Kind::Raft, _) => sink.take_raft(body, &frame),
                 _ => sink.take(kind, body),
             };
             if let Err(error) = taken {

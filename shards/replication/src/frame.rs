@@ -87,6 +87,21 @@ fn checksum(covered: &[u8], body: &[u8]) -> u32 {
     rt::crc32c_append(rt::crc32c_append(0, covered), body)
 }
 
+/// A frame whose checksum has been verified.
+pub(crate) struct Verified(pub(crate) Bytes);
+
+impl Verified {
+    pub(crate) fn body(&self) -> Bytes {
+        self.0.slice(HEADER_BYTES..)
+    }
+
+    /// The CRC-32C of the last bytes of the body. It reads only those before them.
+    pub(crate) fn tail_crc(&self, tail_bytes: usize) -> u32 {
+        let before = checksum(&self.0[..8], &self.0[HEADER_BYTES..self.0.len() - tail_bytes]);
+        rt::crc32c_join(before, (&self.0[8..]).get_u32_le(), tail_bytes)
+    }
+}
+
 /// Frames that are sent with one vectored write.
 #[derive(Default)]
 pub struct Batch {

@@ -12,6 +12,10 @@ impl RaftGroups for Groups {
         Groups::receive(self, message);
     }
 
+    fn receive_summed(&self, message: Incoming, payloads_crc: u32) {
+        Groups::receive_summed(self, message, Some(payloads_crc));
+    }
+
     fn read_payload(&self, owner: Owner, index: Index, term: Term) -> LocalFuture<Option<Bytes>> {
         let groups = self.clone();
         Box::pin(async move {

@@ -57,6 +57,12 @@ pub trait RaftGroups {
     /// A message from another node.
     fn receive(&self, message: Incoming);
 
+    /// The same, with the CRC-32C of all its payloads in a row.
+    #[doc(hidden)]
+    fn receive_summed(&self, message: Incoming, _payloads_crc: u32) {
+        self.receive(message);
+    }
+
     /// Reads the payload of the entry with this index and term, which is part of a message. `None` if
     /// this replica does not have it any more: then the message is not sent.
     fn read_payload(&self, owner: Owner, index: Index, term: Term) -> LocalFuture<Option<Bytes>>;

@@ -21,7 +21,9 @@ use wal::{shard_of, GroupId, NodeId, ReplicaId};
 use crate::admission::check_hello;
 use crate::config::{BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES};
 use crate::connection::{Connection, Sink};
-use crate::frame::{first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status};
+use crate::frame::{
+    first_raft_bytes, FrameError, Kind, Notice, Request, Response, Status, Verified,
+};
 use crate::hello::{Hello, Purpose};
 use crate::ids::Identity;
 use crate::incarnations::Process;
@@ -37,6 +39,8 @@ use crate::wire::Wire;
 
 /// The maximum number of connections from nodes that do not belong to a cluster yet.
 const FOUNDERS_MAX: usize = 64;
+/// Shorter payloads are verified faster by reading them than by the checksum of their frame.
+const SUMMED_MIN_BYTES: usize = 2048;
 
 /// What identifies a connection: purpose, node, and the node's shard. Founding requests have a
 /// number in place of the shard, since their node ids are not verified.
@@ -207,13 +211,18 @@ impl Inner {
     /// Handles Raft messages of a peer for groups of this shard. An error closes the connection.
     pub(crate) fn receive_raft(&self, from: NodeId, mut body: Bytes) -> Result<(), FrameError> {
         while !body.is_empty() {
-            self.step(from, &mut body)?;
+            self.step(from, &mut body, None)?;
         }
         Ok(())
     }
 
-    /// Removes the first of these messages, and passes it to its group.
-    pub(crate) fn step(&self, from: NodeId, messages: &mut Bytes) -> Result<(), FrameError> {
+    /// Removes the first of these messages, and passes it to its group. `frame` ends with them.
+    pub(crate) fn step(
+        &self,
+        from: NodeId,
+        messages: &mut Bytes,
+        frame: Option<&Verified>,
+    ) -> Result<(), FrameError> {
         let Ok(incoming) = transport::decode_first(messages) else {
             self.stats.dropped(Loss::Malformed);
             return Err(FrameError::Body(Kind::Raft));
@@ -229,7 +238,14 @@ impl Inner {
             Some(_) => {}
             None => member.handlers.heard_of(from, incoming.group, sender),
         }
-        member.raft.receive(incoming);
+        let payload_bytes = incoming.payloads.iter().map(Bytes::len).sum();
+        let is_summed = |it: &&Verified| {
+            messages.is_empty() && payload_bytes >= SUMMED_MIN_BYTES.max(it.0.len() * 3 / 4)
+        };
+        match frame.filter(is_summed) {
+            Some(frame) => member.raft.receive_summed(incoming, frame.tail_crc(payload_bytes)),
+            None => member.raft.receive(incoming),
+        }
         Ok(())
     }
 
@@ -273,7 +289,6 @@ impl Sink for InboundSink<'_> {
     fn take(&self, kind: Kind, body: Bytes) -> Result<(), FrameError> {
         let from = self.from.node;
         match kind {
-            Kind::Raft => self.distribute(body),
             Kind::Notice => {
                 let notice = Notice::decode(body)?;
                 self.net
@@ -284,6 +299,10 @@ impl Sink for InboundSink<'_> {
             Kind::Request => self.request(Request::decode(body)?),
             _ => Err(FrameError::Misplaced(kind)),
         }
+    }
+
+    fn take_raft(&self, body: Bytes, frame: &Verified) -> Result<(), FrameError> {
+        self.distribute(body, frame)
     }
 
     fn heard(&self) {
@@ -301,7 +320,7 @@ impl Drop for InboundSink<'_> {
 
 impl InboundSink<'_> {
     /// Passes Raft messages to the shards that have their groups.
-    fn distribute(&self, mut body: Bytes) -> Result<(), FrameError> {
+    fn distribute(&self, mut body: Bytes, frame: &Verified) -> Result<(), FrameError> {
         let (here, shards) = (self.net.shard.id(), self.net.shard.count());
         let from = self.from.node;
         let mut elsewhere: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
@@ -309,7 +328,7 @@ impl InboundSink<'_> {
             let route = transport::route(&body).map_err(|_| FrameError::Body(Kind::Raft))?;
             let shard = shard_of(route.group, shards);
             if shard == here {
-                self.net.step(from, &mut body)?;
+                self.net.step(from, &mut body, Some(frame))?;
             } else {
                 elsewhere.entry(shard).or_default().push(body.split_to(first_raft_bytes(&body)?));
             }

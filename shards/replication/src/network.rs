@@ -280,7 +280,7 @@ impl Inner {
                 for mut message in messages {
                     // Malformed messages are counted. The connection cannot be closed here: it
                     // belongs to another shard.
-                    let _ = self.step(from, &mut message);
+                    let _ = self.step(from, &mut message, None);
                 }
             }
             ShardMessage::Notified { from, notice } => {

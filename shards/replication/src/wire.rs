@@ -139,7 +139,7 @@ impl Reader {
         wire: &Wire,
         silence: Duration,
         max_bytes: impl Fn(Kind) -> Result<usize, FrameError>,
-    ) -> Result<(Kind, Bytes), Ended> {
+    ) -> Result<(Kind, frame::Verified), Ended> {
         loop {
             let wanted = match self.buffer.first_chunk::<HEADER_BYTES>() {
                 None => HEADER_BYTES,
@@ -152,9 +152,9 @@ impl Reader {
                     let whole = HEADER_BYTES + length;
                     if self.buffer.len() >= whole {
                         self.longest_bytes = self.longest_bytes.max(whole);
-                        let mut frame = self.buffer.split_to(whole).freeze();
+                        let frame = self.buffer.split_to(whole).freeze();
                         frame::verify(&frame)?;
-                        return Ok((kind, frame.split_off(HEADER_BYTES)));
+                        return Ok((kind, frame::Verified(frame)));
                     }
                     whole
                 }

@@ -149,6 +149,8 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     add("chronik_raft_elections_won_total", help, None, broker.stats().elections_won());
     let help = "Corrupt replicas discarded for re-replication from other nodes.";
     add("chronik_replicas_refilled_total", help, None, broker.stats().refills());
+    let help = "Times that a follower refused a corrupt record batch from its leader.";
+    add("chronik_raft_refused_batches_total", help, None, broker.groups().refused_entries());
     let help = "Segment bytes verified by background scrubbing.";
     add("chronik_scan_bytes_total", help, None, broker.stats().scanned_bytes());
     for (purpose, traffic) in &stats.traffic {

@@ -20,7 +20,9 @@ use log::{
     PartitionLog, ProducerChanges, ReadError, StoredEntry,
 };
 use net::batch::BatchHeader;
-use raft::{Archive, ArchivedEntry, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted};
+use raft::{
+    Archive, ArchivedEntry, Descriptor, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted,
+};
 use wal::{FieldError, Fields, GroupId, Index, Owner, Term};
 
 use super::append::descriptor_of;
@@ -126,6 +128,19 @@ impl Archive for LogArchive {
 
     fn read(&self, wanted: Wanted) -> EntriesRead {
         Box::pin(read(self.log.clone(), wanted, self.successors.fault.clone()))
+    }
+
+    fn describes(&self, term: Term, descriptor: &Descriptor, payload: &[u8]) -> bool {
+        BatchHeader::parse(payload).is_ok_and(|header| {
+            // A repair puts the effective maximum into a descriptor.
+            let max_timestamp = descriptor.max_timestamp;
+            Descriptor { max_timestamp, ..descriptor_of(&header) } == *descriptor
+                && u64::try_from(header.partition_leader_epoch) == Ok(term.0)
+        })
+    }
+
+    fn note_corrupt_memory(&self, index: Index) {
+        self.log.note_corrupt_memory(&format_args!("entry {index}"));
     }
 
     fn cached(&self, index: Index, term: Term) -> Option<Bytes> {

@@ -228,9 +228,8 @@ impl Group {
         let SlotPayload::Gathered([first, second]) = &slot.payload else {
             unreachable!("entry {index} is written only once")
         };
-        // Only for its own proposals: a wrong checksum from another node would spoil the whole frame.
-        let is_own = slot.kind == EntryKind::Data && self.led.0 == term.0;
-        let tail = turn.options.crc_from_bytes.filter(|_| is_own).map(|from| Tail {
+        // The proposer has verified this checksum, or `checksums.rs` for an entry of another replica.
+        let tail = self.crc_from_bytes.filter(|_| slot.kind == EntryKind::Data).map(|from| Tail {
             bytes: slot.descriptor.length as usize - from,
             crc: slot.descriptor.crc,
         });

@@ -29,7 +29,8 @@ impl Group {
 
     /// The term of the last entry, and why entries from a leader are refused.
     pub fn standing(&self) -> (Term, Option<&'static str>) {
-        (Term(self.raw.raft.raft_log.last_term()), self.refusal)
+        let corrupt = self.lacks_refused().then_some("the leader sends a corrupt record batch");
+        (Term(self.raw.raft.raft_log.last_term()), self.refusal.or(corrupt))
     }
 
     pub fn followers(&self) -> Vec<Follower> {

@@ -1,7 +1,7 @@
 //! Marks replicas as corrupt whose entries could not be read for a follower.
 //!
-//! Raft makes those reads, and cannot reach the partition. So the write-ahead log and the partition's
-//! log keep what has failed, and this task collects it. One per shard.
+//! Raft makes those reads, and cannot reach the partition. So the write-ahead log, the groups and the
+//! partition's log keep what has failed, and this task collects it. One per shard.
 
 use std::time::Duration;
 
@@ -16,7 +16,9 @@ const GROUPS_AT_ONCE: usize = 1024;
 pub(crate) async fn follow(broker: Broker) {
     loop {
         broker.shard().sleep(INTERVAL).await;
-        for (owner, index) in broker.wal().take_unreadable() {
+        for (owner, index) in
+            [broker.wal().take_unreadable(), broker.groups().take_corrupt()].concat()
+        {
             let partition = broker.partition(owner.group);
             let Some(partition) = partition.filter(|it| it.borrow().identity().owner == owner)
             else {
@@ -26,7 +28,13 @@ pub(crate) async fn follow(broker: Broker) {
             // The entry's own offset is unknown, but not above the log end.
             let (offset, what) =
                 (partition.log().log_end(), format!("entry {} is corrupt", index.0));
-            partition.note_unreadable(&ReadError::Wal { offset, what });
+            // No follower can get past it, so none could take over. They elect one without it, whose
+            // log ends before this entry unless it was committed.
+            if broker.groups().status(owner.group).is_some_and(|status| index > status.commit) {
+                partition.fail(what);
+            } else {
+                partition.note_unreadable(&ReadError::Wal { offset, what });
+            }
         }
         // A group does not rest while a follower lacks entries.
         let awake = broker.groups().awake();

@@ -30,6 +30,8 @@ pub(super) struct Findings {
     leftovers: Vec<String>,
     /// The partitions led here that reject new producers.
     blocked: BTreeSet<GroupId>,
+    /// The followers that lack a batch because it arrives corrupt.
+    refusing: BTreeSet<GroupId>,
     /// The replicas whose compaction has been blocked for too long.
     uncompacted: BTreeSet<GroupId>,
     lacks_bucket: bool,
@@ -80,6 +82,10 @@ async fn check_shard(broker: Broker) -> Findings {
     if broker.is_disk_full() || table.storage().context().stats().disk_full {
         found.problems.push(disk_full(own));
     }
+    if table.storage().context().corrupt_in_memory() > 0 {
+        let text = format!("record batches have changed in the memory of node {own}");
+        found.report(&broker, Kind::MemorySuspect, text);
+    }
     let (shard, now) = (broker.shard(), broker.shard().now());
     let of_node = Failures::of_node(shard, |all| all.lasting(now));
     for (operation, reason) in broker.stats().failures.lasting(now).into_iter().chain(of_node) {
@@ -105,9 +111,11 @@ async fn check_shard(broker: Broker) -> Findings {
         for partition in some {
             let partition = partition.borrow();
             found.lacks_bucket |= broker.archive().is_none() && partition.remote().is_some();
+            let group = partition.identity().owner.group;
             if partition.is_leader() && partition.producers().is_full() {
-                found.blocked.insert(partition.identity().owner.group);
+                found.blocked.insert(group);
             }
+            found.refusing.extend(broker.groups().lacks_refused(group).then_some(group));
         }
         broker.shard().yield_now().await;
     }
@@ -136,6 +144,7 @@ impl Findings {
         self.failing.extend(other.failing);
         self.unreadable.extend(other.unreadable);
         self.blocked.extend(other.blocked);
+        self.refusing.extend(other.refusing);
         self.uncompacted.extend(other.uncompacted);
         self.lacks_bucket |= other.lacks_bucket;
     }
@@ -153,6 +162,12 @@ impl Findings {
             texts.push(format!("on node {own}, {more} more partitions are damaged"));
         }
         texts.into_iter().for_each(|text| self.report(broker, Kind::ReplicaDamaged, text));
+        if let Some(which) = example(broker, self.refusing.iter()) {
+            let text = format!(
+                "node {own} cannot catch up, because leaders send it corrupt batches of {which}"
+            );
+            self.report(broker, Kind::BatchesRefused, text);
+        }
         if let Some(first) = self.leftovers.first() {
             let count = counted(self.leftovers.len(), "former replica");
             let text = format!("node {own} keeps the files of {count}, for example in {first}");

@@ -79,6 +79,12 @@ kinds! {
         "Repair and mount the disk, or create the empty file `replace` in the directory of a new \
          disk. Remove the directory from `offline_data_dirs` if it is there, and restart node \
          {node}. Replace the disk only if no partition has its only copy there, or if it is beyond repair.";
+    MemorySuspect = "memory_suspect", Warning, Node,
+        "Test the memory of its host, and look for memory errors in `dmesg`. A restart of node {node} \
+         empties its caches, and ends this report.";
+    BatchesRefused = "batches_refused", Warning, Node,
+        "Restart the node that leads the partition, and test its memory. If that does not help, test \
+         the memory of node {node}.";
     ReplicaDamaged = "replica_damaged", Critical, Node,
         "Check the disk, and bring back any data directory that is offline. The cluster \
          re-replicates a damaged replica from intact ones. Only if there are none, stop node {node} and run `chronik-server repair`.";
