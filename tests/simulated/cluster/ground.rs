@@ -25,6 +25,8 @@ pub const CLONE: usize = 0;
 pub const LIMIT: Duration = Duration::from_secs(60);
 /// So that some batches are staged, and most are not.
 pub const STAGED_MIN_BYTES: u32 = 5_000;
+/// How often a shard looks for an order to stop, or to change its memory.
+const ORDER_INTERVAL: Duration = Duration::from_millis(100);
 /// What a stop in order may take for its segments.
 const STOP_LIMIT: Duration = Duration::from_secs(4);
 /// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
@@ -36,6 +38,7 @@ type Refusals = Rc<RefCell<Vec<(i32, String)>>>;
 type Starts = Rc<RefCell<BTreeMap<i32, u32>>>;
 /// Every cluster id that a broker served.
 type Ids = Rc<RefCell<BTreeSet<String>>>;
+type Edit = Box<dyn Fn(&mut [u8])>;
 type Stops = Rc<RefCell<StopOrders>>;
 /// A broker that goes on alone at its next start.
 type Survivor = Rc<Cell<Option<i32>>>;
@@ -46,6 +49,31 @@ struct StopOrders {
     given: BTreeSet<i32>,
     /// Brokers that take no such order yet, because their first shard is starting.
     starting: BTreeSet<i32>,
+    /// See [`Cluster::edit_memory`].
+    edit: Option<MemoryEdit>,
+}
+
+struct MemoryEdit {
+    node: usize,
+    topic: &'static str,
+    edit: Edit,
+    /// The shards that have made it.
+    done: BTreeSet<ShardId>,
+}
+
+impl MemoryEdit {
+    fn make(&mut self, node: usize, broker: &shards::Broker) {
+        if node != self.node || !self.done.insert(broker.shard().id()) {
+            return;
+        }
+        for partition in broker.partition_table().partitions() {
+            let partition = partition.borrow();
+            if &*partition.identity().topic == self.topic {
+                partition.log().edit_cached(&self.edit);
+                broker.groups().edit_payloads(partition.identity().owner.group, &self.edit);
+            }
+        }
+    }
 }
 
 /// The options of every shard that was started. A broker keeps them for as long as it is in memory.
@@ -386,6 +414,19 @@ impl Cluster {
         assert!(stopped, "node {node} does not stop when it is told to");
     }
 
+    /// Changes each batch and each chunk of a topic that a broker has in memory, unless it is paused.
+    pub fn edit_memory(
+        &self,
+        node: usize,
+        topic: &'static str,
+        edit: impl Fn(&mut [u8]) + 'static,
+    ) {
+        let (edit, done) = (Box::new(edit), BTreeSet::new());
+        self.stops.borrow_mut().edit = Some(MemoryEdit { node, topic, edit, done });
+        self.world.run_for(ORDER_INTERVAL + Duration::from_millis(10));
+        self.stops.borrow_mut().edit = None;
+    }
+
     /// Loses everything that one node sends to another, until all links are healed.
     pub fn block(&self, from: usize, to: usize) {
         self.world.block_link(self.nodes[from - 1], self.nodes[to - 1]);
@@ -526,7 +567,8 @@ async fn broker(
                 *serving.borrow_mut().entry(node as i32).or_default() += 1;
             }
             while !stops.borrow().given.contains(&(node as i32)) {
-                let pause = shard.sleep(Duration::from_millis(100));
+                stops.borrow_mut().edit.iter_mut().for_each(|edit| edit.make(node, &broker));
+                let pause = shard.sleep(ORDER_INTERVAL);
                 if shard.id() != ShardId(0) {
                     pause.await;
                 } else if let rt::Either::Left(reason) =

@@ -18,6 +18,7 @@ mod either;
 mod elections;
 mod exactly_once;
 mod faults;
+mod flipped_memory;
 mod folders;
 mod follower_reads;
 mod gossip;

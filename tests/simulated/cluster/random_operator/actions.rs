@@ -53,6 +53,7 @@ impl Operator {
             Kind::ChangeAddress => self.change_address(node),
             Kind::UnmountedDisk => self.start_unmounted(node)?,
             Kind::FlippedBit | Kind::BadSector => self.corrupt(kind)?,
+            Kind::FlippedMemory => self.flip_memory(node)?,
             Kind::CorruptNode => self.corrupt_node(node)?,
             Kind::FailedDisk => self.fail_disks(node)?,
             Kind::LostDisk => self.lose_disk(node),

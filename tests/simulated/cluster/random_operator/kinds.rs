@@ -68,12 +68,14 @@ pub(super) enum Kind {
     Unregister,
     /// The balancer evens out a topic while nodes fail.
     Balance,
+    /// Bits flip in the batches that a node has in memory.
+    FlippedMemory,
 }
 
 use Kind::*;
 
 /// What the operator does, and what changes disks for good.
-pub(super) const ACTIONS: [Kind; 18] = [
+pub(super) const ACTIONS: [Kind; 19] = [
     Reassign,
     Decommission,
     Rebalance,
@@ -92,6 +94,7 @@ pub(super) const ACTIONS: [Kind; 18] = [
     SecondCluster,
     FailedDisk,
     Maintenance,
+    FlippedMemory,
 ];
 
 /// The faults that end.

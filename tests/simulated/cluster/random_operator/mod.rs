@@ -23,6 +23,7 @@ mod deletions;
 mod drills;
 mod failed_disk;
 mod faults;
+mod flipped_memory;
 mod intruders;
 mod kinds;
 mod memberships;
@@ -457,6 +458,6 @@ fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
     let seed = 3_184_551_216;
     let mut kinds = kinds::of_seed(seed);
     // These would change its course.
-    kinds.retain(|kind| ![Kind::Racks, Kind::Maintenance].contains(kind));
+    kinds.retain(|kind| ![Kind::Racks, Kind::Maintenance, Kind::FlippedMemory].contains(kind));
     run(seed, 1, kinds, None).unwrap_or_else(|what| panic!("{what}"));
 }
