@@ -55,7 +55,7 @@ impl Api {
     }
 
     /// The answer, which may be an error while the cluster changes.
-    fn peek(&self, path: &str) -> Value {
+    pub fn peek(&self, path: &str) -> Value {
         self.raw(&format!("GET {path}"), Value::Null).body.parse().unwrap()
     }
 

@@ -18,7 +18,7 @@ use super::nodes::{message, Nodes};
 use super::setup::Setup;
 use super::tiered::EXCLUDED;
 use super::workload::{BEGIN_MS, COMPACTED, TRANSACTIONAL_ID};
-use super::{has_links, links, queues, schemas, FIRST};
+use super::{has_links, has_policy, level_11, links, queues, schemas, FIRST};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -75,6 +75,9 @@ pub fn restorable(setup: &Setup, nodes: &Nodes) -> String {
     let mut lines = access(nodes);
     if has_links(&setup.release) {
         lines.extend(restorable_of_level_8(setup, nodes));
+    }
+    if has_policy(&setup.release) {
+        lines.push(level_11::groups(&nodes.address()));
     }
     for line in of(nodes, false).lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {

@@ -8,6 +8,7 @@ mod contents;
 mod healing;
 mod history;
 mod level_10;
+mod level_11;
 mod level_9;
 mod levels;
 mod links;
@@ -48,6 +49,8 @@ const WITH_LINKS: &str = "7519e5a";
 const WITH_HOLES: &str = "37d7be3";
 /// The first release with grants to stop, maintenance mode, the balancer and cordons.
 const WITH_GRANTS: &str = "0025e03";
+/// The first release with strict clusters, groups of users, validated topics and ordered queues.
+const WITH_POLICY: &str = "763679c";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
 
 /// The endings that are opened. A killed node has both segments and a WAL to recover.
@@ -75,6 +78,11 @@ fn has_grants(release: &str) -> bool {
     has_holes(release) && release != WITH_HOLES
 }
 
+/// Whether this is [`WITH_POLICY`] or a later release.
+fn has_policy(release: &str) -> bool {
+    has_grants(release) && release != WITH_GRANTS
+}
+
 fn folder_of(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(release)
 }
@@ -83,7 +91,7 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES, WITH_GRANTS]
+    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES, WITH_GRANTS, WITH_POLICY]
         .iter()
         .all(|known| names.iter().any(|name| name == known)));
     names

@@ -29,6 +29,11 @@ transaction list
 transaction describe payments
 user list
 acl list
+acl explain --user=alice --operation=read --topic=orders
+security profile
+security groups
+security group-acls off --dry-run
+security holdings
 quota list
 broker config list
 cluster status

@@ -18,8 +18,8 @@ use crate::queues::Worker;
 use crate::support::eventually;
 
 /// The names that [`Worker`] uses.
-const WORKERS: &str = "workers";
-const JOBS: &str = "jobs";
+pub const WORKERS: &str = "workers";
+pub const JOBS: &str = "jobs";
 const DEAD_LETTERS: &str = "dlq.jobs";
 const APPLICATION: &str = "app";
 
@@ -131,7 +131,7 @@ pub fn finish_jobs(nodes: &Nodes) {
 }
 
 /// At least `count` offsets with their delivery counts. Repeated deliveries come in small ranges.
-fn take(worker: &mut Worker, count: usize) -> Vec<(i64, i16)> {
+pub fn take(worker: &mut Worker, count: usize) -> Vec<(i64, i16)> {
     let mut taken = Vec::new();
     while taken.len() < count {
         taken.extend(worker.take());
@@ -144,7 +144,7 @@ fn wait_for_dead_letters(nodes: &Nodes, count: i64) {
     eventually("the dead letters are written", || end() >= count);
 }
 
-fn start_offset(nodes: &Nodes) -> i64 {
+pub fn start_offset(nodes: &Nodes) -> i64 {
     let response = nodes.ask(0, &share::describe_offsets(WORKERS), |it| it.groups[0].error_code);
     response.groups[0].topics[0].partitions[0].start_offset
 }

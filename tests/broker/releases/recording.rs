@@ -9,7 +9,7 @@ use super::links::Source;
 use super::nodes::Nodes;
 use super::setup::Setup;
 use super::{contents, files_below, folder_of, has_levels, has_links, healing, offline};
-use super::{has_grants, has_holes, level_10, level_9};
+use super::{has_grants, has_holes, has_policy, level_10, level_11, level_9};
 use super::{mirrors, surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::{eventually, output, running, Broker};
@@ -39,6 +39,9 @@ fn record() {
         }
         if has_grants(&release) && lacks(&format!("level-10-{ending}")) {
             level_10::record(&release, &program, ending);
+        }
+        if has_policy(&release) && lacks(&format!("level-11-{ending}")) {
+            level_11::record(&release, &program, ending);
         }
     }
 }

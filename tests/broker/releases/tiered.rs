@@ -19,7 +19,7 @@ use super::nodes::{message, Nodes};
 use super::setup::{as_strs, Setup};
 use super::workload::{self, plain, send, SMALL_SEGMENTS};
 use super::{contents, files_below, has_levels, has_links, queues, recorded, recording, schemas};
-use super::{endings, releases, unpack};
+use super::{endings, has_policy, level_11, releases, unpack};
 use crate::support::http::get;
 use crate::support::{eventually, run, running, Broker, Host};
 
@@ -114,6 +114,9 @@ pub fn record(release: &str, program: &Path, ending: &str, source: Option<&Sourc
     TIERING.iter().for_each(|(key, value)| workload::alter(&nodes, 2, "transactions", key, value));
     TIERED.iter().for_each(|topic| move_to_bucket(&nodes, topic));
     workload::trim(&nodes, "orders", 4);
+    if has_policy(release) {
+        level_11::store_groups(&broker.address());
+    }
     if let Some(source) = source {
         workload::level_8(&setup, &nodes, source);
         workload::create(&nodes, "idle", 1, &[]);

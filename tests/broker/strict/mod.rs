@@ -3,7 +3,7 @@
 mod nodes;
 mod teams;
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Shutdown, TcpListener};
 use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -72,19 +72,46 @@ impl Strict {
 
     /// A connection with TLS, from this address of the machine.
     fn connect(&self, from: Ipv4Addr) -> Tls {
-        let mut command = std::process::Command::new("openssl");
-        command.args(words(&format!(
-            "s_client -quiet -bind {from}:0 -connect {}",
-            self.subject.broker.address()
-        )));
-        let (piped, null) = (std::process::Stdio::piped, std::process::Stdio::null());
-        Tls(command.stdin(piped()).stdout(piped()).stderr(null).spawn().unwrap())
+        Tls::connect(from, &self.subject.broker.address())
     }
+}
+
+/// Returns a plaintext port whose connections reach a `SASL_SSL` listener, logged in as `user`.
+pub fn tunnel(address: String, user: &'static str) -> u16 {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, ports::reserve())).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for client in listener.incoming().map(Result::unwrap) {
+            client.set_nodelay(true).unwrap();
+            let mut tls = Tls::connect(Ipv4Addr::LOCALHOST, &address);
+            assert_eq!(tls.log_in(user, PASSWORD), Some(0), "{user} at {address}");
+            let (mut responses, mut back) =
+                (tls.0.stdout.take().unwrap(), client.try_clone().unwrap());
+            std::thread::spawn(move || {
+                relay(&mut responses, &mut back);
+                back.shutdown(Shutdown::Both)
+            });
+            std::thread::spawn(move || relay(&mut &client, tls.0.stdin.as_mut().unwrap()));
+        }
+    });
+    port
+}
+
+/// Copies until either side closes. The trait objects rule out `splice`, which locks a pipe while it waits.
+fn relay(from: &mut dyn std::io::Read, to: &mut dyn std::io::Write) {
+    let _ = std::io::copy(from, to);
 }
 
 struct Tls(std::process::Child);
 
 impl Tls {
+    fn connect(from: Ipv4Addr, to: &str) -> Tls {
+        let mut command = std::process::Command::new("openssl");
+        command.args(words(&format!("s_client -quiet -bind {from}:0 -connect {to}")));
+        let (piped, null) = (std::process::Stdio::piped, std::process::Stdio::null());
+        Tls(command.stdin(piped()).stdout(piped()).stderr(null).spawn().unwrap())
+    }
+
     /// None if the broker closes the connection.
     fn ask<R: kafka_protocol::protocol::Request>(
         &mut self,
