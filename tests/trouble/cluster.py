@@ -1,8 +1,9 @@
 """The three nodes of one run, and what the run asks them."""
 
+import collections
 import subprocess
 import urllib.request
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from confluent_kafka import KafkaException
@@ -69,11 +70,22 @@ def leadership(topic: str) -> tuple[int, int]:
 
 def metric(name: str, *labels: str, nodes: Iterable[int] = IDS) -> float:
     """The sum of the samples that have all these texts in their labels."""
-    total = 0.0
+    return sum(value for series, value in samples(name, nodes) if all(label in series for label in labels))
+
+
+def refusals() -> dict[str, int]:
+    """How many batches of any client got NOT_ENOUGH_REPLICAS, by cause."""
+    counts: collections.Counter[str] = collections.Counter()
+    for series, value in samples("chronik_produce_refusals_total", IDS):
+        counts[series.split('"')[1]] += int(value)
+    return dict(+counts)
+
+
+def samples(name: str, nodes: Iterable[int]) -> Iterator[tuple[str, float]]:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     for node in nodes:
         with opener.open(f"http://{address(node)}:{PORT}/metrics", timeout=LIMIT_SECONDS) as response:
             for line in response.read().decode().splitlines():
-                if line.startswith((f"{name} ", f"{name}{{")) and all(label in line for label in labels):
-                    total += float(line.split()[-1])
-    return total
+                if line.startswith((f"{name} ", f"{name}{{")):
+                    series, value = line.rsplit(" ", 1)
+                    yield series, float(value)

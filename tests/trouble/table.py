@@ -5,7 +5,7 @@ It fails if a run breaks one of these rules:
 - No client loses a record that was acknowledged with acks=all.
 - An idempotent or transactional client never doubles or reorders an acknowledged record.
 - Any other client has no lost, doubled, reordered or failed record while memory is ample, the leaders stay the same, and no disk
-  delays a request for as long as its timeout.
+  delays a request for as long as its timeout. Java may still reorder records after a rejection for min.insync.replicas.
 - Unless a disk is paused or saturated, no producer or consumer waits for 30 seconds.
 - Every producer works again after the trouble.
 """
@@ -109,7 +109,10 @@ def describe(result: Result) -> str:
     rows.append(["consumer", "", *(text for topic in TOPICS for text in ("", f"{result.consumer_wait_seconds[topic]:.1f} s")), ""])
     leaders = "the leaders stayed" if result.leaders_stayed else "a leader changed"
     memory = "memory ran out" if result.memory_ran_out else "memory sufficed"
-    return "\n".join([f"== {result.plan}: {leaders}, {memory} ({LEGEND})", align(rows), *(f"FAIL  {it}" for it in result.violations)])
+    lines = [f"== {result.plan}: {leaders}, {memory} ({LEGEND})", align(rows)]
+    if result.refusals:
+        lines.append("NOT_ENOUGH_REPLICAS: " + ", ".join(f"{count} for {cause}" for cause, count in result.refusals.items()))
+    return "\n".join([*lines, *(f"FAIL  {violation}" for violation in result.violations)])
 
 
 def summarise(plans: list[Plan], results: list[Result]) -> str:

@@ -9,7 +9,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from applications import CLIENTS, Background, Cell, Producers, Reader
-from cluster import HEALTHY, TOPICS, TROUBLED, Cluster, create_topic, leadership, metric
+from cluster import (
+    HEALTHY,
+    TOPICS,
+    TROUBLED,
+    Cluster,
+    create_topic,
+    leadership,
+    metric,
+    refusals,
+)
 from device import Device, mount
 from launcher import wait_until
 from nodes import IDS, create_network
@@ -41,6 +50,7 @@ class Result:
     consumer_wait_seconds: dict[str, float]
     leaders_stayed: bool
     memory_ran_out: bool
+    refusals: dict[str, int]
     violations: list[str]
 
 
@@ -83,7 +93,7 @@ def observe(plan: Plan, scene: Scene, producers: Producers) -> Result:
     producers.prove_working()
     cells = {topic: producers.count(topic) for topic in TOPICS}
     leaders_stayed = before == [leadership(topic) for topic in TOPICS]
-    return Result(plan, cells, waits, leaders_stayed, metric("chronik_request_memory_waits_total") > 0, scene.violations)
+    return Result(plan, cells, waits, leaders_stayed, metric("chronik_request_memory_waits_total") > 0, refusals(), scene.violations)
 
 
 def judge(result: Result) -> list[str]:
@@ -99,6 +109,9 @@ def judge(result: Result) -> list[str]:
                 forbidden |= {"doubled", "reordered"}
             elif is_undisturbed and delay_seconds < client.timeout_seconds:
                 forbidden |= {"lost", "doubled", "reordered", "failed"}
+                # Java retries in another order than it has sent, so it cannot keep its order once the ISR is too small.
+                if client.program == "java" and "min_insync_replicas" in result.refusals:
+                    forbidden.remove("reordered")
             violations += [f"{name}: {getattr(cell, kind)} {kind} in {topic}" for kind in sorted(forbidden) if getattr(cell, kind)]
     waits = {name: max(result.cells[topic][name].wait_seconds for topic in TOPICS) for name in CLIENTS}
     waits["a consumer"] = max(result.consumer_wait_seconds.values())
