@@ -95,7 +95,7 @@ impl Disks {
         // A crash can bring back the folder of an earlier replica.
         let mut own = Vec::new();
         for (place, home) in found.iter().enumerate() {
-            let folders = home.partition.list().await?;
+            let folders = existing(home.partition.list().await)?.unwrap_or_default();
             own.extend(
                 folders
                     .iter()

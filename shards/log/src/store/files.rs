@@ -379,9 +379,11 @@ impl Files {
 
     /// The files in all folders of the replica, whatever their generation.
     pub async fn list_all(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
-        let Some(partition) = self.partition_dir(identity).await? else { return Ok(Vec::new()) };
+        let Some((partition, folders)) = self.replica_folders(identity).await? else {
+            return Ok(Vec::new());
+        };
         let mut files = Vec::new();
-        for folder in partition.list().await? {
+        for folder in folders {
             if identity.generation_of(&folder.name).is_some() {
                 files.extend(partition.open_subdir(&folder.name).await?.list().await?);
             }
@@ -394,10 +396,19 @@ impl Files {
         Ok(self.disks.find(identity).await?.map(|home| home.partition))
     }
 
+    /// That folder and its entries. Until a replica has its own folder in it, the removal of the replica's
+    /// predecessor can delete it at any moment.
+    async fn replica_folders(
+        &self,
+        identity: &PartitionIdentity,
+    ) -> io::Result<Option<(Dir, Vec<DirEntry>)>> {
+        let Some(partition) = self.partition_dir(identity).await? else { return Ok(None) };
+        Ok(existing(partition.list().await)?.map(|folders| (partition, folders)))
+    }
+
     /// The highest generation of which the replica has a folder.
     pub async fn newest_generation(&self, identity: &PartitionIdentity) -> io::Result<Option<u32>> {
-        let Some(partition) = self.partition_dir(identity).await? else { return Ok(None) };
-        let folders = partition.list().await?;
+        let Some((_, folders)) = self.replica_folders(identity).await? else { return Ok(None) };
         Ok(folders.iter().filter_map(|folder| identity.generation_of(&folder.name)).max())
     }
 

@@ -356,6 +356,30 @@ fn a_replica_that_returns_keeps_its_files_when_its_predecessor_is_removed() {
     });
 }
 
+#[test]
+fn a_replica_that_returns_opens_while_its_predecessor_is_removed() {
+    for seed in 0..100 {
+        let world = rt::sim::World::new(seed, rt::sim::WorldOptions::default());
+        let node = world.add_node("node", 1, |shard| async move {
+            let bench = bench(shard.clone(), LogOptions::default()).await;
+            let old = bench.open(0, small_segments()).await;
+            old.batch(1, 5_000, 1);
+            round(&bench).await;
+            let owner = Owner { replica: ReplicaId(999), ..identity(0).owner };
+            let again = PartitionIdentity::new(identity(0).topic, 0, owner);
+            let removal = shard.spawn(async move { old.log.remove().await });
+            while bench.context.files.disks.find(&again).await.unwrap().is_some() {
+                assert!(!bench.context.has_segments(&again).await.unwrap());
+            }
+            removal.await.unwrap();
+        });
+        // The simulator lists a removed folder until its removal is durable, so a lookup must outlast a sync.
+        let faults = rt::sim::DiskFaults { metadata_ns: (1_000, 50_000_000), ..Default::default() };
+        world.disk(node).set_faults(faults);
+        assert!(world.run_until(|world| !world.is_running(node), Duration::from_secs(60)));
+    }
+}
+
 /// A log was made beside the present one, and the checkpoint names it.
 #[test]
 fn the_checkpoint_says_which_generation_counts() {
