@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::buf::{Buf, BLOCK_BYTES};
 use crate::error::located;
-use crate::pending_io::PendingIo;
+use crate::pending_io::{Access, DiskIo};
 use crate::shard::{Backend, Shard};
 use crate::{sim, uring};
 
@@ -60,7 +60,7 @@ pub struct Space {
 #[derive(Clone)]
 pub struct Dir {
     path: Rc<PathBuf>,
-    pending: PendingIo,
+    pending: DiskIo,
     pub(crate) inner: DirInner,
 }
 
@@ -70,10 +70,18 @@ pub(crate) enum DirInner {
     Sim(sim::fs::Dir),
 }
 
+impl DirInner {
+    fn device(&self) -> u64 {
+        match self {
+            DirInner::Uring(dir) => dir.device(),
+            DirInner::Sim(dir) => dir.device(),
+        }
+    }
+}
+
 /// Runs an operation on the directory's backend, and adds its name and path to the error.
 macro_rules! on_dir {
     ($dir:expr, $operation:literal, $path:expr, $inner:ident => $call:expr) => {{
-        let _pending = $dir.pending.begin(&$dir.path);
         let result = match &$dir.inner {
             DirInner::Uring($inner) => $call.await,
             DirInner::Sim($inner) => $call.await,
@@ -88,11 +96,8 @@ impl Dir {
             Backend::Uring(_) => uring::fs::Dir::open(shard, path).await.map(DirInner::Uring),
             Backend::Sim(host) => sim::fs::Dir::open(host, path).await.map(DirInner::Sim),
         };
-        Dir::with(
-            shard.pending_io(),
-            path,
-            opened.map_err(|error| located("open directory", path, error))?,
-        )
+        let inner = opened.map_err(|error| located("open directory", path, error))?;
+        Dir::with(&DiskIo::of(shard, inner.device()), path, inner)
     }
 
     pub(crate) async fn create(shard: &Shard, path: &Path) -> io::Result<Dir> {
@@ -100,15 +105,12 @@ impl Dir {
             Backend::Uring(_) => uring::fs::Dir::create(shard, path).await.map(DirInner::Uring),
             Backend::Sim(host) => sim::fs::Dir::create(host, path).await.map(DirInner::Sim),
         };
-        Dir::with(
-            shard.pending_io(),
-            path,
-            made.map_err(|error| located("create directory", path, error))?,
-        )
+        let inner = made.map_err(|error| located("create directory", path, error))?;
+        Dir::with(&DiskIo::of(shard, inner.device()), path, inner)
     }
 
-    fn with(pending: &PendingIo, path: &Path, inner: DirInner) -> io::Result<Dir> {
-        Ok(Dir { path: Rc::new(path.to_owned()), pending: pending.clone(), inner })
+    fn with(pending: &DiskIo, path: &Path, inner: DirInner) -> io::Result<Dir> {
+        Ok(Dir { path: Rc::new(path.to_owned()), pending: pending.on(inner.device()), inner })
     }
 
     pub fn path(&self) -> &Path {
@@ -133,27 +135,24 @@ impl Dir {
         operation: &'static str,
     ) -> io::Result<File> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let access = if create { Access::Write } else { Access::Read };
+        let _pending = self.pending.begin(&self.path, access);
         let opened = match &self.inner {
             DirInner::Uring(dir) => dir.file(&path, options, create).await.map(FileInner::Uring),
             DirInner::Sim(dir) => dir.file(name, options, create).await.map(FileInner::Sim),
         };
         let inner = opened.map_err(|error| located(operation, &path, error))?;
-        Ok(File {
-            path: Rc::new(path),
-            pending: self.pending.clone(),
-            direct: options.direct,
-            device: match &inner {
-                FileInner::Uring(file) => file.device(),
-                FileInner::Sim(file) => file.device(),
-            },
-            inner,
-        })
+        let device = match &inner {
+            FileInner::Uring(file) => file.device(),
+            FileInner::Sim(file) => file.device(),
+        };
+        let (path, pending) = (Rc::new(path), self.pending.on(device));
+        Ok(File { path, pending, direct: options.direct, device, inner })
     }
 
     pub async fn open_subdir(&self, name: &str) -> io::Result<Dir> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Read);
         let opened = match &self.inner {
             DirInner::Uring(dir) => dir.open_subdir(&path).await.map(DirInner::Uring),
             DirInner::Sim(dir) => dir.open_subdir(name).await.map(DirInner::Sim),
@@ -169,7 +168,7 @@ impl Dir {
     /// durable only after `sync` of this directory.
     pub async fn create_subdir(&self, name: &str) -> io::Result<Dir> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Write);
         let made = match &self.inner {
             DirInner::Uring(dir) => dir.create_subdir(&path).await.map(DirInner::Uring),
             DirInner::Sim(dir) => dir.create_subdir(name).await.map(DirInner::Sim),
@@ -211,7 +210,7 @@ impl Dir {
     pub async fn rename_into(&self, from: &str, target: &Dir, to: &str) -> io::Result<()> {
         let old = self.join(from)?;
         let new = target.join(to)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Write);
         let result = match (&self.inner, &target.inner) {
             (DirInner::Uring(dir), DirInner::Uring(_)) => dir.rename(&old, &new).await,
             (DirInner::Sim(dir), DirInner::Sim(target)) => dir.rename(from, target, to).await,
@@ -225,7 +224,7 @@ impl Dir {
     pub async fn link_into(&self, name: &str, target: &Dir, to: &str) -> io::Result<()> {
         let old = self.join(name)?;
         let new = target.join(to)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Write);
         let result = match (&self.inner, &target.inner) {
             (DirInner::Uring(dir), DirInner::Uring(_)) => dir.link(&old, &new).await,
             (DirInner::Sim(dir), DirInner::Sim(target)) => dir.link(name, target, to).await,
@@ -258,6 +257,7 @@ impl Dir {
 
     /// All entries, sorted by name.
     pub async fn list(&self) -> io::Result<Vec<DirEntry>> {
+        let _pending = self.pending.begin(&self.path, Access::Read);
         let mut entries = on_dir!(self, "list", &self.path, dir => dir.list())?;
         entries.sort();
         Ok(entries)
@@ -265,13 +265,15 @@ impl Dir {
 
     /// Makes the entries of this directory durable.
     pub async fn sync(&self) -> io::Result<()> {
+        let pending = self.pending.begin(&self.path, Access::Write);
         on_dir!(self, "sync directory", &self.path, dir => dir.sync())
+            .inspect(|()| pending.synced())
     }
 
     /// The whole content of a small file.
     pub async fn read(&self, name: &str) -> io::Result<Bytes> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Read);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.read(&path).await,
             DirInner::Sim(dir) => dir.read(name).await,
@@ -282,7 +284,7 @@ impl Dir {
     /// Replaces a small file atomically and durably: temporary file, sync, rename, directory sync.
     pub async fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Write);
         let temporary = format!("{name}.tmp");
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.replace(&path, &self.join(&temporary)?, content).await,
@@ -293,7 +295,7 @@ impl Dir {
 
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Read);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.exists(&path).await,
             DirInner::Sim(dir) => dir.exists(name).await,
@@ -302,6 +304,7 @@ impl Dir {
     }
 
     pub async fn space(&self) -> io::Result<Space> {
+        let _pending = self.pending.begin(&self.path, Access::Read);
         on_dir!(self, "measure", &self.path, dir => dir.space())
     }
 
@@ -309,7 +312,7 @@ impl Dir {
     /// dropped. Later changes of the file and faults of its disk do not affect the copy.
     pub async fn map(&self, name: &str) -> io::Result<Mapped> {
         let path = self.join(name)?;
-        let _pending = self.pending.begin(&self.path);
+        let _pending = self.pending.begin(&self.path, Access::Read);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.map(&path).await.map(MappedInner::Map),
             DirInner::Sim(dir) => dir.read(name).await.map(MappedInner::Heap),
@@ -330,7 +333,7 @@ impl Dir {
 #[derive(Clone)]
 pub struct File {
     path: Rc<PathBuf>,
-    pending: PendingIo,
+    pending: DiskIo,
     direct: bool,
     device: u64,
     inner: FileInner,
@@ -344,7 +347,6 @@ enum FileInner {
 
 macro_rules! on_file {
     ($file:expr, $operation:literal, $inner:ident => $call:expr) => {{
-        let _pending = $file.pending.begin(&$file.path);
         let result = match &$file.inner {
             FileInner::Uring($inner) => $call.await,
             FileInner::Sim($inner) => $call.await,
@@ -384,11 +386,15 @@ impl File {
             FileInner::Uring(file) => file.write_at(buf, position),
             FileInner::Sim(file) => file.write_at(buf, position),
         };
-        let (path, pending) = (Rc::clone(&self.path), self.pending.begin(&self.path));
+        let (path, pending) =
+            (Rc::clone(&self.path), self.pending.begin(&self.path, Access::Write));
+        let is_direct = self.direct;
         async move {
-            let _pending = pending;
             match answer.await {
-                Ok(result) => result.map_err(|error| located("write", &path, error)),
+                Ok(result) => {
+                    pending.transferred(is_direct);
+                    result.map_err(|error| located("write", &path, error))
+                }
                 // The shard has ended during the write. Its outcome is unknown, so this never
                 // resolves.
                 Err(_canceled) => std::future::pending().await,
@@ -399,7 +405,10 @@ impl File {
     /// Reads `len` bytes at `position`, with any alignment. Returns fewer only at the end of the
     /// file.
     pub async fn read_at(&self, position: u64, len: usize) -> io::Result<Bytes> {
-        on_file!(self, "read", file => file.read_at(position, len))
+        let pending = self.pending.begin(&self.path, Access::Read);
+        let read = on_file!(self, "read", file => file.read_at(position, len));
+        pending.transferred(self.direct);
+        read
     }
 
     /// Reads like [`File::read_at`], but in steps. Before each step, `next` returns how many bytes
@@ -431,11 +440,12 @@ impl File {
             let whole = step_bytes > 0 && step_bytes.is_multiple_of(BLOCK_BYTES);
             assert!(whole, "a step of {step_bytes} bytes is not a multiple of 4096");
             let at = start + before as u64;
-            let _pending = self.pending.begin(&self.path);
+            let pending = self.pending.begin(&self.path, Access::Read);
             let read = match &self.inner {
                 FileInner::Uring(file) => file.read_more(buf, at, step_bytes).await,
                 FileInner::Sim(file) => file.read_more(buf, at, step_bytes).await,
             };
+            pending.transferred(self.direct);
             drop(held);
             buf = read.map_err(|error| located("read", &self.path, error))?;
             // Direct reads begin at a block and end within one only at the end of the file.
@@ -452,21 +462,25 @@ impl File {
     /// Never repeat a failed sync: the kernel may have dropped the unwritten pages, and would
     /// report success.
     pub async fn sync(&self) -> io::Result<()> {
-        on_file!(self, "sync", file => file.sync())
+        let pending = self.pending.begin(&self.path, Access::Write);
+        on_file!(self, "sync", file => file.sync()).inspect(|()| pending.synced())
     }
 
     pub async fn size(&self) -> io::Result<u64> {
+        let _pending = self.pending.begin(&self.path, Access::Read);
         on_file!(self, "size", file => file.size())
     }
 
     /// Whether a folder still has a name for this file. Without one, its space is freed when it is
     /// closed.
     pub async fn is_named(&self) -> io::Result<bool> {
+        let _pending = self.pending.begin(&self.path, Access::Read);
         on_file!(self, "examine", file => file.is_named())
     }
 
     /// Truncates the file, or extends it with zeros.
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
+        let _pending = self.pending.begin(&self.path, Access::Write);
         on_file!(self, "resize", file => file.set_len(len))
     }
 
@@ -474,6 +488,7 @@ impl File {
     /// space. Extends a shorter file with zeros. Fails with `Unsupported` on a file system that can
     /// only do this by writing.
     pub async fn allocate(&self, len: u64) -> io::Result<()> {
+        let _pending = self.pending.begin(&self.path, Access::Write);
         on_file!(self, "allocate", file => file.allocate(len))
     }
 
@@ -481,6 +496,7 @@ impl File {
     /// promise that. A copy of a file may be sparse, or share its blocks with the original.
     #[doc(hidden)]
     pub async fn reserve(&self) -> io::Result<()> {
+        let _pending = self.pending.begin(&self.path, Access::Write);
         match on_file!(self, "allocate", file => file.reserve()) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
             reserved => reserved,

@@ -37,6 +37,10 @@ pub(crate) struct Dir {
 }
 
 impl Dir {
+    pub(crate) fn device(&self) -> u64 {
+        self.device.number as u64
+    }
+
     pub(crate) async fn open(host: &Host, path: &Path) -> io::Result<Dir> {
         let (device, path) = (device_of(host, path), path.to_owned());
         let inode =

@@ -52,6 +52,10 @@ pub(crate) struct Dir {
 }
 
 impl Dir {
+    pub(crate) fn device(&self) -> u64 {
+        self.device
+    }
+
     pub(crate) async fn io<T: Send + 'static>(
         &self,
         path: &Path,

@@ -22,7 +22,7 @@ impl LogContext {
         self.files.disk(identity).unwrap_or(0)
     }
 
-    /// Whether an operation of this shard has been waiting for this disk for seconds.
+    /// Whether an operation of this shard has been waiting for seconds, while this disk made no progress.
     #[doc(hidden)]
     pub fn disk_hangs(&self, disk: usize) -> bool {
         self.files.disks.hangs(disk)

@@ -61,6 +61,11 @@ pub(crate) fn stop_if_further_directory_is_gone(directories: &[PathBuf], error: 
     }
 }
 
+/// Whether a write has failed because the device has, or because the file system has become read-only.
+pub(crate) fn is_of_device(error: &Error) -> bool {
+    error.kind() == ErrorKind::ReadOnlyFilesystem || rt::os_code(error) == Some(EIO)
+}
+
 /// What to do about an error of this kind in the data folder.
 pub fn hint(kind: ErrorKind) -> &'static str {
     match kind {

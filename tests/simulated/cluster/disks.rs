@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{assert_revealed, DiskFaults, DiskState};
+use rt::sim::{assert_revealed, CrashKind, DiskFaults, DiskState};
 use rt::Mutation;
 use shards::config::Options;
 
@@ -110,6 +110,60 @@ fn healthy_nodes_take_over_from_a_slow_or_hanging_disk() {
     for_seeds(12, |seed| slow_disk(seed, None).unwrap());
     // Here only the segment of the leader is on the slow disk, and its WAL is on the other one.
     slow_disk(9, None).unwrap();
+}
+
+/// Each node has one shard, so its second disk has no write-ahead log.
+fn with_cordoned_disk(seed: u64) -> Cluster {
+    let cluster = cluster(seed, None, |options| {
+        options.more_data_dirs = vec![SECOND.into()];
+        options.settings = options.settings.clone().with("cordoned.log.dirs", SECOND).unwrap();
+    });
+    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.crash(3, CrashKind::Kill);
+    cluster.restart(3);
+    produce_for(&cluster, 1, 2, BATCH_BYTES);
+    cluster.ask(async |client| client.settled(1).await);
+    cluster
+}
+
+#[test]
+fn a_hanging_disk_that_is_cordoned_and_empty_costs_no_leadership() {
+    for state in [DiskState::WritesHang, DiskState::Hangs] {
+        let cluster = with_cordoned_disk(1);
+        let leads = || cluster.ask(async |client| client.leaders(1, TOPIC).await.contains(&3));
+        cluster.world.disk_at(cluster.node(3), SECOND).set_state(state);
+        cluster.world.run_for(Duration::from_secs(70));
+        assert!(leads(), "{state:?}");
+        assert!(produce_for(&cluster, 1, 2, BATCH_BYTES) < Duration::from_millis(100));
+        let uncordon =
+            async |client: ClusterClient| client.alter(3, (4, "3"), "cordoned.log.dirs", "").await;
+        assert_eq!(cluster.ask(uncordon), 0);
+        cluster.world.run_for(Duration::from_secs(10));
+        assert!(!leads(), "{state:?}: new replicas may need the disk now");
+    }
+}
+
+#[test]
+fn an_idle_disk_whose_writes_hang_or_fail_is_noticed_even_if_it_is_full() {
+    let cluster = cluster(1, None, |options| options.more_data_dirs = vec![SECOND.into()]);
+    let disk = cluster.world.disk_at(cluster.node(3), SECOND);
+    let is_reported_after = |faults: DiskFaults, seconds| {
+        disk.set_faults(faults);
+        cluster.world.run_for(Duration::from_secs(seconds));
+        health(&cluster, 3).contains(&format!("the disk of {SECOND} "))
+    };
+    let fine = DiskFaults::default;
+    assert!(!is_reported_after(fine(), 20));
+    disk.set_capacity(disk.space().total_bytes - disk.space().available_bytes);
+    assert!(!is_reported_after(fine(), 20));
+    assert!(is_reported_after(
+        DiskFaults { write_ns: (25_000_000_000, 25_000_000_000), ..fine() },
+        20
+    ));
+    assert!(!is_reported_after(fine(), 45));
+    assert!(is_reported_after(DiskFaults { write_error_per_million: 1_000_000, ..fine() }, 20));
+    assert!(!is_reported_after(fine(), 30));
+    assert!(!disk.files().iter().any(|it| it.to_string_lossy().contains("disk-probe")));
 }
 
 fn free_bytes(cluster: &Cluster, node: usize) -> u64 {

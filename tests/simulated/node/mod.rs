@@ -1,6 +1,7 @@
 //! One node of one or several shards in a simulated world, and clients that speak the wire format.
 
 mod back_pressure;
+mod busy_disk;
 mod compat;
 mod consumers;
 mod deleted_topics;

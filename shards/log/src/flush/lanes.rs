@@ -139,14 +139,14 @@ impl LogContext {
 }
 
 impl PartitionLog {
-    /// Resolves when an operation has been waiting for its disk for seconds. It always takes a moment, in which a
-    /// disk that only takes no writes can complete a read.
+    /// Resolves when its disk has completed nothing for seconds. It always takes a moment, in which a disk that
+    /// only takes no writes can complete a read.
     #[doc(hidden)]
     pub async fn disk_hangs(&self) {
         let PartitionInner { context, identity, .. } = &*self.inner;
         loop {
             context.shard.sleep(HANGS_AFTER / 10).await;
-            if context.disk_hangs(context.known_disk(identity)) {
+            if context.files.disks.is_silent(context.known_disk(identity)) {
                 return;
             }
         }
@@ -159,7 +159,9 @@ impl PartitionLog {
             && context.running_lane(identity).is_some_and(|lane| {
                 let lane = &context.lanes.running.borrow()[&lane];
                 let share_bytes = context.options.dirty_bytes / lane.deferred.len().max(1) as u64;
+                // A lane also stands still on a busy disk. One with a move can wait for any disk.
                 context.hangs(lane)
+                    && (0..context.files.disks.count()).any(|disk| context.disk_hangs(disk))
                     && (context.crowding.is_urgent()
                         || state.borrow().writable_bytes() > share_bytes)
             })

@@ -73,9 +73,14 @@ impl Disks {
         self.roots[disk].space().await.map_or(0, |space| space.available_bytes)
     }
 
-    /// Whether an operation of this shard has been waiting for the disk for seconds.
+    /// Whether an operation of this shard has been waiting for seconds, while the disk made no progress.
     pub fn hangs(&self, disk: usize) -> bool {
         self.shard.pending_io().hangs_below(self.roots[disk].path())
+    }
+
+    /// Whether it hangs, and completes no reads either.
+    pub fn is_silent(&self, disk: usize) -> bool {
+        self.shard.pending_io().is_silent_below(self.roots[disk].path())
     }
 
     /// The partition's folder, if it has one. An error if two disks have folders of this replica.

@@ -4,6 +4,7 @@ pub(crate) mod backlog;
 pub(crate) mod cordons;
 pub(crate) mod log_starts;
 pub(crate) mod moves;
+pub(crate) mod probe;
 pub(crate) mod returned;
 pub(crate) mod room;
 pub(crate) mod slow;

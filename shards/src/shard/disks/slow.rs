@@ -1,20 +1,22 @@
 //! Detects a slow or hanging disk from the file operations in flight. Each shard watches its own.
 //!
 //! A node with such a disk transfers its leaderships to healthy nodes, and gets none back until the disk has
-//! recovered. It stays a follower. A probe that writes nothing gives an idle disk an operation now and then.
+//! recovered. It stays a follower. `probe` gives an idle disk an operation now and then.
 //!
 //! Load can saturate equal disks together, and then no node is a better leader. So nodes also compare their *delay
-//! class*: 0 if operations are on time, else 1 + log2 of the samples for which one was pending lately.
+//! class*: 0 if operations are on time, else 1 + log2 of the samples for which one was pending lately. A disk that keeps
+//! completing operations stays below the class of one that hangs.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
 use log::PartitionIdentity;
 use metadata::NodeId;
-use rt::{Dir, Mutation, Shard, ShardId};
+use rt::{Mutation, ShardId};
 use wal::{HeldBack, Pressure};
 
 use crate::shard::broker::absolute;
@@ -36,14 +38,11 @@ const DELAYED_SCORE: u32 = SLOW_SCORE / 4;
 const PERIOD_SAMPLES: u32 = 15;
 /// A disk is much slower than another if its class is higher by this: its delays are over four times as long.
 const MUCH_SLOWER_CLASSES: u8 = 3;
-/// Operations of this class have been pending for more than three seconds.
+/// A disk of this class or a higher one has made no progress for more than three seconds.
 const HANGING_CLASS: u8 = 6;
+const BUSY_SAMPLES_MAX: u64 = (1 << (HANGING_CLASS - 1)) - 1;
 /// How often work that waits for a disk checks whether that hangs.
 const HANGING_CHECK: Duration = Duration::from_secs(1);
-/// Each probe flushes the disk's cache. With more, a stop would rely on a hanging disk for longer.
-const PROBE_INTERVAL: Duration = Duration::from_secs(15);
-/// No such file exists.
-const PROBE_NAME: &str = "absent";
 
 /// The slow disks of the cluster, as one shard knows them.
 #[derive(Default)]
@@ -52,6 +51,10 @@ pub(crate) struct SlowDisks {
     own: RefCell<BTreeMap<ShardId, (Option<String>, u8)>>,
     nodes: RefCell<BTreeSet<NodeId>>,
     delays: RefCell<BTreeMap<NodeId, u8>>,
+    /// The data directories whose last probe has failed. Only shard 0 knows them.
+    failing: RefCell<BTreeSet<PathBuf>>,
+    /// The cordoned data directories that hold nothing. No client waits for their disks.
+    vacant: RefCell<Vec<PathBuf>>,
 }
 
 impl SlowDisks {
@@ -102,6 +105,25 @@ impl SlowDisks {
             true => self.nodes.borrow_mut().insert(node),
             false => self.nodes.borrow_mut().remove(&node),
         };
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn note_failing(&self, directory: &Path, is_failing: bool) -> bool {
+        match is_failing {
+            true => self.failing.borrow_mut().insert(directory.to_owned()),
+            false => self.failing.borrow_mut().remove(directory),
+        }
+    }
+
+    pub(super) fn note_vacant(&self, directories: Vec<PathBuf>) {
+        self.vacant.replace(directories);
+    }
+
+    /// A failed probe counts like an operation that is always late.
+    fn failed_probe(&self) -> Option<(Rc<PathBuf>, u64)> {
+        let (failing, vacant) = (self.failing.borrow(), self.vacant.borrow());
+        let directory = failing.iter().find(|it| !vacant.contains(it))?;
+        Some((Rc::new(directory.clone()), BUSY_SAMPLES_MAX))
     }
 
     fn note_own(&self, node: NodeId, shard: ShardId, found: (Option<String>, u8)) {
@@ -159,9 +181,18 @@ pub(crate) async fn watch(broker: Broker) {
         }
         shard.sleep(SAMPLE_INTERVAL).await;
         let late_samples = if producers_wait(&broker) { LATE_SAMPLES_URGENT } else { LATE_SAMPLES };
-        let late = shard.pending_io().sample().filter(|(_, samples)| *samples >= late_samples);
+        let disks = broker.nodes().slow_disks();
+        let oldest = shard.pending_io().sample_outside(&disks.vacant.borrow());
+        let late = oldest.filter(|(_, samples)| *samples >= late_samples).or(disks.failed_probe());
         let late = late.filter(|_| !shard.broken(Mutation::IgnoreSlowDisk));
-        let class = delays.count(late.as_ref().map_or(0, |(_, samples)| *samples));
+        let class = delays.count(late.as_ref().map_or(0, |(path, samples)| {
+            let hangs = shard.pending_io().hangs_below(path);
+            if hangs {
+                *samples
+            } else {
+                BUSY_SAMPLES_MAX.min(*samples)
+            }
+        }));
         let has_changed = verdict.count(late.is_some());
         if has_changed {
             directory = late.map(|(path, _)| directory_of(&broker, &path));
@@ -170,16 +201,6 @@ pub(crate) async fn watch(broker: Broker) {
         if std::mem::replace(&mut delay, class) != class || has_changed {
             announce(&broker, (directory.clone(), delay)).await;
         }
-    }
-}
-
-/// Runs for as long as the shard lives. [`watch`] sees how long the calls take; their results do not matter.
-pub(crate) async fn probe(shard: Shard, directory: Dir) {
-    loop {
-        shard.sleep(PROBE_INTERVAL).await;
-        // The first call waits for a frozen file system, and the second one for the device.
-        let _ = directory.rename(PROBE_NAME, PROBE_NAME).await;
-        let _ = directory.sync().await;
     }
 }
 

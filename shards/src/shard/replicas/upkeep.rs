@@ -7,7 +7,7 @@ use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
 use crate::config::retention_config;
 use crate::partition::control::Control;
 use crate::partition::{is_nearly_full, PartitionRef, Remote};
-use crate::shard::disks::{moves, slow, space};
+use crate::shard::disks::{cordons, moves, probe, slow, space};
 use crate::shard::{Broker, META_SHARD};
 
 /// How often producers are checked for expiry: many times within their expiration time, and within
@@ -41,7 +41,10 @@ pub fn start(broker: &Broker) {
     if broker.shard().id() == META_SHARD {
         broker.shard().spawn(space::watch(broker.clone())).detach();
         for directory in broker.data_folders().filter(|_| broker.nodes().network().is_some()) {
-            broker.shard().spawn(slow::probe(broker.shard().clone(), directory.clone())).detach();
+            broker.shard().spawn(probe::follow(broker.clone(), directory.clone())).detach();
+        }
+        if broker.data_folders().nth(1).is_some() {
+            broker.shard().spawn(cordons::find_vacant(broker.clone())).detach();
         }
     }
 }
