@@ -162,6 +162,7 @@ pub(crate) fn move_start(
             }
             Err(error) => tracing::warn!("retention of {topic}-{number} is postponed: {error}"),
         },
+        Err(error) if partition.log().is_deleted(&error) => {}
         Err(error) => {
             tracing::error!("cannot apply the retention of {topic}-{number}: {error}");
             partition.note_unreadable(&error);
