@@ -67,7 +67,7 @@ fn findings_about_a_host_without_the_data_directories_are_warnings() {
         ("--more-data-dirs second", 4, "there is no directory"),
         ("--bind-addr 192.0.2.1", 3, "192.0.2.1"),
         ("--audit-log-file absent/audit", 2, "audit_log_file"),
-        ("--cluster-id MkU3OEVBNTcwNTJENDM2Qg", 2, "no cluster to join"),
+        ("--cluster-id MkU3OEVBNTcwNTJENDM2Qg", 4, "no cluster to join"),
     ];
     let expect = |rest: &str, code: i32, reason: &str| {
         let found = check(rest);

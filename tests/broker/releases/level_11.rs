@@ -43,17 +43,18 @@ fn a_strict_cluster_with_groups_validation_and_an_ordered_queue_opens_whole_and_
     for release in releases().iter().filter(|release| has_policy(release)) {
         for name in endings().map(|ending| format!("level-11-{ending}")) {
             let mut strict = Strict::new(release);
-            let open = |strict: &mut Strict, node, profile| {
-                let folder = unpack(release, &format!("{name}-{node}"));
-                strict.begin(node, Box::new(|_| {}), folder, profile);
+            let this_build = || -> Host { Box::new(|_| {}) };
+            let open = |strict: &mut Strict, node, host| {
+                strict.begin(node, host, unpack(release, &format!("{name}-{node}")));
             };
             // Before all members have run, the cluster can be strict only from its stored state.
-            [1, 2].into_iter().for_each(|node| open(&mut strict, node, "strict"));
+            [1, 2].into_iter().for_each(|node| open(&mut strict, node, with_profile(this_build())));
             strict.cluster.wait_for(&[1, 2]);
             assert_eq!(strict.ask("security profile")["cluster"], "strict");
-            open(&mut strict, 3, "default");
+            open(&mut strict, 3, this_build());
             assert_eq!(strict.cluster.node(3).wait_for_end().code(), Some(2));
-            open(&mut strict, 3, "strict");
+            strict.cluster.node(3).move_to(with_profile(this_build()));
+            strict.cluster.begin(&[3]);
             strict.cluster.wait_for(&[3]);
             let nodes = strict.nodes_as("admin");
             contents::assert_same(&recorded(release, &name), &strict.describe(&nodes), &name);
@@ -115,7 +116,7 @@ fn finish_jobs_in_order(strict: &Strict, nodes: &Nodes) {
 pub fn record(release: &str, program: &Path, ending: &str) {
     let (mut strict, name) = (Strict::new(release), format!("level-11-{ending}"));
     for node in 1..=3 {
-        strict.begin(node, running(program), tempfile::tempdir().unwrap(), "strict");
+        strict.begin(node, with_profile(running(program)), tempfile::tempdir().unwrap());
     }
     strict.cluster.wait_until_ready();
     eventually("it is strict", || strict.ask("security profile")["cluster"] == "strict");
@@ -207,6 +208,13 @@ fn store_queue(strict: &Strict, nodes: &Nodes) {
     worker.acknowledge(&[(3, ACCEPT), (4, ACCEPT)]);
 }
 
+fn with_profile(host: Host) -> Host {
+    Box::new(move |command| {
+        host(command);
+        command.arg("--security-profile=strict");
+    })
+}
+
 /// A value that names [`SCHEMA`].
 fn payment(fields: &[u8]) -> BatchBuilder {
     BatchBuilder::new().record(BEGIN_MS, None, Some(&[&[0, 0, 0, 0, 1], fields].concat()))
@@ -236,12 +244,11 @@ impl Strict {
         Strict { cluster, setup: Setup::of(release), admin_ports, password: secret_file() }
     }
 
-    fn begin(&mut self, node: usize, host: Host, folder: TempDir, profile: &str) {
+    fn begin(&mut self, node: usize, host: Host, folder: TempDir) {
         let certs = self.cluster.folder().join("certs").display().to_string();
         let own = [
             "--listeners".to_owned(),
             format!("SASL_SSL://{}", self.cluster.address(node)),
-            format!("--security-profile={profile}"),
             format!("--admin-port={}", self.admin_ports[node - 1]),
             format!("--initial-password-file={}", self.password.path().display()),
             format!("--ssl-keystore-location={certs}/server.pem"),
