@@ -129,6 +129,7 @@ fn unnamed(cluster: &Cluster, node: usize) -> Option<String> {
         let named = lengths.map(|len| len.next_multiple_of(rt::BLOCK_BYTES as u64)).sum();
         (disk.space().total_bytes - disk.space().available_bytes).saturating_sub(named)
     });
-    let bytes: u64 = bytes.sum();
+    // A node has up to two data directories, and probes each through one block without a name.
+    let bytes = bytes.sum::<u64>().saturating_sub(2 * rt::BLOCK_BYTES as u64);
     (bytes > 0).then(|| format!("node {node} uses {bytes} bytes beyond its files"))
 }
