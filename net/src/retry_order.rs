@@ -6,9 +6,13 @@
 //!
 //! Nothing marks a retry, so it is recognised by its header. A client may also build other batches,
 //! or never retry. The refusals therefore end as soon as the connection has run dry, which shows that
-//! nothing is in flight any more. Until then the connection has one request in flight at a time, so no
-//! batch is undecided when they end. The connection's shard and the shards of its partitions share
-//! this state, and take its lock only after a refusal.
+//! nothing is in flight any more.
+//!
+//! librdkafka fills a retry with all records that it has, and omits only those in flight. Such a
+//! *merged* retry is in order only if the client had all refusals when it built the batch.
+//!
+//! The connection's shard and the shards of its partitions share this state, and take its lock only
+//! after a refusal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -23,6 +27,11 @@ use crate::batch::BatchHeader;
 /// is the default `retry.backoff.ms`. With less, a distant or busy client loses its order; with more,
 /// one that never retries loses more batches.
 const QUIET: Duration = Duration::from_millis(100);
+/// After this much of such waiting, the client has seen the last refusal. It must exceed a round
+/// trip, and be well below the back-off, or each merged retry would be refused.
+const SETTLED: Duration = Duration::from_millis(25);
+/// A busy connection may never settle. After so many failed retries, a merged one is trusted.
+const DOUBTED_MAX: u32 = 4;
 /// Ends the refusals of a client that neither retries nor pauses.
 const REFUSING_MAX: Duration = Duration::from_secs(10);
 /// The refused batches that a connection remembers, at 24 bytes each. Further ones are still refused
@@ -45,17 +54,40 @@ pub struct RetryOrder {
 struct Awaited {
     /// Ordered by number, and never empty.
     batches: VecDeque<Mark>,
-    /// When the connection's last Produce request got its response.
-    responded_at: Option<Instant>,
+    /// The number of the batch that was refused last, which may be a retry.
+    last_refused: u64,
+    /// The client cannot retry the first batch before this one has its response.
+    awaited_response: u64,
+    /// The batches that have their responses.
+    responded: u64,
+    /// When the last response was sent while the client lacked a refusal.
+    told_at: Option<Instant>,
     /// When the first request arrived after the refusal, or after the last retry.
     since: Option<Instant>,
     /// How long the broker has waited for requests in that time.
     quiet: Duration,
+    /// How long it has waited for requests since the client got the last refusal.
+    settling: Duration,
+    failed_retries: u32,
+    /// Whether the retry of the first batch waits for room.
+    retry_waits: bool,
 }
 
 impl Awaited {
     fn note_retry(&mut self) {
-        (self.since, self.quiet) = (None, Duration::ZERO);
+        self.retry_waits = false;
+        (self.since, self.quiet, self.awaited_response) = (None, Duration::ZERO, self.last_refused);
+    }
+
+    fn admits(&self, batch: &Mark) -> bool {
+        let first = &self.batches[0];
+        if batch.number < first.number || batch.crc == first.crc {
+            true
+        } else if batch.repeats(first) {
+            self.settling >= SETTLED || self.failed_retries >= DOUBTED_MAX
+        } else {
+            self.quiet >= QUIET
+        }
     }
 }
 
@@ -79,39 +111,56 @@ impl Mark {
 impl RetryOrder {
     /// Numbers a batch. `header` is the one that the client has sent, and `partition` any id.
     pub fn sent(self: &Arc<Self>, partition: u64, header: &BatchHeader) -> Sent {
-        let number = self.sent_count.load(Relaxed) + 1;
+        let number = self.sent_count() + 1;
         self.sent_count.store(number, Relaxed);
         let BatchHeader { base_timestamp, crc, record_count: records, .. } = *header;
         Sent { order: self.clone(), partition, mark: Mark { number, base_timestamp, crc, records } }
     }
 
-    /// Event: a request gets its response.
-    pub fn responded(&self, now: impl FnOnce() -> Instant) {
+    pub fn sent_count(&self) -> u64 {
+        self.sent_count.load(Relaxed)
+    }
+
+    /// Event: the first `count` batches have their responses.
+    pub fn responded(&self, count: u64, now: impl FnOnce() -> Instant) {
         self.if_open(|all| {
             let now = now();
-            all.values_mut().for_each(|awaited| awaited.responded_at = Some(now));
+            for awaited in all.values_mut() {
+                if std::mem::replace(&mut awaited.responded, count) < awaited.last_refused {
+                    awaited.told_at = Some(now);
+                }
+            }
         });
     }
 
-    pub(crate) fn awaits_retries(&self) -> bool {
-        self.is_open.load(Relaxed)
+    /// Whether the client has not learnt yet that it must retry.
+    pub(crate) fn has_untold(&self) -> bool {
+        self.if_open(|all| all.values().any(|it| it.responded < it.awaited_response))
+            .unwrap_or(false)
     }
 
-    /// Event: all requests have their responses, and the next one has begun to arrive, after a wait that
-    /// began at `waited_since`. A client that has never pipelined its requests has nothing in flight.
+    /// Event: the next request begins to arrive, after a wait that began at `waited_since`. A client
+    /// that has never pipelined its requests has nothing in flight.
     pub(crate) fn next_arrives(
         &self,
         waited_since: Option<Instant>,
         pipelines: bool,
-        now: Instant,
+        now: impl FnOnce() -> Instant,
     ) {
         self.if_open(|all| {
+            let now = now();
             all.retain(|_, awaited| {
-                let idle_since =
-                    waited_since.unwrap_or(now).max(awaited.responded_at.unwrap_or(now));
-                awaited.quiet += now.saturating_since(idle_since);
-                let refusing = now.saturating_since(*awaited.since.get_or_insert(now));
-                pipelines && awaited.quiet < QUIET && refusing < REFUSING_MAX
+                if awaited.responded < awaited.awaited_response {
+                    return true;
+                }
+                let waited = now.saturating_since(
+                    waited_since.unwrap_or(now).max(awaited.told_at.unwrap_or(now)),
+                );
+                awaited.quiet += waited;
+                if awaited.responded >= awaited.last_refused {
+                    awaited.settling += waited;
+                }
+                pipelines && now.saturating_since(*awaited.since.get_or_insert(now)) < REFUSING_MAX
             });
         });
     }
@@ -149,8 +198,20 @@ pub struct Sent {
 impl Sent {
     /// Whether it would be appended before the retry of an earlier batch.
     pub fn overtakes(&self) -> bool {
-        let first = self.order.if_open(|all| Some(all.get(&self.partition)?.batches[0])).flatten();
-        first.is_some_and(|first| first.number < self.mark.number && !self.mark.repeats(&first))
+        let admits = self.order.if_open(|all| Some(all.get(&self.partition)?.admits(&self.mark)));
+        admits.flatten() == Some(false)
+    }
+
+    /// Event: it is about to wait for room. False if it must be refused instead, because the retry of an
+    /// earlier batch is not ahead of it. The client cannot send that retry in order before it knows.
+    pub fn may_wait(&self) -> bool {
+        let verdict = self.order.if_open(|all| {
+            let awaited = all.get_mut(&self.partition)?;
+            let is_admitted = awaited.admits(&self.mark);
+            awaited.retry_waits |= is_admitted && awaited.batches[0].number < self.mark.number;
+            Some(is_admitted || awaited.retry_waits)
+        });
+        verdict.flatten() != Some(false)
     }
 
     /// Whether its client has left without the response, and will probably send it again.
@@ -178,20 +239,27 @@ impl Sent {
     /// Event: it gets a retriable error, and was not appended.
     pub fn refused(&self) {
         self.order.change(|all| {
-            if all.values().map(|it| it.batches.len()).sum::<usize>() >= REMEMBERED_MAX {
+            let has_room = all.values().map(|it| it.batches.len()).sum::<usize>() < REMEMBERED_MAX;
+            if !has_room && !all.contains_key(&self.partition) {
                 return;
             }
             let awaited = all.entry(self.partition).or_default();
-            let batches = &mut awaited.batches;
-            match batches.iter().position(|earlier| self.mark.repeats(earlier)) {
-                // A retry that fails again keeps the place of its first attempt.
-                Some(0) => awaited.note_retry(),
-                Some(_) => {}
-                None => {
-                    let place = batches.partition_point(|it| it.number < self.mark.number);
-                    batches.insert(place, self.mark);
-                }
+            let earlier = awaited.batches.iter().position(|earlier| self.mark.repeats(earlier));
+            if awaited.quiet >= QUIET && earlier != Some(0) {
+                // The client has given up the earlier batches.
+                *awaited = Awaited::default();
             }
+            awaited.last_refused = awaited.last_refused.max(self.mark.number);
+            awaited.settling = Duration::ZERO;
+            let place = awaited.batches.partition_point(|it| it.number < self.mark.number);
+            match earlier {
+                // A retry that fails again keeps the place of its first attempt.
+                Some(0) => awaited.failed_retries += 1,
+                _ if place == 0 => awaited.batches.push_front(self.mark),
+                None if has_room => return awaited.batches.insert(place, self.mark),
+                _ => return,
+            }
+            awaited.note_retry();
         });
     }
 }
@@ -239,10 +307,24 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_with_more_records_is_recognised() {
+    fn a_retry_with_more_records_is_taken_once_the_client_has_all_refusals() {
         let order = Arc::default();
         send(&order, "a").refused();
-        assert_eq!(taken(&order, "b c ab cd e"), "ab cd e");
+        order.responded(1, || at(1000));
+        assert_eq!(taken(&order, "b"), "");
+        order.next_arrives(Some(at(1000)), true, || at(1100));
+        assert_eq!(taken(&order, "ac"), "", "it lacks the batch in flight");
+        assert!(order.has_untold());
+        order.responded(3, || at(1100));
+        order.next_arrives(Some(at(1100)), true, || at(1180));
+        assert_eq!(taken(&order, "abc de f"), "abc de f");
+    }
+
+    #[test]
+    fn a_connection_that_is_never_quiet_is_not_refused_for_ever() {
+        let order = Arc::default();
+        send(&order, "a").refused();
+        assert_eq!(taken(&order, "ab abc abcd abcde abcdef g"), "abcdef g");
     }
 
     #[test]
@@ -257,9 +339,10 @@ mod tests {
         ] {
             let order = Arc::default();
             send(&order, "a").refused();
-            order.responded(|| at(1000));
-            order.next_arrives(None, true, at(1000));
-            order.next_arrives(since.map(at), pipelines, at(now));
+            order.next_arrives(Some(at(0)), false, || at(900));
+            order.responded(1, || at(1000));
+            order.next_arrives(None, true, || at(1000));
+            order.next_arrives(since.map(at), pipelines, || at(now));
             assert_eq!(taken(&order, "b"), expected, "{since:?} {now} {pipelines}");
         }
     }

@@ -42,15 +42,16 @@ impl Connection {
         let waited_since = frames.waited_since.take();
         self.pipelines.update(|before| before || waited_since.is_none() || !self.is_idle());
         let order = self.context.retry_order();
-        if order.awaits_retries() {
-            // The refusals may end only when every batch so far has its response.
-            poll_fn(|_| match self.is_idle() || self.pipeline.borrow().stopped.is_some() {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            })
-            .await;
-            order.next_arrives(waited_since, self.pipelines.get(), self.shard.now());
-        }
+        // A request that is here before a refusal has left proves no quiet, however late it is read.
+        let waited_since = waited_since.filter(|_| !order.has_untold());
+        // Until the client learns of a refusal, all that it sends to that partition would be refused.
+        let will_respond = || !self.is_idle() && self.pipeline.borrow().stopped.is_none();
+        let is_told = |_: &mut Context<'_>| match order.has_untold() && will_respond() {
+            true => Poll::Pending,
+            false => Poll::Ready(()),
+        };
+        poll_fn(is_told).await;
+        order.next_arrives(waited_since, self.pipelines.get(), || self.shard.now());
         if is_muted() {
             frames.shrink();
             Box::pin(self.stay_muted()).await?;

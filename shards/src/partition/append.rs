@@ -119,7 +119,7 @@ pub enum Full {
     #[error("the write-ahead log has no room until older data is flushed to segments")]
     Log,
     /// The group has the maximum of uncommitted bytes.
-    #[error("too many bytes of the partition are not committed yet")]
+    #[error("the partition has not committed its earlier batches yet")]
     Group,
     /// The batch is too long for the write-ahead log, and its segment has no room yet.
     #[error("the disk has no room for such a long batch")]

@@ -6,12 +6,15 @@
 //! caller limits its own waiting time: if it drops its place, nothing was appended. As long as no append
 //! waits, the only cost is a check of the empty queue.
 //!
+//! A batch without idempotence also waits here while its partition is [stalled](stalls). In the log it
+//! would time out, and its retry would duplicate it. All other batches pass it.
+//!
 //! Every batch of a client passes through here. So the backlog also keeps a batch from overtaking
 //! the retry of the one before it; [`failed_batches`](super::failed_batches) says why, and
 //! `net::retry_order` does so for producers without idempotence.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -25,8 +28,9 @@ use rt::local::oneshot;
 use rt::{Instant, Notify};
 use wal::{GroupId, Wal};
 
+use self::stalls::Acks;
 use crate::partition::failed_batches::{Boundary, FailedBatches};
-use crate::partition::{AppendError, Appended, Full, PartitionRef};
+use crate::partition::{AppendError, Appended, Full, Partition, PartitionRef};
 
 pub(crate) mod stalls;
 
@@ -65,12 +69,14 @@ struct Queue {
     waiting: VecDeque<Waiting>,
     /// The groups of the waiting appends, and what each waits for.
     groups: BTreeMap<GroupId, Full>,
+    /// The stalls for which the other appends wait.
+    stalled: BTreeSet<(GroupId, Acks)>,
     /// The sum of their costs: at most `max_bytes`.
     bytes: u64,
     max_bytes: u64,
     /// The write-ahead log was full at the last attempt.
     log_is_full: bool,
-    /// A group was full at the last attempt.
+    /// A group was full or stalled at the last attempt.
     group_is_full: bool,
 }
 
@@ -79,6 +85,7 @@ struct Waiting {
     partition: PartitionRef,
     batch: Batch,
     sent: Option<Sent>,
+    awaits: Acks,
     verified_at: Instant,
     answer: oneshot::Sender<Result<Appended, AppendError>>,
 }
@@ -111,7 +118,7 @@ impl Backlog {
 
     /// Appends a batch, or queues it after those that must come before it.
     pub fn append(&self, partition: &PartitionRef, batch: &Batch) -> Result<Begun, AppendError> {
-        self.append_sent(partition, batch, None)
+        self.append_sent(partition, batch, None, Acks::None)
     }
 
     /// As [`Self::append`]. A batch with `sent` also keeps its order among those of its connection.
@@ -120,11 +127,15 @@ impl Backlog {
         partition: &PartitionRef,
         batch: &Batch,
         sent: Option<&Sent>,
+        awaits: Acks,
     ) -> Result<Begun, AppendError> {
         let group = partition.borrow().identity().owner.group;
         // Adding an append to the queue changes nothing for the earlier ones.
-        let joins = self.shared.queue.borrow().must_wait(group);
-        match self.take_turn(partition, batch, sent) {
+        let joins = {
+            let queue = self.shared.queue.borrow();
+            queue.must_wait(group) || queue.follows_stalled(group, sent, awaits)
+        };
+        match self.take_turn(partition, batch, sent, awaits) {
             Ok(Some(appended)) => return Ok(Begun::Appended(appended)),
             Ok(None) => {}
             Err(error) => return Err(self.noted(group, batch, sent, error)),
@@ -137,6 +148,7 @@ impl Backlog {
             partition,
             batch: batch.clone(),
             sent: sent.cloned(),
+            awaits,
             verified_at,
             answer,
         };
@@ -149,42 +161,58 @@ impl Backlog {
         Ok(Begun::Waits(Place { receiver, backlog: Some(self.clone()) }))
     }
 
-    /// Appends a batch now, unless it would overtake the retry of the batch before it. `None` if it
-    /// must wait in the queue.
+    /// Appends a batch, or notes what it must wait for and returns `None`.
     fn take_turn(
         &self,
         partition: &PartitionRef,
         batch: &Batch,
         sent: Option<&Sent>,
+        awaits: Acks,
     ) -> Result<Option<Appended>, AppendError> {
         let mut partition = partition.borrow_mut();
         let group = partition.identity().owner.group;
-        // A follower gives its usual answer, so that the client looks for the leader.
-        let is_leader = partition.is_leader();
-        // The retry cannot come before the client has the responses to all batches behind it.
-        if is_leader && sent.is_some_and(Sent::overtakes) {
+        let queue = || self.shared.queue.borrow_mut();
+        let full = if queue().must_wait(group) {
+            Some(queue().groups.get(&group).copied().unwrap_or(Full::Log))
+        } else if queue().follows_stalled(group, sent, awaits)
+            || (sent.is_some() && self.would_stall(&partition, awaits))
+        {
+            None
+        } else {
+            match self.try_append(&mut partition, batch, sent) {
+                Err(AppendError::Full(full)) => Some(full),
+                result => return result.map(Some),
+            }
+        };
+        partition.check_open()?;
+        if !sent.is_none_or(Sent::may_wait) {
             return Err(AppendError::AheadOfRetry);
         }
-        if self.shared.queue.borrow().must_wait(group) {
-            return partition.check_open().map(|_| None);
+        match full {
+            Some(full) => queue().note(group, full),
+            None => queue().note_stall(group, awaits),
         }
+        Ok(None)
+    }
+
+    /// Appends a batch now, unless it would overtake the retry of the batch before it.
+    fn try_append(
+        &self,
+        partition: &mut Partition,
+        batch: &Batch,
+        sent: Option<&Sent>,
+    ) -> Result<Appended, AppendError> {
+        let group = partition.identity().owner.group;
         let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
-        let overtakes = is_leader && follows_failure && partition.may_lack_earlier(batch);
+        // A follower gives its usual answer, so that the client looks for the leader.
+        let overtakes = partition.is_leader()
+            && ((follows_failure && partition.may_lack_earlier(batch))
+                || sent.is_some_and(Sent::overtakes));
         // This comes first, so that a batch for which both hold is refused only once.
         if partition.refuses_latecomer(batch) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
-        match partition.append_of_client(batch) {
-            Ok(appended) => {
-                sent.into_iter().for_each(Sent::appended);
-                Ok(Some(appended))
-            }
-            Err(AppendError::Full(full)) => {
-                self.shared.queue.borrow_mut().note(group, full);
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
+        partition.append_of_client(batch).inspect(|_| sent.into_iter().for_each(Sent::appended))
     }
 
     /// The batch that ends at `end` has failed with a retriable error. Callers must report their
@@ -210,7 +238,7 @@ impl Backlog {
 
     /// What the queued appends of a group wait for.
     pub(crate) fn obstacle(&self, group: GroupId) -> Full {
-        self.shared.queue.borrow().groups.get(&group).copied().unwrap_or(Full::Log)
+        self.shared.queue.borrow().groups.get(&group).copied().unwrap_or(Full::Group)
     }
 
     /// How many appends wait.
@@ -259,9 +287,12 @@ impl Backlog {
             // A client that has left sends its batch again, so this one would be a duplicate.
             if waiting.answer.is_closed() || sent.is_some_and(Sent::is_abandoned) {
                 self.note_failure(waiting.group, Boundary::after(&waiting.batch.header));
+                drop(waiting.answer.send(Err(AppendError::Full(self.obstacle(waiting.group)))));
                 continue;
             }
-            match verified.and_then(|()| self.take_turn(&waiting.partition, &waiting.batch, sent)) {
+            let turn =
+                |()| self.take_turn(&waiting.partition, &waiting.batch, sent, waiting.awaits);
+            match verified.and_then(turn) {
                 Ok(Some(appended)) => {
                     self.shared.appended_count.update(|count| count + 1);
                     drop(waiting.answer.send(Ok(appended)));
@@ -282,6 +313,11 @@ impl Queue {
         !self.waiting.is_empty() && (self.log_is_full || self.groups.contains_key(&group))
     }
 
+    /// Whether an append could overtake one of its connection that waits for the end of a stall.
+    fn follows_stalled(&self, group: GroupId, sent: Option<&Sent>, awaits: Acks) -> bool {
+        sent.is_some() && self.stalled.contains(&(group, awaits))
+    }
+
     /// False if there is no room for it.
     fn push(&mut self, waiting: Waiting) -> bool {
         let fits = self.bytes + waiting.cost_bytes(self.max_bytes) <= self.max_bytes;
@@ -297,9 +333,13 @@ impl Queue {
         self.group_is_full |= matches!(full, Full::Group | Full::Segment);
     }
 
+    fn note_stall(&mut self, group: GroupId, awaits: Acks) {
+        self.stalled.insert((group, awaits));
+        self.group_is_full = true;
+    }
+
     fn keep(&mut self, waiting: Waiting) {
         self.bytes += waiting.cost_bytes(self.max_bytes);
-        self.groups.entry(waiting.group).or_insert(Full::Log);
         self.waiting.push_back(waiting);
     }
 }
@@ -319,7 +359,7 @@ impl Future for Place {
         let told = Pin::new(&mut self.receiver).poll(context);
         told.map(|told| {
             self.backlog = None;
-            // The queue answers every append that it removes, unless its client has left.
+            // The queue answers every append that it removes.
             told.unwrap_or(Err(AppendError::Full(Full::Backlog)))
         })
     }

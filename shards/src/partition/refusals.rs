@@ -34,7 +34,7 @@ const NAMES: [&str; Refusal::Decompression as usize + 1] = [
     "no_majority",
     "request_memory",
     "wal_full",
-    "uncommitted_bytes",
+    "uncommitted",
     "segment_space",
     "ahead_of_retry",
     "restoring",

@@ -46,7 +46,11 @@ impl Backlog {
     /// Event: a batch still waits, in this queue or for its commit.
     pub(crate) fn note_waiting(&self, partition: &Partition, acks: Acks, now: Instant) {
         let since = self.present_stall(partition, acks, now).map_or(now, |stall| stall.since);
-        let stall = Stall { progress: self.progress(partition), since, last_seen: now };
+        let stall = Stall { progress: self.progress(partition, acks), since, last_seen: now };
+        if since == now && acks == Acks::Leader {
+            // Such a stall can end without a commit, which alone would wake the queue.
+            self.look_again();
+        }
         let mut stalls = self.shared.stalls.borrow_mut();
         let is_new = stalls.insert((partition.identity.owner.group, acks), stall).is_none();
         if is_new && stalls.len().is_power_of_two() {
@@ -59,15 +63,36 @@ impl Backlog {
         stall.is_some_and(|stall| stall.last_seen.saturating_since(stall.since) >= STALL)
     }
 
+    /// Whether a batch would be appended behind others that are stuck.
+    pub(super) fn would_stall(&self, partition: &Partition, acks: Acks) -> bool {
+        self.shared.stalls.borrow().contains_key(&(partition.identity.owner.group, acks))
+            && self.is_stalled(partition, acks, partition.groups.shard().now())
+            && match acks {
+                Acks::None => false,
+                Acks::Leader => persisted_if_behind(partition).is_some(),
+                Acks::All => has_uncommitted(partition),
+            }
+    }
+
     fn present_stall(&self, partition: &Partition, acks: Acks, now: Instant) -> Option<Stall> {
         let stall = *self.shared.stalls.borrow().get(&(partition.identity.owner.group, acks))?;
-        (stall.progress == self.progress(partition) && stall.is_recent(now)).then_some(stall)
+        (stall.progress == self.progress(partition, acks) && stall.is_recent(now)).then_some(stall)
     }
 
     /// A partition with nothing to commit waits only for its turn, which nears while this queue advances.
-    fn progress(&self, partition: &Partition) -> (Index, u64) {
-        let has_uncommitted = partition.next_offset > partition.high_watermark();
-        let turns = if has_uncommitted { 0 } else { self.shared.appended_count.get() };
-        (partition.committed_index, turns)
+    fn progress(&self, partition: &Partition, acks: Acks) -> (Index, u64) {
+        let persisted = (acks == Acks::Leader).then(|| persisted_if_behind(partition)).flatten();
+        let turns = if has_uncommitted(partition) { 0 } else { self.shared.appended_count.get() };
+        (persisted.unwrap_or(partition.committed_index), turns)
     }
+}
+
+fn has_uncommitted(partition: &Partition) -> bool {
+    partition.next_offset > partition.high_watermark()
+}
+
+/// The last entry on this replica's disk, if later ones wait for it.
+fn persisted_if_behind(partition: &Partition) -> Option<Index> {
+    let status = partition.groups.status(partition.identity.owner.group)?;
+    (status.persisted < status.last_index).then_some(status.persisted)
 }

@@ -116,15 +116,10 @@ fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
         let habits = Habits { interval: INTERVAL, ..LIBRDKAFKA };
         habits.run(&client, &["table", "spread"], Duration::from_secs(60)).await
     });
-    let heavy = cluster.job(async |client| loop {
-        let throttle_ms = write(&client, "table", 0, 10 * VALUE_BYTES).await.1;
-        client.shard.sleep(Duration::from_millis(throttle_ms.max(500) as u64)).await;
-    });
-    cluster.world.run_for(Duration::from_secs(30));
-    assert!(page(&cluster, "/health").contains("slows down the producers of 1 partition"));
+    assert_eq!(produce_for(&cluster, 0, 58), Ok(true));
     let report = light.finish(&cluster.world, Duration::from_secs(200));
     assert!(report.longest_wait < Duration::from_secs(1), "{report:?}");
-    assert!(report.errors.is_empty() && !heavy.is_done(), "{report:?}");
+    assert!(report.errors.is_empty(), "{report:?}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::AlterClientQuotasRequest;
-use rt::sim::DiskState;
+use rt::sim::{DiskFaults, DiskState};
 use shards::config::Options;
 
 use self::producer::{Flaws, Habits, Report, ACKS_0, ACKS_1, JAVA, LIBRDKAFKA};
@@ -113,8 +113,29 @@ fn refusals_after_a_long_wait_keep_the_order() {
     let [_, (light, flaws)] = pause(&cluster, 1, 45, [HEAVY, LIGHT]);
     assert!(light.errors.contains(&NOT_ENOUGH_REPLICAS), "{light:?}");
     assert_unharmed(&[(light, flaws)]);
-    assert!(refusals(&cluster, "wal_full") + refusals(&cluster, "uncommitted_bytes") > 0);
+    assert!(refusals(&cluster, "wal_full") + refusals(&cluster, "uncommitted") > 0);
     assert!(refusals(&cluster, "ahead_of_retry") > 0);
+}
+
+/// The follower leaves the ISR after ten seconds. The refusals then wait behind the earlier batches, and
+/// reach the client over a longer time than its back-off, because the healthy topic's disks are slow.
+#[test]
+fn a_retry_that_is_filled_with_new_records_overtakes_none_in_flight() {
+    let cluster = cluster(3, [&[1, 2], &[1, 3]], |options| options.wal_budget_bytes = 16 << 20);
+    let write_ns = (150_000_000, 150_000_000);
+    cluster.disk(3).set_faults(DiskFaults { write_ns, ..DiskFaults::default() });
+    let outcomes = pause(&cluster, 2, 26, [Habits { interval: SECOND / 5, ..LIBRDKAFKA }]);
+    assert!(outcomes[0].0.errors.contains(&NOT_ENOUGH_REPLICAS), "{outcomes:?}");
+    assert_unharmed(&outcomes);
+}
+
+#[test]
+fn a_pause_beyond_the_timeout_doubles_only_the_records_of_its_first_seconds() {
+    let cluster = cluster(1, [&[1], &[1]], |_| {});
+    for (report, flaws) in pause(&cluster, 1, 45, [LIBRDKAFKA, ACKS_1]) {
+        let is_mild = |it: &Flaws| it.doubled <= 9 && it.lost + it.failed == 0;
+        assert!(flaws.iter().all(is_mild), "{report:?} {flaws:?}");
+    }
 }
 
 #[test]

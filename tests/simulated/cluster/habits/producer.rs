@@ -1,7 +1,7 @@
 //! Producers without idempotence that react to errors and delays as the real libraries do.
 //!
 //! Each one writes numbered records to partition 0 of several topics, over one connection to node 1,
-//! with one request for each record. It never looks for another leader.
+//! with one request for each batch. It never looks for another leader.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
@@ -22,6 +22,7 @@ const VERSION: i16 = 9;
 const SECOND: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(50);
 const BACKOFF: Duration = Duration::from_millis(100);
+const BATCH_BYTES: usize = 100_000;
 const REQUEST_TIMED_OUT: i16 = 7;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,8 @@ pub struct Habits {
     pub attempts_max: u32,
     /// Whether each retry goes before those that wait already.
     pub reverses_retries: bool,
+    /// Whether a batch, also a retry, takes all records of its topic that are not in flight.
+    pub merges: bool,
     pub interval: Duration,
     pub value_bytes: usize,
 }
@@ -49,6 +52,7 @@ pub const LIBRDKAFKA: Habits = Habits {
     patience: Duration::from_secs(60),
     attempts_max: u32::MAX,
     reverses_retries: false,
+    merges: true,
     interval: Duration::from_millis(500),
     value_bytes: 10,
 };
@@ -59,6 +63,7 @@ pub const JAVA: Habits = Habits {
     in_flight_max: 5,
     patience: Duration::from_secs(30),
     reverses_retries: true,
+    merges: false,
     ..LIBRDKAFKA
 };
 pub const SARAMA: Habits =
@@ -90,7 +95,7 @@ pub struct Flaws {
 struct Record {
     topic: &'static str,
     number: u32,
-    batch: Bytes,
+    timestamp: i64,
     attempts: u32,
     /// When it may be sent, or when it was.
     at: Instant,
@@ -99,7 +104,8 @@ struct Record {
 #[derive(Default)]
 struct State {
     unsent: VecDeque<Record>,
-    in_flight: VecDeque<Record>,
+    /// The records of each request.
+    in_flight: VecDeque<Vec<Record>>,
     report: Report,
 }
 
@@ -170,10 +176,11 @@ impl Habits {
             while let Ok(batch) = Batch::split_from(&mut bytes) {
                 offset = batch.header.next_offset();
                 let records = DecompressedRecords::new(&batch, usize::MAX).unwrap();
-                let record = records.iter().next().unwrap().unwrap();
-                if record.key == Some(self.name.as_bytes()) {
-                    numbers.push(u32::from_be_bytes(*record.value.unwrap().first_chunk().unwrap()));
-                }
+                let own =
+                    records.iter().flatten().filter(|it| it.key == Some(self.name.as_bytes()));
+                numbers.extend(
+                    own.map(|it| u32::from_be_bytes(*it.value.unwrap().first_chunk().unwrap())),
+                );
             }
             client.shard.sleep(TICK).await;
         }
@@ -189,12 +196,9 @@ impl Report {
 
 impl Producer<'_> {
     fn add(&self, topic: &'static str, number: u32) {
-        let (shard, mut value) = (&self.client.shard, number.to_be_bytes().to_vec());
-        value.resize(self.habits.value_bytes, 0);
-        let key = Some(self.habits.name.as_bytes());
-        let batch = BatchBuilder::new().record(shard.wall_ms(), key, Some(&value));
-        let (batch, state) = (batch.build().unwrap().bytes, &mut *self.state.borrow_mut());
-        state.unsent.push_back(Record { topic, number, batch, attempts: 0, at: shard.now() });
+        let (shard, state) = (&self.client.shard, &mut *self.state.borrow_mut());
+        let (timestamp, at) = (shard.wall_ms(), shard.now());
+        state.unsent.push_back(Record { topic, number, timestamp, attempts: 0, at });
         state.report.count = number + 1;
     }
 
@@ -212,7 +216,7 @@ impl Producer<'_> {
                 rt::either(halves, self.time_out()).await;
             }
             let unanswered = std::mem::take(&mut self.state.borrow_mut().in_flight);
-            unanswered.into_iter().for_each(|record| self.retry(record));
+            unanswered.into_iter().flatten().for_each(|record| self.retry(record));
             self.state.borrow_mut().report.reconnections += 1;
             self.client.shard.sleep(BACKOFF).await;
         }
@@ -239,11 +243,20 @@ impl Producer<'_> {
         let mut topics = BTreeSet::new();
         let place = state.unsent.iter().position(|it| topics.insert(it.topic) && it.at <= now);
         let place = place.filter(|_| state.in_flight.len() < self.habits.in_flight_max)?;
-        let record = state.unsent.remove(place)?;
-        let request =
-            requests::produce(record.topic, 0, record.batch.clone(), self.habits.timeout_ms);
-        if self.habits.acks != 0 {
-            state.in_flight.push_back(Record { attempts: record.attempts + 1, at: now, ..record });
+        let (habits, topic) = (self.habits, state.unsent[place].topic);
+        let count = if habits.merges { BATCH_BYTES.div_ceil(habits.value_bytes) } else { 1 };
+        let (mut batch, mut records) = (BatchBuilder::new(), Vec::new());
+        while records.len() < count {
+            let Some(place) = state.unsent.iter().position(|it| it.topic == topic) else { break };
+            let record = state.unsent.remove(place)?;
+            let mut value = record.number.to_be_bytes().to_vec();
+            value.resize(habits.value_bytes, 0);
+            batch.push(record.timestamp, Some(habits.name.as_bytes()), Some(&value), &[]);
+            records.push(Record { attempts: record.attempts + 1, at: now, ..record });
+        }
+        let request = requests::produce(topic, 0, batch.build().unwrap().bytes, habits.timeout_ms);
+        if habits.acks != 0 {
+            state.in_flight.push_back(records);
         }
         Some(request.with_acks(self.habits.acks))
     }
@@ -251,19 +264,19 @@ impl Producer<'_> {
     async fn receive_all(&self, mut connection: Client) {
         while let Ok(response) = connection.receive::<ProduceRequest>(VERSION).await {
             let (code, mut state) = (requests::produced(&response).0, self.state.borrow_mut());
-            let (record, report) = (state.in_flight.pop_front().unwrap(), &mut state.report);
-            report.longest_wait = report.longest_wait.max(self.client.shard.now() - record.at);
+            let (records, report) = (state.in_flight.pop_front().unwrap(), &mut state.report);
+            report.longest_wait = report.longest_wait.max(self.client.shard.now() - records[0].at);
             if code != 0 {
                 report.errors.insert(code);
                 drop(state);
-                self.retry(record);
+                records.into_iter().for_each(|record| self.retry(record));
             }
         }
     }
 
     async fn time_out(&self) {
         let shard = &self.client.shard;
-        let is_late = |oldest: &Record| shard.now() >= oldest.at + self.habits.patience;
+        let is_late = |oldest: &Vec<Record>| shard.now() >= oldest[0].at + self.habits.patience;
         while !self.state.borrow().in_flight.front().is_some_and(is_late) {
             shard.sleep(SECOND / 2).await;
         }

@@ -196,6 +196,8 @@ pub(super) fn start(
         records: batch.header.record_count as u32,
         end,
     };
+    // With write caching, the batch waits for no disk.
+    let awaits = if what.is_cached { Acks::None } else { terms.acks };
     let stage = match (&append.violation, claim) {
         (Some(refused), _) => stage_of(
             broker,
@@ -206,11 +208,13 @@ pub(super) fn start(
         (None, Some(claim)) => {
             Stage::Admitting(admission::append(broker, &partition, claim, batch))
         }
-        (None, None) => match broker.backlog().append_sent(&partition, batch, sent.as_ref()) {
-            Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
-            Ok(begun) => stage_of(broker, &partition, &what, begun),
-            Err(error) => return Err(refused_by(broker, &partition, &error)),
-        },
+        (None, None) => {
+            match broker.backlog().append_sent(&partition, batch, sent.as_ref(), awaits) {
+                Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
+                Ok(begun) => stage_of(broker, &partition, &what, begun),
+                Err(error) => return Err(refused_by(broker, &partition, &error)),
+            }
+        }
     };
     Ok(Started { partition, stage, what, timed_since: append.timed_since })
 }

@@ -2,7 +2,7 @@
 //!
 //! The requests, their topics and their batches lie in three lists that are used again, each in the order of arrival.
 //! Only the oldest request is polled, so one timer serves all. A batch gets a future of its own only if it needs
-//! another shard, fails, or waits for more than one event.
+//! another shard, fails, waits for more than one event, or arrives behind a request that takes long.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -65,6 +65,8 @@ struct Pending {
     until: Instant,
     topics: usize,
     batches: usize,
+    /// The count of the connection's `RetryOrder`, with the batches of this request.
+    sent_count: u64,
     /// The answers for its batches on other shards.
     elsewhere: Option<LocalFuture<Vec<PartitionAnswer>>>,
 }
@@ -121,6 +123,7 @@ impl Queue {
             until: now + super::timeout(body),
             topics: body.topic_data.len(),
             batches: batches(body).count(),
+            sent_count: 0,
             elsewhere: None,
         };
         if pending.batches == 0 {
@@ -190,10 +193,12 @@ impl InFlight {
         request.elsewhere =
             scatter.map(|it| Box::pin(it.send(broker, append_all)) as LocalFuture<_>);
         self.batches.reserve(request.batches);
+        let is_held_up =
+            self.requests.front().is_some_and(|it| it.at + CHECK_INTERVAL < request.at);
         for ((_, data), checked) in batches(body).zip(checked.drain(..)) {
             let (group, progress) = match checked {
                 Checked::For(group, what) if is_here(group) => {
-                    (Some(group), Progress::start(broker, group, &what, request.at))
+                    (Some(group), Progress::start(broker, group, &what, request.at, is_held_up))
                 }
                 Checked::For(group, _) => (Some(group), Progress::Elsewhere),
                 Checked::Refused(refused) => {
@@ -210,6 +215,7 @@ impl InFlight {
         let topics = body.topic_data.iter();
         self.topics
             .extend(topics.map(|it| (it.name.clone(), it.topic_id, it.partition_data.len())));
+        request.sent_count = self.context.retry_order().sent_count();
         self.requests.push_back(request);
         checked.shrink_to(KEPT_ITEMS);
         self.checked = checked;
@@ -265,7 +271,7 @@ impl InFlight {
 
     fn reply(&mut self, response: &mut BytesMut) -> Reply {
         let request = self.requests.pop_front().expect("a request was started");
-        self.context.retry_order().responded(|| self.broker.shard().now());
+        self.context.retry_order().responded(request.sent_count, || self.broker.shard().now());
         let topics = self.topics.drain(..request.topics);
         let mut answers = self.batches.drain(..request.batches).map(|batch| {
             let Progress::Answered(answer) = batch.progress else {
@@ -318,10 +324,17 @@ fn warn_of_empty(broker: &Broker, request: &Request) {
 }
 
 impl Progress {
-    fn start(broker: &Broker, group: GroupId, what: &PartitionRequest, at: Instant) -> Progress {
+    fn start(
+        broker: &Broker,
+        group: GroupId,
+        what: &PartitionRequest,
+        at: Instant,
+        is_held_up: bool,
+    ) -> Progress {
         match start(broker, group, what) {
-            // Only the oldest request is polled, so a timed batch needs a task to see its events.
-            Ok(started) if started.is_timed() => {
+            // Only the oldest request is polled, so a timed batch needs a task to see its events. So
+            // does one behind a request that takes long, or a stall of its partition would go unnoticed.
+            Ok(started) if started.is_timed() || is_held_up => {
                 let own = broker.clone();
                 let concluding = async move { conclude(&own, group, Ok(started), at).await };
                 Progress::Concluding(Box::pin(broker.shard().spawn(concluding)))
