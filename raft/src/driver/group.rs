@@ -70,6 +70,10 @@ use crate::entry::{self, Descriptor, EntryKind};
 use crate::spares::{self, Spares};
 use crate::{Committed, Leadership, Proposal, RaftHead, StagingRef};
 
+/// What a machine assumes before its first call.
+const UNKNOWN: Leadership =
+    Leadership { term: Term(0), leader: None, is_leader: false, first_index: None };
+
 /// The driver's state that a group may use during a turn.
 pub(crate) struct Turn<'a> {
     pub journal: &'a mut dyn Journal,
@@ -220,12 +224,7 @@ impl Group {
             recent: Recent::default(),
             transfer: None,
             install: None,
-            announced: Leadership {
-                term: Term(0),
-                leader: None,
-                is_leader: false,
-                first_index: None,
-            },
+            announced: UNKNOWN,
             led: (0, Index(0)),
             persisted,
             staging: None,

@@ -242,9 +242,7 @@ async fn write_run(
                 break;
             }
         };
-        let mut chunk = unwritten.split_to(0);
-        let chunk_position = position;
-        let mut unpadded = 0;
+        let (mut chunk, chunk_position, mut unpadded) = (unwritten.split_to(0), position, 0);
         while unwritten.capacity() > 0 {
             let mut buf =
                 unwritten.split_to(disk.step_bytes(context.round_work()).min(unwritten.capacity()));
@@ -276,12 +274,11 @@ async fn write_run(
             chunk.unsplit(buf);
             position += length as u64;
         }
-        if !is_cached {
-            continue;
+        if is_cached {
+            // These batches are committed, so a repeated round writes the same bytes.
+            let (base, bytes) = (segment.base_offset, chunk.freeze().slice(..unpadded));
+            context.files.keep_written(&partition.identity, base, chunk_position, bytes);
         }
-        // These batches are committed, so a repeated round writes the same bytes.
-        let bytes = chunk.freeze().slice(..unpadded);
-        context.files.keep_written(&partition.identity, segment.base_offset, chunk_position, bytes);
     }
     Ok(())
 }
