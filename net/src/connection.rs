@@ -459,18 +459,11 @@ impl Connection {
         }
         if api.is_fetch() {
             self.context.affinity.borrow_mut().fetched();
-            if self.pipeline.borrow().hung_up && api.key == ApiKey::Fetch {
-                // It would end at once, but its reads on other shards would continue.
-                return Ok(());
-            }
         }
-        if let RequestKind::Produce(request) = &body {
-            // A client that has given up waiting sends the records again, on another connection.
-            if request.acks != 0 && self.context.retry_order().is_abandoned() {
-                return Err(Ended::Eof);
-            }
-            self.judge_holdings(size_bytes);
+        if self.is_given_up(&body) {
+            return Ok(());
         }
+        self.judge_holdings(size_bytes);
         let started = self.round_time();
         let of_login = match login {
             Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
@@ -495,6 +488,17 @@ impl Connection {
         self.pipeline.borrow_mut().started(entry);
         self.count_commits(api.key);
         Ok(())
+    }
+
+    /// Whether starting a request would only do harm, because its client has left.
+    fn is_given_up(&self, body: &RequestKind) -> bool {
+        match body {
+            // It would end at once, but its reads on other shards would continue.
+            RequestKind::Fetch(_) => self.pipeline.borrow().hung_up,
+            // The client sends the records again, on another connection.
+            RequestKind::Produce(it) => it.acks != 0 && self.context.retry_order().is_abandoned(),
+            _ => false,
+        }
     }
 
     fn count_request(&self, client_id: Option<&str>, bytes: usize) {

@@ -69,12 +69,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     for warning in warnings.iter().chain(sizing.warnings()) {
         tracing::warn!("{warning}");
     }
-    if config.acknowledge == Acknowledge::Relaxed {
-        tracing::warn!(
-            "flush = relaxed: a crash can lose acknowledged records; `flush = always` acknowledges \
-             them when they are on disk"
-        );
-    }
+    warn_of_relaxed_flush(&config);
     // The soft limit is often 1024, for programs that use `select`. The hard limit is the real one.
     let open_files = rt::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!("the limit of open files cannot be raised: {error}");
@@ -127,6 +122,15 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
                 .retreat(setback)
                 .map_err(|failure| causes::explain(failure, attempt.config.data_dirs()))?,
         }
+    }
+}
+
+fn warn_of_relaxed_flush(config: &Config) {
+    if config.acknowledge == Acknowledge::Relaxed {
+        tracing::warn!(
+            "flush = relaxed: a crash can lose acknowledged records; `flush = always` acknowledges \
+             them when they are on disk"
+        );
     }
 }
 
