@@ -62,9 +62,11 @@ const LOOK_AHEAD_BYTES: usize = 64;
 const SHARING_FRAMES: usize = 16;
 /// Frames above this wait for room in the shard's memory budget.
 pub(crate) const LARGE_FRAME_BYTES: usize = 16 * 1024;
-/// A large frame trickles if its bytes take longer than this. With less, one retransmission would put
-/// a fast client behind the slow ones; with more, those would take much of the prompt producers' reserve.
+/// A large frame trickles once it is this far behind a steady pace that completes it in [`PROMPT_FRAME`].
+/// With less, one retransmission would put a fast client behind the slow ones; with more, those would
+/// take much of the prompt producers' reserve.
 const TRICKLES_AFTER: Duration = Duration::from_millis(250);
+const PROMPT_FRAME: Duration = Duration::from_secs(1);
 /// The room that such a frame keeps, so that it asks for more only if more bytes have arrived.
 const TRICKLE_SPARE_BYTES: usize = 1024;
 /// The buffer that a connection gets at least for a large frame.
@@ -87,7 +89,8 @@ pub(crate) struct FrameReader {
     buffer: BytesMut,
     /// The memory of the buffer, including what is reserved for the present frame.
     charge: Charge,
-    /// Of the present frame.
+    /// Of the present large frame. It begins at the pace of the last one, because a slow line may
+    /// pass the first bytes of each frame in a burst.
     pace: Pace,
     /// The size of the last frame, unless it trickled. The next one is expected to be similar.
     last_frame_bytes: usize,
@@ -160,7 +163,7 @@ impl FrameReader {
 
     /// Sets whether the next frames count for a slow producer.
     pub(crate) fn set_slow(&mut self, is_slow: bool) {
-        self.charge.set_slow(is_slow);
+        self.charge.set_slow(is_slow || self.pace == Pace::Trickle);
     }
 
     /// Keeps only the bytes that have arrived, and lets the next read be short. For a long wait.
@@ -171,7 +174,7 @@ impl FrameReader {
         let is_small = self.buffer.len() <= READ_MIN_BYTES + LOOK_AHEAD_BYTES;
         self.charge.set(if is_small { 0 } else { self.buffer.len() });
         // Otherwise slow producers could wait for each other's buffers.
-        self.set_slow(false);
+        self.charge.set_slow(false);
     }
 
     /// The bytes that were read and do not belong to a frame yet.
@@ -217,10 +220,12 @@ impl FrameReader {
             }
         }
         self.fill(whole, whole, &mut started, idleness).await?;
-        let pace = std::mem::replace(&mut self.pace, Pace::Prompt);
-        self.last_frame_bytes = if pace == Pace::Prompt { whole } else { 0 };
         self.receive_time =
             started.map_or(Duration::ZERO, |at| self.shard.now().saturating_since(at));
+        if whole > LARGE_FRAME_BYTES && self.receive_time < PROMPT_FRAME {
+            self.pace = Pace::Prompt;
+        }
+        self.last_frame_bytes = if self.pace == Pace::Prompt { whole } else { 0 };
         self.buffer.advance(LENGTH_BYTES);
         let frame = self.buffer.split_to(length as usize).freeze();
         self.charge.set(whole + self.buffer.len());
@@ -329,11 +334,13 @@ impl FrameReader {
             let waited = self.shard.now().saturating_since(started);
             let mut patience = self.patience(waited)?.min(self.network.limits.stall_when_short);
             if is_large && self.pace == Pace::Prompt {
-                if waited >= TRICKLES_AFTER {
+                let allowed =
+                    TRICKLES_AFTER + PROMPT_FRAME.mul_f32(self.buffer.len() as f32 / whole as f32);
+                if waited >= allowed {
                     self.begin_trickle();
                     return Ok(());
                 }
-                patience = patience.min(TRICKLES_AFTER - waited);
+                patience = patience.min(allowed - waited);
             }
             let read = self.stream.read_into(&mut self.buffer);
             match self.shard.timeout(patience, read).await {
@@ -344,7 +351,9 @@ impl FrameReader {
                 }
                 Ok(Err(error)) => return Err(Ended::Io(error)),
                 Err(rt::Elapsed)
-                    if self.pace == Pace::Trickle && self.network.memory.is_wanted() =>
+                    if is_large
+                        && self.pace == Pace::Trickle
+                        && self.network.memory.is_wanted() =>
                 {
                     return Err(Ended::Stalled);
                 }

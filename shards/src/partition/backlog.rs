@@ -85,7 +85,7 @@ struct Waiting {
     partition: PartitionRef,
     batch: Batch,
     sent: Option<Sent>,
-    awaits: Acks,
+    acks: Acks,
     verified_at: Instant,
     answer: oneshot::Sender<Result<Appended, AppendError>>,
 }
@@ -127,15 +127,15 @@ impl Backlog {
         partition: &PartitionRef,
         batch: &Batch,
         sent: Option<&Sent>,
-        awaits: Acks,
+        acks: Acks,
     ) -> Result<Begun, AppendError> {
         let group = partition.borrow().identity().owner.group;
         // Adding an append to the queue changes nothing for the earlier ones.
         let joins = {
             let queue = self.shared.queue.borrow();
-            queue.must_wait(group) || queue.follows_stalled(group, sent, awaits)
+            queue.must_wait(group) || queue.follows_stalled(group, sent, acks)
         };
-        match self.take_turn(partition, batch, sent, awaits) {
+        match self.take_turn(partition, batch, sent, acks) {
             Ok(Some(appended)) => return Ok(Begun::Appended(appended)),
             Ok(None) => {}
             Err(error) => return Err(self.noted(group, batch, sent, error)),
@@ -148,7 +148,7 @@ impl Backlog {
             partition,
             batch: batch.clone(),
             sent: sent.cloned(),
-            awaits,
+            acks,
             verified_at,
             answer,
         };
@@ -167,15 +167,15 @@ impl Backlog {
         partition: &PartitionRef,
         batch: &Batch,
         sent: Option<&Sent>,
-        awaits: Acks,
+        acks: Acks,
     ) -> Result<Option<Appended>, AppendError> {
         let mut partition = partition.borrow_mut();
         let group = partition.identity().owner.group;
         let queue = || self.shared.queue.borrow_mut();
         let full = if queue().must_wait(group) {
             Some(queue().groups.get(&group).copied().unwrap_or(Full::Log))
-        } else if queue().follows_stalled(group, sent, awaits)
-            || (sent.is_some() && self.would_stall(&partition, awaits))
+        } else if queue().follows_stalled(group, sent, acks)
+            || (sent.is_some() && self.would_stall(&partition, acks))
         {
             None
         } else {
@@ -190,7 +190,7 @@ impl Backlog {
         }
         match full {
             Some(full) => queue().note(group, full),
-            None => queue().note_stall(group, awaits),
+            None => queue().note_stall(group, acks),
         }
         Ok(None)
     }
@@ -290,8 +290,7 @@ impl Backlog {
                 drop(waiting.answer.send(Err(AppendError::Full(self.obstacle(waiting.group)))));
                 continue;
             }
-            let turn =
-                |()| self.take_turn(&waiting.partition, &waiting.batch, sent, waiting.awaits);
+            let turn = |()| self.take_turn(&waiting.partition, &waiting.batch, sent, waiting.acks);
             match verified.and_then(turn) {
                 Ok(Some(appended)) => {
                     self.shared.appended_count.update(|count| count + 1);
@@ -314,8 +313,8 @@ impl Queue {
     }
 
     /// Whether an append could overtake one of its connection that waits for the end of a stall.
-    fn follows_stalled(&self, group: GroupId, sent: Option<&Sent>, awaits: Acks) -> bool {
-        sent.is_some() && self.stalled.contains(&(group, awaits))
+    fn follows_stalled(&self, group: GroupId, sent: Option<&Sent>, acks: Acks) -> bool {
+        sent.is_some() && self.stalled.contains(&(group, acks))
     }
 
     /// False if there is no room for it.
@@ -333,8 +332,8 @@ impl Queue {
         self.group_is_full |= matches!(full, Full::Group | Full::Segment);
     }
 
-    fn note_stall(&mut self, group: GroupId, awaits: Acks) {
-        self.stalled.insert((group, awaits));
+    fn note_stall(&mut self, group: GroupId, acks: Acks) {
+        self.stalled.insert((group, acks));
         self.group_is_full = true;
     }
 

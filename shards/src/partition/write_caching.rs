@@ -16,7 +16,7 @@ const COMMIT_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct WriteCaching {
-    is_on: bool,
+    pub(super) is_on: bool,
     /// The version of the image from which `is_on` was read.
     image_version: Option<u64>,
     /// The last entry of this leadership that may have been acknowledged before its commit.

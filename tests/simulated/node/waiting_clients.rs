@@ -180,6 +180,16 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
         node.world.run_for(4 * SECOND);
         let time = node.time_of_large_request();
         assert!(time < SECOND / 4, "{time:?}");
+        run_client(&node.world, node.address, async |shard, client| {
+            let frame = client.encode(&produce(0, 100_000, 5000), PRODUCE_VERSION).unwrap();
+            let began = shard.now();
+            for piece in frame.chunks(20_000) {
+                client.send_bytes(frame.slice_ref(piece)).await.unwrap();
+                shard.sleep(SECOND / 10).await;
+            }
+            client.receive_frame().await.unwrap();
+            assert!(shard.now() < began + SECOND, "a frame of half a second waits for no slow one");
+        });
         // One frame at a time would take a quarter of an hour.
         assert!(node.world.run_until(|_| site.iter().all(Job::is_done), 30 * SECOND));
     }

@@ -63,10 +63,11 @@ impl Backlog {
         stall.is_some_and(|stall| stall.last_seen.saturating_since(stall.since) >= STALL)
     }
 
-    /// Whether a batch would be appended behind others that are stuck.
+    /// Whether a batch would be appended behind others that are stuck. With write caching it waits for no disk.
     pub(super) fn would_stall(&self, partition: &Partition, acks: Acks) -> bool {
         self.shared.stalls.borrow().contains_key(&(partition.identity.owner.group, acks))
             && self.is_stalled(partition, acks, partition.groups.shard().now())
+            && !partition.write_caching.is_on
             && match acks {
                 Acks::None => false,
                 Acks::Leader => persisted_if_behind(partition).is_some(),

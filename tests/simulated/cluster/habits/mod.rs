@@ -139,6 +139,16 @@ fn a_pause_beyond_the_timeout_doubles_only_the_records_of_its_first_seconds() {
 }
 
 #[test]
+fn write_caching_that_begins_during_a_stall_keeps_the_order() {
+    let cluster = cluster(3, [&[1, 2], &[1, 3]], |_| {});
+    cluster.job(async |client| {
+        client.shard.sleep(7 * SECOND).await;
+        client.set(1, TROUBLED, "write.caching", "true").await;
+    });
+    assert_unharmed(&pause(&cluster, 2, 9, [LIBRDKAFKA]));
+}
+
+#[test]
 fn only_the_producer_that_holds_the_request_memory_must_yield() {
     let cluster = cluster(1, [&[1], &[1]], |options| {
         (options.request_memory_bytes, options.wal_budget_bytes) = (2 << 20, 64 << 20);

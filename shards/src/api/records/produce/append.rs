@@ -196,8 +196,6 @@ pub(super) fn start(
         records: batch.header.record_count as u32,
         end,
     };
-    // With write caching, the batch waits for no disk.
-    let awaits = if what.is_cached { Acks::None } else { terms.acks };
     let stage = match (&append.violation, claim) {
         (Some(refused), _) => stage_of(
             broker,
@@ -209,7 +207,7 @@ pub(super) fn start(
             Stage::Admitting(admission::append(broker, &partition, claim, batch))
         }
         (None, None) => {
-            match broker.backlog().append_sent(&partition, batch, sent.as_ref(), awaits) {
+            match broker.backlog().append_sent(&partition, batch, sent.as_ref(), terms.acks) {
                 Ok(Begun::Waits(place)) => Stage::Queued(place, sent.clone()),
                 Ok(begun) => stage_of(broker, &partition, &what, begun),
                 Err(error) => return Err(refused_by(broker, &partition, &error)),
