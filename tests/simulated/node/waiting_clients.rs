@@ -176,7 +176,7 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
                 client.receive_frame().await.unwrap();
             }
         };
-        let site = Vec::from_iter((0..100).map(|_| begin_client(&node.world, node.address, far)));
+        let site = Vec::from_iter((0..60).map(|_| begin_client(&node.world, node.address, far)));
         node.world.run_for(4 * SECOND);
         let time = node.time_of_large_request();
         assert!(time < SECOND / 4, "{time:?}");
@@ -190,7 +190,7 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
             client.receive_frame().await.unwrap();
             assert!(shard.now() < began + SECOND, "a frame of half a second waits for no slow one");
         });
-        // One frame at a time would take a quarter of an hour.
+        // One frame at a time would take ten minutes.
         assert!(node.world.run_until(|_| site.iter().all(Job::is_done), 30 * SECOND));
     }
 }

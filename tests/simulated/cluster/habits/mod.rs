@@ -117,14 +117,15 @@ fn refusals_after_a_long_wait_keep_the_order() {
     assert!(refusals(&cluster, "ahead_of_retry") > 0);
 }
 
-/// The follower leaves the ISR after ten seconds. The refusals then wait behind the earlier batches, and
-/// reach the client over a longer time than its back-off, because the healthy topic's disks are slow.
+/// The queued batches are refused just before the pause ends. Many more are still in the socket, and
+/// their refusals take longer than the client's back-off, because the healthy topic's disks are slow.
 #[test]
 fn a_retry_that_is_filled_with_new_records_overtakes_none_in_flight() {
     let cluster = cluster(3, [&[1, 2], &[1, 3]], |options| options.wal_budget_bytes = 16 << 20);
     let write_ns = (150_000_000, 150_000_000);
     cluster.disk(3).set_faults(DiskFaults { write_ns, ..DiskFaults::default() });
-    let outcomes = pause(&cluster, 2, 26, [Habits { interval: SECOND / 5, ..LIBRDKAFKA }]);
+    let patient = Habits { timeout_ms: 60_000, patience: 120 * SECOND, ..LIBRDKAFKA };
+    let outcomes = pause(&cluster, 2, 59, [Habits { interval: SECOND / 5, ..patient }]);
     assert!(outcomes[0].0.errors.contains(&NOT_ENOUGH_REPLICAS), "{outcomes:?}");
     assert_unharmed(&outcomes);
 }
