@@ -30,7 +30,7 @@ const QUIET: Duration = Duration::from_millis(100);
 /// After this much of such waiting, the client has seen the last refusal. It must exceed a round
 /// trip, and be well below the back-off, or each merged retry would be refused.
 const SETTLED: Duration = Duration::from_millis(25);
-/// A busy connection may never settle. After so many failed retries, a merged one is trusted.
+/// A busy connection may never settle. A merged retry is accepted after this number of failed ones.
 const DOUBTED_MAX: u32 = 4;
 /// Ends the refusals of a client that neither retries nor pauses.
 const REFUSING_MAX: Duration = Duration::from_secs(10);

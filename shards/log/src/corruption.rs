@@ -1,6 +1,6 @@
 //! Finds batches that have changed in memory, so that their copies on disk are used instead.
 //!
-//! Whoever makes a lasting copy of a cached batch verifies all of it. A consumer verifies the
+//! Each task that makes a lasting copy of a cached batch verifies all of it. A consumer verifies the
 //! checksum itself, so only the fields that it does not cover are checked for consumers. A batch
 //! that is corrupt on disk too is damage, as for any reader. Belongs to one shard.
 

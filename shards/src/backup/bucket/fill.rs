@@ -261,7 +261,7 @@ impl Fill<'_> {
         Some(())
     }
 
-    /// Goes on without these records, if the restore accepts that.
+    /// Skips these records, if the restore accepts their loss.
     async fn lose(
         &mut self,
         target: &Target,

@@ -62,7 +62,7 @@ fn start(cluster: &Cluster, habits: Habits, seconds: u32) -> Job<Outcome> {
     })
 }
 
-/// The node's disk completes no write for so many seconds, while these producers run.
+/// Pauses the writes of a node's disk for `seconds`, while these producers run.
 fn pause<const N: usize>(
     cluster: &Cluster,
     node: usize,
