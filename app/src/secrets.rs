@@ -15,8 +15,7 @@ use security::tls::{
     Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Policy, StoreError, NODE_NAME,
 };
 use security::{Reloadable, Secret};
-use shards::config::protection::{Protection, PASSWORD_MIN_CHARS};
-use shards::config::{ListenerOptions, LoginOptions, SecurityOptions};
+use shards::config::{ExtraSecurity, ListenerOptions, LoginOptions, SecurityOptions};
 
 use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
@@ -38,18 +37,18 @@ pub struct Reloader(Vec<Box<dyn FnMut() + Send>>);
 
 /// The listeners have their configured addresses, in which the port may be 0. The gossip key is put
 /// into `config`.
-pub fn load(config: &mut Config) -> Result<(SecurityOptions, Protection, Reloader), Failure> {
+pub fn load(config: &mut Config) -> Result<(SecurityOptions, ExtraSecurity, Reloader), Failure> {
     let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
     if let Some(path) = &config.gossip_key_file {
         config.gossip_key = Some(shared_key(path).map_err(usage)?.reveal().to_owned());
     }
-    let protection = protection(config, &mut reloader).map_err(usage)?;
-    let admin_token = protection.admin_token.as_ref().map(Reloadable::current);
+    let extra = extra(config, &mut reloader).map_err(usage)?;
+    let admin_token = extra.admin_token.as_ref().map(Reloadable::current);
     let options = options(config, &mut reloader).map_err(usage)?;
-    Ok((SecurityOptions { admin_token, ..options }, protection, reloader))
+    Ok((SecurityOptions { admin_token, ..options }, extra, reloader))
 }
 
-fn protection(config: &Config, reloader: &mut Reloader) -> Result<Protection, String> {
+fn extra(config: &Config, reloader: &mut Reloader) -> Result<ExtraSecurity, String> {
     let set = &config.security;
     let admin_token = set.admin_token_file.clone().map(|path| match path.is_file() {
         true => reloader.watch(vec![path.clone()], move || token(&path)),
@@ -58,8 +57,8 @@ fn protection(config: &Config, reloader: &mut Reloader) -> Result<Protection, St
     });
     let offering = set.listeners.iter().filter(|it| it.has_sasl() && set.of(it).has_kerberos());
     let services = offering.map(|it| Ok((it.name.clone(), kerberos_service(set.of(it))?)));
-    Ok(Protection {
-        is_strict: set.is_strict,
+    Ok(ExtraSecurity {
+        profile: set.profile,
         admin_token: admin_token.transpose()?,
         metrics_tls: http_tls(set, set.metrics_stores(), reloader).transpose()?,
         kerberos: services.collect::<Result<_, String>>()?,
@@ -84,17 +83,11 @@ fn kerberos_service(set: &Security) -> Result<Arc<kerberos::Service>, String> {
 
 fn initial_password(set: &Security, path: &Path) -> Result<Secret, String> {
     let password = secret(path)?;
-    match set.is_strict && is_short(&password) {
-        true => Err(at(
-            path,
-            format!("write a password of {PASSWORD_MIN_CHARS} or more characters into it"),
-        )),
-        false => Ok(password),
+    let min = set.profile.password_min_chars;
+    match set.profile.accepts_password(password.reveal()) {
+        true => Ok(password),
+        false => Err(at(path, format!("write a password of {min} or more characters into it"))),
     }
-}
-
-pub fn is_short(password: &Secret) -> bool {
-    password.reveal().chars().count() < PASSWORD_MIN_CHARS.into()
 }
 
 /// Whether this node accepts the name that the nodes of all clusters once shared.

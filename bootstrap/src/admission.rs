@@ -13,8 +13,8 @@ use founding::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
-use shards::config::protection::Protection;
 use shards::config::PeerOptions;
+use shards::config::Profile;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
     Command, Endpoint, Image, MetaError, StandByStep, SubmitError, HEALING_LEVEL, META_GROUP,
@@ -30,7 +30,7 @@ use wal::{NodeId, ReplicaId};
 use crate::duplicates::{self, Applicants};
 use crate::formation::FormationError;
 use crate::places::Contacts;
-use crate::strictness;
+use crate::profile;
 
 /// The time in which a member has to answer. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -98,7 +98,7 @@ pub async fn ask(
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
-            let encoded = strictness::marked(question.encode(), is_marked);
+            let encoded = profile::marked(question.encode(), is_marked);
             let reason = match network.ask(address, encoded, ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Admitted { replica, members }) => {
@@ -113,7 +113,7 @@ pub async fn ask(
                     Ok(Body::OtherUuid { .. }) if is_duplicate => continue,
                     Ok(Body::Waits { reason }) => {
                         is_marked |=
-                            reason == strictness::REASON && Protection::of(shard).is_strict;
+                            reason == profile::REASON && Profile::of(shard).fits_strict_cluster;
                         (waits, taken) = (Some(reason), Taken::default());
                         break;
                     }
@@ -152,7 +152,7 @@ pub async fn ask(
 /// `waits` is the reason that a member has given, and `reasons` are those for which the others gave none.
 fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String {
     match waits {
-        Some(reason) if [UNTRUSTED, strictness::REASON].contains(&&*reason) => {
+        Some(reason) if [UNTRUSTED, profile::REASON].contains(&&*reason) => {
             format!("the cluster does not admit this node: {reason}")
         }
         Some(reason) => format!(
@@ -179,11 +179,11 @@ pub fn is_too_old(error: &AskError) -> bool {
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
     (broker, applicants): (Broker, Applicants),
-    (from, wish, is_strict): (Sender, Wish, bool),
+    (from, wish, is_marked): (Sender, Wish, bool),
     mut answer: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
-    let body = admit(&broker, &applicants, &from, (wish, is_strict)).await;
+    let body = admit(&broker, &applicants, &from, (wish, is_marked)).await;
     let encoded = body.map(|body| {
         answer.body = body;
         answer.encode()
@@ -196,7 +196,7 @@ async fn admit(
     broker: &Broker,
     applicants: &Applicants,
     from: &Sender,
-    (wish, is_strict): (Wish, bool),
+    (wish, is_marked): (Wish, bool),
 ) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
@@ -221,8 +221,8 @@ async fn admit(
         }
         return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
     }
-    if !known && !is_strict && strictness::is_demanded(broker) {
-        return Some(Body::Waits { reason: strictness::REASON.to_owned() });
+    if !known && !is_marked && profile::is_demanded(broker) {
+        return Some(Body::Waits { reason: profile::REASON.to_owned() });
     }
     if !known {
         if let Some(refusal) = make_room(broker, applicants, from, wish).await {

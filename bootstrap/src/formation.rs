@@ -121,7 +121,7 @@ impl replication::Founding for Inbox {
     fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
         let (inbox, node) = (self.inputs.clone(), from.node);
         Box::pin(async move {
-            let marked = question.strip_prefix(crate::strictness::MARK);
+            let marked = question.strip_prefix(crate::profile::MARK);
             let input = if marked.is_some() { Input::Marked } else { Input::Question };
             // A certificate may be bound to the id in the greeting.
             let message = Message::decode(marked.unwrap_or(&question))
@@ -507,7 +507,7 @@ impl Driver {
     }
 
     /// Has the metadata decide about a node that asks to be admitted.
-    fn admit(&self, message: Message, machine: &Founding, sender: Asker, is_strict: bool) {
+    fn admit(&self, message: Message, machine: &Founding, sender: Asker, is_marked: bool) {
         let wish = match message.body {
             Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
             _ => Wish { replaces: Replaces::Nobody, stands_by: false },
@@ -516,7 +516,7 @@ impl Driver {
         if let Some(broker) = self.broker.clone() {
             let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::answer(member, (message.from, wish, is_strict), answer, sender))
+                .spawn(admission::answer(member, (message.from, wish, is_marked), answer, sender))
                 .detach();
         }
     }

@@ -24,10 +24,10 @@ mod level;
 mod membership;
 mod orders;
 mod places;
+mod profile;
 mod removal;
 mod replaced_founders;
 mod signs;
-mod strictness;
 mod validation;
 
 use std::convert::Infallible;
@@ -67,7 +67,7 @@ pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use membership::check_peers;
 pub use migration::{is_needed as needs_migration, MigrationError};
 #[doc(hidden)]
-pub use strictness::NotStrict;
+pub use profile::NotStrict;
 #[doc(hidden)]
 pub use validation::check_data_dirs;
 
@@ -448,10 +448,10 @@ async fn enter_cluster(
 ) -> Result<bool, StartError> {
     let entering = async {
         let newly_founded = Box::pin(found(broker, broker.data(), prepared, reason)).await?;
-        strictness::check(broker)?;
+        profile::check(broker)?;
         register(broker, &prepared.identity).await?;
         // The metadata is now at least as new as the registration.
-        strictness::check(broker)?;
+        profile::check(broker)?;
         while let Err(error) = broker.reserve_epochs().await {
             wait_after(broker, error).await?;
         }

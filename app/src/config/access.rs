@@ -71,7 +71,7 @@ impl Config {
         }
         all.extend(self.admin_port.zip(self.admin_http().map(|port| port.describe())));
         let scheme = if set.metrics_stores().0.is_some() { "HTTPS" } else { "HTTP" };
-        let metrics = match set.is_strict {
+        let metrics = match set.profile.http_needs_user {
             true => format!("{scheme}: {STRICT}"),
             false => format!("{scheme}: {} may read metrics and health", who(self.metrics_ip())),
         };
@@ -135,7 +135,7 @@ impl Config {
 impl HttpPort<'_> {
     fn describe(&self) -> String {
         let scheme = if self.has_tls() { "HTTPS" } else { "HTTP" };
-        if self.config.security.is_strict {
+        if self.config.security.profile.http_needs_user {
             return format!("{scheme}: {STRICT}");
         }
         let (config, mut rights) = (self.config, vec!["read metrics and status"]);

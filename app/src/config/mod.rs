@@ -16,6 +16,7 @@ mod keys;
 mod listeners;
 mod node_id;
 mod object_store;
+mod openings;
 mod overrides;
 mod overruled;
 mod peers;
@@ -26,7 +27,6 @@ mod round_trip;
 mod security;
 pub mod sizing;
 mod sources;
-mod strict;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -53,7 +53,7 @@ pub struct Security {
     pub node_truststore: Option<PathBuf>,
     /// Empty: those in the node's own certificate.
     pub node_names: Vec<String>,
-    pub is_strict: bool,
+    pub profile: shards::config::Profile,
     pub audit_file: Option<PathBuf>,
     pub protocols: String,
     pub cipher_suites: String,
@@ -104,7 +104,7 @@ impl Security {
 
     /// The keystore of the metrics port, and its key.
     pub fn metrics_stores(&self) -> (&Option<PathBuf>, &Option<PathBuf>) {
-        match self.is_strict && self.metrics_keystore.is_none() {
+        match self.profile.metrics_share_admin_tls && self.metrics_keystore.is_none() {
             true => (&self.admin_keystore, &self.admin_key),
             false => (&self.metrics_keystore, &self.metrics_key),
         }
@@ -195,7 +195,7 @@ pub fn resolve(
     found.extend(set.by_listener.values().chain([set]).find_map(|it| it.principal_rules().err()));
     found.extend(set.listeners.iter().filter_map(|it| incomplete_listener(it, set.of(it))));
     found.extend(incomplete(set, &is_set));
-    found.extend(super::strict::refusals(config));
+    found.extend(super::openings::refusals(config));
     found
 }
 
@@ -239,7 +239,10 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (option("schema_registry_addr"), option("schema_registry_port")),
         (
             option("admin_ssl_keystore_location"),
-            (has_http_port.0 || set.is_strict && is_set("metrics_port"), "admin_port"),
+            (
+                has_http_port.0 || set.profile.metrics_share_admin_tls && is_set("metrics_port"),
+                "admin_port",
+            ),
         ),
         (
             option("admin_ssl_truststore_location"),

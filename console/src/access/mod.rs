@@ -197,7 +197,7 @@ async fn check(console: &Console, visitor: &Visitor, proof: &Proof) -> Result<Lo
 }
 
 fn admin_token(broker: &Broker) -> Option<Secret> {
-    broker.protection().admin_token(&broker.options().security)
+    broker.extra_security().admin_token(&broker.options().security)
 }
 
 fn verify_admin_token(broker: &Broker, visitor: &Visitor, token: &Secret) -> Result<Login> {

@@ -33,10 +33,9 @@ pub trait Admin {
         false
     }
 
-    /// Whether this node has the strict security profile.
     #[doc(hidden)]
-    fn is_strict(&self) -> bool {
-        false
+    fn profile(&self) -> crate::config::Profile {
+        crate::config::Profile::DEFAULT
     }
 
     /// The setting by which a feature of this node keeps its state in this topic, if one does.

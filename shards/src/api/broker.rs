@@ -58,8 +58,8 @@ impl Admin for Broker {
         self.options().security.has_acls
     }
 
-    fn is_strict(&self) -> bool {
-        self.protection().is_strict
+    fn profile(&self) -> crate::config::Profile {
+        *Broker::profile(self)
     }
 
     fn image(&self) -> Arc<Image> {

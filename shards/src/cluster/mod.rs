@@ -5,7 +5,7 @@ pub mod balancer;
 pub mod healing;
 pub(crate) mod membership;
 pub(crate) mod placement;
+pub(crate) mod profiles;
 #[doc(hidden)]
 pub mod stops;
-pub(crate) mod strictness;
 pub(crate) mod throttle;

@@ -28,8 +28,7 @@ mod layers;
 pub mod leader_racks;
 mod link_sources;
 pub mod options;
-#[doc(hidden)]
-pub mod protection;
+mod profile;
 #[doc(hidden)]
 pub mod schema_rules;
 mod security;
@@ -41,6 +40,8 @@ mod topic_table;
 
 pub use self::security::{ListenerOptions, LoginOptions, SecurityOptions};
 pub(crate) use self::topic_table::WRITE_CACHING;
+#[doc(hidden)]
+pub use self::{profile::Profile, security::ExtraSecurity};
 pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use console_url::ConsoleUrl;

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use security::sasl::{Issuer, Mechanism};
+use security::sasl::{kerberos, Issuer, Mechanism};
 use security::tls::{Acceptor, NodeTls, PrincipalRules};
 use security::{Reloadable, Secret};
 
-use super::protection::Protection;
-use super::Options;
+use super::{Options, Profile};
 
 /// The default is a broker that is open to everybody.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +47,31 @@ pub struct SecurityOptions {
     pub node_tls: Option<Reloadable<NodeTls>>,
     /// Only nodes can reach the Raft port.
     pub trusts_network: bool,
+}
+
+/// The settings that [`SecurityOptions`] has no field for, because a released struct cannot grow.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct ExtraSecurity {
+    pub profile: Profile,
+    /// It replaces [`SecurityOptions::admin_token`].
+    pub admin_token: Option<Reloadable<Secret>>,
+    pub metrics_tls: Option<Reloadable<Acceptor>>,
+    /// By the name of each listener that offers GSSAPI.
+    pub kerberos: BTreeMap<String, Arc<kerberos::Service>>,
+    /// The claim of an OAuth token that lists its user's groups.
+    pub groups_claim: Option<String>,
+}
+
+impl ExtraSecurity {
+    /// The default, unless the process has given [`rt::Shard::common`] another one before the start.
+    pub fn of(shard: &rt::Shard) -> Arc<ExtraSecurity> {
+        shard.common(Arc::default)
+    }
+
+    pub fn admin_token(&self, security: &SecurityOptions) -> Option<Secret> {
+        self.admin_token.as_ref().map(Reloadable::current).or_else(|| security.admin_token.clone())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -115,7 +140,7 @@ impl Options {
         port: u16,
     ) -> (SocketAddr, net::listener::Listener) {
         let demands =
-            self.http_listener("the metrics port", Protection::of(shard).metrics_tls.clone());
+            self.http_listener("the metrics port", ExtraSecurity::of(shard).metrics_tls.clone());
         (SocketAddr::new(self.metrics_addr.unwrap_or(self.bind_addr), port), demands)
     }
 

@@ -75,7 +75,7 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
             "no user has a password, and {user:?} is created only once: remove initial_password_file, \
              or set initial_user_again for one start"
         ),
-        None if security.issuer.is_some() || !broker.protection().kerberos.is_empty() => {}
+        None if security.issuer.is_some() || !broker.extra_security().kerberos.is_empty() => {}
         None => {
             tracing::warn!("no user has a password yet: set initial_password_file to create one")
         }
@@ -121,20 +121,20 @@ impl Users for Broker {
     }
 
     fn kerberos(&self, listener: &str) -> Option<Arc<kerberos::Service>> {
-        self.protection().kerberos.get(listener).cloned()
+        self.extra_security().kerberos.get(listener).cloned()
     }
 
     fn groups_claim(&self) -> Option<&str> {
-        self.protection().groups_claim.as_deref()
+        self.extra_security().groups_claim.as_deref()
     }
 
     fn may_check(&self, address: IpAddr, name: &str) -> bool {
-        !self.protection().is_strict
+        !self.profile().limits_sasl_failures
             || LoginRate::of_sasl(self, address, name).delay_seconds().is_none()
     }
 
     fn note_check(&self, address: IpAddr, name: &str, was_right: bool) {
-        match self.protection().is_strict.then(|| LoginRate::of_sasl(self, address, name)) {
+        match self.profile().limits_sasl_failures.then(|| LoginRate::of_sasl(self, address, name)) {
             Some(rate) if was_right => rate.note_success(),
             Some(rate) => rate.note_failure(),
             None => {}
@@ -142,7 +142,7 @@ impl Users for Broker {
     }
 
     fn has_ended(&self, stored: &Stored) -> bool {
-        self.protection().is_strict
+        self.profile().ends_deleted_users
             && self.with_image(|image| match stored {
                 Stored::Password { user } => !image.access().users.contains_key(user),
                 Stored::Token { id } => !image.access().tokens.contains_key(id),

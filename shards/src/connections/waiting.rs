@@ -18,8 +18,7 @@ use serde_json::json;
 use super::http_port::HttpPort;
 use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
-use crate::config::protection::Protection;
-use crate::config::Options;
+use crate::config::{ExtraSecurity, Options, Profile};
 use crate::http::login_rate::LoginRate;
 use crate::http::orders::{self, Order};
 use crate::http::{self, gate};
@@ -67,10 +66,10 @@ impl WaitingRoom {
         // Nobody has logged in here, and no Kafka request is served.
         let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
         let network = net::Network::new(limits, 1 << 20);
-        let (protection, unnamed) = (Protection::of(shard), Reason::default());
+        let unnamed = Reason::default();
         // No user can sign in yet.
         unnamed.set("it starts, or waits for its cluster; its log says more");
-        let reason = if protection.is_strict { unnamed } else { reason };
+        let reason = if Profile::of(shard).http_needs_user { unnamed } else { reason };
         let answers = Rc::new(Answers {
             shard: shard.clone(),
             network,
@@ -183,7 +182,7 @@ impl net::Service for Answers {
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
-        let token = Protection::of(&self.shard).admin_token(&self.options.security);
+        let token = ExtraSecurity::of(&self.shard).admin_token(&self.options.security);
         let verdict = gate::by_token(&request, &self.options, token, logins).map_err(Into::into);
         let entry = match gate::audited(&self.shard, &self.network, &request, verdict) {
             Ok(entry) => entry,

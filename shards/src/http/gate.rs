@@ -51,10 +51,11 @@ pub(super) async fn admit(
     request: &HttpRequest,
     proofs: &Proofs,
 ) -> Result<String, Refused> {
-    let (options, protection) = (broker.options(), broker.protection());
+    let (options, extra) = (broker.options(), broker.extra_security());
     let (security, rate) = (&options.security, || LoginRate::of(broker, request.peer.ip()));
-    let token = protection.admin_token(security);
-    if !(protection.is_strict || security.is_restricted() && request.path.starts_with("/security/"))
+    let token = extra.admin_token(security);
+    if !(extra.profile.http_needs_user
+        || security.is_restricted() && request.path.starts_with("/security/"))
     {
         return Ok(by_token(request, options, token, rate)?);
     }

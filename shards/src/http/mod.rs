@@ -22,10 +22,10 @@ mod member_requests;
 mod moves;
 pub mod orders;
 pub mod parameters;
-#[doc(hidden)]
-pub mod policy;
 mod rebalance;
 mod recovery;
+#[doc(hidden)]
+pub mod security;
 mod stops;
 mod upgrade;
 
@@ -104,12 +104,12 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     POST "/admin/rebalance" => rebalance::rebalance(&broker, &request).await;
     POST "/admin/hardware-test" => hardware_test::run(&broker, &request).await;
     POST "/admin/recover-partition" => recovery::recover(&broker, &request).await;
-    GET "/security/profile" => policy::profile(&broker).await;
-    POST "/security/profile" => policy::set_profile(&broker, &request).await.unwrap_or_else(identity);
-    GET "/security/groups" => policy::groups(&broker);
-    POST "/security/groups" => policy::change_groups(&broker, &request).await.unwrap_or_else(identity);
-    POST "/security/group-acls" => policy::switch(&broker, &request).await.unwrap_or_else(identity);
-    GET "/security/explain" => policy::explain(&broker, &request).unwrap_or_else(identity);
+    GET "/security/profile" => security::profile(&broker).await;
+    POST "/security/profile" => security::set_profile(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/groups" => security::groups(&broker);
+    POST "/security/groups" => security::change_groups(&broker, &request).await.unwrap_or_else(identity);
+    POST "/security/group-acls" => security::switch(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/explain" => security::explain(&broker, &request).unwrap_or_else(identity);
     GET "/security/holdings" => document(holdings::of_cluster(&broker).await);
 };
 

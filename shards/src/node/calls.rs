@@ -27,7 +27,7 @@
 //! call 60       whether nodes may stop (`stops/mod.rs`)
 //! call 61 to 63 and 0x800f to 0x8011  for monitoring (`metrics/monitoring.rs`)
 //! call 64       what the balancer is doing (`balancer/mod.rs`)
-//! call 65       whether a node has the strict profile (`strictness.rs`)
+//! call 65       whether a node has the strict profile (`profiles.rs`)
 //! call 66       which users hold state on a node (`metrics/holdings.rs`)
 //! call 67       which clients violate a topic's schema rules (`metrics/violations.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64

@@ -157,7 +157,7 @@ fn plug_in_own_features(broker: &Broker) {
     broker.plug_in(Rc::new(Listings::new()));
     broker.plug_in(Rc::new(Balancer::new()));
     broker.plug_in(Rc::new(stops::Stops::new()));
-    broker.plug_in(Rc::new(crate::cluster::strictness::Profiles));
+    broker.plug_in(Rc::new(crate::cluster::profiles::Profiles));
     Monitoring::plug_into(broker);
 }
 

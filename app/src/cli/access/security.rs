@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use net::text::counted;
 use percent_encoding::{utf8_percent_encode, NON_ALPHANUMERIC};
 use serde_json::{json, Value};
-use shards::http::policy::{Groups, Profile, Switch};
+use shards::http::security::{Groups, Profile, Switch};
 use shards::metrics::holdings::Holdings;
 
 use super::{ask, family, report, switch};

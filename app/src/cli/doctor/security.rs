@@ -1,5 +1,7 @@
 //! The checks of `doctor` for what is still open on this node. They only warn.
 
+use shards::config::Profile;
+
 use super::check::{Check, Verdict};
 use crate::config::Config;
 use crate::secrets;
@@ -14,13 +16,14 @@ pub(super) fn checks(config: &Config) -> Vec<Check> {
         checks.push(open(secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
     let initial = config.security.initial_password_file.as_deref().filter(|it| it.is_file());
-    if initial.is_some_and(|path| secrets::secret(path).is_ok_and(|it| secrets::is_short(&it))) {
+    let password = initial.and_then(|path| secrets::secret(path).ok());
+    if password.is_some_and(|it| !Profile::STRICT.accepts_password(it.reveal())) {
         checks.push(open(
             "initial_password_file has a short password",
             "give the user a longer one, and remove the setting once the user exists",
         ));
     }
-    checks.push(match config.security.is_strict {
+    checks.push(match config.security.profile.http_needs_user {
         true => Check::ok(WHAT, "the profile is strict"),
         false => open(
             "the profile is not strict, so HTTP shows strangers the names of topics, groups and users",

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bootstrap::{FormationError, StartError};
 use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
-use shards::config::protection::Protection;
+use shards::config::ExtraSecurity;
 use shards::config::{
     Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
     Settings,
@@ -75,8 +75,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let Validated { mut security, protection, mut reloader, bucket, warnings } =
-        validate(&mut config)?;
+    let Validated { mut security, extra, mut reloader, bucket, warnings } = validate(&mut config)?;
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
     warnings.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
@@ -94,7 +93,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
-    let (audit, protection) = (audit_log(&config, &mut reloader)?, Arc::new(protection));
+    let (audit, extra) = (audit_log(&config, &mut reloader)?, Arc::new(extra));
     let stop = StopSwitch::default();
     signals.handle(signals::handler(stop.clone(), logging, sources, reloader)?);
     let switch = stop.clone();
@@ -111,9 +110,9 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         let options = options.with_schema_registry(schema_registry(&attempt.config, descriptors));
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
-        let (cache, protection) = (cache.clone(), protection.clone());
+        let (cache, extra) = (cache.clone(), extra.clone());
         let start =
-            Start { options, protection, stop: stop.clone(), screen, ports: ports.clone(), cache };
+            Start { options, extra, stop: stop.clone(), screen, ports: ports.clone(), cache };
         let served = serve(attempt.backend.kind(), launch, start);
         audit.iter().for_each(AuditLog::flush);
         match served {
@@ -136,7 +135,7 @@ fn warn_of_relaxed_flush(config: &Config) {
 
 fn audit_log(config: &Config, reloader: &mut Reloader) -> Result<Option<AuditLog>, Failure> {
     let file = config.security.audit_file.clone();
-    if file.is_none() && !config.security.is_strict {
+    if file.is_none() && !config.security.profile.always_audits {
         return Ok(None);
     }
     let log = AuditLog::start(file)
@@ -272,7 +271,7 @@ fn security_facts(config: &Config, security: &SecurityOptions) -> Vec<(&'static 
 #[derive(Clone)]
 struct Start {
     options: Arc<Options>,
-    protection: Arc<Protection>,
+    extra: Arc<ExtraSecurity>,
     stop: StopSwitch,
     screen: Screen,
     /// Held until every shard listens.
@@ -311,8 +310,8 @@ fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(),
 /// Runs one shard from its start to its stop.
 async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let stop = start.stop.subscribe();
-    let Start { options, protection, screen, ports, stop: all, cache } = start;
-    shard.common(|| protection);
+    let Start { options, extra, screen, ports, stop: all, cache } = start;
+    shard.common(|| extra);
     if let Some(budget) = cache {
         shard.common(|| budget);
     }

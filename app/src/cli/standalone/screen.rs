@@ -115,7 +115,8 @@ impl Screen {
         }
         line("connections", limits);
         let open = " (anybody may read it and the status, which name topics and groups)";
-        let open = if self.is_restricted && !config.security.is_strict { open } else { "" };
+        let open =
+            if self.is_restricted && !config.security.profile.http_needs_user { open } else { "" };
         let metrics = metrics_port.map(|port| local(config.metrics_ip(), port));
         let scheme = if config.security.metrics_stores().0.is_some() { "https" } else { "http" };
         let metrics = metrics.map(|address| format!("{scheme}://{address}/metrics"));

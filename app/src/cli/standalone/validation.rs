@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use rt::preflight::Severity;
-use shards::config::protection::Protection;
+use shards::config::ExtraSecurity;
 use shards::config::{BucketOptions, Options, SecurityOptions};
 use shards::metadata::NodeId;
 
@@ -26,7 +26,7 @@ use crate::{further_folders, logging};
 /// What a start needs, and gets only from [`validate`].
 pub(super) struct Validated {
     pub security: SecurityOptions,
-    pub protection: Protection,
+    pub extra: ExtraSecurity,
     pub reloader: Reloader,
     pub bucket: Option<BucketOptions>,
     pub warnings: Vec<String>,
@@ -86,18 +86,17 @@ fn dry_run_on_host(mut config: Config, is_own_host: bool) -> Result<Vec<String>,
 
 pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
     logging::check(&config.log_filter)?;
-    let ((security, protection, reloader), bucket) =
-        (secrets::load(config)?, config.open_bucket()?);
+    let ((security, extra, reloader), bucket) = (secrets::load(config)?, config.open_bucket()?);
     check_settings(config, &security)?;
     if config.force_bootstrap {
         force::own_peer(config)?;
     }
     port::check_distinct(config)?;
     let mut warnings = Vec::new();
-    if protection.is_strict && secrets::has_shared_name(config) {
+    if extra.profile.refuses_openings && secrets::has_shared_name(config) {
         warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
-    let lack = config.lack_of_http_users().filter(|_| protection.is_strict);
+    let lack = config.lack_of_http_users().filter(|_| extra.profile.http_needs_user);
     warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
     let ids = security.node_tls.as_ref().map(|it| it.current().own_ids()).unwrap_or_default();
     if !ids.is_empty() && !config.lacks_node_id && !ids.contains(&config.node_id) {
@@ -106,7 +105,7 @@ pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
             config.node_id, ids[0]
         ));
     }
-    Ok(Validated { security, protection, reloader, bucket, warnings })
+    Ok(Validated { security, extra, reloader, bucket, warnings })
 }
 
 /// Returns the I/O backend, and warnings.

@@ -14,7 +14,10 @@ pub const KEYS: &[Key] = &[
         "With strict, the node refuses to start while anything is open, every HTTP route except \
          the probes needs a user, the audit log is on, failed SASL logins are limited, and the \
          connections of a deleted user end.",
-        |config, value| config.security.is_strict = value.text() == "strict",
+        |config, value| {
+            let named = shards::config::Profile::named(&value.text());
+            config.security.profile = named.expect("the key lists the profiles");
+        },
     ),
     key(
         Section::Security,

@@ -10,7 +10,6 @@ use security::sasl::{Hash, Mechanism, ITERATIONS};
 use security::Secret;
 use serde::Deserialize;
 use serde_json::{json, Value};
-use shards::config::protection::PASSWORD_MIN_CHARS;
 use shards::metadata::access::{Resource, CLUSTER_NAME};
 
 use crate::api::paging::{page, Paging};
@@ -49,10 +48,9 @@ pub async fn set_password(call: Call) -> Result<Reply> {
         return Err(Error::invalid("A name and a password have from 1 to 500 bytes, and no NUL."));
     }
     let (broker, present) = (&call.console.broker, present(&call).await?);
-    if broker.protection().is_strict && password.chars().count() < PASSWORD_MIN_CHARS.into() {
-        return Err(Error::invalid(format!(
-            "A password needs at least {PASSWORD_MIN_CHARS} characters."
-        )));
+    if !broker.profile().accepts_password(&password) {
+        let min = broker.profile().password_min_chars;
+        return Err(Error::invalid(format!("A password needs at least {min} characters.")));
     }
     if present.is_empty() {
         super::check_no_principal(&call.name)?;

@@ -23,7 +23,7 @@ use super::{carry_out, code_and_message, newest_image, Planned};
 use crate::api::errors::Refusal;
 use crate::api::names::text;
 use crate::api::Admin;
-use crate::config::protection::PASSWORD_MIN_CHARS;
+use crate::config::Profile;
 
 /// The salt is sent to everybody who claims the name.
 const SALT_MAX_BYTES: usize = 1024;
@@ -78,8 +78,10 @@ pub(super) fn with_password_min<A: Admin>(
     admin: &A,
     mut response: DescribeUserScramCredentialsResponse,
 ) -> DescribeUserScramCredentialsResponse {
-    let field = (net::PASSWORD_MIN_TAG, vec![PASSWORD_MIN_CHARS].into());
-    response.unknown_tagged_fields.extend(admin.is_strict().then_some(field));
+    let min = admin.profile().password_min_chars;
+    response
+        .unknown_tagged_fields
+        .extend((min > 0).then(|| (net::PASSWORD_MIN_TAG, vec![min].into())));
     response
 }
 
@@ -91,7 +93,7 @@ pub async fn alter<A: Admin>(
     let (users, image) = (altered(request), newest_image(admin).await);
     let mut items: Vec<_> = users
         .iter()
-        .map(|(user, all)| plan(&*image.clone()?, user, all, admin.is_strict()))
+        .map(|(user, all)| plan(&*image.clone()?, user, all, admin.profile()))
         .collect();
     carry_out(admin, context, &mut items).await;
     let results = users.into_keys().zip(&items).map(|(user, item)| {
@@ -118,7 +120,7 @@ pub fn altered(
     users
 }
 
-fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], is_strict: bool) -> Planned {
+fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], profile: Profile) -> Planned {
     let unacceptable = |message| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     if user.is_empty() {
         return unacceptable("Username must not be empty");
@@ -136,8 +138,8 @@ fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], is_strict: bo
             .credential(user, hash)
             .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, message))?;
         // With a token, a deleted user could still log in.
-        let is_deleted =
-            is_strict && image.access().users.get(user).is_some_and(|it| it.len() == 1);
+        let is_deleted = profile.ends_deleted_users
+            && image.access().users.get(user).is_some_and(|it| it.len() == 1);
         let tokens = image.access().tokens.iter().filter(|(_, it)| is_deleted && it.owner == user);
         let tokens = tokens.map(|(id, _)| Change::ExpireToken(id.clone(), None));
         return Ok(tokens.chain([Change::RemoveCredential(user.to_owned(), hash)]).collect());

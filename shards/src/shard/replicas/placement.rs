@@ -182,7 +182,7 @@ impl Broker {
         self.inner.image.replace(image.clone());
         self.inner.routes.borrow_mut().clear();
         self.inner.installed.notify_one();
-        if self.protection().is_strict && !std::ptr::eq(old.access(), image.access()) {
+        if self.profile().ends_deleted_users && !std::ptr::eq(old.access(), image.access()) {
             self.network().logins.close_ended(self, self.shard().now());
         }
         if old.format_level() != image.format_level() {

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{document, parameters};
 use crate::api::{self, Question};
-use crate::cluster::strictness;
+use crate::cluster::profiles;
 use crate::shard::Broker;
 
 /// Of a user or a group.
@@ -58,7 +58,7 @@ pub struct Switch {
 
 pub(super) async fn profile(broker: &Broker) -> HttpAnswer {
     let nodes =
-        strictness::of_members(broker).await.into_iter().map(|(node, it)| (node.0, it)).collect();
+        profiles::of_members(broker).await.into_iter().map(|(node, it)| (node.0, it)).collect();
     let image = broker.image();
     let cluster = format!("{:?}", image.policy().strictness).to_lowercase();
     document(Profile { cluster, has_level: image.format_level() >= POLICY_LEVEL, nodes })
@@ -136,7 +136,7 @@ pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> Answered {
         submit(broker, PolicyStep::MatchGroups(enabled)).await?;
     }
     let (before, oauth_claim) =
-        (image.policy().matches_groups, broker.protection().groups_claim.clone());
+        (image.policy().matches_groups, broker.extra_security().groups_claim.clone());
     let acls = acls.iter().map(|acl| format!("{:?}: {acl}", acl.resource)).collect();
     Ok(document(Switch { before, enabled, dry_run, oauth_claim, acls, groups }))
 }

@@ -29,7 +29,7 @@ impl Feature for Profiles {
 
     fn calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
-            PROFILE, Meta => respond(&body, async |()| Some(broker.protection().is_strict)).await;
+            PROFILE, Meta => respond(&body, async |()| Some(broker.profile().fits_strict_cluster)).await;
         }
     }
 }
@@ -55,7 +55,7 @@ async fn follow(broker: Broker) {
 
 async fn next_step(broker: &Broker) -> Option<PolicyStep> {
     let (from, level) = broker.with_image(|it| (it.policy().strictness, it.format_level()));
-    let to = match (broker.protection().is_strict, from) {
+    let to = match (broker.profile().fits_strict_cluster, from) {
         (false, Strictness::Strict | Strictness::Relaxed) => Strictness::Off,
         (true, Strictness::Off) if level >= POLICY_LEVEL && decides(broker) => {
             let members = of_members(broker).await;

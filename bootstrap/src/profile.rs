@@ -36,7 +36,7 @@ pub fn is_demanded(broker: &Broker) -> bool {
 
 /// Fails if this node must not open its ports.
 pub fn check(broker: &Broker) -> Result<(), StartError> {
-    match is_demanded(broker) && !broker.protection().is_strict {
+    match is_demanded(broker) && !broker.profile().fits_strict_cluster {
         true => Err(StartError::Port(io::Error::other(NotStrict))),
         false => Ok(()),
     }

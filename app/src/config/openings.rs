@@ -86,7 +86,8 @@ impl Config {
 }
 
 pub(super) fn refusals(config: &Config) -> impl Iterator<Item = String> {
-    let openings = config.security.is_strict.then(|| config.openings()).into_iter().flatten();
+    let openings =
+        config.security.profile.refuses_openings.then(|| config.openings()).into_iter().flatten();
     openings.map(|it| format!("security_profile is strict, and {}; {}", it.found, it.change))
 }
 
