@@ -2,6 +2,7 @@
 
 pub(crate) mod dispatch;
 mod http_port;
+mod initial_user;
 pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
