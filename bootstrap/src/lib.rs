@@ -397,12 +397,11 @@ async fn start_shard(
         membership,
     };
     let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
-    let sign_in = Rc::new(console::SignIn::default());
     #[cfg(feature = "schema-registry")]
-    let features: [Rc<dyn Feature>; 4] =
-        [backup, links, sign_in, Rc::new(registry::Registry::new(shard, options))];
+    let features: [Rc<dyn Feature>; 3] =
+        [backup, links, Rc::new(registry::Registry::new(shard, options))];
     #[cfg(not(feature = "schema-registry"))]
-    let features: [Rc<dyn Feature>; 3] = [backup, links, sign_in];
+    let features: [Rc<dyn Feature>; 2] = [backup, links];
     let broker = lifecycle::start_with(start, features.into()).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)

@@ -25,8 +25,6 @@ use rt::Shard;
 use shards::shard::feature::{Call, Feature};
 use shards::{Broker, META_SHARD};
 
-#[doc(hidden)]
-pub use access::SignIn;
 pub use http::waiting::site as waiting_site;
 #[cfg(feature = "schema-registry")]
 pub use registry_port::open as open_registry;
@@ -56,8 +54,7 @@ struct Console {
 #[derive(Default)]
 struct State {
     budgets: http::Budgets,
-    sessions: access::Sessions,
-    attempts: access::Attempts,
+    sessions: shards::http::sign_in::Remembered,
     throttles: nodes::execute::Throttles,
     slots: nodes::Slots,
     polls: observe::polls::Polls,

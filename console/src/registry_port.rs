@@ -13,7 +13,7 @@ use shards::config::SchemaRegistryOptions;
 use shards::connections::listener;
 use shards::Broker;
 
-use crate::access::{self, Visitor};
+use crate::access::Visitor;
 use crate::error::{Error, Result};
 use crate::http::{self, reply::Reply};
 use crate::kafka::Client;
@@ -67,7 +67,7 @@ async fn call(console: Console, mut visit: Visit) -> Result<Reply> {
     let broker = &console.broker;
     visit.is_admin_port =
         broker.options().schema_registry.as_ref().is_some_and(|it| it.needs_admin_token);
-    let identity = access::identify_application(&console, &Visitor::of(broker, &visit)).await?;
+    let identity = Visitor::of(broker, &visit).sender.identify(broker).await?;
     let (body, _charge) = http::read(&console, visit.body, http::BODY_MAX_BYTES).await?;
     let (client, uri) = (Client::new(console.clone(), identity, visit.peer), &visit.head.uri);
     let request = client.registry_request(

@@ -5,75 +5,26 @@
 //! A session ends with its time, its node, a sign-out, or a change of its user's password or of the
 //! admin token.
 
-use std::cell::RefCell;
 use std::time::Duration;
 
-use rt::Instant;
-use security::sasl::Users;
 use security::Secret;
+use shards::http::sign_in::Login;
 use shards::metadata::NodeId;
 use shards::Broker;
 
-use super::{Identity, Login, Visitor};
+use super::{Identity, Visitor};
 use crate::error::{Error, Result};
 use crate::nodes::{self, Kind, Question};
 use crate::Console;
 
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
-/// One more ends the oldest session of the node, or of its user.
-const SESSIONS_MAX: usize = 1000;
-const SESSIONS_OF_USER_MAX: usize = 50;
 
-/// The oldest comes first.
-#[derive(Default)]
-pub struct Sessions(RefCell<Vec<Session>>);
-
-struct Session {
-    token: Secret,
-    login: Login,
-    ends: Instant,
-}
-
-impl Sessions {
-    /// Returns the token.
-    pub fn begin(&self, broker: &Broker, login: Login) -> Secret {
-        let random = u128::from_le_bytes(broker.shard().entropy());
-        let token = Secret::new(format!("{}.{random:032x}", broker.node_id()));
-        self.keep(broker, token.clone(), login, LIFETIME);
-        token
-    }
-
-    pub fn identity(&self, broker: &Broker, token: &Secret) -> Option<Identity> {
-        let all = self.0.borrow();
-        Some(
-            all.iter().find(|it| it.token == *token && it.is_valid(broker))?.login.identity.clone(),
-        )
-    }
-
-    pub fn keep(&self, broker: &Broker, token: Secret, login: Login, lifetime: Duration) {
-        let (shard, mut all) = (broker.shard(), self.0.borrow_mut());
-        all.retain(|session| session.is_valid(broker));
-        let own = Vec::from_iter(
-            (0..all.len()).filter(|at| all[*at].login.identity.user == login.identity.user),
-        );
-        if own.len() >= SESSIONS_OF_USER_MAX {
-            all.remove(own[0]);
-        } else if all.len() >= SESSIONS_MAX {
-            all.remove(0);
-        }
-        let ends = login.ends.unwrap_or(Instant::FAR).min(shard.now() + lifetime);
-        all.push(Session { token, login, ends });
-    }
-}
-
-impl Session {
-    fn is_valid(&self, broker: &Broker) -> bool {
-        let Login { identity, credential, admin_token, .. } = &self.login;
-        let present = || broker.newest_credential(identity.user.as_ref()?);
-        broker.shard().now() < self.ends
-            && (credential.is_none() || present() == *credential)
-            && (admin_token.is_none() || super::admin_token(broker) == *admin_token)
-    }
+/// Returns the token.
+pub fn begin_session(console: &Console, login: Login) -> Secret {
+    let random = u128::from_le_bytes(console.shard().entropy());
+    let token = Secret::new(format!("{}.{random:032x}", console.broker.node_id()));
+    console.sessions.keep(&console.broker, token.clone(), login, LIFETIME);
+    token
 }
 
 pub(super) async fn find(console: &Console, visitor: &Visitor) -> Option<Identity> {
@@ -131,7 +82,7 @@ impl Question for AboutSession {
         let token = Secret::new(self.token);
         let identity = console.sessions.identity(&console.broker, &token).ok_or_else(ended)?;
         if self.ends {
-            console.sessions.0.borrow_mut().retain(|it| it.token != token);
+            console.sessions.forget(&token);
         }
         Ok(identity)
     }

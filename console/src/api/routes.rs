@@ -136,7 +136,7 @@ impl Operation {
             Handler::Private(handler) => {
                 let Input { visitor, identity, name, query, body } = input;
                 let identity = identity.expect("strangers reach only public routes");
-                let client = Client::new(console, identity, visitor.peer);
+                let client = Client::new(console, identity, visitor.sender.peer);
                 handler(Call { client, host: visitor.host, name, query, body })
             }
         }

@@ -27,7 +27,7 @@ struct SignIn {
 pub async fn describe(console: Console, input: Input) -> Result<Reply> {
     use Operation::*;
     let (broker, visitor) = (&console.broker, input.visitor);
-    let client = input.identity.map(|it| Client::new(console.clone(), it, visitor.peer));
+    let client = input.identity.map(|it| Client::new(console.clone(), it, visitor.sender.peer));
     let operations = [Create, Describe, Alter, DescribeConfigs, AlterConfigs];
     let allowed =
         client.as_ref().map(|it| it.operations(&operations, Resource::Cluster, CLUSTER_NAME));
@@ -36,7 +36,7 @@ pub async fn describe(console: Console, input: Input) -> Result<Reply> {
         "node_id": broker.node_id().0,
         "cluster_id": broker.image().cluster_id(),
         "version": shards::Release::own().version,
-        "sign_in": visitor.ways,
+        "sign_in": visitor.ways(),
         "principal": client.as_ref().map(|it| it.context.principal()),
         "acls": broker.options().security.has_acls,
         "operations": allowed.unwrap_or_default(),
@@ -45,7 +45,7 @@ pub async fn describe(console: Console, input: Input) -> Result<Reply> {
 }
 
 pub async fn sign_in(console: Console, input: Input) -> Result<Reply> {
-    if input.visitor.ways.is_empty() {
+    if input.visitor.sender.ways.is_empty() {
         return Err(Error::new(409, "NO_SIGN_IN", "This broker has no authentication."));
     }
     let proof = match parse(&input.body)? {
@@ -57,12 +57,12 @@ pub async fn sign_in(console: Console, input: Input) -> Result<Reply> {
         }
         _ => return Err(Error::invalid("Give either user and password, or token.")),
     };
-    let login = access::verify(&console, &input.visitor, proof).await?;
+    let login = input.visitor.sender.verify(&console.broker, proof).await?;
     access::sign_out(&console, &input.visitor).await;
     let identity = login.identity.clone();
     let user = identity.user.as_deref().unwrap_or("admin token");
-    tracing::info!(target: "audit", peer = %input.visitor.peer, user, "signed in to the console");
-    let token = console.sessions.begin(&console.broker, login);
+    tracing::info!(target: "audit", peer = %input.visitor.sender.peer, user, "signed in to the console");
+    let token = access::begin_session(&console, login);
     let cookie = access::cookie(&console.broker, &input.visitor, Some(&token));
     let reply = describe(console, Input { identity: Some(identity), ..input }).await?;
     Ok(reply.with_header(SET_COOKIE, &cookie))

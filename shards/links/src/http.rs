@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use shards::api::Admin;
 use shards::http::parameters;
 use shards::metadata::META_GROUP;
-use shards::shard::feature::Route;
+use shards::shard::feature::Endpoint;
 use shards::Broker;
 
 use crate::calls;
@@ -45,14 +45,14 @@ pub(crate) struct Order {
     parameters: BTreeMap<String, String>,
 }
 
-pub(crate) const ROUTES: &[Route] = shards::routes! { broker, request;
-    GET "/links/status" => pass_on(&broker, Verb::Status, &request).await;
-    POST "/links/create" => pass_on(&broker, Verb::Create, &request).await;
-    POST "/links/pause" => pass_on(&broker, Verb::Pause, &request).await;
-    POST "/links/resume" => pass_on(&broker, Verb::Resume, &request).await;
-    POST "/links/acknowledge" => pass_on(&broker, Verb::Acknowledge, &request).await;
-    POST "/links/delete" => pass_on(&broker, Verb::Delete, &request).await;
-    POST "/links/promote" => pass_on(&broker, Verb::Promote, &request).await;
+pub(crate) const ROUTES: &[Endpoint] = shards::endpoints! { broker, request;
+    GET "/links/status" Read => pass_on(&broker, Verb::Status, &request).await;
+    POST "/links/create" Change => pass_on(&broker, Verb::Create, &request).await;
+    POST "/links/pause" Change => pass_on(&broker, Verb::Pause, &request).await;
+    POST "/links/resume" Change => pass_on(&broker, Verb::Resume, &request).await;
+    POST "/links/acknowledge" Change => pass_on(&broker, Verb::Acknowledge, &request).await;
+    POST "/links/delete" Change => pass_on(&broker, Verb::Delete, &request).await;
+    POST "/links/promote" Change => pass_on(&broker, Verb::Promote, &request).await;
 };
 
 async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpAnswer {

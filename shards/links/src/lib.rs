@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use shards::shard::feature::{Call, Feature, Route};
+use shards::shard::feature::{Call, Endpoint, Feature};
 use shards::shard::health::Problem;
 use shards::shard::samples::Samples;
 use shards::{Broker, META_SHARD};
@@ -61,7 +61,7 @@ impl Feature for Links {
     }
 
     #[inline(never)]
-    fn routes(&self) -> &'static [Route] {
+    fn endpoints(&self) -> &'static [Endpoint] {
         http::ROUTES
     }
 

@@ -24,7 +24,7 @@ use crate::backup::bucket::{calls, Bucket};
 use crate::backup::order::{self, Plan, Refusal, Wish};
 use crate::backup::{reclaim, restore};
 use crate::http::{json, parameters};
-use crate::shard::feature::Route;
+use crate::shard::feature::Endpoint;
 use crate::shard::{Broker, META_SHARD};
 
 const NO_BUCKET: &str =
@@ -35,12 +35,12 @@ const POINTS_SHOWN_MAX: u64 = 200;
 /// A status and its text.
 type Mistake = (u16, String);
 
-pub(super) const ROUTES: &[Route] = crate::routes! { broker, request;
-    GET "/backup/status" => with_bucket(&broker, request, async |broker, bucket, _| Ok(status(broker, bucket))).await;
-    GET "/backup/points" => with_bucket(&broker, request, async |_, bucket, it| points(bucket, it).await).await;
-    GET "/backup/restore" => with_bucket(&broker, request, progress).await;
-    POST "/backup/restore" => with_bucket(&broker, request, begin).await;
-    POST "/backup/reclaim" => with_bucket(&broker, request, take_back).await;
+pub(super) const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
+    GET "/backup/status" Read => with_bucket(&broker, request, async |broker, bucket, _| Ok(status(broker, bucket))).await;
+    GET "/backup/points" Read => with_bucket(&broker, request, async |_, bucket, it| points(bucket, it).await).await;
+    GET "/backup/restore" Read => with_bucket(&broker, request, progress).await;
+    POST "/backup/restore" Change => with_bucket(&broker, request, begin).await;
+    POST "/backup/reclaim" Change => with_bucket(&broker, request, take_back).await;
 };
 
 /// The status, and the progress of a restore that is running. None without an object store.

@@ -18,7 +18,7 @@ pub(crate) mod restore;
 use std::time::Duration;
 
 use self::bucket::{fill, scrub, tiering, view, Bucket};
-use crate::shard::feature::{Archive, Call, Feature, Route};
+use crate::shard::feature::{Archive, Call, Endpoint, Feature};
 use crate::shard::health::{Kind, Problem};
 use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
@@ -52,7 +52,7 @@ impl Feature for Backup {
     }
 
     #[inline(never)]
-    fn routes(&self) -> &'static [Route] {
+    fn endpoints(&self) -> &'static [Endpoint] {
         http::ROUTES
     }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use net::service::Proofs;
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 
-use crate::http::{is_monitored, ALSO_MONITORED, MONITORED};
+use crate::http::{is_monitored, monitored};
 
 /// The connections of the metrics port, without the reserve that each HTTP port has.
 pub(super) const CONNECTIONS_MAX: usize = 64;
@@ -33,7 +33,7 @@ impl Service for MetricsOnly {
         };
         let text = format!(
             "the metrics port serves only GET {}\n",
-            [&MONITORED[..], &ALSO_MONITORED].concat().join(", ")
+            Vec::from_iter(monitored()).join(", ")
         );
         Box::pin(std::future::ready(HttpAnswer::text(status, text)))
     }

@@ -183,7 +183,7 @@ impl net::Service for Answers {
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
         let token = ExtraSecurity::of(&self.shard).admin_token(&self.options.security);
-        let verdict = gate::by_token(&request, &self.options, token, logins).map_err(Into::into);
+        let verdict = gate::by_token(&request, &self.options, token, logins);
         let entry = match gate::audited(&self.shard, &self.network, &request, verdict) {
             Ok(entry) => entry,
             Err(refusal) => return Box::pin(std::future::ready(refusal)),

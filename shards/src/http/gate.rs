@@ -1,9 +1,9 @@
 //! Decides who may use a route, and writes the audit log of HTTP requests. Any shard.
 //!
-//! Under the strict profile every route but the probes needs a user, with Describe on the cluster to
-//! read and Alter to change, or else the admin token. So do the routes below `/security/` whenever
-//! clients are restricted. Otherwise everybody may read, and a change needs the admin token if there
-//! is one, if clients are restricted, or if the console is read-only.
+//! Where the profile demands it, every route needs a user, with Describe on the cluster to read and
+//! Alter to change, or else the admin token. So do the routes about security whenever clients are
+//! restricted. Otherwise everybody may read, and a change needs the admin token if there is one, if
+//! clients are restricted, or if the console is read-only.
 
 use std::rc::Rc;
 
@@ -14,30 +14,80 @@ use net::{ConnectionContext, HttpAnswer, HttpRequest};
 use security::Secret;
 
 use super::login_rate::LoginRate;
+use super::sign_in::{self, Identity, Sender};
 use super::{is_monitored, parameters, unknown_host};
 use crate::api::{audit, Caller};
 use crate::config::Options;
-use crate::shard::Broker;
+use crate::shard::feature::Access;
+use crate::shard::{Broker, META_SHARD};
 
 /// The principal of a request with the admin token.
 pub(crate) const ADMIN_TOKEN: &str = "admin token";
-const TOKEN_MISSING: &str =
-    "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
-                             CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
-pub(super) const USER_MISSING: &str =
-    "sign in as a user, with a password, an OAuth token or a client certificate. Other ports than \
-     the metrics port also take the admin token. Commands take a user from --command-config, and \
-     the token from CHRONIK_ADMIN_TOKEN_FILE\n";
+const ANONYMOUS: &str = "anonymous";
 
-pub(crate) struct Refused {
-    /// None unless the sender has signed in.
-    principal: Option<String>,
-    answer: HttpAnswer,
+/// Why a request may not use its route. The text is for the audit log, and mostly for the sender too.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("{}", .0.trim_end())]
+    UnknownHost(String),
+    #[error("requests with an Origin header can only read")]
+    FromWebPage,
+    #[error("too many failed logins from this address: try again in {seconds} s")]
+    Limited { seconds: u64 },
+    #[error("changes need an admin token: set admin_token_file")]
+    TokenUnset,
+    #[error("it has no admin token")]
+    TokenMissing,
+    #[error("the admin token is wrong")]
+    TokenWrong { users_can_sign_in: bool },
+    #[error(
+        "sign in as a user, with a password, an OAuth token or a client certificate. Other ports than \
+         the metrics port also take the admin token. Commands take a user from --command-config, and \
+         the token from CHRONIK_ADMIN_TOKEN_FILE"
+    )]
+    UserMissing,
+    #[error(transparent)]
+    SignIn(#[from] sign_in::Refusal),
+    #[error("{} needs an ACL that allows {operation:?} on the cluster", net::text::line(.principal))]
+    Denied { principal: String, operation: Operation },
 }
 
-impl From<HttpAnswer> for Refused {
-    fn from(answer: HttpAnswer) -> Refused {
-        Refused { principal: None, answer }
+impl Refusal {
+    pub(super) fn answer(&self) -> HttpAnswer {
+        let text = match self {
+            Refusal::TokenMissing | Refusal::TokenWrong { users_can_sign_in: false } => {
+                "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
+                 CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands"
+                    .to_owned()
+            }
+            other => other.to_string(),
+        };
+        HttpAnswer::text(self.status(), text + "\n")
+    }
+
+    pub(super) fn is_about_credentials(&self) -> bool {
+        !matches!(self, Refusal::UnknownHost(_) | Refusal::FromWebPage)
+    }
+
+    fn status(&self) -> u16 {
+        use Refusal::*;
+        match self {
+            UnknownHost(_) => 421,
+            Limited { .. } | SignIn(sign_in::Refusal::Limited { .. }) => 429,
+            FromWebPage | TokenUnset | Denied { .. } => 403,
+            TokenMissing | TokenWrong { .. } | UserMissing | SignIn(_) => 401,
+        }
+    }
+}
+
+impl Access {
+    pub(super) fn changes(self) -> bool {
+        matches!(self, Access::Change | Access::ChangeSecurity)
+    }
+
+    fn needs_user(self, broker: &Broker) -> bool {
+        let is_security = matches!(self, Access::ReadSecurity | Access::ChangeSecurity);
+        broker.profile().http_needs_user || is_security && broker.options().security.is_restricted()
     }
 }
 
@@ -48,16 +98,16 @@ pub(super) fn reads(request: &HttpRequest) -> bool {
 /// The principal of a request that is allowed.
 pub(super) async fn admit(
     broker: &Broker,
+    access: Access,
     request: &HttpRequest,
-    proofs: &Proofs,
-) -> Result<String, Refused> {
-    let (options, extra) = (broker.options(), broker.extra_security());
+    proofs: Proofs,
+) -> Result<String, Refusal> {
+    // The audit and the defence against web pages go by the method.
+    debug_assert_eq!(access.changes(), !reads(request), "{}", request.path);
+    let (options, token) = (broker.options(), sign_in::admin_token(broker));
     let (security, rate) = (&options.security, || LoginRate::of(broker, request.peer.ip()));
-    let token = extra.admin_token(security);
-    if !(extra.profile.http_needs_user
-        || security.is_restricted() && request.path.starts_with("/security/"))
-    {
-        return Ok(by_token(request, options, token, rate)?);
+    if !access.needs_user(broker) {
+        return by_token(request, options, token, rate);
     }
     check_sender(request, options)?;
     if let Some((token, sent)) = token.as_ref().zip(request.token.as_ref()) {
@@ -69,33 +119,31 @@ pub(super) async fn admit(
         // Otherwise it may be an OAuth token, and its sign-in counts the failure.
         if security.issuer.is_none() {
             note_wrong_token(request, &rate);
-            return Err(HttpAnswer::text(401, "the admin token is wrong\n").into());
+            return Err(Refusal::TokenWrong { users_can_sign_in: true });
         }
     }
-    let features = broker.features().all();
-    let signing_in = features.iter().find_map(|it| it.sign_in(broker, request.peer, proofs));
+    let has_proof = proofs.authorization.is_some() || proofs.certified.is_some();
     // Without ACLs, nothing would tell an administrator from other users.
-    let signing_in = signing_in.filter(|_| security.has_acls || reads(request));
-    let (user, groups) = signing_in.ok_or_else(|| HttpAnswer::text(401, USER_MISSING))?.await?;
-    let context = Rc::new(ConnectionContext::new(0, request.peer, request.peer, "HTTP".into()));
-    context.set_user(&user);
-    context.set_groups(&groups);
-    let operation = if reads(request) { Operation::Describe } else { Operation::Alter };
-    let principal = context.principal().to_owned();
-    if Caller::may_administer(broker, &context, operation) {
-        return Ok(principal);
+    if !has_proof || !security.authenticates() || access.changes() && !security.has_acls {
+        return Err(Refusal::UserMissing);
     }
-    let who = net::text::line(&principal);
-    let text = format!("{who} needs an ACL that allows {operation:?} on the cluster\n");
-    Err(Refused { answer: HttpAnswer::text(403, text), principal: Some(principal) })
+    let sender = Sender::new(broker, request.peer, proofs, false);
+    let identifying = broker.call(META_SHARD, async move |broker| sender.identify(&broker).await);
+    let Identity { user, groups } = identifying.await?;
+    let context = Rc::new(ConnectionContext::new(0, request.peer, request.peer, "HTTP".into()));
+    context.set_user(&user.ok_or(Refusal::UserMissing)?);
+    context.set_groups(&groups);
+    let operation = if access.changes() { Operation::Alter } else { Operation::Describe };
+    let principal = context.principal().to_owned();
+    match Caller::may_administer(broker, &context, operation) {
+        true => Ok(principal),
+        false => Err(Refusal::Denied { principal, operation }),
+    }
 }
 
 fn note_wrong_token(request: &HttpRequest, rate: &LoginRate) {
     rate.note_failure();
-    let details = || json!({ "reason": "the token is wrong" });
-    events::record(Kind::FailedLogin, || {
-        Event::new(ADMIN_TOKEN).from(request.peer).with(details())
-    });
+    sign_in::audit_wrong_admin_token(request.peer);
 }
 
 /// Where no user can sign in. Counts a wrong admin token as a failed login.
@@ -104,43 +152,38 @@ pub(crate) fn by_token(
     options: &Options,
     token: Option<Secret>,
     login_rate: impl FnOnce() -> LoginRate,
-) -> Result<String, HttpAnswer> {
+) -> Result<String, Refusal> {
     check_sender(request, options)?;
     match (token, &request.token) {
-        _ if reads(request) => Ok("anonymous".to_owned()),
+        _ if reads(request) => Ok(ANONYMOUS.to_owned()),
         (Some(token), Some(sent)) => {
             let rate = login_rate().for_credential(sent.reveal());
             check_rate(&rate)?;
             (token == *sent).then(|| ADMIN_TOKEN.to_owned()).ok_or_else(|| {
                 note_wrong_token(request, &rate);
-                HttpAnswer::text(401, TOKEN_MISSING)
+                Refusal::TokenWrong { users_can_sign_in: false }
             })
         }
-        (Some(_), None) => Err(HttpAnswer::text(401, TOKEN_MISSING)),
+        (Some(_), None) => Err(Refusal::TokenMissing),
         (None, _) if options.security.is_restricted() || options.console_read_only => {
-            Err(HttpAnswer::text(403, "changes need an admin token: set admin_token_file\n"))
+            Err(Refusal::TokenUnset)
         }
-        (None, _) => Ok("anonymous".to_owned()),
+        (None, _) => Ok(ANONYMOUS.to_owned()),
     }
 }
 
 /// Keeps the pages of other sites out.
-pub(super) fn check_sender(request: &HttpRequest, options: &Options) -> Result<(), HttpAnswer> {
+fn check_sender(request: &HttpRequest, options: &Options) -> Result<(), Refusal> {
     let is_checked = options.http_hosts_apply_to_all || !is_monitored(&request.path);
     match unknown_host(options, request.host.as_deref()).filter(|_| is_checked) {
-        Some(text) => Err(HttpAnswer::text(421, text)),
-        None if request.has_origin && !reads(request) => {
-            Err(HttpAnswer::text(403, "requests with an Origin header can only read\n"))
-        }
+        Some(text) => Err(Refusal::UnknownHost(text)),
+        None if request.has_origin && !reads(request) => Err(Refusal::FromWebPage),
         None => Ok(()),
     }
 }
 
-fn check_rate(rate: &LoginRate) -> Result<(), HttpAnswer> {
-    rate.delay_seconds().map_or(Ok(()), |seconds| {
-        let text = format!("too many failed logins from this address: try again in {seconds} s\n");
-        Err(HttpAnswer::text(429, text))
-    })
+fn check_rate(rate: &LoginRate) -> Result<(), Refusal> {
+    rate.delay_seconds().map_or(Ok(()), |seconds| Err(Refusal::Limited { seconds }))
 }
 
 /// Logs a refusal, within a rate, or begins the entry of an allowed change.
@@ -148,17 +191,17 @@ pub(crate) fn audited(
     shard: &rt::Shard,
     network: &net::Network,
     request: &HttpRequest,
-    verdict: Result<String, Refused>,
+    verdict: Result<String, Refusal>,
 ) -> Result<Option<audit::Entry>, HttpAnswer> {
-    let HttpRequest { method, path, query, peer, token, body, .. } = request;
-    if reads(request) && !verdict.as_ref().is_err_and(|it| [401, 403].contains(&it.answer.status)) {
-        return verdict.map(|_| None).map_err(|it| it.answer);
+    let HttpRequest { method, path, query, peer, body, .. } = request;
+    if reads(request) && !verdict.as_ref().is_err_and(|it| [401, 403].contains(&it.status())) {
+        return verdict.map(|_| None).map_err(|it| it.answer());
     }
     let what =
         format!("HTTP {method:.20} {path:.200}?{query} {:.200}", String::from_utf8_lossy(body));
     let what = what.trim_end_matches([' ', '?']);
     let event = || Event::new(format!("HTTP {method}")).on("route", path);
-    let Refused { principal, answer: refusal } = match verdict {
+    let refusal = match verdict {
         Ok(principal) => {
             let parameters = || json!({ "parameters": parameters::of(request).ok() });
             let entry = audit::Entry::new(*peer, &principal, format!("{what:?}"));
@@ -166,12 +209,11 @@ pub(crate) fn audited(
         }
         Err(refusal) => refusal,
     };
-    let reason = match String::from_utf8_lossy(&refusal.body) {
-        text if text != TOKEN_MISSING => text,
-        _ if token.is_some() => "the admin token is wrong".into(),
-        _ => "it has no admin token".into(),
+    let reason = refusal.to_string();
+    let principal = match &refusal {
+        Refusal::Denied { principal, .. } => Some(principal.clone()),
+        _ => None,
     };
-    let reason = reason.trim_end();
     network.stats.denials.update(|count| count + 1);
     events::record(Kind::Denial, || Event {
         principal,
@@ -180,7 +222,7 @@ pub(crate) fn audited(
     if network.refusal_lines.allows(shard.now()) {
         tracing::warn!(target: "audit", %peer, "{what:?} is refused: {reason:.300}");
     }
-    Err(refusal)
+    Err(refusal.answer())
 }
 
 /// Ends the entry of a change. A request that was not understood has changed nothing.

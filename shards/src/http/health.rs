@@ -117,8 +117,6 @@ pub(super) fn for_stranger(answer: HttpAnswer) -> HttpAnswer {
     }
     let text = String::from_utf8_lossy(&answer.body);
     match (answer.status, text.split_once('\n').unwrap_or_default()) {
-        // Commands ask for a path that does not exist, and so learn that they need a user.
-        (404, _) => HttpAnswer::text(401, super::gate::USER_MISSING),
         (409, _) => HttpAnswer::text(409, "this node should not stop now; sign in to see why\n"),
         (status, (first, "")) => HttpAnswer::text(status, format!("{first}\n")),
         (status, (first, _)) => {

@@ -26,6 +26,8 @@ mod rebalance;
 mod recovery;
 #[doc(hidden)]
 pub mod security;
+#[doc(hidden)]
+pub mod sign_in;
 mod stops;
 mod upgrade;
 
@@ -34,13 +36,13 @@ use std::net::IpAddr;
 
 use net::http::router;
 use net::service::Proofs;
-use net::{HttpAnswer, HttpRequest};
+use net::{HttpAnswer, HttpRequest, LocalFuture};
 
 use crate::cluster::balancer;
 use crate::config::Options;
 use crate::metrics::scrape::{self, Detail};
 use crate::metrics::{clients, holdings, usage};
-use crate::shard::feature::Route;
+use crate::shard::feature::{Access, Endpoint};
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
 #[doc(hidden)]
@@ -53,13 +55,14 @@ const JSON: &str = "application/json";
 pub const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 
-/// More such paths. The length of [`MONITORED`] is part of its public type.
-pub(crate) const ALSO_MONITORED: [&str; 3] =
-    ["/health/stoppable", "/metrics/topics", "/metrics/kafka-exporter"];
+/// The paths that monitors and probes read. [`MONITORED`] cannot grow, since its length is public.
+pub(crate) fn monitored() -> impl Iterator<Item = &'static str> {
+    let all = ROUTES.iter().filter(|it| matches!(it.handler.0, Access::Probe | Access::Monitor));
+    all.map(|it| it.path)
+}
 
-/// Whether monitors and probes read this path.
 pub(crate) fn is_monitored(path: &str) -> bool {
-    MONITORED.contains(&path) || ALSO_MONITORED.contains(&path)
+    monitored().any(|it| it == path)
 }
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
@@ -67,65 +70,86 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
 }
 
 pub(crate) async fn handle_as(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
-    let verdict = gate::admit(&broker, &request, &proofs).await;
-    let is_probe = request.path.starts_with("/health") && gate::reads(&request);
-    if is_probe && verdict.is_err() && gate::check_sender(&request, broker.options()).is_ok() {
-        return health::for_stranger(route(broker, request).await);
-    }
-    match gate::audited(broker.shard(), broker.network(), &request, verdict) {
-        Ok(entry) => gate::settled(entry, route(broker, request).await),
-        Err(refusal) => refusal,
+    let (access, handler) = find(&broker, &request);
+    let respond = async |broker, request| match handler {
+        Ok(handler) => handler(broker, request).await,
+        Err(missing) => missing,
+    };
+    let verdict = gate::admit(&broker, access, &request, proofs).await;
+    let is_stranger = verdict.as_ref().is_err_and(gate::Refusal::is_about_credentials);
+    match access {
+        Access::Probe if is_stranger => health::for_stranger(respond(broker, request).await),
+        Access::Greeting if is_stranger => gate::Refusal::UserMissing.answer(),
+        _ => match gate::audited(broker.shard(), broker.network(), &request, verdict) {
+            Ok(entry) => gate::settled(entry, respond(broker, request).await),
+            Err(refusal) => refusal,
+        },
     }
 }
 
-const ROUTES: &[Route] = crate::routes! { broker, request;
-    GET "/metrics" => metrics_text(scrape::scrape(&broker).await);
-    GET "/metrics/topics" => metrics_text(scrape::in_detail(&broker, Detail::Topics).await);
-    GET "/metrics/kafka-exporter" => exporter::scrape(&broker, &request).await;
-    GET "/health" => health::health(&broker).await;
-    GET "/health/live" => HttpAnswer::text(200, "live\n");
-    GET "/health/ready" => health::ready(&broker).await;
-    GET "/health/synced" => health::synced(&broker, &request);
-    GET "/health/stoppable" => health::stoppable(&broker);
-    GET "/cluster/moves" => moves::moves(&broker, &request).await;
-    GET "/cluster/status" => json(200, &cluster_status::status(&broker, request.host.as_deref()).await);
-    GET "/cluster/clients" => document(clients::of_cluster(&broker).await);
-    GET "/cluster/usage" => document(usage::of_cluster(&broker).await);
-    GET "/cluster/balancer" => document(balancer::status(broker).await);
-    POST "/cluster/balancer/dry-run" => document(balancer::dry_run(&broker).await);
-    GET "/cluster/allow-stop" => stops::allow(&broker, &request).await;
-    POST "/cluster/allow-stop" => stops::allow(&broker, &request).await;
-    POST "/cluster/resume" => stops::resume(&broker, &request).await;
-    POST "/cluster/init" => carry_out(&broker, &request).await;
-    POST "/cluster/join" => carry_out(&broker, &request).await;
-    POST "/cluster/remove" => member_requests::remove(&broker, &request).await;
-    POST "/cluster/upgrade" => upgrade::upgrade(&broker, &request).await;
-    POST "/admin/transfer-leader" => leader_requests::transfer(&broker, &request).await;
-    POST "/admin/rebalance" => rebalance::rebalance(&broker, &request).await;
-    POST "/admin/hardware-test" => hardware_test::run(&broker, &request).await;
-    POST "/admin/recover-partition" => recovery::recover(&broker, &request).await;
-    GET "/security/profile" => security::profile(&broker).await;
-    POST "/security/profile" => security::set_profile(&broker, &request).await.unwrap_or_else(identity);
-    GET "/security/groups" => security::groups(&broker);
-    POST "/security/groups" => security::change_groups(&broker, &request).await.unwrap_or_else(identity);
-    POST "/security/group-acls" => security::switch(&broker, &request).await.unwrap_or_else(identity);
-    GET "/security/explain" => security::explain(&broker, &request).unwrap_or_else(identity);
-    GET "/security/holdings" => document(holdings::of_cluster(&broker).await);
+const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
+    GET "/metrics" Monitor => metrics_text(scrape::scrape(&broker).await);
+    GET "/metrics/topics" Monitor => metrics_text(scrape::in_detail(&broker, Detail::Topics).await);
+    GET "/metrics/kafka-exporter" Monitor => exporter::scrape(&broker, &request).await;
+    GET "/health" Probe => health::health(&broker).await;
+    GET "/health/live" Probe => HttpAnswer::text(200, "live\n");
+    GET "/health/ready" Probe => health::ready(&broker).await;
+    GET "/health/synced" Probe => health::synced(&broker, &request);
+    GET "/health/stoppable" Probe => health::stoppable(&broker);
+    GET "/health/port" Greeting => not_found();
+    GET "/cluster/moves" Read => moves::moves(&broker, &request).await;
+    GET "/cluster/status" Read => json(200, &cluster_status::status(&broker, request.host.as_deref()).await);
+    GET "/cluster/clients" Read => document(clients::of_cluster(&broker).await);
+    GET "/cluster/usage" Read => document(usage::of_cluster(&broker).await);
+    GET "/cluster/balancer" Read => document(balancer::status(broker).await);
+    POST "/cluster/balancer/dry-run" Change => document(balancer::dry_run(&broker).await);
+    GET "/cluster/allow-stop" Read => stops::allow(&broker, &request).await;
+    POST "/cluster/allow-stop" Change => stops::allow(&broker, &request).await;
+    POST "/cluster/resume" Change => stops::resume(&broker, &request).await;
+    POST "/cluster/init" Change => carry_out(&broker, &request).await;
+    POST "/cluster/join" Change => carry_out(&broker, &request).await;
+    POST "/cluster/remove" Change => member_requests::remove(&broker, &request).await;
+    POST "/cluster/upgrade" Change => upgrade::upgrade(&broker, &request).await;
+    POST "/admin/transfer-leader" Change => leader_requests::transfer(&broker, &request).await;
+    POST "/admin/rebalance" Change => rebalance::rebalance(&broker, &request).await;
+    POST "/admin/hardware-test" Change => hardware_test::run(&broker, &request).await;
+    POST "/admin/recover-partition" Change => recovery::recover(&broker, &request).await;
+    GET "/security/profile" ReadSecurity => security::profile(&broker).await;
+    POST "/security/profile" ChangeSecurity => security::set_profile(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/groups" ReadSecurity => security::groups(&broker);
+    POST "/security/groups" ChangeSecurity => security::change_groups(&broker, &request).await.unwrap_or_else(identity);
+    POST "/security/group-acls" ChangeSecurity => security::switch(&broker, &request).await.unwrap_or_else(identity);
+    GET "/security/explain" ReadSecurity => security::explain(&broker, &request).unwrap_or_else(identity);
+    GET "/security/holdings" ReadSecurity => document(holdings::of_cluster(&broker).await);
 };
 
-async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    let of_features = broker.features().all().into_iter().flat_map(|feature| feature.routes());
-    match router::find(ROUTES.iter().chain(of_features), &request.method, &request.path) {
-        Ok((route, _)) => (route.handler)(broker, request).await,
-        Err(methods) if methods.contains(&"POST") => HttpAnswer::text(405, "this is a change: use POST\n"),
-        Err(_) if !["GET", "HEAD"].contains(&request.method.as_str()) => {
-            HttpAnswer::text(405, "only GET is supported here\n")
-        }
-        Err(_) => HttpAnswer::text(
-            404,
-            "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n",
-        ),
+type Handler = fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>;
+
+/// What a request needs, and who responds. Only a sender with that access learns that a route is missing.
+fn find(broker: &Broker, request: &HttpRequest) -> (Access, Result<Handler, HttpAnswer>) {
+    let (features, HttpRequest { method, path, .. }) = (broker.features().all(), request);
+    let declared = ROUTES.iter().chain(features.iter().flat_map(|it| it.endpoints()));
+    let mut methods = match router::find(declared, method, path) {
+        Ok((Endpoint { handler: (access, handler), .. }, _)) => return (*access, Ok(*handler)),
+        Err(methods) => methods,
+    };
+    let access = if gate::reads(request) { Access::Read } else { Access::Change };
+    match router::find(features.iter().flat_map(|it| it.routes()), method, path) {
+        Ok((route, _)) => return (access, Ok(route.handler)),
+        Err(more) => methods.extend(more),
     }
+    let missing = match access {
+        _ if methods.contains(&"POST") => HttpAnswer::text(405, "this is a change: use POST\n"),
+        Access::Read => not_found(),
+        _ => HttpAnswer::text(405, "only GET is supported here\n"),
+    };
+    (access, Err(missing))
+}
+
+fn not_found() -> HttpAnswer {
+    let text =
+        "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n";
+    HttpAnswer::text(404, text)
 }
 
 /// Shard 0 takes the orders.
@@ -178,6 +202,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_route_that_changes_takes_a_post() {
+        for Endpoint { method, path, handler: (access, _) } in ROUTES {
+            assert_eq!(access.changes(), *method == "POST", "{path}");
+        }
+    }
+
+    #[test]
     fn unknown_hosts_are_refused_and_pages_can_only_read() {
         let options = Options {
             http_hosts: vec!["localhost".to_owned(), "kafka.example.com".to_owned()],
@@ -197,7 +228,7 @@ mod tests {
             };
             gate::by_token(&request, &options, None, || unreachable!("there is no token"))
                 .err()
-                .map(|answer| answer.status)
+                .map(|refusal| refusal.answer().status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
             assert_eq!(status("GET", Some(host), true), None, "{host}");

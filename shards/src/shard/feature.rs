@@ -7,14 +7,12 @@
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use log::Offset;
 use net::http::site::Site;
-use net::service::Proofs;
 use net::{HttpAnswer, HttpRequest, LocalFuture};
 
 use super::health::Problem;
@@ -46,14 +44,14 @@ pub trait Feature: Any {
         &[]
     }
 
-    /// Takes a path for which the feature makes those checks itself.
-    fn site(&self, _: &Broker, _path: &str) -> Option<Site> {
-        None
+    /// The same, with the access that each route declares; see [`crate::endpoints`].
+    #[doc(hidden)]
+    fn endpoints(&self) -> &'static [Endpoint] {
+        &[]
     }
 
-    /// Identifies the sender of a request to a route: its user, and the groups in its OAuth token.
-    #[doc(hidden)]
-    fn sign_in(&self, _: &Broker, _peer: SocketAddr, _: &Proofs) -> Option<SigningIn> {
+    /// Takes a path for which the feature makes those checks itself.
+    fn site(&self, _: &Broker, _path: &str) -> Option<Site> {
         None
     }
 
@@ -112,10 +110,29 @@ pub struct CompactionBounds {
     pub sealed: Offset,
 }
 
-#[doc(hidden)]
-pub type SigningIn = LocalFuture<Result<(String, Vec<String>), HttpAnswer>>;
-
 pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>>;
+
+/// A route that declares who may use it.
+#[doc(hidden)]
+pub type Endpoint =
+    net::http::router::Route<(Access, fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>)>;
+
+/// The kinds of routes. `http/gate.rs` says what each demands.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// A health check. A stranger gets its status code, but no names.
+    Probe,
+    /// Commands learn from its response what the port demands. So a refusal is expected, and not logged.
+    Greeting,
+    /// Metrics, which the metrics port serves too.
+    Monitor,
+    Read,
+    Change,
+    /// It needs a user whenever clients are restricted.
+    ReadSecurity,
+    ChangeSecurity,
+}
 
 /// One kind of call between nodes. `node/calls.rs` lists the numbers that are taken.
 #[derive(Clone, Copy)]
@@ -159,6 +176,22 @@ macro_rules! routes {
                 let _ = (&$broker, &$request);
                 $response
             }),
+        }),*] }
+    };
+}
+
+/// A table of [`Endpoint`]s: `endpoints! { broker, request; GET "/path" Read => respond(&broker).await; }`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! endpoints {
+    ($broker:ident, $request:ident; $($method:ident $path:literal $access:ident => $response:expr;)*) => {
+        const { &[$($crate::shard::feature::Endpoint {
+            method: stringify!($method),
+            path: $path,
+            handler: ($crate::shard::feature::Access::$access, |$broker, $request| Box::pin(async move {
+                let _ = (&$broker, &$request);
+                $response
+            })),
         }),*] }
     };
 }

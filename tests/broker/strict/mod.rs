@@ -177,6 +177,7 @@ fn no_route_but_a_probe_serves_a_stranger() {
         let statuses =
             ["", &counsel, &reader].map(|proof| ask(node.admin, method, path, proof).status);
         match method.as_str() {
+            _ if path == "/health/port" => assert_eq!(statuses, [401, 401, 404]),
             _ if path.starts_with("/health") => {
                 assert!(statuses.iter().all(|it| [200, 409, 503].contains(it)), "{path}")
             }

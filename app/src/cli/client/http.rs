@@ -25,7 +25,7 @@ const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, o
 const WRONG_PORT: &str = "this command needs the admin port: name it with --bootstrap-server, as \
                           https://HOST:PORT if it has TLS. A node without one needs admin_port, \
                           unless its Kafka port serves HTTP";
-/// No port has this route, and each kind of port says so in its own words.
+/// No port serves this route, and each kind of port says so in its own words.
 const PROBE_PATH: &str = "/health/port";
 /// How a node begins its answer that can do nothing before its cluster has a majority.
 pub const WAITS: &str = "this node does not serve yet";
