@@ -1,12 +1,12 @@
 //! Takes the tokens of each SASL mechanism, and begins the session of a client that has proved who it is.
 //!
 //! The limit on failed logins is asked right before a password is checked, and told right after. So
-//! many connections cannot all pass it before the first failure counts.
+//! many connections cannot all pass it before the first failure counts. Beyond the limit, a login waits.
 
 use std::time::Duration;
 
 use security::sasl::kerberos::{self, Progress};
-use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer, Stored};
+use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer, Stored, Turn};
 
 use super::{nonce, shortened, Login, Session, Step};
 use crate::audit::{self, json, Event, Kind};
@@ -41,12 +41,12 @@ impl Login {
             Step::FirstToken(Mechanism::Plain) => {
                 let login = PlainLogin::parse(token, &*users)?;
                 self.claimed = shortened(&login.user);
-                let _turn = self.network.password_checks.acquire(1).await;
                 let (name, checking) = (login.user.clone(), async || {
                     let verified = self.shard.blocking(move || login.verify()).await;
                     verified.unwrap_or(Err(Refused::Password))
                 });
-                let user = self.within_limit(&name, checking).await?;
+                let user =
+                    self.within_limit(&name, Some(&self.network.password_checks), checking).await?;
                 self.accept(user, None, Some(Stored::Password { user: name }))?;
                 Ok(Vec::new())
             }
@@ -60,7 +60,7 @@ impl Login {
             Step::Proof(server) => {
                 let name = server.user.clone();
                 let (account, answer) =
-                    self.within_limit(&name, async || server.finish(token, &*users)).await?;
+                    self.within_limit(&name, None, async || server.finish(token, &*users)).await?;
                 let stored = match account.token_left {
                     Some(_) => Stored::Token { id: name },
                     None => Stored::Password { user: name },
@@ -86,18 +86,35 @@ impl Login {
         }
     }
 
+    /// `thread` admits the checks that hash a password. A login does not hold it while it waits.
     async fn within_limit<T>(
         &self,
         name: &str,
+        thread: Option<&rt::Semaphore>,
         check: impl AsyncFnOnce() -> Result<T, Refused>,
     ) -> Result<T, Failure> {
-        let (users, address) =
-            (self.socket.as_ref().map(|_| &self.sasl.users), self.context.peer.ip());
-        if users.is_some_and(|users| !users.may_check(address, name)) {
-            return Err(Failure::Limited);
-        }
+        let limit = |socket| Some((self.sasl.users.attempt(self.context.peer.ip(), name)?, socket));
+        let mut limited: Option<(_, &rt::Stream)> = self.socket.as_ref().and_then(limit);
+        let _permit = loop {
+            let permit = match thread {
+                Some(thread) => Some(thread.acquire(1).await),
+                None => None,
+            };
+            let Some((attempt, socket)) = &mut limited else { break permit };
+            let pause = match attempt.turn() {
+                Turn::Now => break permit,
+                Turn::AskAgain(pause) => pause,
+                Turn::Never => return Err(Failure::Limited),
+            };
+            drop(permit);
+            // A client that has left must not use up a turn.
+            if let rt::Either::Left(()) = rt::either(socket.closed(), self.shard.sleep(pause)).await
+            {
+                return Err(Failure::Limited);
+            }
+        };
         let outcome = check().await;
-        users.inspect(|users| users.note_check(address, name, outcome.is_ok()));
+        limited.inspect(|(attempt, _)| attempt.note(outcome.is_ok()));
         Ok(outcome?)
     }
 

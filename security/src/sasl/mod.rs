@@ -96,20 +96,35 @@ pub trait Users {
         None
     }
 
-    /// Whether a password for this name may be checked now. [`Users::note_check`] follows.
+    /// Begins the check of a password for this name. None if failed logins are not limited.
     #[doc(hidden)]
-    fn may_check(&self, _: IpAddr, _name: &str) -> bool {
-        true
+    fn attempt(&self, _: IpAddr, _name: &str) -> Option<Box<dyn Attempt>> {
+        None
     }
-
-    #[doc(hidden)]
-    fn note_check(&self, _: IpAddr, _name: &str, _was_right: bool) {}
 
     /// Whether connections that have logged in with this must end.
     #[doc(hidden)]
     fn has_ended(&self, _: &Stored) -> bool {
         false
     }
+}
+
+/// One check of a password, within the rate of failed logins.
+#[doc(hidden)]
+pub trait Attempt {
+    fn turn(&mut self) -> Turn;
+
+    /// Follows the check.
+    fn note(&self, was_right: bool);
+}
+
+/// When a password may be checked.
+#[doc(hidden)]
+pub enum Turn {
+    Now,
+    AskAgain(std::time::Duration),
+    /// Too many logins wait, or the wait would be too long.
+    Never,
 }
 
 /// What a login rests on, if the cluster stores that.

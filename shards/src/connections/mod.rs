@@ -6,6 +6,7 @@ mod initial_user;
 pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
+mod login_turns;
 mod metrics_port;
 mod reason;
 mod refusal_log;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::listener::{Listener, Sasl};
-use security::sasl::{kerberos, Account, Credential, Hash, Stored, TokenHmac, Users};
+use security::sasl::{kerberos, Account, Attempt, Credential, Hash, Stored, TokenHmac, Users};
 
 pub use super::initial_user::missing_at_start;
 pub use super::keys::follow_keys;
+use super::login_turns::PasswordAttempt;
 use crate::config::ListenerOptions;
-use crate::http::login_rate::LoginRate;
 use crate::shard::Broker;
 
 /// What a listener demands of the clients of this shard.
@@ -77,17 +77,9 @@ impl Users for Broker {
         self.extra_security().groups_claim.as_deref()
     }
 
-    fn may_check(&self, address: IpAddr, name: &str) -> bool {
-        !self.profile().limits_sasl_failures
-            || LoginRate::of_sasl(self, address, name).delay_seconds().is_none()
-    }
-
-    fn note_check(&self, address: IpAddr, name: &str, was_right: bool) {
-        match self.profile().limits_sasl_failures.then(|| LoginRate::of_sasl(self, address, name)) {
-            Some(rate) if was_right => rate.note_success(),
-            Some(rate) => rate.note_failure(),
-            None => {}
-        }
+    fn attempt(&self, address: IpAddr, name: &str) -> Option<Box<dyn Attempt>> {
+        let attempt = || Box::new(PasswordAttempt::new(self, address, name)) as _;
+        self.profile().limits_sasl_failures.then(attempt)
     }
 
     fn has_ended(&self, stored: &Stored) -> bool {

@@ -41,6 +41,13 @@ pub struct LoginRate {
     is_sasl: bool,
 }
 
+/// The times until each bucket allows another failure.
+pub(crate) struct Delays {
+    /// None if the user is exempt from that bucket.
+    pub of_address: Option<Duration>,
+    pub of_credential: Duration,
+}
+
 impl LoginRate {
     /// The address's `connection_creation_rate` can lower the rate and the burst, but not raise them.
     pub fn of(broker: &Broker, address: IpAddr) -> LoginRate {
@@ -81,15 +88,22 @@ impl LoginRate {
 
     /// The whole seconds until the address may log in again. None if it may now.
     pub fn delay_seconds(&self) -> Option<u64> {
-        let delay = self.with(|failures, now| {
-            let is_known = self.credential.is_some_and(|it| failures.known.0.contains_key(&it));
-            let of_address = failures.addresses.delay(self.address, self.rate, now);
-            match (if is_known { Duration::ZERO } else { of_address }, self.credential) {
-                (Duration::ZERO, Some(it)) => failures.credentials.delay(it, self.rate, now),
-                (delay, _) => delay,
-            }
-        });
+        let Delays { of_address, of_credential } = self.delays();
+        let delay = of_address.filter(|it| !it.is_zero()).unwrap_or(of_credential);
         (!delay.is_zero()).then(|| delay.as_secs_f64().ceil() as u64)
+    }
+
+    pub(crate) fn delays(&self) -> Delays {
+        self.with(|failures, now| {
+            let is_known = self.credential.is_some_and(|it| failures.known.0.contains_key(&it));
+            let of_credential =
+                self.credential.map(|it| failures.credentials.delay(it, self.rate, now));
+            Delays {
+                of_address: (!is_known)
+                    .then(|| failures.addresses.delay(self.address, self.rate, now)),
+                of_credential: of_credential.unwrap_or_default(),
+            }
+        })
     }
 
     pub fn note_failure(&self) {

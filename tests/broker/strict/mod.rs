@@ -5,6 +5,8 @@ mod teams;
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use rustix::process::Signal;
@@ -131,7 +133,15 @@ impl Tls {
     }
 
     fn log_in(&mut self, user: &str, password: &str) -> Option<i16> {
-        self.ask(1, &SaslHandshakeRequest::default().with_mechanism("PLAIN".into()))?;
+        self.begin_login()?;
+        self.send_password(user, password)
+    }
+
+    fn begin_login(&mut self) -> Option<()> {
+        self.ask(1, &SaslHandshakeRequest::default().with_mechanism("PLAIN".into())).map(drop)
+    }
+
+    fn send_password(&mut self, user: &str, password: &str) -> Option<i16> {
         let token = format!("\0{user}\0{password}").into();
         Some(self.ask(1, &SaslAuthenticateRequest::default().with_auth_bytes(token))?.error_code)
     }
@@ -265,21 +275,33 @@ fn guessing_is_limited_and_a_deleted_user_is_disconnected() {
     let [own, other] = [2, 3].map(|last| Ipv4Addr::new(127, 0, 0, last));
     let (code, said) = node.subject.refused(&words("user alter counsel --password short"));
     assert!(code == 2 && said.contains("12 characters"), "{said}");
-    // The quota lowers the rate of failed logins, so that a slow machine reaches it too.
+    // The quota lowers the burst of failed logins, so that a slow machine reaches it too.
     node.subject.run(&words("quota create --ip 127.0.0.3 --connection-creation-rate 8"));
-    assert_eq!(node.connect(other).log_in("reader", PASSWORD), Some(0));
-    eventually("the guesses are not checked", || {
-        let mut guesses = [(); 4].map(|()| node.connect(other));
-        std::thread::scope(|all| {
-            guesses.iter_mut().for_each(|it| drop(all.spawn(|| it.log_in("counsel", "guess"))))
-        });
-        node.events()
-            .iter()
-            .any(|it| it["details"]["reason"].to_string().contains("too many failed"))
+    let (guesses, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let began = Instant::now();
+    let logins = std::thread::scope(|all| {
+        for _ in 0..4 {
+            all.spawn(|| {
+                while !is_over.load(Relaxed) && began.elapsed() < Duration::from_secs(120) {
+                    let is_checked = node.connect(other).log_in("counsel", "old").is_some();
+                    guesses.fetch_add(is_checked.into(), Relaxed);
+                }
+            });
+        }
+        eventually("the burst is used up", || guesses.load(Relaxed) >= 14);
+        // The same quota may close a new connection, but a login that has begun gets its turn.
+        let log_in = |user| loop {
+            let mut client = node.connect(other);
+            if client.begin_login().is_some() {
+                break client.send_password(user, PASSWORD);
+            }
+        };
+        let logins = ["counsel", "reader", "counsel"].map(log_in);
+        is_over.store(true, Relaxed);
+        logins
     });
-    eventually("another user at that address logs in", || {
-        node.connect(other).log_in("reader", PASSWORD) == Some(0)
-    });
+    assert_eq!(logins, [Some(0); 3]);
+    assert!(guesses.into_inner() as f64 <= 8.0 + 2.0 * began.elapsed().as_secs_f64());
     let mut counsel = node.connect(own);
     assert_eq!(counsel.log_in("counsel", PASSWORD), Some(0));
     let metadata = requests::metadata(&["takeover"]).with_allow_auto_topic_creation(true);

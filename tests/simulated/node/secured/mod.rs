@@ -8,6 +8,7 @@ mod matrix;
 mod moving;
 mod quotas;
 mod tokens;
+mod turns;
 mod users;
 
 use std::cell::Cell;
@@ -20,7 +21,7 @@ use net::client::{Client, ClientError};
 use rt::sim::{World, WorldOptions};
 use security::sasl::{Credential, Hash, Mechanism};
 use security::Secret;
-use shards::config::{ListenerOptions, Options, SecurityOptions};
+use shards::config::{ExtraSecurity, ListenerOptions, Options, Profile, SecurityOptions};
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
 use shards::metadata::Command;
 
@@ -44,8 +45,17 @@ fn run<F: std::future::Future<Output = ()> + 'static>(
     run_on_shards(1, adjust, test);
 }
 
-/// The test runs on shard 0.
 fn run_on_shards<F: std::future::Future<Output = ()> + 'static>(
+    shards: u16,
+    adjust: impl FnOnce(&mut SecurityOptions),
+    test: impl FnOnce(Node) -> F + 'static,
+) {
+    run_with(Profile::DEFAULT, shards, adjust, test);
+}
+
+/// The test runs on shard 0.
+fn run_with<F: std::future::Future<Output = ()> + 'static>(
+    profile: Profile,
     shards: u16,
     adjust: impl FnOnce(&mut SecurityOptions),
     test: impl FnOnce(Node) -> F + 'static,
@@ -57,6 +67,7 @@ fn run_on_shards<F: std::future::Future<Output = ()> + 'static>(
         let test = (shard.id().0 == 0).then(|| test.take()).flatten();
         let (options, is_over) = (options.clone(), is_over.clone());
         async move {
+            shard.common(|| Arc::new(ExtraSecurity { profile, ..ExtraSecurity::default() }));
             let node = start(shard, &options).await;
             let Some(test) = test else { return std::future::pending().await };
             Box::pin(test(node)).await;
