@@ -45,6 +45,21 @@ fn acls_for_groups_apply_only_after_the_switch() {
     let asked =
         "/acls/explain?user=counsel&operation=Describe&resource_type=Topic&resource_name=takeover";
     assert_eq!(Api(node.admin, basic("reader", PASSWORD)).get(asked), explain());
+    for (operation, grant, verb) in
+        [("create", "create", "create other"), ("delete", "all", "delete other --yes")]
+    {
+        let asked = format!("acl explain --user counsel --operation {operation} --topic other");
+        for is_granted in [false, true] {
+            if is_granted {
+                subject.run(&words(&format!(
+                    "acl create --principal counsel --operation {grant} --cluster"
+                )));
+            }
+            let mut command = subject.command(&words(&format!("topic {verb}")));
+            let done = output(command.env("CHRONIK_COMMAND_CONFIG", &counsel)).status.success();
+            assert_eq!((done, &over_http(&asked)["allowed"]), (is_granted, &json!(is_granted)));
+        }
+    }
     over_http("security groups --user counsel --remove temps");
     node.subject.broker.kill();
     node.subject.broker.restart();

@@ -22,6 +22,13 @@ pub(super) const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed.code();
 pub(super) const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed.code();
 pub(super) const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed.code();
 
+/// Why an operation is allowed.
+pub(super) enum Ground {
+    SuperUser,
+    Acl,
+    NoAclFound,
+}
+
 #[derive(Clone)]
 pub struct Caller {
     pub(super) broker: Broker,
@@ -38,7 +45,7 @@ impl Caller {
         Caller::of_context(broker, &request.context, request.api_key, request.version)
     }
 
-    fn of_context(
+    pub(super) fn of_context(
         broker: &Broker,
         context: &Rc<ConnectionContext>,
         api: ApiKey,
@@ -86,7 +93,16 @@ impl Caller {
 
     /// For APIs that need a permission on the cluster or on the topic.
     pub(super) fn may_use_cluster_or_topic(&self, name: &str) -> bool {
-        self.sees(Resource::Cluster, CLUSTER_NAME) || self.may(Resource::Topic, name)
+        self.has_substitute() || self.may(Resource::Topic, name)
+    }
+
+    /// Whether the caller has the permission that this API takes in place of the usual one.
+    pub(super) fn has_substitute(&self) -> bool {
+        match table::SUBSTITUTES.iter().find(|it| it.api == self.api).map(|it| it.on) {
+            Some(Resource::Cluster) => self.sees(Resource::Cluster, CLUSTER_NAME),
+            Some(resource) => self.sees_any(resource),
+            None => false,
+        }
     }
 
     /// The same caller, if it sent a request of another API.
@@ -99,7 +115,7 @@ impl Caller {
         self.needs(resource).any(|operation| self.has(operation, resource, name))
     }
 
-    pub(super) fn sees_any(&self, resource: Resource) -> bool {
+    fn sees_any(&self, resource: Resource) -> bool {
         let acls = &self.image.access().acls;
         // No resource has the empty name, so it stands for those without ACLs of their own.
         self.sees(resource, "")
@@ -110,11 +126,26 @@ impl Caller {
 
     /// Whether the caller may perform this operation, whatever the API. Nothing is logged.
     pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+        self.ground(operation, resource, name).is_some()
+    }
+
+    /// Why the caller may perform this operation. None if it may not.
+    pub(super) fn ground(
+        &self,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Option<Ground> {
+        if self.is_super_user {
+            return Some(Ground::SuperUser);
+        }
         let acls = &self.image.access().acls;
-        self.is_super_user
-            || self
-                .as_subject(|who| acls.decide_for(who, operation, resource, name))
-                .unwrap_or_else(|| is_open(&self.broker.options().security, resource))
+        match self.as_subject(|who| acls.decide_for(who, operation, resource, name)) {
+            Some(is_allowed) => is_allowed.then_some(Ground::Acl),
+            None => {
+                is_open(&self.broker.options().security, resource).then_some(Ground::NoAclFound)
+            }
+        }
     }
 
     /// Clears the bits of the operations that the caller may not perform (KIP-430).
@@ -174,7 +205,7 @@ impl Caller {
 }
 
 /// Whether everybody may use a resource of this type that has no ACL.
-pub(super) fn is_open(security: &SecurityOptions, resource: Resource) -> bool {
+fn is_open(security: &SecurityOptions, resource: Resource) -> bool {
     // Each of these would make everybody an administrator.
     security.allows_without_acl
         && !matches!(resource, Resource::Cluster | Resource::User | Resource::DelegationToken)

@@ -1,12 +1,15 @@
-//! Says why a user may or may not do something, by the rules of [`super::Caller`]. Any shard.
+//! Says why a user may or may not do something, by asking a [`Caller`] as a request does. Any shard.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
 
 use metadata::access::{Client, Operation, Resource, Subject, CLUSTER_NAME};
 use metadata::policy::Policy;
+use net::{ApiKey, ConnectionContext};
 use serde::{Deserialize, Serialize};
 
-use super::caller::is_open;
+use super::caller::{Caller, Ground};
+use super::table::{Substitute, SUBSTITUTES};
 use crate::shard::Broker;
 
 /// Of each list in an explanation.
@@ -56,24 +59,40 @@ pub fn explain(broker: &Broker, question: &Question<'_>) -> Result<Explanation, 
     let claimed = question.groups.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut claimed = Vec::from_iter(claimed.map(str::to_owned));
     claimed.sort();
-    let (image, security, principal) =
-        (broker.image(), &broker.options().security, format!("User:{user}"));
-    let (client, acls) = (Client { principal: &principal, address }, &image.access().acls);
+    let peer = SocketAddr::new(address, 0);
+    let context = Rc::new(ConnectionContext::new(0, peer, peer, "HTTP".into()));
+    context.set_user(user);
+    context.set_groups(&claimed);
+    let substitute = SUBSTITUTES.iter().find(|it| it.usual == (operation, resource));
+    let api = substitute.map_or(ApiKey::Metadata, |it| it.api);
+    let (image, caller) = (broker.image(), Caller::of_context(broker, &context, api, 0));
+    let ground = caller.as_ref().map(|it| it.ground(operation, resource, name));
+    let substitute = substitute
+        .filter(|_| matches!(ground, Some(None)) && caller.iter().all(Caller::has_substitute));
+    // The ACLs to list are those that have decided.
+    let (resource, name) = match substitute {
+        Some(Substitute { on: Resource::Cluster, .. }) => (Resource::Cluster, CLUSTER_NAME),
+        _ => (resource, name),
+    };
+    let (client, acls) = (Client { principal: context.principal(), address }, &image.access().acls);
     let switched_on = Policy { matches_groups: true, ..Policy::clone(image.policy()) };
     let [now, then] = [&**image.policy(), &switched_on].map(|it| Subject::of(client, &claimed, it));
     let matching =
         |who| Vec::from_iter(acls.matching(who, operation, resource, name).take(ACLS_MAX));
     let (active, mut inactive) = (matching(now), matching(then));
     inactive.retain(|acl| !active.contains(acl));
-    let (allowed, reason) = match acls.decide_for(now, operation, resource, name) {
-        _ if !security.has_acls => (true, "ACLs are not enabled"),
-        _ if security.super_users.contains(&principal) => (true, "the user is in super_users"),
-        Some(true) => (true, "an ACL allows it, and none denies it"),
-        None if is_open(security, resource) => {
+    let (allowed, reason) = match (ground, substitute) {
+        (None, _) => (true, "ACLs are not enabled"),
+        (Some(Some(Ground::SuperUser)), _) => (true, "the user is in super_users"),
+        (Some(Some(Ground::Acl)), _) => (true, "an ACL allows it, and none denies it"),
+        (Some(Some(Ground::NoAclFound)), _) => {
             (true, "the resource has no ACL, and allow_everyone_if_no_acl_found is set")
         }
-        _ if active.is_empty() => (false, "no ACL allows it"),
-        _ => (false, "an ACL denies it, which takes precedence over any that allows it"),
+        (Some(None), Some(substitute)) => (true, substitute.reason),
+        (Some(None), None) if active.is_empty() => (false, "no ACL allows it"),
+        (Some(None), None) => {
+            (false, "an ACL denies it, which takes precedence over any that allows it")
+        }
     };
     let groups = then.stored.into_iter().flatten().chain(&claimed).cloned().collect();
     let [acls, inactive_acls] =

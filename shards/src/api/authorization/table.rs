@@ -7,6 +7,40 @@ use metadata::access::Operation::{self, *};
 use metadata::access::Resource::{self, Cluster, Group, Topic, TransactionalId};
 use net::ApiKey as Api;
 
+/// An API that takes the other permission of its row in place of the usual one.
+pub(super) struct Substitute {
+    pub api: Api,
+    pub usual: (Operation, Resource),
+    /// The cluster, or any one resource of this type.
+    pub on: Resource,
+    /// For `acl explain`.
+    pub reason: &'static str,
+}
+
+pub(super) const SUBSTITUTES: [Substitute; 3] = [
+    Substitute {
+        api: Api::CreateTopics,
+        usual: (Create, Topic),
+        on: Cluster,
+        reason:
+            "Create on the cluster allows creating any topic, whatever the topic's own ACLs say",
+    },
+    Substitute {
+        api: Api::DeleteTopics,
+        usual: (Delete, Topic),
+        on: Cluster,
+        reason:
+            "Delete on the cluster allows deleting any topic, whatever the topic's own ACLs say; \
+                 deleting only records needs Delete on the topic",
+    },
+    Substitute {
+        api: Api::InitProducerId,
+        usual: (IdempotentWrite, Cluster),
+        on: Topic,
+        reason: "Write on any topic allows idempotent writes",
+    },
+];
+
 #[rustfmt::skip]
 pub(super) fn needs(api: Api) -> Option<&'static [(Operation, Resource)]> {
     Some(match api {

@@ -13,7 +13,7 @@ use super::{take_denied, Caller, Verdict};
 pub(super) fn init(caller: Caller, request: &InitProducerIdRequest) -> Verdict {
     let code = match &request.transactional_id {
         Some(id) if !caller.may(TransactionalId, id) => TRANSACTION_DENIED,
-        None if !caller.sees_any(Topic) && !caller.may_use_cluster() => CLUSTER_DENIED,
+        None if !caller.has_substitute() && !caller.may_use_cluster() => CLUSTER_DENIED,
         _ => return Verdict::Pass,
     };
     Verdict::refuse(message!(InitProducerIdResponse { error_code: code, producer_epoch: -1 }))
