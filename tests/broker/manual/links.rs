@@ -1,4 +1,4 @@
-//! Links, anchors and paths in the Markdown files lead somewhere, and the README leads to every
+//! Links, anchors and paths in the Markdown files lead somewhere, and the manual's index leads to every
 //! page of the manual.
 //!
 //! A path is a word of code that begins with a top folder of the repository, or that ends like a
@@ -98,13 +98,13 @@ fn links_anchors_and_paths_exist() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
-    let (prose, _) = prose_and_code(&read("README.md"));
-    let linked: Vec<&str> = links(&prose).collect();
+fn the_index_links_to_every_page() {
+    let (prose, _) = prose_and_code(&read("docs/README.md"));
+    let linked = Vec::from_iter(links(&prose).chain(["README.md"]).map(|it| format!("docs/{it}")));
     let is_page = |name: &String| name.starts_with("docs/") && name.ends_with(".md");
     let missing: Vec<String> =
-        tree().into_iter().filter(|name| is_page(name) && !linked.contains(&&**name)).collect();
-    assert!(missing.is_empty(), "the table in README.md lacks {missing:?}");
+        tree().into_iter().filter(|name| is_page(name) && !linked.contains(name)).collect();
+    assert!(missing.is_empty(), "the table in docs/README.md lacks {missing:?}");
 }
 
 #[test]
