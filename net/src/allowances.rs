@@ -3,8 +3,12 @@
 //! Each owner of such state counts it in a [`Share`], and asks the allowance before a client's request adds to it. State
 //! from a replay or from a leader is counted but never refused, so a node always starts and follows. Two shards may be
 //! granted the same remaining bytes, so a limit can be exceeded by one request for each shard.
+//!
+//! Users who hold little have a reserve beyond the limit. State that a failover, a replay or a restore puts beyond the
+//! limit is *overflow*, which does not use up that reserve: nobody could refuse it, and those users cannot delete it.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::Arc;
 
 use crate::holders::{Holder, Holders};
@@ -12,6 +16,9 @@ use crate::holders::{Holder, Holders};
 /// A user holds little up to this part of a limit. With half of it, a team with one large group would
 /// not count; with twice, fewer teams would fit into the reserve.
 const LITTLE_DIVISOR: u64 = 32;
+/// Each failover or restart renews the reserve, so it ends at this multiple of the limit. A node that
+/// takes over from two others, each with its whole reserve in use, holds a little more than four.
+const RESERVE_END_FACTOR: u64 = 5;
 
 /// The allowances of a node. They have no limits until those are set.
 #[derive(Clone)]
@@ -79,6 +86,8 @@ struct Counts {
     remedy: &'static str,
     max: AtomicU64,
     used: AtomicU64,
+    /// The part of `used` that arrived beyond the limit without a grant. At most `used - max`.
+    overflow: AtomicU64,
     refusals: AtomicU64,
     holders: Holders,
     /// The place of this allowance among the amounts of a holder.
@@ -105,8 +114,9 @@ impl Allowance {
         remedy: &'static str,
         (holders, index): (Holders, usize),
     ) -> Allowance {
-        let (max, used, refusals) = (u64::MAX.into(), 0.into(), 0.into());
-        Allowance(Arc::new(Counts { setting, remedy, max, used, refusals, holders, index }))
+        let [max, used, overflow, refusals] = [u64::MAX, 0, 0, 0].map(AtomicU64::new);
+        let counts = Counts { setting, remedy, max, used, overflow, refusals, holders, index };
+        Allowance(Arc::new(counts))
     }
 
     /// The name of the setting that gives the limit.
@@ -169,17 +179,16 @@ impl Allowance {
     /// one that is alone still gets all of it.
     #[doc(hidden)]
     pub fn admits_for(&self, more: usize, claimant: Claimant, holder: Option<&Holder>) -> bool {
-        let (max, after) = (self.max(), |now: u64| now.saturating_add(more as u64));
-        let holds_little = holder.is_some_and(|it| self.is_little(after(self.held_by(it))));
-        let fits =
-            |sixteenths: u64| after(self.used()) <= max.saturating_add(max / 16 * sixteenths);
-        let has_hoarder = || self.holders().all().iter().any(|it| self.held_by(it) > max / 2);
-        // New state leaves room for known state, of which a hoarder may have taken the usual reserve.
-        let is_reserved = || match claimant {
-            Claimant::Known => fits(6),
-            Claimant::New => self.has_small_reserve(more) || (fits(5) && has_hoarder()),
-        };
-        (holds_little && is_reserved()) || self.admits(more, claimant)
+        let holds_little = |it| self.is_little(self.held_by(it).saturating_add(more as u64));
+        (holder.is_some_and(holds_little) && self.has_small_reserve(more, claimant))
+            || self.admits(more, claimant)
+    }
+
+    /// Like [`Allowance::admits`] for known state whose user is not known here. Overflow does not
+    /// count, so the caller must count what it keeps with [`Share::set_granted`].
+    #[doc(hidden)]
+    pub fn admits_despite_overflow(&self, more: usize) -> bool {
+        self.fits_reserve(more, 4) || self.admits(more, Claimant::Known)
     }
 
     /// Whether a user with this amount holds little.
@@ -188,10 +197,38 @@ impl Allowance {
         amount <= self.max() / LITTLE_DIVISOR
     }
 
-    /// Whether this much new state of a user who holds little fits into the eighth beyond the limit.
+    /// Whether this much more fits into the reserve of the users who hold little.
     #[doc(hidden)]
-    pub fn has_small_reserve(&self, more: usize) -> bool {
-        self.used().saturating_add(more as u64) <= self.max().saturating_add(self.max() / 8)
+    pub fn has_small_reserve(&self, more: usize, claimant: Claimant) -> bool {
+        let fits = |sixteenths| self.fits_reserve(more, sixteenths);
+        let is_hoarder = |it: &Holder| self.held_by(it) > self.max() / 2;
+        // New state leaves room for known state, of which a hoarder may have taken the usual reserve.
+        match claimant {
+            Claimant::Known => fits(6),
+            Claimant::New => fits(2) || (fits(5) && self.holders().all().iter().any(is_hoarder)),
+        }
+    }
+
+    /// Whether grants would exceed the limit by at most so many sixteenths of it.
+    fn fits_reserve(&self, more: usize, sixteenths: u64) -> bool {
+        let (max, after) = (self.max(), self.used().saturating_add(more as u64));
+        let granted = after.saturating_sub(self.0.overflow.load(Relaxed));
+        granted <= max.saturating_add(max / 16 * sixteenths)
+            && after <= max.saturating_mul(RESERVE_END_FACTOR)
+    }
+
+    /// A share has changed from one amount to another.
+    fn count(&self, (from, to): (usize, usize), is_granted: bool) {
+        let change = (to as u64).wrapping_sub(from as u64);
+        let after = self.0.used.fetch_add(change, Relaxed).wrapping_add(change);
+        let growth = if is_granted { 0 } else { to.saturating_sub(from) as u64 };
+        let arrived = growth.min(after.saturating_sub(self.max()));
+        // `used` is read anew, or this could cut off what another shard has added meanwhile.
+        let settle = |before: u64| {
+            let overflow = (before + arrived).min(self.used().saturating_sub(self.max()));
+            (overflow != before).then_some(overflow)
+        };
+        let _ = self.0.overflow.fetch_update(AcqRel, Acquire, settle);
     }
 
     #[doc(hidden)]
@@ -229,14 +266,31 @@ impl Share {
         self.amount
     }
 
-    /// Touches nothing that other shards use unless the amount changes.
+    /// Touches nothing that other shards use unless the amount changes. Growth counts as granted if
+    /// it counts for a user.
     pub fn set(&mut self, amount: usize) {
+        self.change(amount, !self.held.is_empty());
+    }
+
+    /// The same for growth that the allowance has admitted, whether or not it counts for a user.
+    #[doc(hidden)]
+    pub fn set_granted(&mut self, amount: usize) {
+        self.change(amount, true);
+    }
+
+    /// The same for growth that comes from a leader. It counts for no user.
+    #[doc(hidden)]
+    pub fn set_replicated(&mut self, amount: usize) {
+        self.change(amount, false);
+    }
+
+    fn change(&mut self, amount: usize, is_granted: bool) {
         if amount != self.amount {
-            let change = (amount as u64).wrapping_sub(self.amount as u64);
-            self.of.0.used.fetch_add(change, Relaxed);
-            if !self.held.is_empty() {
-                self.divide(amount);
+            self.of.count((self.amount, amount), is_granted);
+            if is_granted {
+                self.give_to_last(amount.saturating_sub(self.amount));
             }
+            self.shrink_held_to(amount);
             self.amount = amount;
         }
     }
@@ -265,8 +319,7 @@ impl Share {
     }
 
     /// Old state goes first, which is nobody's part and then that of the users who acted longest ago.
-    fn divide(&mut self, amount: usize) {
-        self.give_to_last(amount.saturating_sub(self.amount));
+    fn shrink_held_to(&mut self, amount: usize) {
         let mut excess = self.held_amount().saturating_sub(amount);
         for (holder, own) in &mut self.held {
             let taken = excess.min(*own);
@@ -320,9 +373,44 @@ mod tests {
     fn new_state_of_many_small_users_leaves_room_for_known_state() {
         let allowance = Allowance::default();
         allowance.set_max(320);
-        let (small, _others) = (allowance.holders().named("small"), allowance.share(360));
+        let (small, mut others) = (allowance.holders().named("small"), allowance.share(0));
+        others.set_granted(360);
         assert!(!allowance.admits_for(1, Claimant::New, Some(&small)));
         assert!(allowance.admits(40, Claimant::Known));
+    }
+
+    #[test]
+    fn a_failover_leaves_the_reserve_as_it_was() {
+        let allowance = Allowance::default();
+        allowance.set_max(320);
+        let [big, small] = ["big", "small"].map(|user| allowance.holders().named(user));
+        let admits = |more, claimant, user| allowance.admits_for(more, claimant, Some(user));
+        let (mut own, mut others) = (allowance.share(0), allowance.share(0));
+        own.grow_for(&big);
+        own.set(320);
+        let loaded = allowance.share(160);
+        assert!(admits(10, Claimant::New, &small) && !admits(1, Claimant::Known, &big));
+        // The reserve is no larger either, and what is given back is free again.
+        others.set_granted(115);
+        assert!(admits(5, Claimant::Known, &small) && !admits(6, Claimant::Known, &small));
+        others.set_granted(0);
+        assert!(admits(10, Claimant::Known, &small) && allowance.admits_despite_overflow(80));
+        drop(loaded);
+        others.set_granted(120);
+        assert!(!admits(1, Claimant::Known, &small), "the overflow has left with its state");
+    }
+
+    #[test]
+    fn a_follower_charges_no_user_and_the_reserve_has_an_end() {
+        let allowance = Allowance::default();
+        allowance.set_max(320);
+        let (small, mut share) = (allowance.holders().named("small"), allowance.share(0));
+        share.grow_for(&small);
+        share.set(2);
+        share.set_replicated(1599);
+        assert_eq!(allowance.held_by(&small), 2);
+        let admits = |more| allowance.admits_for(more, Claimant::New, Some(&small));
+        assert!(admits(1) && !admits(2));
     }
 
     #[test]

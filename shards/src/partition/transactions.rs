@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use coordinators::transactions::runtime::{Decision, MarkerError};
 use coordinators::transactions::Producer;
 use log::AbortedTransaction;
-use net::allowances::Claimant;
+use net::allowances::{Claimant, Share};
 use net::builder::BatchBuilder;
 use rt::{Instant, Mutation};
 use wal::{Index, Term};
@@ -78,10 +78,11 @@ impl Partition {
     /// To be called when the producer states have changed.
     pub(super) fn count_producers(&mut self) {
         let forgotten = self.admissions.decided.len().saturating_sub(self.producers.len());
-        self.producers_share
-            .get_mut()
-            .set(self.producers.len() + forgotten / DECISIONS_PER_PRODUCER);
-        self.aborted_share.get_mut().set(self.producers.aborted_count());
+        // A former leader must not charge its last user for what another leader has admitted.
+        let set = if self.is_leader() { Share::set } else { Share::set_replicated };
+        let producers = self.producers.len() + forgotten / DECISIONS_PER_PRODUCER;
+        set(self.producers_share.get_mut(), producers);
+        set(self.aborted_share.get_mut(), self.producers.aborted_count());
     }
 
     /// Frees the last decisions of forgotten producers, once no repetition is expected any more.

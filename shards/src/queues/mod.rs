@@ -26,7 +26,6 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use net::allowances::Claimant;
 use net::{ErrorCode, LocalFuture};
 use wal::GroupId;
 
@@ -146,7 +145,7 @@ impl Queues {
             return Ok(queue);
         }
         let led = queue::led_partition(broker, partition)?;
-        if !broker.allowances().groups.admits(queue::kept_bytes(group), Claimant::Known) {
+        if !broker.allowances().groups.admits_despite_overflow(queue::kept_bytes(group)) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let queue = Queue::start(broker, self, group, led);

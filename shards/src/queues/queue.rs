@@ -134,8 +134,9 @@ impl Queue {
             is_queued_for_store: Cell::default(),
             stored_bytes: Cell::default(),
             settings: Cell::default(),
-            memory: RefCell::new(broker.allowances().groups.share(kept_bytes(group))),
+            memory: RefCell::new(broker.allowances().groups.share(0)),
         });
+        queue.memory.borrow_mut().set_granted(kept_bytes(group));
         broker.shard().spawn(queue.clone().run()).detach();
         queue
     }

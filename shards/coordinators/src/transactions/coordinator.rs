@@ -75,6 +75,12 @@ impl Coordinator {
         allowance.admits(bytes, claimant).then_some(()).ok_or(TransactionError::NodeIsFull)
     }
 
+    /// Asked only beyond the limit, because the answer takes a lock that all shards share.
+    fn has_small_user(&self, id: &str) -> bool {
+        let allowance = self.kept.allowance();
+        allowance.used() > allowance.max() && self.idle.holds_little(self.idle.origin(id).user)
+    }
+
     fn check_new(
         &self,
         (id, user): (&str, User),
@@ -87,7 +93,8 @@ impl Coordinator {
             return Err(TransactionError::Fenced);
         }
         // Ids in repeated use never give way, so one user could otherwise lock out all others.
-        if self.idle.holds_little(user) && allowance.has_small_reserve(id_bytes(id)) {
+        if self.idle.holds_little(user) && allowance.has_small_reserve(id_bytes(id), Claimant::New)
+        {
             return Ok(());
         }
         self.check_room(id_bytes(id), Claimant::New)
@@ -177,7 +184,10 @@ impl Coordinator {
             return Err(TransactionError::TooLarge);
         }
         let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
-        self.check_room(more, Claimant::Known)?;
+        let is_reserved = self.kept.allowance().has_small_reserve(more, Claimant::Known);
+        if !(is_reserved && self.has_small_user(id)) {
+            self.check_room(more, Claimant::Known)?;
+        }
         self.store(now, id, next);
         Ok(())
     }
@@ -381,7 +391,8 @@ impl Coordinator {
         }
         let bytes = next.kept_bytes(id);
         let before = self.transactions.insert(id.to_owned(), next);
-        self.kept.set(self.kept.amount() + bytes - before.map_or(0, |it| it.kept_bytes(id)));
+        self.kept
+            .set_granted(self.kept.amount() + bytes - before.map_or(0, |it| it.kept_bytes(id)));
     }
 }
 

@@ -64,8 +64,8 @@ pub fn enter(
     let key = (Arc::<str>::from(group), Arc::<str>::from(member));
     let mut sessions = context.sessions::<Sessions>().0.borrow_mut();
     if epoch == OPEN && !sessions.contains_key(&key) {
-        sessions
-            .insert(key.clone(), Rc::new(Session::open(broker, key.clone(), sessions_max)?.into()));
+        let session = Session::open(broker, context, key.clone(), sessions_max)?;
+        sessions.insert(key.clone(), Rc::new(session.into()));
     }
     let found = if epoch == CLOSE { sessions.remove(&key) } else { sessions.get(&key).cloned() };
     let unknown = || {
@@ -88,17 +88,26 @@ pub fn enter(
 }
 
 impl Session {
-    fn open(broker: &Broker, (group, member): Names, most: usize) -> Result<Session, Refusal> {
+    fn open(
+        broker: &Broker,
+        context: &ConnectionContext,
+        (group, member): Names,
+        most: usize,
+    ) -> Result<Session, Refusal> {
         let (node, allowance) =
             (broker.shard().common(Arc::<NodeSessions>::default), &broker.allowances().groups);
-        if !allowance.admits(SESSION_BYTES + group.len(), Claimant::Known) {
+        let user = context.holder(allowance.holders());
+        if !allowance.admits_for(SESSION_BYTES + group.len(), Claimant::Known, user) {
             return Err(no_room(allowance.setting()));
         }
         let counted =
             node.open.fetch_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
         counted.map_err(|_| no_room("group.share.max.share.sessions"))?;
+        let mut memory = allowance.share(0);
+        user.into_iter().for_each(|user| memory.grow_for(user));
+        memory.set(SESSION_BYTES + group.len());
         Ok(Session {
-            memory: allowance.share(SESSION_BYTES + group.len()),
+            memory,
             holder: Holder { group, member, session: node.opened.fetch_add(1, Relaxed) },
             partitions: IndexSet::new(),
             shards: BTreeSet::new(),
@@ -118,7 +127,8 @@ impl Session {
         let is_new = |it: &&PartitionId| !self.partitions.contains(*it) && !forgotten.contains(it);
         let (new, allowance) =
             (Vec::from_iter(named.iter().filter(is_new).copied()), self.memory.allowance());
-        if !allowance.admits(new.len() * PARTITION_BYTES, Claimant::Known) {
+        if !allowance.admits_for(new.len() * PARTITION_BYTES, Claimant::Known, self.memory.holder())
+        {
             return Err(no_room(allowance.setting()));
         }
         self.partitions.retain(|partition| !forgotten.contains(partition));

@@ -233,6 +233,22 @@ fn a_user_whose_ids_are_all_in_repeated_use_locks_out_nobody_else() {
 }
 
 #[test]
+fn ids_that_a_failover_has_brought_leave_the_reserve_to_small_users() {
+    let (mut first, [eve, bob]) = (Node::new(), ["User:eve", "User:bob"].map(User::named));
+    let is_refused = |id: &String| first.init(eve, id).and_then(|_| first.init(eve, id)).is_err();
+    assert!(words(3000).iter().any(is_refused));
+    let (limit_bytes, partitions) = (LIMIT_BYTES * 2 / 3, [("t".into(), 0)]);
+    let mut next = Node::replaying(&first.coordinators, limit_bytes);
+    let (producer, now) = (next.init(bob, "new").unwrap(), next.now);
+    next.home("new").add(now, ("new", producer), &partitions, 1000).unwrap();
+    // Many small users still get only an eighth.
+    let before = next.ids.allowance.used();
+    let is_refused = |id: &String| (0..2).any(|_| next.init(User::named(id), id).is_err());
+    assert!(workers(0..1000).iter().any(is_refused));
+    assert!(next.ids.allowance.used() - before <= limit_bytes / 8);
+}
+
+#[test]
 fn a_node_above_its_limit_lets_new_ids_retry_and_spares_an_id_that_is_used() {
     let mut first = Node::new();
     first.init_all(ANYONE, &checkpoints("job", 0..220));
