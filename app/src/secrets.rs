@@ -212,14 +212,15 @@ fn node_tls(
     let set = &config.security;
     let own = Stores::of(set, &set.node_keystore, &set.node_key)?;
     let (trusted, names) = (set.node_truststore.clone()?, set.node_names.clone());
-    let id = (!config.lacks_node_id).then_some(config.node_id);
+    let (id, mode) = ((!config.lacks_node_id).then_some(config.node_id), set.node_mode);
     let in_use: Mutex<Option<(NodeTls, bool)>> = Mutex::default();
     Some(reloader.watch(own.files(Some(&trusted)), move || {
         let (keystore, policy) = (own.keystore()?, own.revoking(&Policy::default())?);
         let authorities = own.authorities(&trusted)?;
         let is_issued = authorities.have_issued(&keystore);
         let tls = NodeTls::with_policy(keystore, authorities, &names, &policy)
-            .map_err(|error| at(&own.certificates, error))?;
+            .map_err(|error| at(&own.certificates, error))?
+            .with_mode(mode);
         let mut in_use = in_use.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((previous, was_issued)) = &*in_use {
             check_renewal(previous, &tls, id, *was_issued && !is_issued)

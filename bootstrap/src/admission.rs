@@ -71,6 +71,15 @@ pub struct Wish {
     pub stands_by: bool,
 }
 
+/// What a node has shown with its question.
+#[derive(Clone, Copy)]
+pub struct Shown {
+    /// It says that it has the strict profile.
+    pub is_marked: bool,
+    /// It has the certificate of a node.
+    pub has_tls: bool,
+}
+
 impl Wish {
     /// Older releases know only the plain question, so the other one is asked only if it makes a difference.
     fn question(self, is_taken: bool) -> Body {
@@ -179,11 +188,11 @@ pub fn is_too_old(error: &AskError) -> bool {
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
     (broker, applicants): (Broker, Applicants),
-    (from, wish, is_marked): (Sender, Wish, bool),
+    (from, wish, shown): (Sender, Wish, Shown),
     mut answer: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
-    let body = admit(&broker, &applicants, &from, (wish, is_marked)).await;
+    let body = admit(&broker, &applicants, &from, (wish, shown)).await;
     let encoded = body.map(|body| {
         answer.body = body;
         answer.encode()
@@ -196,7 +205,7 @@ async fn admit(
     broker: &Broker,
     applicants: &Applicants,
     from: &Sender,
-    (wish, is_marked): (Wish, bool),
+    (wish, Shown { is_marked, has_tls }): (Wish, Shown),
 ) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
@@ -215,7 +224,7 @@ async fn admit(
     // A listed node may start after the founding. Members connect only to the address in their list.
     let is_awaited =
         broker.image().member(node).is_none() && listed(broker).any(|peer| peer.node == node);
-    if !known && !is_awaited && broker.options().security.distrusts_peers() {
+    if !known && !is_awaited && !has_tls && broker.options().security.distrusts_peers() {
         if broker.network().refusal_lines.allows(broker.shard().now()) {
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }

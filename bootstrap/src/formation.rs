@@ -29,7 +29,7 @@ use shards::orders::Outcome;
 use shards::Broker;
 use wal::NodeId;
 
-use crate::admission::{self, Admitted, Taken, Wish};
+use crate::admission::{self, Admitted, Shown, Taken, Wish};
 use crate::census::{Census, Reading};
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
@@ -64,9 +64,7 @@ type Asker = oneshot::Sender<Option<Bytes>>;
 pub enum Input {
     Answer(Message),
     /// Of another node.
-    Question(Message, Asker),
-    /// The same of a new node that has the strict profile.
-    Marked(Message, Asker),
+    Question(Message, Asker, Shown),
     /// A member knows this node's id with another UUID.
     Taken,
     /// A member of a cluster calls this node.
@@ -119,18 +117,11 @@ pub struct Inbox {
 
 impl replication::Founding for Inbox {
     fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        let (inbox, node) = (self.inputs.clone(), from.node);
-        Box::pin(async move {
-            let marked = question.strip_prefix(crate::profile::MARK);
-            let input = if marked.is_some() { Input::Marked } else { Input::Question };
-            // A certificate may be bound to the id in the greeting.
-            let message = Message::decode(marked.unwrap_or(&question))
-                .ok()
-                .filter(|it| it.from.node == node)?;
-            let (sender, receiver) = rt::oneshot();
-            inbox.send_now(input(message, sender)).ok()?;
-            receiver.await.ok()?
-        })
+        Box::pin(self.clone().put(from.node, question, false))
+    }
+
+    fn answer_over_tls(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
+        Box::pin(self.clone().put(from.node, question, true))
     }
 
     fn called_by_member(&self, from: &Identity) {
@@ -164,7 +155,7 @@ async fn listen(
             Input::Member(node) if caller.is_none() => {
                 (caller, until) = (Some(node), shard.now() + GREETING_LIMIT)
             }
-            Input::Question(message, _) if is_greeting(&message, own) => {
+            Input::Question(message, ..) if is_greeting(&message, own) => {
                 is_greeted = true;
                 kept.push(Input::Found(CALLER, [address_of(&message)].into()));
             }
@@ -195,6 +186,17 @@ fn address_of(message: &Message) -> String {
 }
 
 impl Inbox {
+    async fn put(self, from: NodeId, question: Bytes, has_tls: bool) -> Option<Bytes> {
+        let marked = question.strip_prefix(crate::profile::MARK);
+        let shown = Shown { is_marked: marked.is_some(), has_tls };
+        // A certificate may be bound to the id in the greeting.
+        let message = Message::decode(marked.unwrap_or(&question)).ok();
+        let message = message.filter(|it| it.from.node == from)?;
+        let (sender, receiver) = rt::oneshot();
+        self.inputs.send_now(Input::Question(message, sender, shown)).ok()?;
+        receiver.await.ok()?
+    }
+
     /// Remembers that the cluster has admitted this node; durable when this returns.
     pub async fn joined(&self) {
         let (sender, receiver) = rt::oneshot();
@@ -507,7 +509,7 @@ impl Driver {
     }
 
     /// Has the metadata decide about a node that asks to be admitted.
-    fn admit(&self, message: Message, machine: &Founding, sender: Asker, is_marked: bool) {
+    fn admit(&self, message: Message, machine: &Founding, sender: Asker, shown: Shown) {
         let wish = match message.body {
             Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
             _ => Wish { replaces: Replaces::Nobody, stands_by: false },
@@ -516,7 +518,7 @@ impl Driver {
         if let Some(broker) = self.broker.clone() {
             let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::answer(member, (message.from, wish, is_marked), answer, sender))
+                .spawn(admission::answer(member, (message.from, wish, shown), answer, sender))
                 .detach();
         }
     }
@@ -524,7 +526,7 @@ impl Driver {
     fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
         self.look_for_signs(&input);
         machine.set_barred(self.signs.bar_founding(self.shard.now()));
-        if let Input::Answer(message) | Input::Question(message, _) = &input {
+        if let Input::Answer(message) | Input::Question(message, ..) = &input {
             self.note_address(message);
         }
         match input {
@@ -532,9 +534,9 @@ impl Driver {
             Input::Question(
                 message @ Message { body: Body::Admit | Body::Apply { .. }, .. },
                 sender,
-            ) => self.admit(message, machine, sender, false),
-            Input::Marked(message, sender) => self.admit(message, machine, sender, true),
-            Input::Question(message, sender) => {
+                shown,
+            ) => self.admit(message, machine, sender, shown),
+            Input::Question(message, sender, _) => {
                 self.places.called(&message.from, self.shard.now());
                 if is_greeting(&message, self.node) {
                     self.note_found();

@@ -101,4 +101,12 @@ impl Feature for State {
             nodes::BULK_CALL, Meta => nodes::answer(Console::of(broker), question).await;
         }
     }
+
+    #[inline(never)]
+    fn distrusted_calls(&self) -> &'static [Call] {
+        shards::calls! { broker, question;
+            nodes::CALL, Meta => nodes::answer_distrusted(Console::of(broker), question).await;
+            nodes::BULK_CALL, Meta => nodes::answer_distrusted(Console::of(broker), question).await;
+        }
+    }
 }

@@ -14,7 +14,7 @@ from pathlib import Path
 from harness import LIMIT_SECONDS, Process, wait_until
 
 WORK = Path("/run/production")
-NAMES = ["node1", "node2", "node3", "node4", "upstream", "kafka1"]
+NAMES = ["node1", "node2", "node3", "node4", "upstream", "kafka1", "plain1", "plain2", "plain3"]
 ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 1)}
 DISKS = ["/var/lib/chronik", "/mnt/disk2/chronik"]
 ENVIRONMENT = {"PATH": f"{WORK}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true"}

@@ -100,6 +100,11 @@ impl Config {
 
     fn access_between_nodes(&self) -> Vec<(u16, String)> {
         let raft = match self.security.node_keystore {
+            Some(_) if self.is_enabling_node_tls() => format!(
+                "Raft: TLS is only {}, so {} may still act as a node, with full control",
+                self.security.node_mode.name(),
+                who(self.raft_ip())
+            ),
             Some(_) => "Raft: nodes must present a certificate".to_owned(),
             None => format!("Raft: {} may act as a node, with full control", who(self.raft_ip())),
         };

@@ -77,6 +77,11 @@ impl Config {
             "set raft.ssl_keystore_location and raft.ssl_truststore_location",
         );
         check(
+            self.is_enabling_node_tls(),
+            "the Raft port still accepts plaintext",
+            "take all nodes to raft.ssl_mode = \"preferred\", and then to \"required\"",
+        );
+        check(
             self.has_gossip() && !self.has_gossip_key(),
             "gossip has no key",
             "set gossip.key_file",
@@ -98,6 +103,10 @@ mod tests {
     #[test]
     fn the_strict_profile_refuses_whatever_is_open() {
         let closed = "security_profile=strict ssl_keystore_location=a";
+        let node = |mode| {
+            let stores = "raft.ssl_keystore_location=a raft.ssl_truststore_location=a";
+            format!("listeners=SASL_SSL://:1 bootstrap=true {stores} raft.ssl_mode={mode}")
+        };
         for (more, expected) in [
             ("listeners=SASL_SSL://:1 admin_port=2 admin_addr=::1", None),
             ("listeners=SASL_SSL://:1 metrics_port=2 admin_ssl_keystore_location=a", None),
@@ -109,6 +118,10 @@ mod tests {
             ("listeners=SASL_SSL://:1 admin_port=2", Some("admin port has no TLS")),
             ("listeners=SASL_SSL://:1 metrics_port=2", Some("metrics port has no TLS")),
             ("listeners=SASL_SSL://:1 bootstrap=true", Some("Raft port has no TLS")),
+            ("listeners=SASL_SSL://:1 raft.ssl_mode=required", Some("needs raft.ssl_keystore")),
+            (&node("allowed"), Some("still accepts plaintext")),
+            (&node("preferred"), Some("still accepts plaintext")),
+            (&node("required"), None),
         ] {
             let mistake = with(&format!("{closed} {more}")).err();
             assert_eq!(mistake.is_some(), expected.is_some(), "{more}: {mistake:?}");

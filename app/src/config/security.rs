@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use security::sasl::{kerberos, Mechanism};
-use security::tls::{Policy, PrincipalRules};
+use security::tls::{NodeMode, Policy, PrincipalRules};
 
 use super::listeners::{self, Listener};
 use super::overrides::{self, Override};
@@ -53,6 +53,7 @@ pub struct Security {
     pub node_truststore: Option<PathBuf>,
     /// Empty: those in the node's own certificate.
     pub node_names: Vec<String>,
+    pub node_mode: NodeMode,
     pub profile: shards::config::Profile,
     pub audit_file: Option<PathBuf>,
     pub protocols: String,
@@ -234,6 +235,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (certificates, (has_ssl, "a listener with the protocol SSL")),
         (option("ssl_key_location"), option("ssl_keystore_location")),
         (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
+        (option("raft.ssl_mode"), option("raft.ssl_keystore_location")),
         (option("admin_addr"), has_http_port),
         (option("metrics_addr"), option("metrics_port")),
         (option("schema_registry_addr"), option("schema_registry_port")),
@@ -290,7 +292,12 @@ pub fn warnings(config: &Config) -> Vec<String> {
             "clients send their secrets without encryption: use SASL_SSL, or only SCRAM",
         ),
         (
-            config.has_open_raft_port() && !set.trusts_network,
+            config.is_enabling_node_tls(),
+            "the Raft port still accepts plaintext, so anybody who reaches it can act as a member: \
+             when all nodes connect with TLS, set raft.ssl_mode = \"required\"",
+        ),
+        (
+            config.has_open_raft_port() && !config.is_enabling_node_tls() && !set.trusts_network,
             "anybody who reaches the Raft port can do everything that a member can, so this node admits \
              no new one: set raft.ssl_keystore_location, or raft.trusted_network if only nodes reach the port",
         ),
@@ -314,7 +321,12 @@ impl Config {
     pub(super) fn has_open_raft_port(&self) -> bool {
         self.security.is_restricted()
             && self.cluster().is_some()
-            && self.security.node_keystore.is_none()
+            && (self.security.node_keystore.is_none() || self.is_enabling_node_tls())
+    }
+
+    /// Whether the Raft port has a certificate, and still accepts plaintext.
+    pub(super) fn is_enabling_node_tls(&self) -> bool {
+        self.cluster().is_some() && self.security.node_mode.accepts_plaintext()
     }
 }
 

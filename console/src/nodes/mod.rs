@@ -75,7 +75,9 @@ pub async fn ask<Q: Question>(console: &Console, node: NodeId, question: Q) -> R
     if node == console.broker.node_id() {
         return Box::pin(question.answer(console)).await;
     }
-    check_trust(console, Q::KIND)?;
+    if !is_public(Q::KIND as u8) && console.broker.options().security.is_distrusted() {
+        return Err(unprotected());
+    }
     let body = tagged(Q::KIND as u8, &question);
     let mut answer = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
     let decoded = match answer.try_get_u8() {
@@ -132,14 +134,22 @@ fn failure(node: NodeId, error: CallError) -> Error {
 
 /// On an unprotected Raft port, anybody could claim to act for a user. So it carries only figures
 /// such as `/metrics` shows to everybody.
-fn check_trust(console: &Console, kind: Kind) -> Result<()> {
-    let is_public = matches!(kind, Kind::Node | Kind::Traffic | Kind::Offsets);
-    if is_public || !console.broker.options().security.distrusts_peers() {
-        return Ok(());
-    }
+fn is_public(kind: u8) -> bool {
+    [Kind::Node, Kind::Traffic, Kind::Offsets].iter().any(|public| *public as u8 == kind)
+}
+
+fn unprotected() -> Error {
     let text = "Another node has this, and the Raft port is not protected. Give all nodes \
                 raft.ssl_keystore_location, or raft.trusted_network behind a firewall.";
-    Err(Error::new(409, "UNPROTECTED_RAFT_PORT", text))
+    Error::new(409, "UNPROTECTED_RAFT_PORT", text)
+}
+
+/// Answers a node that has proved less than clients must.
+pub async fn answer_distrusted(console: Console, question: Bytes) -> Option<Bytes> {
+    match is_public(*question.first()?) {
+        true => answer(console, question).await,
+        false => Some(tagged(1, &unprotected())),
+    }
 }
 
 /// Answers another node. None refuses the question.
@@ -165,10 +175,7 @@ pub async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
 }
 
 async fn answer_as<Q: Question>(console: &Console, question: Bytes) -> Option<Bytes> {
-    let answer = match check_trust(console, Q::KIND) {
-        Ok(()) => Q::decode(question).ok()?.answer(console).await,
-        Err(error) => Err(error),
-    };
+    let answer = Q::decode(question).ok()?.answer(console).await;
     Some(answer.map_or_else(|error| tagged(1, &error), |answer| tagged(0, &answer)))
 }
 

@@ -23,7 +23,7 @@ pub use authority::{Authority, Role};
 pub use config::{Acceptor, Authorities, ClientAuth, Keystore, Trust};
 pub use failure::explain;
 #[doc(hidden)]
-pub use nodes::{name_of_cluster, name_of_node};
+pub use nodes::{name_of_cluster, name_of_node, NodeMode};
 pub use nodes::{NodeTls, NODE_NAME};
 #[doc(hidden)]
 pub use policy::Policy;

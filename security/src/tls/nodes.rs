@@ -7,7 +7,9 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
+use rustls::AlertDescription;
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -20,12 +22,48 @@ pub const NODE_NAME: &str = "node.chronik.internal";
 /// How the names end that identify a cluster among other names of a certificate.
 const SUFFIX: &str = ".chronik.internal";
 
+/// The steps by which a running cluster enables TLS between its nodes, in their order. A node can
+/// talk to those that are one step ahead or behind. No step falls back to plaintext after a failure.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeMode {
+    /// The node accepts TLS and plaintext, and connects in plaintext.
+    Allowed,
+    /// It accepts both, and connects with TLS.
+    Preferred,
+    #[default]
+    Required,
+}
+
+impl NodeMode {
+    /// The values of `raft.ssl_mode`.
+    pub const NAMES: [&str; 3] = ["allowed", "preferred", "required"];
+
+    pub fn named(name: &str) -> Option<NodeMode> {
+        let all = [NodeMode::Allowed, NodeMode::Preferred, NodeMode::Required];
+        all.into_iter().find(|mode| mode.name() == name)
+    }
+
+    pub fn name(self) -> &'static str {
+        NodeMode::NAMES[self as usize]
+    }
+
+    pub fn accepts_plaintext(self) -> bool {
+        self != NodeMode::Required
+    }
+
+    pub fn connects_with_tls(self) -> bool {
+        self != NodeMode::Allowed
+    }
+}
+
 #[derive(Clone)]
 pub struct NodeTls {
     pub acceptor: Acceptor,
     trust: Trust,
     /// Not empty, and in lower case.
     names: Arc<[String]>,
+    mode: NodeMode,
     policy: Policy,
 }
 
@@ -48,9 +86,21 @@ impl NodeTls {
         };
         let trust = Trust::of_brokers_with_any_name(&trusted, Some(&own))?;
         let acceptor = Acceptor::with_policy(own, &ClientAuth::Required(trusted), policy)?;
-        let tls = NodeTls { acceptor, trust, names, policy: policy.clone() };
+        let tls =
+            NodeTls { acceptor, trust, names, mode: NodeMode::Required, policy: policy.clone() };
         tls.check_name(tls.acceptor.keystore.certificate())?;
         Ok(tls)
+    }
+
+    #[doc(hidden)]
+    pub fn with_mode(self, mode: NodeMode) -> NodeTls {
+        NodeTls { mode, ..self }
+    }
+
+    /// It is for the owner of the port to follow: `connect` and `accept` always use TLS.
+    #[doc(hidden)]
+    pub fn mode(&self) -> NodeMode {
+        self.mode
     }
 
     /// The names that make a certificate that of a node.
@@ -60,11 +110,18 @@ impl NodeTls {
     }
 
     pub async fn connect(&self, stream: rt::Stream) -> io::Result<Transport> {
-        self.of_node(Transport::connect(stream, &self.names[0], &self.trust).await?)
+        let connected = Transport::connect(stream, &self.names[0], &self.trust).await;
+        self.of_node(connected.map_err(explain_lack_of_tls)?)
     }
 
     pub async fn accept(&self, stream: rt::Stream) -> io::Result<Transport> {
-        self.of_node(Transport::accept(stream, &self.acceptor).await?)
+        self.accept_after(stream, BytesMut::new()).await
+    }
+
+    /// The same if the caller has read the first bytes already.
+    #[doc(hidden)]
+    pub async fn accept_after(&self, stream: rt::Stream, first: BytesMut) -> io::Result<Transport> {
+        self.of_node(Transport::accept_after(stream, &self.acceptor, first).await?)
     }
 
     /// The node ids to which the other side's certificate is bound. Empty if it is for any node.
@@ -127,6 +184,17 @@ impl Keystore {
                  nodes share"
             ))),
         }
+    }
+}
+
+/// A node without TLS sends this alert, which says nothing about a certificate.
+fn explain_lack_of_tls(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)) => io::Error::other(
+            "it refuses TLS, as a node without raft.ssl_keystore_location does; set raft.ssl_mode = \
+             \"allowed\" on this node until all nodes have a certificate",
+        ),
+        _ => error,
     }
 }
 

@@ -64,8 +64,26 @@ impl Transport {
 
     /// The peer can send only a few KiB until [`Transport::lift_limit`] is called.
     pub async fn accept(socket: rt::Stream, acceptor: &Acceptor) -> io::Result<Transport> {
+        Transport::accept_after(socket, acceptor, BytesMut::new()).await
+    }
+
+    /// The same if the caller has read the first bytes already, to see whether they are TLS.
+    pub(super) async fn accept_after(
+        socket: rt::Stream,
+        acceptor: &Acceptor,
+        first: BytesMut,
+    ) -> io::Result<Transport> {
         let session = ServerConnection::new(acceptor.config.clone()).map_err(io::Error::other)?;
-        Tls::new(session.into(), Some(HANDSHAKE_MAX_BYTES)).handshake(socket).await
+        let tls = Tls::new(session.into(), Some(HANDSHAKE_MAX_BYTES));
+        if !first.is_empty() {
+            tls.note_arrival(first)?;
+        }
+        tls.handshake(socket).await
+    }
+
+    #[doc(hidden)]
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
     }
 
     /// The peer has authenticated, or does not need to.
@@ -228,6 +246,10 @@ impl Tls {
                 "it has closed the connection",
             ));
         }
+        self.note_arrival(arrived)
+    }
+
+    fn note_arrival(&self, mut arrived: BytesMut) -> io::Result<()> {
         if let Some(allowed) = self.allowed_bytes.get() {
             let too_much = || io::Error::other("it has sent too much before it authenticated");
             self.allowed_bytes.set(Some(allowed.checked_sub(arrived.len()).ok_or_else(too_much)?));

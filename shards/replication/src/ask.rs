@@ -77,8 +77,7 @@ impl Network {
         patience: Duration,
     ) -> Result<Reply, AskError> {
         let net = &self.inner;
-        let destination = Destination { purpose: Purpose::Founding, target: (0, 0), node: None };
-        let (wire, answer) = match net.dial(address, 0, destination).await {
+        let (wire, answer) = match net.dial(address, 0, Destination::ANY_NODE).await {
             Ok(connected) => connected,
             Err(ConnectError::Refused { refusal: Refusal::Myself, .. }) => {
                 return Err(AskError::Myself);

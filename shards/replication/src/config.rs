@@ -30,7 +30,7 @@ pub struct Config {
     /// caller must make sure that no other process uses it.
     pub bind: SocketAddr,
     pub limits: Limits,
-    /// None: connections are neither encrypted nor authenticated.
+    /// None: connections are neither encrypted nor authenticated. Otherwise its mode says which are.
     pub tls: Option<Reloadable<NodeTls>>,
 }
 

@@ -14,10 +14,10 @@ use wal::NodeId;
 use crate::config::Limits;
 use crate::hello::{Answer, Hello, HelloError, Message, Purpose, VERSION_MAX};
 use crate::ids::{Identity, NodeUuid};
-use crate::network::Inner;
+use crate::network::{Inner, Network};
 use crate::peers::PeerView;
 use crate::refusal::{too_old, Refusal, Stranger};
-use crate::wire::{read_handshake, HandshakeError, Wire};
+use crate::wire::{read_handshake, HandshakeError, Wire, TLS_IS_REQUIRED};
 
 /// Why a connection to a node could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +66,26 @@ pub(crate) struct Destination {
     pub(crate) target: (u16, u16),
     /// The node that must answer; `None` if only the address is known.
     pub(crate) node: Option<(NodeId, Option<NodeUuid>)>,
+    /// Use TLS even though this node still connects in plaintext.
+    pub(crate) tests_tls: bool,
+}
+
+impl Destination {
+    /// Whichever node is at an address, for a question.
+    pub(crate) const ANY_NODE: Destination =
+        Destination { purpose: Purpose::Founding, target: (0, 0), node: None, tests_tls: false };
+}
+
+impl Network {
+    /// Connects to a peer with TLS, and closes that connection. It succeeds if each of the two
+    /// nodes accepts the other's certificate. None if the node is no peer, or this one has no TLS.
+    #[doc(hidden)]
+    pub async fn test_tls(&self, node: NodeId) -> Option<Result<(), ConnectError>> {
+        let peer = self.inner.peer(node).filter(|_| self.inner.config.tls.is_some())?;
+        let node = Some(peer.identity());
+        let destination = Destination { node, tests_tls: true, ..Destination::ANY_NODE };
+        Some(self.inner.dial_peer(&peer, 0, destination).await.map(drop))
+    }
 }
 
 impl Inner {
@@ -128,7 +148,8 @@ impl Inner {
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
         };
         let patience = limits.handshake;
-        let wire = match shard.timeout(patience, Wire::connected(stream, &self.config)).await {
+        let securing = Wire::connected(stream, &self.config, destination.tests_tls);
+        let wire = match shard.timeout(patience, securing).await {
             Ok(wire) => wire.map_err(|error| ConnectError::Tls { address, error })?,
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
         };
@@ -170,6 +191,13 @@ impl Inner {
         let stranger = |stranger| ConnectError::Stranger { address, stranger };
         match self.shard.timeout(patience, exchange).await {
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
+            Ok(Err(_)) if buffer == TLS_IS_REQUIRED => {
+                let error = io::Error::other(
+                    "it requires TLS, and this node connects without; give this node \
+                     raft.ssl_keystore_location and raft.ssl_mode = \"preferred\"",
+                );
+                return Err(ConnectError::Tls { address, error });
+            }
             Ok(Err(HandshakeError::Io(error))) => return Err(cut(error)),
             Ok(Err(HandshakeError::Closed)) if buffer.is_empty() => {
                 return Err(stranger(Stranger::Silent));

@@ -12,7 +12,6 @@ use bytes::{Bytes, BytesMut};
 use rt::{Shard, Stream};
 
 use crate::dial::{split, ConnectError, Destination};
-use crate::hello::Purpose;
 use crate::network::Network;
 use crate::refusal::Stranger;
 
@@ -64,7 +63,7 @@ impl Network {
                 continue;
             }
             // A node that has only been slow must not get requests about which it would warn.
-            let to = Destination { purpose: Purpose::Founding, target: (0, 0), node: None };
+            let to = Destination::ANY_NODE;
             return match net.shard.timeout(PATIENCE, net.dial_one(address, to)).await {
                 Ok(Ok(_) | Err(ConnectError::Refused { .. })) => None,
                 _ => try_protocols(&net.shard, address).await,

@@ -21,6 +21,12 @@ pub trait Founding {
     /// Called on shard 0. `None` refuses the request.
     fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>>;
 
+    /// The same if the other node has shown its certificate.
+    #[doc(hidden)]
+    fn answer_over_tls(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
+        self.answer(from, question)
+    }
+
     /// A member of a cluster calls this node, which belongs to none: so that cluster knows this address.
     fn called_by_member(&self, from: &Identity) {
         let _ = from;
@@ -40,6 +46,12 @@ pub trait Handlers {
     /// A request from a peer; `None` if this kind is not known here. The future is dropped when the
     /// caller's time is over or the connection is closed.
     fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>>;
+
+    /// The same if the peer has shown its certificate on the connection of this request.
+    #[doc(hidden)]
+    fn call_over_tls(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+        self.call(from, kind, body)
+    }
 
     /// A notice from a peer. Each shard gets every notice, in the order in which a node sent them.
     fn notice(&self, from: NodeId, kind: u16, body: &Bytes) {

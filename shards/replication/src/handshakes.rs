@@ -97,8 +97,9 @@ impl Inner {
 
     /// Reads a hello and hands the connection over.
     async fn read_hello(self: Rc<Inner>, id: u64, accepted: AcceptedStream) {
-        let Some(wire) = self.secure(accepted).await else { return self.handshakes.leave(id) };
-        let mut buffer = BytesMut::new();
+        let Some((wire, mut buffer)) = self.secure(accepted).await else {
+            return self.handshakes.leave(id);
+        };
         let reading = read_handshake(&wire, Message::Hello, &mut buffer);
         let read = self.shard.timeout(self.config.limits.handshake, reading).await;
         let hello = match read {
@@ -125,11 +126,11 @@ impl Inner {
     }
 
     /// Performs the TLS handshake, if there is one, and logs why it fails.
-    async fn secure(&self, accepted: AcceptedStream) -> Option<Wire> {
+    async fn secure(&self, accepted: AcceptedStream) -> Option<(Wire, BytesMut)> {
         let peer = accepted.peer_addr();
         let accepting = Wire::accepted(self.shard.adopt(accepted), &self.config);
         match self.shard.timeout(self.config.limits.handshake, accepting).await {
-            Ok(Ok(wire)) => return Some(wire),
+            Ok(Ok(secured)) => return Some(secured),
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::Other => {
                 self.report_certificate(peer, &error)
             }

@@ -65,6 +65,7 @@ impl HeartbeatConnection {
                 purpose: Purpose::Heartbeat,
                 target: (0, 0),
                 node: Some(peer.identity()),
+                tests_tls: false,
             };
             let address = peer.peer().address;
             let dialling = net.dial_peer(&peer, attempt, destination);

@@ -4,6 +4,9 @@
 //! which may be dead without this node having noticed. Messages that arrive go to the groups, to
 //! the broker, or to the shard for which they are meant. Answers to appends are sent on the
 //! connection that brought the appends, where no append of this node can delay them.
+//!
+//! A process opens all its connections with TLS, or all without. So where a node has one with TLS,
+//! a plaintext connection in its name is stale or forged, and this shard keeps none.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -46,6 +49,10 @@ const SUMMED_MIN_BYTES: usize = 2048;
 /// number in place of the shard, since their node ids are not verified.
 type Key = (Purpose, NodeId, u64);
 
+fn is_from((purpose, from, _): &Key, node: NodeId) -> bool {
+    *from == node && *purpose != Purpose::Founding
+}
+
 #[derive(Default)]
 pub(crate) struct InboundConnections {
     all: RefCell<BTreeMap<Key, InboundConnection>>,
@@ -58,6 +65,7 @@ struct InboundConnection {
     shards: u16,
     outbox: Rc<Outbox>,
     address: IpAddr,
+    has_tls: bool,
     task: Task<()>,
 }
 
@@ -65,12 +73,17 @@ impl InboundConnections {
     /// Closes all connections that a node has opened.
     pub(crate) fn close_from(&self, node: NodeId) {
         let mut all = self.all.borrow_mut();
-        let (theirs, others): (BTreeMap<Key, InboundConnection>, _) = std::mem::take(&mut *all)
-            .into_iter()
-            .partition(|((purpose, from, _), _)| *from == node && *purpose != Purpose::Founding);
+        let (theirs, others): (BTreeMap<Key, InboundConnection>, _) =
+            std::mem::take(&mut *all).into_iter().partition(|(key, _)| is_from(key, node));
         *all = others;
         drop(all);
         drop(theirs);
+    }
+
+    /// Whether the connections that a node has opened have TLS; none if there are none.
+    fn have_tls(&self, node: NodeId) -> Option<bool> {
+        let all = self.all.borrow();
+        all.iter().find(|(key, _)| is_from(key, node)).map(|(_, connection)| connection.has_tls)
     }
 
     pub(crate) fn close_all(&self) {
@@ -115,7 +128,11 @@ impl InboundConnections {
 impl Inner {
     /// Accepts or refuses a connection for this shard, and serves it.
     pub(crate) fn receive_connection(self: &Rc<Inner>, wire: Wire, hello: Hello) {
-        let node = hello.identity.node;
+        let (node, has_tls) = (hello.identity.node, wire.has_tls());
+        let had_tls = self.inbound.have_tls(node).filter(|_| hello.purpose != Purpose::Founding);
+        if had_tls == Some(true) && !has_tls {
+            return self.refuse_plaintext(node, &wire);
+        }
         let peer = self.peer(node);
         let may_succeed = hello.purpose == Purpose::Founding && self.hears_successors.get();
         let known = peer.as_ref().map(|peer| peer.peer()).filter(|_| !may_succeed);
@@ -131,6 +148,9 @@ impl Inner {
             Ok(_) => return self.refuse(wire, &hello, Refusal::Busy),
             Err(refusal) => return self.refuse(wire, &hello, refusal),
         };
+        if had_tls == Some(false) && has_tls {
+            self.inbound.close_from(node);
+        }
         let number = self.inbound.number();
         let source = match hello.purpose {
             Purpose::Founding => number,
@@ -142,9 +162,9 @@ impl Inner {
         let serving =
             Rc::clone(self).serve(wire, hello, version, Rc::clone(&outbox), (key, number));
         let task = self.shard.spawn(serving);
-        let connection = InboundConnection { number, shards, outbox, address, task };
+        let connection = InboundConnection { number, shards, outbox, address, has_tls, task };
         let previous = self.inbound.all.borrow_mut().insert(key, connection);
-        let is_replaced = previous.is_some();
+        let is_replaced = previous.is_some() || had_tls == Some(!has_tls);
         if let Some(previous) = previous.filter(|previous| previous.address != address) {
             // This is logged once when a node moves to another address, and repeatedly if two nodes
             // run.
@@ -163,6 +183,17 @@ impl Inner {
             }
             self.called_from(&peer, address.to_canonical());
         }
+    }
+
+    fn refuse_plaintext(&self, node: NodeId, wire: &Wire) {
+        self.stats.refused(Refusal::SameId);
+        self.warn_rarely("plaintext", || {
+            format!(
+                "refused a plaintext connection from {} in the name of node {node}, which is \
+                 connected with TLS",
+                wire.peer_addr()
+            )
+        });
     }
 
     async fn serve(
@@ -192,6 +223,7 @@ impl Inner {
             let sink = InboundSink {
                 net: &self,
                 purpose,
+                has_tls: wire.has_tls(),
                 process: Process::new(&hello.identity, hello.incarnation),
                 from: Rc::new(hello.identity),
                 peer: peer.as_deref(),
@@ -275,6 +307,7 @@ impl Inner {
 struct InboundSink<'a> {
     net: &'a Rc<Inner>,
     purpose: Purpose,
+    has_tls: bool,
     from: Rc<Identity>,
     process: Process,
     peer: Option<&'a PeerView>,
@@ -354,9 +387,14 @@ impl InboundSink<'_> {
             return Err(FrameError::Crowd);
         }
         let Request { id, patience_ms, kind, body } = request;
+        let (founding, from) = (&self.net.founding, &self.from);
         let answering = match (self.purpose, self.net.member()) {
-            (Purpose::Founding, _) => self.net.founding.answer(&self.from, body),
-            (_, Some(member)) => member.handlers.call(self.from.node, kind, body),
+            (Purpose::Founding, _) if self.has_tls => founding.answer_over_tls(from, body),
+            (Purpose::Founding, _) => founding.answer(from, body),
+            (_, Some(member)) if self.has_tls => {
+                member.handlers.call_over_tls(from.node, kind, body)
+            }
+            (_, Some(member)) => member.handlers.call(from.node, kind, body),
             (_, None) => Box::pin(std::future::ready(None)),
         };
         let patience = Duration::from_millis(patience_ms.into());

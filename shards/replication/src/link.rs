@@ -116,6 +116,7 @@ impl Link {
             purpose: self.purpose,
             target: (self.target, reached.shards),
             node: Some(peer.identity()),
+            tests_tls: false,
         };
         let (wire, _) = net.dial_one(reached.at, destination).await?;
         add(&net.stats.connected, 1);

@@ -275,7 +275,10 @@ impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Stranger::Http => "it speaks HTTP, which is on the Kafka port",
-            Stranger::Tls => "it speaks TLS, which is not enabled between nodes",
+            Stranger::Tls => {
+                "it speaks TLS, which is not enabled between nodes; if it is a node, give this one \
+                 raft.ssl_keystore_location too"
+            }
             Stranger::Kafka => "it is a Kafka client, which belongs on the Kafka port",
             Stranger::Unknown => "it does not speak the protocol of Chronik nodes",
             Stranger::Slow => "it did not complete its handshake in time",

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rt::{Shard, Stream};
 use security::tls::{Detached, Transport};
+use security::Reloadable;
 
 use crate::config::Config;
 use crate::frame::{self, FrameError, Header, Kind, HEADER_BYTES};
@@ -21,26 +22,57 @@ const READ_BYTES: usize = 64 << 10;
 const BUSY_FRAMES: usize = 8;
 const BUSY_READ_BYTES: usize = 256 << 10;
 
+/// The first byte that a TLS client sends. No hello begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// The fatal alert access_denied. Unlike an answer to a hello, it tells a stranger nothing about this node.
+pub(crate) const TLS_IS_REQUIRED: &[u8] = &[0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x31];
+
 pub(crate) struct Wire(Transport);
 
 /// A connection that is being moved to another shard.
 pub(crate) struct Parked(Detached);
 
 impl Wire {
-    /// A connection that another node has opened, after the TLS handshake if there is one.
-    pub(crate) async fn accepted(stream: Stream, config: &Config) -> io::Result<Wire> {
-        match &config.tls {
-            Some(tls) => Box::pin(tls.current().accept(stream)).await.map(Wire),
+    /// A connection that another node has opened, after the TLS handshake if there is one. The
+    /// buffer has what was read of its hello.
+    pub(crate) async fn accepted(stream: Stream, config: &Config) -> io::Result<(Wire, BytesMut)> {
+        let mut first = BytesMut::new();
+        let Some(tls) = &config.tls else { return Ok((Wire(stream.into()), first)) };
+        first.reserve(PREAMBLE_BYTES + BODY_MAX_BYTES);
+        if stream.read_into(&mut first).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let tls = tls.current();
+        if first[0] != TLS_HANDSHAKE && tls.mode().accepts_plaintext() {
+            return Ok((Wire(stream.into()), first));
+        }
+        if matches!(Message::Hello.length(&first), Ok(Some(_))) {
+            // The refusal is logged here even if the other node has gone.
+            let _ = stream.write_all(&mut vec![Bytes::from_static(TLS_IS_REQUIRED)]).await;
+            return Err(io::Error::other(
+                "it does not use TLS, which this node requires; set raft.ssl_mode = \"preferred\" \
+                 on this node until all nodes connect with TLS",
+            ));
+        }
+        Ok((Wire(Box::pin(tls.accept_after(stream, first)).await?), BytesMut::new()))
+    }
+
+    /// A connection that this node has opened, after the TLS handshake if there is one.
+    pub(crate) async fn connected(
+        stream: Stream,
+        config: &Config,
+        tests_tls: bool,
+    ) -> io::Result<Wire> {
+        let tls = config.tls.as_ref().map(Reloadable::current);
+        match tls.filter(|tls| tests_tls || tls.mode().connects_with_tls()) {
+            Some(tls) => Box::pin(tls.connect(stream)).await.map(Wire),
             None => Ok(Wire(stream.into())),
         }
     }
 
-    /// The same for a connection that this node has opened.
-    pub(crate) async fn connected(stream: Stream, config: &Config) -> io::Result<Wire> {
-        match &config.tls {
-            Some(tls) => Box::pin(tls.current().connect(stream)).await.map(Wire),
-            None => Ok(Wire(stream.into())),
-        }
+    /// Whether the other side has shown the certificate of a node.
+    pub(crate) fn has_tls(&self) -> bool {
+        self.0.has_tls()
     }
 
     /// Fails if the other side's certificate is bound to another node id than this one.

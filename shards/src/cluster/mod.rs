@@ -4,6 +4,8 @@
 pub mod balancer;
 pub mod healing;
 pub(crate) mod membership;
+#[doc(hidden)]
+pub mod node_tls;
 pub(crate) mod placement;
 pub(crate) mod profiles;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use security::sasl::{kerberos, Issuer, Mechanism};
-use security::tls::{Acceptor, NodeTls, PrincipalRules};
+use security::tls::{Acceptor, NodeMode, NodeTls, PrincipalRules};
 use security::{Reloadable, Secret};
 
 use super::{Options, Profile};
@@ -109,9 +109,22 @@ impl SecurityOptions {
         acceptors.map(|it| it.keystore.expires_s).min()
     }
 
-    /// Whether clients must prove more than those who use the Raft port.
+    /// Whether clients must prove more than those who use the Raft port. This never applies to a
+    /// connection with TLS.
     pub fn distrusts_peers(&self) -> bool {
-        self.is_restricted() && self.node_tls.is_none() && !self.trusts_network
+        let accepts_plaintext = self.node_mode().is_none_or(NodeMode::accepts_plaintext);
+        accepts_plaintext && self.is_restricted() && !self.trusts_network
+    }
+
+    /// Whether nodes with these settings distrust the connections that this one opens.
+    #[doc(hidden)]
+    pub fn is_distrusted(&self) -> bool {
+        self.distrusts_peers() && !self.node_mode().is_some_and(NodeMode::connects_with_tls)
+    }
+
+    /// None without TLS between nodes.
+    pub(crate) fn node_mode(&self) -> Option<NodeMode> {
+        self.node_tls.as_ref().map(|tls| tls.current().mode())
     }
 
     /// Whether it matters who a client is: there are ACLs, or a listener authenticates.

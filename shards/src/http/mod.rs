@@ -121,6 +121,7 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     POST "/security/group-acls" ChangeSecurity => security::switch(&broker, &request).await.unwrap_or_else(identity);
     GET "/security/explain" ReadSecurity => security::explain(&broker, &request).unwrap_or_else(identity);
     GET "/security/holdings" ReadSecurity => document(holdings::of_cluster(&broker).await);
+    GET "/security/node-tls" ReadSecurity => document(crate::cluster::node_tls::of_members(&broker).await);
 };
 
 type Handler = fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>;

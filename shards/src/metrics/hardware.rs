@@ -114,22 +114,20 @@ async fn ask(broker: &Broker, node: NodeId, test: Test) -> Hardware {
     response.unwrap_or_else(|| noted(json_calls::silence(node)))
 }
 
-pub(super) async fn respond(broker: &Broker, test: Test) -> Option<Hardware> {
-    if broker.options().security.distrusts_peers() {
-        return Some(noted(format!(
-            "Node {} runs no test for another node, because its Raft port is not protected. Set \
-             raft.ssl_keystore_location, or raft.trusted_network behind a firewall.",
-            broker.node_id()
-        )));
-    }
-    Some(run(broker, test).await)
+/// For a caller that has not authenticated.
+pub(super) fn refusal(broker: &Broker) -> Hardware {
+    noted(format!(
+        "Node {} runs no test for another node, because its Raft port is not protected. Set \
+         raft.ssl_keystore_location, or raft.trusted_network behind a firewall.",
+        broker.node_id()
+    ))
 }
 
 fn noted(note: String) -> Hardware {
     Hardware { notes: vec![note], ..Hardware::default() }
 }
 
-async fn run(broker: &Broker, test: Test) -> Hardware {
+pub(super) async fn run(broker: &Broker, test: Test) -> Hardware {
     let node = broker.node_id();
     let Some(_only) = Monitoring::of(broker).hardware_test.try_acquire(1) else {
         return noted(format!("Node {node} is running another hardware test."));

@@ -60,8 +60,14 @@ impl Feature for Monitoring {
             holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
             violations::VIOLATIONS, Meta => respond(&body, async |topic: String| Some(violations::of_node(&broker, &topic))).await;
             groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
-            hardware::TEST, Meta => respond(&body, async |test| hardware::respond(&broker, test).await).await;
+            hardware::TEST, Meta => respond(&body, async |test| Some(hardware::run(&broker, test).await)).await;
             hardware::DISCARD, Any => Some(Bytes::new());
+        }
+    }
+
+    fn distrusted_calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            hardware::TEST, Meta => respond(&body, async |_: hardware::Test| Some(hardware::refusal(&broker))).await;
         }
     }
 }

@@ -30,6 +30,7 @@
 //! call 65       whether a node has the strict profile (`profiles.rs`)
 //! call 66       which users hold state on a node (`metrics/holdings.rs`)
 //! call 67       which clients violate a topic's schema rules (`metrics/violations.rs`)
+//! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -41,10 +42,10 @@ use bytes::Bytes;
 use metadata::META_GROUP;
 
 use crate::cluster::membership::dead_nodes;
-use crate::cluster::stops;
+use crate::cluster::{node_tls, stops};
 use crate::shard::controller::decided::DECIDED;
 use crate::shard::controller::levels::{Release, RELEASE};
-use crate::shard::controller::submission::{encode_placed, propose_here, PROPOSE};
+use crate::shard::controller::submission::{encode_placed, propose_here, Caller, PROPOSE};
 use crate::shard::controller::{self, quorum, rebuild};
 use crate::shard::coordination::leader_calls::{self, ADMIT, MARK};
 use crate::shard::disks::log_starts;
@@ -62,7 +63,7 @@ pub(super) struct Core;
 impl Feature for Core {
     fn calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
-            PROPOSE, Meta => Some(encode_placed(propose_here(&broker, body).await));
+            PROPOSE, Meta => Some(encode_placed(propose_here(&broker, body, Caller::Trusted).await));
             DECIDED, Meta => decided(&broker).await;
             leader_moves::HAND_OVER, Any => leader_moves::answer_hand_over(&broker, &body).await;
             leader_moves::KEEP, Any => leader_moves::answer_keep(&broker, &body);
@@ -81,9 +82,16 @@ impl Feature for Core {
             health::PROBLEMS, Any => Some(health::respond(&broker).await);
             addresses::ADDRESSES, Meta => Some(addresses::respond(&broker));
             stops::STOP, Meta => stops::respond(&broker, &body).await;
+            node_tls::NODE_TLS, Meta => node_tls::respond(&broker, &body).await;
             controller::PIECE, Meta => broker.controller().snapshot_piece(&body);
             PRODUCERS, Any => producer_calls::answer(&broker, PRODUCERS, &body).await;
             BATCHES, Any => producer_calls::answer(&broker, BATCHES, &body).await;
+        }
+    }
+
+    fn distrusted_calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            PROPOSE, Meta => Some(encode_placed(propose_here(&broker, body, Caller::Distrusted).await));
         }
     }
 

@@ -24,7 +24,7 @@ use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId};
 
 use crate::shard::disks::room::{self, Room};
-use crate::shard::feature::Responder;
+use crate::shard::feature::{Call, Responder};
 use crate::shard::leaders::announcements::LEADERS;
 use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::failover;
@@ -54,6 +54,14 @@ pub(super) struct NodeRequests {
 }
 
 impl NodeRequests {
+    fn respond(&self, call: Option<Call>, body: Bytes) -> LocalFuture<Option<Bytes>> {
+        let is_here = |shard| shard == Responder::Any || self.broker.shard().id() == META_SHARD;
+        match call.filter(|call| is_here(call.shard)) {
+            Some(call) => (call.respond)(self.broker.clone(), body),
+            None => Box::pin(std::future::ready(None)),
+        }
+    }
+
     fn note_health(&self, node: NodeId, body: &[u8]) {
         let mut fields = Fields::new(body);
         let health = fields.u8().and_then(|is_full| {
@@ -106,12 +114,16 @@ impl Handlers for NodeRequests {
         }
     }
 
-    fn call(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
-        let is_here = |shard| shard == Responder::Any || self.broker.shard().id() == META_SHARD;
-        match self.broker.features().call(kind).filter(|call| is_here(call.shard)) {
-            Some(call) => (call.respond)(self.broker.clone(), body),
-            None => Box::pin(std::future::ready(None)),
+    fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+        let restricted = self.broker.features().distrusted_call(kind);
+        match restricted.filter(|_| self.broker.options().security.distrusts_peers()) {
+            Some(call) => self.respond(Some(call), body),
+            None => self.call_over_tls(from, kind, body),
         }
+    }
+
+    fn call_over_tls(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+        self.respond(self.broker.features().call(kind), body)
     }
 
     fn notice(&self, node: NodeId, kind: u16, body: &Bytes) {

@@ -39,6 +39,13 @@ pub trait Feature: Any {
         &[]
     }
 
+    /// What responds in place of some of those calls, on a plaintext connection to a node that
+    /// [distrusts its peers](crate::config::SecurityOptions::distrusts_peers).
+    #[doc(hidden)]
+    fn distrusted_calls(&self) -> &'static [Call] {
+        &[]
+    }
+
     /// Its paths for operators; see [`crate::routes`]. The broker checks the host and the sender, and audits changes.
     fn routes(&self) -> &'static [Route] {
         &[]
@@ -201,6 +208,7 @@ macro_rules! endpoints {
 pub(crate) struct Features {
     all: RefCell<Vec<Rc<dyn Feature>>>,
     calls: RefCell<BTreeMap<u16, Call>>,
+    distrusted_calls: RefCell<BTreeMap<u16, Call>>,
     archive: OnceCell<Box<dyn Archive>>,
 }
 
@@ -213,10 +221,19 @@ impl Features {
         self.calls.borrow().get(&kind).copied()
     }
 
+    /// None if the call is the same for every caller.
+    pub fn distrusted_call(&self, kind: u16) -> Option<Call> {
+        self.distrusted_calls.borrow().get(&kind).copied()
+    }
+
     fn add(&self, feature: Rc<dyn Feature>) {
         for call in feature.calls() {
             let taken = self.calls.borrow_mut().insert(call.kind, *call);
             assert!(taken.is_none(), "two calls between nodes have the number {}", call.kind);
+        }
+        for call in feature.distrusted_calls() {
+            assert!(feature.calls().iter().any(|it| it.kind == call.kind), "it replaces a call");
+            self.distrusted_calls.borrow_mut().insert(call.kind, *call);
         }
         self.all.borrow_mut().push(feature);
     }

@@ -34,6 +34,7 @@ security profile
 security groups
 security group-acls off --dry-run
 security holdings
+security node-tls
 quota list
 broker config list
 cluster status

@@ -1,5 +1,6 @@
 //! The strict security profile, and what lets teams share a cluster.
 
+mod node_tls;
 mod nodes;
 mod teams;
 

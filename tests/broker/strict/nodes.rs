@@ -12,7 +12,7 @@ use crate::console::access::{secret_file, PASSWORD};
 use crate::support::http::{request_with, try_get};
 use crate::support::{chronik, eventually, output, ports, Broker};
 
-fn certs(folder: &Path, flags: &str) {
+pub(super) fn certs(folder: &Path, flags: &str) {
     printed(output(chronik().args(words(&format!("certs init {flags}"))).current_dir(folder)));
 }
 

@@ -4,6 +4,7 @@
 
 pub(super) mod acl;
 mod broker;
+mod node_tls;
 mod quota;
 mod security;
 mod user;

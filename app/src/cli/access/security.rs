@@ -7,7 +7,7 @@ use serde_json::{json, Value};
 use shards::http::security::{Groups, Profile, Switch};
 use shards::metrics::holdings::Holdings;
 
-use super::{ask, family, report, switch};
+use super::{ask, family, node_tls, report, switch};
 use crate::cli::client::http;
 use crate::cli::confirm;
 use crate::cli::output::{list, note, plain, Table};
@@ -43,8 +43,13 @@ pub fn command() -> Command {
         .arg(confirm::flag("Switch without confirmation"));
     let holdings =
         Command::new("holdings").about("Show which users hold the state that a node limits");
-    family("security", "Manage the strict profile and the groups of users")
-        .subcommands([profile, groups, group_acls, holdings])
+    family("security", "Manage the strict profile and the groups of users").subcommands([
+        profile,
+        groups,
+        group_acls,
+        holdings,
+        node_tls::command(),
+    ])
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -52,6 +57,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ("profile", matches) => profile(matches),
         ("groups", matches) => groups(matches),
         ("group-acls", matches) => group_acls(matches),
+        ("node-tls", matches) => node_tls::run(matches),
         (_, matches) => holdings(matches),
     }
 }

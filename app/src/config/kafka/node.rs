@@ -47,7 +47,7 @@ impl Node<'_> {
         is_member
             && self.value("enabled") != Some(Value::Bool(false))
             && self.value("raft.trusted_network") != Some(Value::Bool(true))
-            && !self.has("raft.ssl_keystore_location")
+            && (!self.has("raft.ssl_keystore_location") || self.text("raft.ssl_mode") != "required")
     }
 
     /// Whether Kafka has TLS or SASL on the listener with this name, which may be that of the controllers.

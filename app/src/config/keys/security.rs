@@ -1,5 +1,7 @@
 //! The options for listeners, TLS, logins and ACLs, in the order of the reference.
 
+use security::tls::NodeMode;
+
 use super::INT;
 use crate::config::declare::key;
 use crate::config::registry::{Default, Key, Section};
@@ -435,6 +437,19 @@ pub const KEYS: &[Key] = &[
         "A PEM file with the private key for inter-node TLS, if raft.ssl_keystore_location \
          contains only certificates.",
         |config, value| config.security.node_key = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "raft.ssl_mode",
+        Kind::Choice(&NodeMode::NAMES),
+        Default::Is("required"),
+        "The steps by which a running cluster enables inter-node TLS, with one rolling restart \
+         each. With allowed, a node accepts TLS and plaintext, and connects in plaintext. With \
+         preferred, it connects with TLS. With required, it also accepts only TLS. The Raft port is \
+         protected only with required.",
+        |config, value| {
+            config.security.node_mode = NodeMode::named(&value.text()).expect("it is a choice")
+        },
     ),
     key(
         Section::Security,

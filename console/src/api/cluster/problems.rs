@@ -169,7 +169,7 @@ impl Problems {
             let text = "The nodes run different versions.".into();
             self.warning(None, text, "Complete the upgrade, node by node.");
         }
-        if survey.nodes.len() > 1 && broker.options().security.distrusts_peers() {
+        if survey.nodes.len() > 1 && broker.options().security.is_distrusted() {
             let text = "The Raft port is not protected, so this console cannot use the records \
                         and groups of other nodes.";
             let remedy = "Give all nodes `raft.ssl_keystore_location`, or \

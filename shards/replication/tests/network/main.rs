@@ -10,3 +10,4 @@ mod liveness;
 mod real_groups;
 mod sockets;
 mod support;
+mod tls_modes;

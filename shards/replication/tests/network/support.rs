@@ -141,7 +141,7 @@ impl Handlers for ShardRecorder {
     }
 
     /// Kinds: 1 echoes, 2 takes as many ms as the body says, 3 answers with as many bytes,
-    /// 4 with the number of messages so far; 0x8001 and 0x8002 are 1 and 2 in bulk.
+    /// 4 with the number of messages so far, 5 with its transport; 0x8001 and 0x8002 are 1 and 2 in bulk.
     fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         let (shard, node) = (self.shard.clone(), self.node);
         let number = || std::str::from_utf8(&body).ok()?.parse::<u64>().ok();
@@ -161,9 +161,17 @@ impl Handlers for ShardRecorder {
                 }
                 3 => Some(Bytes::from(vec![0; number as usize])),
                 4 => Some(messages.to_string().into()),
+                5 => Some("plaintext".into()),
                 _ => None,
             }
         })
+    }
+
+    fn call_over_tls(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
+        match kind {
+            5 => Box::pin(std::future::ready(Some("tls".into()))),
+            _ => self.call(from, kind, body),
+        }
     }
 
     fn notice(&self, from: NodeId, kind: u16, body: &Bytes) {

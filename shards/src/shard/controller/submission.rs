@@ -33,6 +33,14 @@ pub const UNTRUSTED: &str =
     "clients of this cluster must authenticate, and nodes do not: set raft.ssl_keystore_location on \
      all nodes, or raft.trusted_network = true on the members if only nodes can reach the Raft port";
 
+/// What the connection on which a command has arrived proves about its sender.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    Trusted,
+    /// It has proved less than clients must.
+    Distrusted,
+}
+
 /// Why the leader of `__meta` did not take a command.
 #[derive(Debug)]
 pub(crate) enum Unplaced {
@@ -144,10 +152,14 @@ fn needs_trust(command: &LogCommand) -> bool {
 }
 
 /// Proposes a command of another node, and waits until this node serves the outcome.
-pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
+pub(crate) async fn propose_here(
+    broker: &Broker,
+    command: Bytes,
+    caller: Caller,
+) -> Result<Placed, Unplaced> {
     let controller = broker.controller();
     let checked = levels::check(broker, &command).await.map_err(Unplaced::Failed)?;
-    if broker.options().security.distrusts_peers() && needs_trust(&checked) {
+    if caller == Caller::Distrusted && needs_trust(&checked) {
         return Err(Unplaced::Untrusted);
     }
     if let LogCommand::Base(
