@@ -1,44 +1,51 @@
 //! Writes the events of [`net::audit`] as JSON lines, on a thread of its own.
 //!
-//! No request waits for the file. Each kind of event has its own rate and its own queue, and what
-//! exceeds them or cannot be written is counted in a later line. The lines are ASCII.
+//! No request waits for the file. Each kind of event has its own rate and its own queue, which
+//! `shares.rs` divides among the sources. What exceeds them or cannot be written is counted in a later
+//! line. The lines are ASCII. The lock of the state is never held during I/O.
+
+mod shares;
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{mpsc, Arc};
+use std::sync::{mpsc, Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use net::audit::{json, Kind, Sink, Value};
+use net::audit::{self, json, Event, Kind, Sink, Status, Value};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::failure::{Exit, Failure};
+use shares::{Shares, Source};
 
-/// Of each kind. One request can make thousands of changes, and all clients log in after a restart.
-const BURST: u64 = 20_000;
-const PER_SECOND: u64 = 500;
-const QUEUED_MAX_BYTES: u64 = 8 << 20;
 const SECOND: Duration = Duration::from_secs(1);
+/// Nothing is synced, so a write that takes this long is not merely waiting for a busy disk.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct AuditLog {
     messages: mpsc::Sender<Message>,
-    counts: Arc<[Counts; Kind::ALL.len()]>,
+    shared: Shared,
 }
 
+#[derive(Clone, Default)]
+struct Shared(Arc<Mutex<State>>);
+
 #[derive(Default)]
-struct Counts {
-    /// Of the burst.
-    used: AtomicU64,
-    queued_bytes: AtomicU64,
-    dropped: AtomicU64,
+struct State {
+    shares: [Shares; Kind::ALL.len()],
+    /// When the present call to the file has begun.
+    busy_since: Option<Instant>,
+    /// Of the last write, which may have left a part of its line.
+    write_error: Option<String>,
+    /// Of the last rotation. The lines still go to the previous file, which may be deleted.
+    open_error: Option<String>,
 }
 
 enum Message {
-    Line(Kind, String),
+    Line(Kind, Source, String),
     Reopen,
     Flush(mpsc::Sender<()>),
 }
@@ -47,8 +54,8 @@ impl AuditLog {
     /// Without a file, the lines go to standard error.
     pub fn start(file: Option<PathBuf>) -> io::Result<AuditLog> {
         let (out, (messages, received)) = (open(file.as_deref())?, mpsc::channel());
-        let log = AuditLog { messages, counts: Arc::default() };
-        let writer = LineWriter { file, out, counts: log.counts.clone(), has_failed: false };
+        let log = AuditLog { messages, shared: Shared::default() };
+        let writer = LineWriter { file, out, shared: log.shared.clone() };
         std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&received))?;
         Ok(log)
     }
@@ -67,27 +74,49 @@ impl AuditLog {
 }
 
 impl Sink for AuditLog {
-    fn admits(&self, kind: Kind) -> bool {
-        let Counts { used, queued_bytes, dropped } = &self.counts[kind as usize];
-        let is_admitted = queued_bytes.load(Relaxed) < QUEUED_MAX_BYTES
-            && used.fetch_update(Relaxed, Relaxed, |it| (it < BURST).then_some(it + 1)).is_ok();
-        dropped.fetch_add((!is_admitted).into(), Relaxed);
-        is_admitted
+    fn record(&self, kind: Kind, event: Event) {
+        let source = Source::of(&event);
+        if !self.shared.lock().shares[kind as usize].admit(&source) {
+            return;
+        }
+        let line = line(kind.name(), audit::fields(event));
+        if self.shared.lock().shares[kind as usize].enqueue(&source, line.len()) {
+            let _ = self.messages.send(Message::Line(kind, source, line));
+        }
     }
 
-    fn write(&self, kind: Kind, event: Value) {
-        let line = line(kind.name(), event);
-        self.counts[kind as usize].queued_bytes.fetch_add(line.len() as u64, Relaxed);
-        let _ = self.messages.send(Message::Line(kind, line));
+    fn status(&self) -> Status {
+        let state = self.shared.lock();
+        let hangs = state.busy_since.filter(|since| since.elapsed() >= HANGS_AFTER);
+        let unopened = |error| format!("audit_log_file cannot be opened again: {error}");
+        Status {
+            failure: hangs
+                .map(|_| "its file does not respond".to_owned())
+                .or_else(|| state.write_error.clone())
+                .or_else(|| state.open_error.as_ref().map(unopened)),
+            dropped: state.shares.each_ref().map(|it| it.dropped_total),
+        }
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no thread panics while it holds the state")
+    }
+
+    /// Lets [`Sink::status`] see a call that hangs.
+    fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
+        self.lock().busy_since = Some(Instant::now());
+        let result = call();
+        self.lock().busy_since = None;
+        result
     }
 }
 
 struct LineWriter {
     file: Option<PathBuf>,
     out: Box<dyn Write + Send>,
-    counts: Arc<[Counts; Kind::ALL.len()]>,
-    /// The last write has failed, and may have left a part of its line.
-    has_failed: bool,
+    shared: Shared,
 }
 
 impl LineWriter {
@@ -95,15 +124,15 @@ impl LineWriter {
         let mut due = Instant::now() + SECOND;
         loop {
             match messages.recv_timeout(due.saturating_duration_since(Instant::now())) {
-                Ok(Message::Line(kind, line)) => {
-                    let is_lost = !self.put(&line);
-                    self.counts[kind as usize].queued_bytes.fetch_sub(line.len() as u64, Relaxed);
-                    self.counts[kind as usize].dropped.fetch_add(is_lost.into(), Relaxed);
+                Ok(Message::Line(kind, source, line)) => {
+                    let is_written = self.put(&line);
+                    self.shared.lock().shares[kind as usize].dequeue(
+                        &source,
+                        line.len(),
+                        is_written,
+                    );
                 }
-                Ok(Message::Reopen) => match open(self.file.as_deref()) {
-                    Ok(out) => self.out = out,
-                    Err(error) => tracing::warn!("audit_log_file cannot be opened again: {error}"),
-                },
+                Ok(Message::Reopen) => self.reopen(),
                 Ok(Message::Flush(_done)) => self.count_second(),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -115,32 +144,45 @@ impl LineWriter {
         }
     }
 
+    /// A failed write leaves a count to report, so this also finds out when the file works again.
     fn count_second(&mut self) {
-        for (kind, counts) in Kind::ALL.into_iter().zip(self.counts.clone().iter()) {
-            let _ = counts
-                .used
-                .fetch_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(PER_SECOND)));
-            let count = counts.dropped.load(Relaxed);
-            if count > 0
-                && self.put(&line(
-                    "dropped",
-                    json!({ "details": { "event": kind.name(), "count": count } }),
-                ))
-            {
-                counts.dropped.fetch_sub(count, Relaxed);
+        if self.shared.lock().open_error.is_some() {
+            self.reopen();
+        }
+        for kind in Kind::ALL {
+            let dropped = {
+                let shares = &mut self.shared.lock().shares[kind as usize];
+                shares.pass_second();
+                shares.unreported.clone()
+            };
+            let details = json!({ "event": kind.name(), "count": dropped.count, "sources": dropped.by_source });
+            if dropped.count > 0 && self.put(&line("dropped", json!({ "details": details }))) {
+                self.shared.lock().shares[kind as usize].note_reported(&dropped);
             }
         }
     }
 
+    fn reopen(&mut self) {
+        let opened = self.shared.watch(|| open(self.file.as_deref()).map(|out| self.out = out));
+        let error = opened.err().map(|it| it.to_string());
+        let before = std::mem::replace(&mut self.shared.lock().open_error, error.clone());
+        if let (Some(error), None) = (error, before) {
+            tracing::warn!("audit_log_file cannot be opened again: {error}");
+        }
+    }
+
     fn put(&mut self, line: &str) -> bool {
-        let start = if self.has_failed { self.out.write_all(b"\n") } else { Ok(()) };
-        let written = start.and_then(|()| self.out.write_all(line.as_bytes()));
-        if let (Err(error), false) = (&written, self.has_failed) {
+        let has_failed = self.shared.lock().write_error.is_some();
+        let written = self.shared.watch(|| {
+            let start = if has_failed { self.out.write_all(b"\n") } else { Ok(()) };
+            start.and_then(|()| self.out.write_all(line.as_bytes()))
+        });
+        self.shared.lock().write_error = written.as_ref().err().map(ToString::to_string);
+        if let (Err(error), false) = (&written, has_failed) {
             tracing::error!(
                 "the audit log cannot be written, so its events are only counted: {error}"
             );
         }
-        self.has_failed = written.is_err();
         written.is_ok()
     }
 }
@@ -187,20 +229,74 @@ fn line(kind: &str, mut event: Value) -> String {
 mod tests {
     use super::*;
 
+    fn by(user: &str) -> Event {
+        Event { principal: Some(user.into()), ..Event::default() }
+    }
+
+    fn await_failure(log: &AuditLog, word: Option<&str>) {
+        let until = Instant::now() + 10 * HANGS_AFTER;
+        while log.status().failure.map(|it| word.is_some_and(|word| it.contains(word)))
+            != word.map(|_| true)
+        {
+            assert!(Instant::now() < until, "expected {word:?}: {:?}", log.status());
+            std::thread::sleep(SECOND / 50);
+        }
+    }
+
     #[test]
-    fn a_flood_is_counted_and_displaces_no_other_kind() {
+    fn a_flood_is_counted_and_displaces_no_other_kind_or_user() {
         let (file, name) = (tempfile::NamedTempFile::new().unwrap(), "a\n\u{9b}\u{202e}😀\"");
-        let log = AuditLog::start(Some(file.path().into())).unwrap();
-        let admitted = (0..3 * BURST).filter(|_| log.admits(Kind::Denial)).count() as u64;
-        assert!((BURST..2 * BURST).contains(&admitted) && log.admits(Kind::Change));
-        log.write(Kind::Change, json!({ "resource": name }));
-        log.flush();
+        let (log, flood) =
+            (AuditLog::start(Some(file.path().into())).unwrap(), 2 * shares::BURST as u64);
+        (0..flood).for_each(|_| log.record(Kind::Denial, by("tenant")));
+        log.record(Kind::Change, by("tenant").on("topic", name));
+        log.record(Kind::Denial, by("admin"));
+        let (done, waiting) = mpsc::channel();
+        log.messages.send(Message::Flush(done)).unwrap();
+        waiting.recv().unwrap_err();
         let text = std::fs::read_to_string(file.path()).unwrap();
         assert!(text.is_ascii());
         let lines =
             Vec::from_iter(text.lines().map(|it| serde_json::from_str::<Value>(it).unwrap()));
         assert!(lines.iter().any(|it| it["event"] == "change" && it["resource"] == name));
-        let dropped: u64 = lines.iter().filter_map(|it| it["details"]["count"].as_u64()).sum();
-        assert_eq!(admitted + dropped, 3 * BURST);
+        assert!(lines.iter().any(|it| it["principal"] == "admin"));
+        let sum = |path| lines.iter().filter_map(|it| it.pointer(path)?.as_u64()).sum::<u64>();
+        let (dropped, written) =
+            (sum("/details/count"), lines.iter().filter(|it| it["principal"] == "tenant"));
+        assert!(dropped > 0 && dropped == sum("/details/sources/tenant"));
+        assert_eq!(written.count() as u64 + dropped, flood + 1);
+        assert_eq!(log.status().dropped[Kind::Denial as usize], dropped);
+    }
+
+    #[test]
+    fn a_file_that_is_full_or_missing_is_a_failure_until_it_works_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let (logs, file) = (directory.path().join("logs"), directory.path().join("logs/audit"));
+        std::fs::create_dir(&logs).unwrap();
+        std::os::unix::fs::symlink("/dev/full", &file).unwrap();
+        let log = AuditLog::start(Some(file.clone())).unwrap();
+        log.record(Kind::Change, by("admin"));
+        await_failure(&log, Some("No space"));
+        std::fs::remove_file(&file).unwrap();
+        log.reopen();
+        await_failure(&log, None);
+        std::fs::remove_dir_all(&logs).unwrap();
+        log.reopen();
+        await_failure(&log, Some("cannot be opened"));
+        std::fs::create_dir(&logs).unwrap();
+        await_failure(&log, None);
+    }
+
+    #[test]
+    fn a_write_that_hangs_is_a_failure() {
+        let ((mut reader, pipe), (messages, received)) = (io::pipe().unwrap(), mpsc::channel());
+        let log = AuditLog { messages, shared: Shared::default() };
+        let writer = LineWriter { file: None, out: Box::new(pipe), shared: log.shared.clone() };
+        std::thread::spawn(move || writer.run(&received));
+        // That is more than a pipe holds.
+        (0..3000).for_each(|_| log.record(Kind::Change, by(&"a".repeat(500))));
+        await_failure(&log, Some("does not respond"));
+        std::thread::spawn(move || io::copy(&mut reader, &mut io::sink()));
+        await_failure(&log, None);
     }
 }

@@ -13,12 +13,13 @@ use founding::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
+use shards::api::audit::{note_refused_node, Origin};
 use shards::config::PeerOptions;
 use shards::config::Profile;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
-    Command, Endpoint, Image, MetaError, StandByStep, SubmitError, HEALING_LEVEL, META_GROUP,
-    RAFT_ENDPOINT,
+    Command, Endpoint, Image, LogCommand, MetaError, StandByStep, SubmitError, HEALING_LEVEL,
+    META_GROUP, RAFT_ENDPOINT,
 };
 use shards::nodes::raft_address;
 use shards::removal::has_member;
@@ -228,9 +229,11 @@ async fn admit(
         if broker.network().refusal_lines.allows(broker.shard().now()) {
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }
+        note_refused_node(node, &from.address.host, UNTRUSTED);
         return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
     }
     if !known && !is_marked && profile::is_demanded(broker) {
+        note_refused_node(node, &from.address.host, profile::REASON);
         return Some(Body::Waits { reason: profile::REASON.to_owned() });
     }
     if !known {
@@ -241,7 +244,7 @@ async fn admit(
             true => Command::StandBy { node, node_uuid, step: StandByStep::Admit },
             false => Command::AdmitNode { node, node_uuid },
         };
-        match broker.submit(command).await {
+        match broker.submit_for(Origin::Join, LogCommand::Base(command)).await {
             Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
                 "node {node} is not admitted: a member with this id has another data directory; remove the \
@@ -334,7 +337,7 @@ async fn register(broker: &Broker, from: &Sender) -> Option<()> {
     let endpoints = vec![endpoint(&broker.options().listeners()[0].name, *kafka_port), raft];
     let (node_uuid, rack) = (from.uuid, known.and_then(|known| known.rack.clone()));
     let command = Command::RegisterBroker { node, node_uuid, endpoints, rack };
-    let registered = broker.submit(command).await;
+    let registered = broker.submit_for(Origin::Join, LogCommand::Base(command)).await;
     registered
         .map_err(|error| tracing::warn!("node {node} cannot be admitted now: {error}"))
         .ok()?;

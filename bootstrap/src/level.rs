@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use rt::Dir;
+use shards::api::audit::Origin;
 use shards::metadata::{MetaError, SubmitError};
 use shards::Broker;
 
@@ -29,7 +30,7 @@ pub async fn raise(broker: Broker, level: u16) {
     }
     let mut pause = PAUSE_MIN;
     loop {
-        match broker.raise_format_level(level, false).await {
+        match broker.raise_format_level_for(Origin::Start, level, false).await {
             Ok(()) | Err(SubmitError::Refused(MetaError::LevelFalls { .. })) => return,
             Err(SubmitError::Refused(error @ MetaError::TooOld { .. })) => {
                 return tracing::info!("the format level stays as it is: {error}");

@@ -41,12 +41,13 @@ use std::time::Duration;
 
 use founding::{Cluster, Peer};
 use rt::{Dir, Mesh, Shard, ShardId};
+use shards::api::audit::Origin;
 use shards::config::{FlushMode, Options};
 use shards::connections::waiting::{Reason, WaitingRoom};
 use shards::connections::{listener, users};
 use shards::metadata::{
-    Command, Endpoint, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, META_OWNER,
-    SCALING_LEVEL,
+    Command, Endpoint, LogCommand, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL,
+    META_OWNER, SCALING_LEVEL,
 };
 use shards::nodes::Membership;
 use shards::shard::feature::Feature;
@@ -564,7 +565,8 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
 
 /// Has a command of the start carried out. Each of them may be repeated.
 async fn submit(broker: &Broker, command: Command) -> Result<(), StartError> {
-    while let Err(error) = broker.submit(command.clone()).await {
+    let command = LogCommand::Base(command);
+    while let Err(error) = broker.submit_for(Origin::Start, command.clone()).await {
         wait_after(broker, error).await?;
     }
     Ok(())
@@ -607,7 +609,10 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
         if changes.is_empty() {
             return Ok(());
         }
-        match broker.submit(Command::ChangeAccess { changes }).await {
+        let is_again = options.security.creates_user_again;
+        let setting = if is_again { "initial_user_again" } else { "initial_password_file" };
+        let command = LogCommand::Base(Command::ChangeAccess { changes });
+        match broker.submit_for(Origin::Setting(setting), command).await {
             Ok(_) => return Ok(()),
             Err(error) => wait_after(broker, error).await?,
         }

@@ -391,6 +391,25 @@ groups:
           summary: "{{ $labels.instance }} has no keys of the OAuth issuer, and refuses all tokens."
           action: The log of {{ $labels.instance }} says why they cannot be fetched.
 
+      - alert: ChronikAuditLogFails
+        expr: chronik_audit_log_failing == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log."
+          action: Run "chronik-server cluster status", which names the error.
+
+      # A single burst is over before this fires.
+      - alert: ChronikAuditEventsDropped
+        expr: increase(chronik_audit_events_dropped_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps dropping audit events of the kind {{ $labels.event }}."
+          action: The "dropped" lines of its audit log name the users or addresses that cause too many events.
+
       # Transactional ids stay at 90% for as long as old ones give way.
       - alert: ChronikLimitNear
         expr: |

@@ -3,6 +3,7 @@
 //! Like the text log, it belongs to the process, and no result depends on it. Until the process
 //! installs a [`Sink`], an event costs one load. Clients' text is cut, and is only ever a JSON string.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 
@@ -38,10 +39,63 @@ impl Kind {
 
 /// Neither method may wait for a disk.
 pub trait Sink: Send + Sync {
-    /// Whether the next event of this kind is within the limits. Otherwise the sink counts it.
-    fn admits(&self, kind: Kind) -> bool;
+    /// Queues the event if it is within the limits, and otherwise counts it.
+    fn record(&self, kind: Kind, event: Event);
 
-    fn write(&self, kind: Kind, event: Value);
+    fn status(&self) -> Status;
+}
+
+/// For health and the metrics.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// Why the log cannot be written now.
+    pub failure: Option<String>,
+    /// The events that were not written since the start, in the order of [`Kind::ALL`].
+    pub dropped: [u64; Kind::ALL.len()],
+}
+
+/// What has caused an event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    #[default]
+    Request,
+    /// The start of this node.
+    Start,
+    /// The same, because of this setting.
+    Setting(&'static str),
+    /// A node that asks to become a member.
+    Join,
+    /// The restore of the point with this number.
+    Restore(u64),
+    /// The link with this name.
+    Link(String),
+    /// The cluster has decided it by itself.
+    Cluster,
+}
+
+impl Origin {
+    /// Its name, and the detail that says which one it is.
+    fn parts(&self) -> (&'static str, Option<(&'static str, Value)>) {
+        match self {
+            Origin::Request => ("request", None),
+            Origin::Start => ("start", None),
+            Origin::Setting(name) => ("start", Some(("setting", json!(name)))),
+            Origin::Join => ("join", None),
+            Origin::Restore(point) => ("restore", Some(("point", json!(point)))),
+            Origin::Link(name) => ("link", Some(("link", json!(name)))),
+            Origin::Cluster => ("cluster", None),
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.parts() {
+            (name, None) => f.write_str(name),
+            (name, Some((_, Value::String(which)))) => write!(f, "{name} {which}"),
+            (name, Some((_, which))) => write!(f, "{name} {which}"),
+        }
+    }
 }
 
 /// Who did what to which resource.
@@ -50,6 +104,7 @@ pub struct Event {
     /// None for an unidentified client, and for the broker itself.
     pub principal: Option<String>,
     pub peer: Option<SocketAddr>,
+    pub origin: Origin,
     /// Such as `DeleteTopics`, `Read` or `SCRAM-SHA-512`.
     pub action: String,
     /// Its type and name.
@@ -89,19 +144,28 @@ pub fn is_on() -> bool {
     SINK.get().is_some()
 }
 
-/// `event` is called only if it is written.
+pub fn status() -> Status {
+    SINK.get().map(|sink| sink.status()).unwrap_or_default()
+}
+
+/// `event` is called only if there is an audit log.
 pub fn record(kind: Kind, event: impl FnOnce() -> Event) {
-    if let Some(sink) = SINK.get().filter(|sink| sink.admits(kind)) {
-        sink.write(kind, fields(event()));
+    if let Some(sink) = SINK.get() {
+        sink.record(kind, event());
     }
 }
 
-fn fields(Event { principal, peer, action, resource, details }: Event) -> Value {
-    let (kind, name) = resource.unzip();
+/// The fields of an event's line, except for its time and its kind.
+pub fn fields(Event { principal, peer, origin, action, resource, mut details }: Event) -> Value {
+    let ((kind, name), (origin, which)) = (resource.unzip(), origin.parts());
+    if let Some((key, value)) = which {
+        details[key] = value;
+    }
     let mut fields = json!({
         "principal": principal,
         "client_address": peer.map(|it| it.ip().to_canonical().to_string()),
         "client_port": peer.map(|it| it.port()),
+        "origin": origin,
         "action": action,
         "resource_type": kind,
         "resource": name,

@@ -42,6 +42,8 @@ tests:
       - {series: 'chronik_connections_over_limit_total{job="chronik",instance="node1:9092",limit="max_connections"}', values: '0x130'}
       - {series: 'chronik_partition_transaction_age_seconds{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '5x130'}
       - {series: 'chronik_oauth_keys{job="chronik",instance="node1:9092"}', values: '2x130'}
+      - {series: 'chronik_audit_log_failing{job="chronik",instance="node1:9092"}', values: '0x130'}
+      - {series: 'chronik_audit_events_dropped_total{job="chronik",instance="node1:9092",event="change"}', values: '7x130'}
       - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="producers_max"}', values: '700x130'}
       - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="producers_max"}', values: '1000x130'}
       - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="transactions_max_bytes"}', values: '900x130'}
@@ -138,6 +140,8 @@ tests:
       - {eval_time: 2h, alertname: ChronikConnectionsRefused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikTransactionHangs, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikAuditLogFails, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikAuditEventsDropped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikTransactionalIdsExpireYoung, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
@@ -771,6 +775,29 @@ tests:
             exp_annotations:
               summary: 'node1:9092 has no keys of the OAuth issuer, and refuses all tokens.'
               action: 'The log of node1:9092 says why they cannot be fetched.'
+
+  - name: the audit log fails and drops events, for a moment and then for long
+    interval: 1m
+    input_series:
+      - {series: 'chronik_audit_log_failing{job="chronik",instance="node1:9092"}', values: '0x5 1 0x15 1x25'}
+      - {series: 'chronik_audit_events_dropped_total{job="chronik",instance="node1:9092",event="change"}', values: '0x5 9x16 10+5x25'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ChronikAuditLogFails, exp_alerts: []}
+      - {eval_time: 9m, alertname: ChronikAuditEventsDropped, exp_alerts: []}
+      - eval_time: 40m
+        alertname: ChronikAuditLogFails
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: critical}
+            exp_annotations:
+              summary: 'node1:9092 cannot write its audit log.'
+              action: 'Run "chronik-server cluster status", which names the error.'
+      - eval_time: 40m
+        alertname: ChronikAuditEventsDropped
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, event: change, severity: warning}
+            exp_annotations:
+              summary: 'node1:9092 keeps dropping audit events of the kind change.'
+              action: 'The "dropped" lines of its audit log name the users or addresses that cause too many events.'
 
   - name: clients keep nearly as much as they may
     interval: 1m

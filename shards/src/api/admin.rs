@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome, TopicId};
+use net::audit::Origin;
 use net::ConnectionContext;
 
 use crate::cluster::healing::replacement::ReplaceError;
@@ -62,6 +63,17 @@ pub trait Admin {
         command: Command,
         timeout: Duration,
     ) -> impl Future<Output = Result<Outcome, SubmitError>>;
+
+    /// As [`Admin::submit`], for a change that may have another origin than a request.
+    #[doc(hidden)]
+    fn submit_for(
+        &self,
+        _origin: Origin,
+        command: Command,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Outcome, SubmitError>> {
+        self.submit(command, timeout)
+    }
 
     /// Records that a user has chosen replicas of these topics, which need not exist yet.
     #[doc(hidden)]

@@ -1,120 +1,28 @@
-//! Writes who has changed what into the log target `audit`, and as an event of [`net::audit`].
+//! The changes that a Kafka request asks for, as entries of the audit log (`shard/audit`).
 //!
-//! An entry is begun before its change, and written when it is dropped. So a client cannot avoid it by closing its
-//! connection. It says `confirmed=false` if the change may or may not have been made; a refused change has no entry.
+//! They are begun before the request is handled, and the codes in its response settle them.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use metadata::access::Resource;
-use net::audit::{self, json, Event, Kind, Value};
+use net::audit::{self, json, Event, Value};
 use net::{ApiKey, ConnectionContext, ErrorCode, Request, StrBytes};
 
-use super::audit_text::{described, TEXT_MAX_BYTES};
+#[doc(hidden)]
+pub use net::audit::Origin;
+
+use crate::shard::audit::is_uncertain;
+use crate::shard::audit::text::{described, setting, shown, TEXT_MAX_BYTES};
+pub use crate::shard::audit::{note_refused_node, Entry};
 use crate::shard::Broker;
 
 /// Consumers without a group membership commit as tools do. One entry covers a connection and a group for this long.
 const COMMITS_COVERED: Duration = Duration::from_secs(60);
 /// In place of a partition, or of the type of a resource.
 const WHOLE: i32 = -1;
-
-pub struct Entry {
-    peer: SocketAddr,
-    principal: String,
-    /// None: nothing has changed.
-    text: Option<String>,
-    confirmed: bool,
-    /// Empty unless there is an audit log in JSON.
-    events: Vec<Event>,
-}
-
-impl Entry {
-    pub fn new(peer: SocketAddr, principal: &str, text: String) -> Entry {
-        Entry {
-            peer,
-            principal: principal.to_owned(),
-            text: Some(text),
-            confirmed: false,
-            events: Vec::new(),
-        }
-    }
-
-    /// Adds what the audit log in JSON shows of the change.
-    #[doc(hidden)]
-    pub fn describing(mut self, event: impl FnOnce() -> Event) -> Entry {
-        self.events.extend(audit::is_on().then(event));
-        self
-    }
-
-    pub fn of(context: &ConnectionContext, text: String) -> Entry {
-        Entry::new(context.peer, context.principal(), text)
-    }
-
-    pub fn confirm(mut self) {
-        self.confirmed = true;
-    }
-
-    pub fn discard(mut self) {
-        self.text = None;
-    }
-
-    /// Ends the entry as the code of the answer says.
-    pub fn settle(self, code: i16) {
-        match code {
-            0 => self.confirm(),
-            _ if is_uncertain(code) => {}
-            _ => self.discard(),
-        }
-    }
-
-    /// Ends the entry of a change that the ACLs allow, and that a rule forbids.
-    pub(super) fn deny(mut self, reason: &str) {
-        for mut event in self.events.drain(..) {
-            event.details["reason"] = reason.into();
-            let principal = Some(self.principal.clone());
-            audit::record(Kind::Denial, || Event { principal, ..event.from(self.peer) });
-        }
-        self.discard();
-    }
-}
-
-impl Drop for Entry {
-    fn drop(&mut self) {
-        let Entry { peer, principal, text: Some(text), confirmed, events } = self else { return };
-        tracing::info!(target: "audit", %peer, principal, confirmed, "{text}");
-        for mut event in events.drain(..) {
-            event.details["confirmed"] = (*confirmed).into();
-            audit::record(Kind::Change, || Event {
-                principal: Some(principal.clone()),
-                ..event.from(*peer)
-            });
-        }
-    }
-}
-
-/// The type of a resource in an event.
-pub(super) fn type_of(resource: Resource) -> &'static str {
-    match resource {
-        Resource::Topic => "topic",
-        Resource::Group => "group",
-        Resource::Cluster => "cluster",
-        Resource::TransactionalId => "transactional_id",
-        Resource::DelegationToken => "delegation_token",
-        Resource::User => "user",
-    }
-}
-
-/// After these codes the change may have been made all the same.
-fn is_uncertain(code: i16) -> bool {
-    use ErrorCode as E;
-    [E::RequestTimedOut, E::UnknownServerError, E::NotController, E::CoordinatorNotAvailable]
-        .iter()
-        .any(|uncertain| uncertain.code() == code)
-}
 
 /// A name, and a partition or the type of a resource.
 type Key = (StrBytes, i32);
@@ -124,8 +32,8 @@ type Details = (String, Vec<Value>);
 
 /// The changes that a request asks for, each with its details.
 pub(super) struct Changes {
-    /// Its text is what all entries begin with.
-    common: Entry,
+    /// What the texts of all entries begin with.
+    common: String,
     api: ApiKey,
     group: Option<String>,
     asked: BTreeMap<Key, Details>,
@@ -155,7 +63,7 @@ impl Changes {
             None => format!("{:?}", request.api_key),
         };
         (!asked.is_empty()).then(|| Changes {
-            common: Entry::of(&request.context, text()),
+            common: text(),
             api: request.api_key,
             group: group.map(str::to_owned),
             asked,
@@ -186,8 +94,7 @@ impl Changes {
     }
 
     fn entry(&self, (name, number): &Key, (details, fields): &Details) -> Entry {
-        let Entry { peer, principal, text, .. } = &self.common;
-        let mut text = text.clone().unwrap_or_default();
+        let mut text = self.common.clone();
         if !name.is_empty() {
             text += &format!(" {}", described(&name.as_str()));
         }
@@ -202,7 +109,7 @@ impl Changes {
             _ => "topic",
         };
         fields.iter().cloned().fold(
-            Entry::new(*peer, principal, text + details),
+            Entry::of(&self.context, text + details),
             |entry, mut fields| {
                 self.group.iter().for_each(|group| fields["group"] = json!(group));
                 if *number >= 0 {
@@ -219,7 +126,6 @@ impl Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         self.asked.iter().for_each(|(key, details)| drop(self.entry(key, details)));
-        self.common.text = None;
     }
 }
 
@@ -247,7 +153,7 @@ fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
         Q::CreateTopics(q) if !q.validate_only => q.topics.iter().for_each(|it| {
             let configs = Vec::from_iter(it.configs.iter().map(|it| (&it.name, &it.value)));
             let (partitions, replicas) = (it.num_partitions, it.replication_factor);
-            let set = it.configs.iter().map(|it| setting("set", &it.name, &it.value));
+            let set = it.configs.iter().map(|it| setting("set", &it.name, it.value.as_deref()));
             let fields = json!({
                 "partitions": partitions,
                 "replication_factor": replicas,
@@ -309,11 +215,13 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
     let nameless = &StrBytes::default();
     match body {
         Q::AlterConfigs(q) if !q.validate_only => q.resources.iter().for_each(|it| {
-            let configs =
-                Vec::from_iter(it.configs.iter().map(|it| (&it.name, shown(&it.name, &it.value))));
+            let configs = Vec::from_iter(
+                it.configs.iter().map(|it| (&it.name, shown(&it.name, it.value.as_deref()))),
+            );
             let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
-            let fields =
-                Vec::from_iter(it.configs.iter().map(|it| setting("set", &it.name, &it.value)));
+            let fields = Vec::from_iter(
+                it.configs.iter().map(|it| setting("set", &it.name, it.value.as_deref())),
+            );
             note(
                 &it.resource_name,
                 of_type(it.resource_type),
@@ -325,14 +233,15 @@ fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
             let verb = |code| {
                 ["set", "delete", "append", "subtract"].get(code as usize).copied().unwrap_or("?")
             };
-            let configs = it
-                .configs
-                .iter()
-                .map(|it| (verb(it.config_operation), &it.name, shown(&it.name, &it.value)));
+            let configs = it.configs.iter().map(|it| {
+                (verb(it.config_operation), &it.name, shown(&it.name, it.value.as_deref()))
+            });
             let configs = Vec::from_iter(configs);
             let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
             let fields = Vec::from_iter(
-                it.configs.iter().map(|it| setting(verb(it.config_operation), &it.name, &it.value)),
+                it.configs
+                    .iter()
+                    .map(|it| setting(verb(it.config_operation), &it.name, it.value.as_deref())),
             );
             note(
                 &it.resource_name,
@@ -375,21 +284,6 @@ fn partitions_of(
     topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions,
 ) -> (StrBytes, Vec<i32>) {
     (topic.topic.0.clone(), topic.partitions.clone())
-}
-
-fn setting(operation: &str, name: &str, value: &Option<StrBytes>) -> Value {
-    json!({ "operation": operation, "name": name, "value": shown(name, value) })
-}
-
-/// No setting here is a secret, but a client may send one of Kafka's.
-fn shown<'a>(name: &str, value: &'a Option<StrBytes>) -> &'a str {
-    let is_secret =
-        ["password", "secret", "jaas", "keystore.key"].iter().any(|it| name.contains(it));
-    if is_secret {
-        "(not shown)"
-    } else {
-        value.as_deref().unwrap_or_default()
-    }
 }
 
 /// Returns the group, if the request is about one.
@@ -509,7 +403,7 @@ fn refused_by_rules(response: &ResponseKind, mut deny: impl FnMut(Key, &str)) {
         ($name:expr, $number:expr, $result:expr) => {
             if $result.error_code == ErrorCode::PolicyViolation.code() {
                 let rule = $result.error_message.as_deref().unwrap_or_default();
-                deny(($name.0.clone(), $number), rule);
+                deny((StrBytes::clone(&$name), $number), rule);
             }
         };
     }
@@ -521,6 +415,19 @@ fn refused_by_rules(response: &ResponseKind, mut deny: impl FnMut(Key, &str)) {
         R::CreatePartitions(r) => r.results.iter().for_each(|it| note!(it.name, WHOLE, it)),
         R::AlterPartitionReassignments(r) => r.responses.iter().for_each(|topic| {
             topic.partitions.iter().for_each(|it| note!(topic.name, it.partition_index, it));
+        }),
+        R::AlterConfigs(r) => r.responses.iter().for_each(|it| {
+            note!(it.resource_name, of_type(it.resource_type), it);
+        }),
+        R::IncrementalAlterConfigs(r) => r.responses.iter().for_each(|it| {
+            note!(it.resource_name, of_type(it.resource_type), it);
+        }),
+        R::DeleteRecords(r) => r.topics.iter().for_each(|topic| {
+            let refused = ErrorCode::PolicyViolation.code();
+            for it in topic.partitions.iter().filter(|it| it.error_code == refused) {
+                let rule = "the topic is a mirror, or its cleanup.policy lacks delete";
+                deny((topic.name.0.clone(), it.partition_index), rule);
+            }
         }),
         _ => {}
     }

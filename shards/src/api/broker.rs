@@ -15,6 +15,7 @@ use metadata::{
     HEALING_LEVEL, META_GROUP,
 };
 use net::allowances::{Allowances, Claimant, Share};
+use net::audit::Origin;
 use net::ConnectionContext;
 use wal::{GroupId, Term};
 
@@ -67,11 +68,21 @@ impl Admin for Broker {
     }
 
     async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
+        Admin::submit_for(self, Origin::Request, command, timeout).await
+    }
+
+    async fn submit_for(
+        &self,
+        origin: Origin,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Outcome, SubmitError> {
         let (before, growing) = (self.image(), growing_topics(&command));
         let _reserved = reserve(self, &Sizes::added_by(&command, &before))?;
         let command = pack(command, &before, self.shards(), self.options().partitions_per_shard);
         let until = self.shard().now() + timeout;
-        let submitted = self.shard().timeout(timeout, Broker::submit(self, command)).await;
+        let submitting = Broker::submit_for(self, origin, LogCommand::Base(command));
+        let submitted = self.shard().timeout(timeout, submitting).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
         // The partitions exist, so the client must get its answer even if no leader is elected.
         let patience = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_PATIENCE);

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use metadata::{Command, Outcome};
+use net::audit::Origin;
 
 use super::admin::Admin;
 use super::errors::Refusal;
@@ -16,12 +17,23 @@ pub(super) async fn submit<'a, A: Admin, T: Clone + 'a>(
     timeout: Duration,
     command: impl FnOnce(Vec<T>) -> Command,
 ) {
+    submit_for(admin, Origin::Request, planned, timeout, command).await
+}
+
+pub(super) async fn submit_for<'a, A: Admin, T: Clone + 'a>(
+    admin: &A,
+    origin: Origin,
+    planned: impl Iterator<Item = &'a mut Result<T, Refusal>>,
+    timeout: Duration,
+    command: impl FnOnce(Vec<T>) -> Command,
+) {
     let valid: Vec<_> = planned.filter(|item| item.is_ok()).collect();
     let items: Vec<T> = valid.iter().filter_map(|item| item.as_ref().ok()).cloned().collect();
     if items.is_empty() {
         return;
     }
-    let results: Vec<Result<(), Refusal>> = match admin.submit(command(items), timeout).await {
+    let outcome = admin.submit_for(origin, command(items), timeout).await;
+    let results: Vec<Result<(), Refusal>> = match outcome {
         Ok(Outcome::Each(results)) => {
             results.into_iter().map(|result| result.map_err(Refusal::from)).collect()
         }

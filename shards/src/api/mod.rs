@@ -9,7 +9,6 @@ pub mod admin;
 pub(crate) mod administration;
 mod answer_memory;
 pub mod audit;
-mod audit_text;
 mod authorization;
 pub(crate) mod broker;
 pub mod cluster;

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use metadata::{
     Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
 };
+use net::audit::Origin;
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
 
@@ -102,7 +103,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         submit(broker, &moves).await?;
         if asked.replicas > Some(SHOWN_REPLICAS) {
             while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
-                broker.submit(command).await?;
+                broker.submit_for(Origin::Request, metadata::LogCommand::Base(command)).await?;
             }
         }
     }

@@ -125,6 +125,7 @@ impl Node {
             gauge("chronik_disk_available_bytes", help, space.available_bytes as f64);
         }
         self.add_limits_to(samples);
+        audit_log(samples);
         let version = Labels::of(&[("version", env!("CARGO_PKG_VERSION"))]);
         samples.gauge("chronik_build_info", "Broker version, as a label; always 1.", &version, 1.0);
         let mode = match self.acknowledge {
@@ -178,6 +179,19 @@ fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
         _ => allowance.used(),
     };
     all.all().map(|allowance| (allowance.clone(), used(allowance))).into()
+}
+
+fn audit_log(samples: &mut Samples) {
+    let net::audit::Status { failure, dropped } = net::audit::status();
+    let help = "1 while the audit log in JSON cannot be opened or written, or hangs; otherwise 0.";
+    let fails = f64::from(u8::from(failure.is_some()));
+    samples.gauge("chronik_audit_log_failing", help, &Labels::none(), fails);
+    for (kind, count) in net::audit::Kind::ALL.into_iter().zip(dropped) {
+        let help =
+            "Audit events that were not written, because of a flood or a failure of the log.";
+        let labels = Labels::of(&[("event", kind.name())]);
+        samples.counter("chronik_audit_events_dropped_total", help, &labels, count);
+    }
 }
 
 fn process(samples: &mut Samples, usage: &ProcessUsage) {

@@ -7,12 +7,14 @@
 //! to be done again. The caller must see to it first that the other nodes, should they ever return, are refused:
 //! they could decide without this one.
 
-use ::metadata::{Command, GroupId, NodeId, META_GROUP};
+use ::metadata::{Command, GroupId, LogCommand, NodeId, Outcome, META_GROUP};
+use net::audit::Origin;
 use raft::{Descriptor, EntryKind};
 use wal::repair::SurvivingReplica;
 use wal::{HardState, Index, Owner, RecordRef, ReplicaId, Term, Wal, WalOptions};
 
 use super::{close_log, unreadable, RepairError, Site};
+use crate::shard::audit::Entries;
 use crate::shard::controller::COMMAND;
 
 /// No cluster has had so many elections since this node has last heard of one.
@@ -81,7 +83,10 @@ impl Site {
         // Clients may have seen later leaders on the other nodes, and ignore one with a lower epoch.
         let term = Term(terms.max().unwrap_or_default().0 + TERMS_SKIPPED);
         let (node, empty) = (self.node, survey.empty.clone());
-        let command = Command::KeepOnly { node, term, empty }.encode(self.shard.wall_ms());
+        let command = LogCommand::Base(Command::KeepOnly { node, term, empty });
+        let origin = Origin::Setting("force_bootstrap");
+        let entries = Entries::begin(&origin, &command, &self.metadata.image);
+        let command = command.encode(self.shard.wall_ms());
         for number in (0..self.layout.shards).rev().map(rt::ShardId) {
             let wal = self.open_log(number, options).await?;
             let replicas = &self.logs[usize::from(number.0)].replicas;
@@ -94,6 +99,7 @@ impl Site {
             }
             close_log(wal).await?;
         }
+        entries.settle(&Ok(Outcome::Done));
         Ok(())
     }
 }

@@ -21,6 +21,7 @@ use metadata::{
     Command, Image, LogCommand, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
 use net::allowances::Allowances;
+use net::audit::Origin;
 use net::ErrorCode;
 use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
@@ -335,7 +336,8 @@ impl Broker {
         rt::join_all(calls).await
     }
 
-    /// Executes a command of `__meta`; resolves when its outcome is visible on every shard.
+    /// Executes a command of `__meta`; resolves when its outcome is visible on every shard. The audit log
+    /// shows it as the cluster's own decision.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
         self.submit_any(LogCommand::Base(command)).await
     }
@@ -347,9 +349,19 @@ impl Broker {
         &self,
         command: LogCommand,
     ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
+        self.submit_for(Origin::Cluster, command)
+    }
+
+    /// As [`Self::submit_any`], with another origin. The handler of a request audits it itself.
+    #[doc(hidden)]
+    pub fn submit_for(
+        &self,
+        origin: Origin,
+        command: LogCommand,
+    ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
         let now_ms = self.shard().wall_ms();
         self.call(META_SHARD, move |broker| async move {
-            submission::submit(&broker, command.encode(now_ms)).await
+            submission::submit(&broker, origin, command.encode(now_ms)).await
         })
     }
 

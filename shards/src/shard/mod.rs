@@ -4,6 +4,7 @@
 //! Handlers use the shard through [`Broker`]. `controller` executes changes of the metadata on
 //! shard 0, and `placement` opens and closes partitions accordingly.
 
+pub(crate) mod audit;
 pub mod broker;
 mod budgets;
 pub mod controller;

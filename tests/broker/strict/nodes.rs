@@ -132,6 +132,13 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     drop(impostor);
     let mut fourth = join("certs/node", "strict");
     fourth.wait_until_ready();
+    // Each change is in the audit log of one node only, although every founder proposes the first.
+    for (action, origin) in [("BootstrapCluster", "start"), ("AdmitNode \"4\"", "join")] {
+        let logs = String::from_iter((1..=3).map(|node| cluster.node(node).log() + "\n"));
+        let end = format!("origin=\"{origin}\" confirmed=true");
+        let lines = logs.lines().filter(|it| it.contains(action) && it.ends_with(&end));
+        assert_eq!(lines.count(), 1, "{action} in {logs}");
+    }
     assert_eq!(switch(&mut cluster, 3, "default").and_then(|it| it.code()), Some(2));
     eventually("it is relaxed", || profile("POST", "?strict=false") == "relaxed");
     cluster.node(3).restart();

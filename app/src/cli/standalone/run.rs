@@ -79,6 +79,12 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
     warnings.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
+    let audit = audit_log(&config, &mut reloader)?;
+    if config.force_bootstrap && !offline_dirs::is_restart() {
+        let forced = force::run(&config);
+        audit.iter().for_each(AuditLog::flush);
+        forced?;
+    }
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
@@ -93,7 +99,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
-    let (audit, extra) = (audit_log(&config, &mut reloader)?, Arc::new(extra));
+    let extra = Arc::new(extra);
     let stop = StopSwitch::default();
     signals.handle(signals::handler(stop.clone(), logging, sources, reloader)?);
     let switch = stop.clone();
@@ -172,9 +178,6 @@ fn prepare_data_dirs(
     }
     if let Some(text) = choose_node_id(config) {
         tracing::info!("{text}");
-    }
-    if config.force_bootstrap && !offline_dirs::is_restart() {
-        force::run(config)?;
     }
     for warning in config.data_dirs().filter_map(file_system_warning) {
         tracing::warn!("{warning}");

@@ -191,7 +191,7 @@ impl Caller {
         audit::record(Kind::Denial, || {
             let event = Event::new(format!("{operation:?}")).by(&self.context);
             let details = json!({ "api": format!("{api:?}"), "reason": rule() });
-            event.on(crate::api::audit::type_of(resource), name).with(details)
+            event.on(crate::shard::audit::access::type_of(resource), name).with(details)
         });
         if network.denial_lines.allows(self.broker.shard().now()) {
             let (principal, name) = (self.context.principal(), format!("{name:.255}"));

@@ -8,6 +8,7 @@ use coordinators::transactions::TRANSACTIONS_TOPIC;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use net::audit::Origin;
 use net::{ConnectionContext, ErrorCode};
 
 use super::Groups;
@@ -70,8 +71,10 @@ pub(crate) async fn ensure_topic<G: Groups>(groups: &G, topic: &str) {
     if groups.image().topic(topic).is_some() {
         return;
     }
-    for (code, message) in
-        create_topics::ensure(groups, &[topic]).await.into_iter().filter_map(Result::err)
+    for (code, message) in create_topics::ensure(groups, Origin::Cluster, &[topic])
+        .await
+        .into_iter()
+        .filter_map(Result::err)
     {
         tracing::warn!(?code, ?message, "cannot create {topic}");
     }

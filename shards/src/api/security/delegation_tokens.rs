@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     DescribeDelegationTokenResponse, ExpireDelegationTokenResponse, RenewDelegationTokenResponse,
 };
 use metadata::access::{Change, Operation, Resource, Token};
+use net::audit::{self, json, Event, Kind};
 use net::{Answer, ApiKey, ErrorCode, Request, RequestKind, ResponseKind, StrBytes};
 use security::sasl::{Credential, Hash, TokenHmac};
 use security::Secret;
@@ -56,7 +57,35 @@ pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answ
             Asked { broker: &broker, request: &request, key, user, now_ms }.answer(&body).await
         }
     };
+    if let Err(code) = answered {
+        note_denial(&broker, &request, &body, code);
+    }
     Answer::Message(answered.unwrap_or_else(|code| refusal(&body, code)))
+}
+
+/// The table of authorization leaves these APIs to their handlers, which must therefore log denials.
+fn note_denial(broker: &Broker, request: &Request, body: &RequestKind, code: ErrorCode) {
+    let reason = match code {
+        ErrorCode::DelegationTokenAuthorizationFailed => "no ACL allows CreateTokens for its owner",
+        ErrorCode::DelegationTokenOwnerMismatch => "the user neither owns nor renews the token",
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "the session has logged in with a delegation token, or has groups from an OAuth token"
+        }
+        _ => return,
+    };
+    let (api, context, network) = (request.api_key, &request.context, broker.network());
+    network.stats.denials.update(|count| count + 1);
+    audit::record(Kind::Denial, || {
+        let details = json!({ "api": format!("{api:?}"), "reason": reason });
+        let event = Event::new(format!("{api:?}")).by(context).with(details);
+        let RequestKind::CreateDelegationToken(asked) = body else { return event };
+        let named = asked.owner_principal_name.as_deref().filter(|name| !name.is_empty());
+        event.on("user", named.unwrap_or(context.user()))
+    });
+    if network.denial_lines.allows(broker.shard().now()) {
+        let principal = context.principal();
+        tracing::info!(target: "audit", peer = %context.peer, "{principal:?} is denied {api:?}: {reason}");
+    }
 }
 
 /// Every user may change tokens, and each change is an entry of `__meta`. So a shard spaces them out.

@@ -2,7 +2,6 @@
 
 pub mod acls;
 pub mod delegation_tokens;
-mod events;
 pub mod quotas;
 pub mod sasl;
 pub mod users;
@@ -14,9 +13,9 @@ use metadata::{Command, Image};
 use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
 
 use super::admin::{Admin, SUBMIT_TIMEOUT};
-use super::audit;
-use super::audit_text::described;
 use super::errors::Refusal;
+use crate::shard::audit::text::described;
+use crate::shard::audit::{self, access};
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
 pub async fn answer<A: Admin>(
@@ -60,7 +59,7 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     let entries = Vec::from_iter(
         changes
             .iter()
-            .map(|it| audit::Entry::of(context, described(it)).describing(|| events::of(it))),
+            .map(|it| audit::Entry::of(context, described(it)).describing(|| access::event(it))),
     );
     let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
     if adds_user && admin.image().access().decoy_key.is_none() {

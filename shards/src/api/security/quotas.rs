@@ -17,6 +17,7 @@ use super::{carry_out, code_and_message, invalid, Planned};
 use crate::api::errors::Refusal;
 use crate::api::names::text;
 use crate::api::Admin;
+use crate::shard::audit::access::quota_key as key;
 
 /// How a component of a filter matches.
 const EXACT: i8 = 0;
@@ -86,16 +87,6 @@ pub fn echo(entry: &Entry) -> Vec<altered::EntityData> {
                 .with_entity_name(it.entity_name)
         })
         .collect()
-}
-
-pub(super) fn key(rate: Rate) -> &'static str {
-    match rate {
-        Rate::Produce => "producer_byte_rate",
-        Rate::Fetch => "consumer_byte_rate",
-        Rate::Mutations => "controller_mutation_rate",
-        Rate::Connections => "connection_creation_rate",
-        Rate::RequestTime => "request_percentage",
-    }
 }
 
 fn parts(entity: &QuotaEntity) -> [(&'static str, &QuotaName); 3] {

@@ -13,6 +13,7 @@ use coordinators::consumer_groups::types::GroupError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::CreateTopicsRequest;
 use metadata::QUEUES_LEVEL;
+use net::audit::Origin;
 use net::{ErrorCode, LocalFuture, Request, RequestKind, ResponseKind};
 
 use super::errors::Refusal;
@@ -71,7 +72,8 @@ pub fn create_dead_letter_topic(
         .with_configs(vec![enabled]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     Box::pin(async move {
-        let result = create_topics::handle(&broker, 0, request).await.topics.pop();
+        let result =
+            create_topics::handle_for(&broker, Origin::Cluster, 0, request).await.topics.pop();
         let (code, why) = result.map_or((0, None), |it| (it.error_code, it.error_message));
         let code = ErrorCode::from_code(code).filter(|code| !code.is_none());
         code.map_or(Ok(()), |code| Err((code, why.unwrap_or_default().to_string())))

@@ -129,7 +129,13 @@ impl Node {
     /// With the offsets topic, a topic `t` of two partitions, and all groups loaded.
     async fn started(shard: Shard) -> Node {
         let node = Node::new(shard);
-        for made in crate::api::topics::create_topics::ensure(&node, &[OFFSETS_TOPIC, "t"]).await {
+        for made in crate::api::topics::create_topics::ensure(
+            &node,
+            net::audit::Origin::Request,
+            &[OFFSETS_TOPIC, "t"],
+        )
+        .await
+        {
             made.unwrap();
         }
         for partition in 0..50 {

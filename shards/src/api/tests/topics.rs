@@ -344,8 +344,11 @@ fn partitions_are_added() {
 #[test]
 fn the_offsets_topic_has_its_own_counts() {
     let cluster = Cluster::of(1).with("offsets.topic.num.partitions", "7");
-    let results =
-        run(crate::api::topics::create_topics::ensure(&cluster, &["__consumer_offsets", "x"]));
+    let results = run(crate::api::topics::create_topics::ensure(
+        &cluster,
+        net::audit::Origin::Request,
+        &["__consumer_offsets", "x"],
+    ));
     assert_eq!(results, [Ok(()), Ok(())]);
     let image = cluster.image();
     let offsets = image.topic("__consumer_offsets").unwrap();
@@ -355,6 +358,10 @@ fn the_offsets_topic_has_its_own_counts() {
     let more = CreatePartitionsTopic::default().with_name(name("__consumer_offsets")).with_count(8);
     let fixed = "The number of partitions for the offsets topic cannot be changed.";
     assert_eq!(grow(&cluster, vec![more]), [(37, fixed.to_owned())]);
-    let again = run(crate::api::topics::create_topics::ensure(&cluster, &["x"]));
+    let again = run(crate::api::topics::create_topics::ensure(
+        &cluster,
+        net::audit::Origin::Request,
+        &["x"],
+    ));
     assert_eq!(again, [Ok(())], "somebody else was faster");
 }

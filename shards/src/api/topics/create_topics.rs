@@ -13,6 +13,7 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::TopicName;
 use metadata::{Assignment, Command, Configs, Image, MetaError, NewTopic, NodeId, TopicId};
+use net::audit::Origin;
 use net::ErrorCode;
 use uuid::Uuid;
 
@@ -34,6 +35,15 @@ pub async fn handle<A: Admin>(
     version: i16,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    handle_for(admin, Origin::Request, version, request).await
+}
+
+pub(crate) async fn handle_for<A: Admin>(
+    admin: &A,
+    origin: Origin,
+    version: i16,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     let image = admin.image();
     let mut plan = plan(admin, &image, &request);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -42,7 +52,7 @@ pub async fn handle<A: Admin>(
         let manual = BTreeSet::from_iter(manual.map(|topic| &topic.name));
         let items = plan.iter_mut().filter(|(name, _)| manual.contains(name)).map(|(_, item)| item);
         replica_assignment::mark_manual(admin, items, |topic| Some(topic.id)).await;
-        submit(admin, &mut plan, timeout).await;
+        submit(admin, origin, &mut plan, timeout).await;
     }
     let topics = plan.into_iter().map(|(name, planned)| match planned {
         Ok(topic) => created(admin, version, topic),
@@ -287,9 +297,10 @@ pub(crate) fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
 }
 
 /// Creates the planned topics. If `__meta` refuses one, the plan contains the reason.
-async fn submit<A: Admin>(admin: &A, plan: &mut Plan<NewTopic>, timeout: Duration) {
+async fn submit<A: Admin>(admin: &A, origin: Origin, plan: &mut Plan<NewTopic>, timeout: Duration) {
     let topics = plan.iter_mut().map(|(_, topic)| topic);
-    items::submit(admin, topics, timeout, |topics| Command::CreateTopics { topics }).await;
+    items::submit_for(admin, origin, topics, timeout, |topics| Command::CreateTopics { topics })
+        .await;
     let default =
         BrokerConfig::resolve(admin.settings(), &admin.image()).default_replication_factor;
     let nodes = admin.image().staying().count();
@@ -353,6 +364,7 @@ fn refused(name: TopicName, refusal: &Refusal) -> CreatableTopicResult {
 /// if another request has created the topic in the meantime.
 pub(crate) async fn ensure<A: Admin>(
     admin: &A,
+    origin: Origin,
     names: &[&str],
 ) -> Vec<Result<(), (ErrorCode, Option<String>)>> {
     let image = admin.image();
@@ -367,7 +379,7 @@ pub(crate) async fn ensure<A: Admin>(
         };
         plan.push((TopicName(text(name)), topic));
     }
-    submit(admin, &mut plan, SUBMIT_TIMEOUT).await;
+    submit(admin, origin, &mut plan, SUBMIT_TIMEOUT).await;
     let exists = |code| code == ErrorCode::TopicAlreadyExists;
     plan.into_iter()
         .map(|(_, result)| match result {

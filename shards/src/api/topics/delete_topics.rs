@@ -164,6 +164,7 @@ fn result(version: i16, named: Named, found: Result<Arc<Topic>, Refusal>) -> Del
             .with_name(named.name.as_deref().map(topic_name))
             .with_topic_id(named.id)
             .with_error_code(refusal.code.code())
-            .with_error_message(if version >= 5 { refusal.text() } else { None }),
+            // Versions before 5 do not send it, but the audit log shows it.
+            .with_error_message(refusal.text()),
     }
 }

@@ -143,7 +143,7 @@ async fn create_missing<A: Admin>(
         audit::Entry::of(context, format!("Metadata creates {name:?}")).describing(event)
     };
     let entries = Vec::from_iter(missing.iter().map(entry));
-    let results = create_topics::ensure(admin, &missing).await;
+    let results = create_topics::ensure(admin, net::audit::Origin::Request, &missing).await;
     for (entry, result) in entries.into_iter().zip(&results) {
         match result {
             // The response has no field for the rule.

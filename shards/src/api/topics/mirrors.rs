@@ -3,6 +3,7 @@
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use metadata::{Command, LinkStep, MorePartitions, NewTopic, Topic, TopicId};
+use net::audit::Origin;
 
 use super::create_topics;
 use super::replica_assignment::placer;
@@ -29,7 +30,14 @@ pub async fn create(
         Command::Link { step: LinkStep::Create { link: link.to_owned(), sources, creation } }
     };
     if !only_checks {
-        items::submit(broker, plan.iter_mut(), SUBMIT_TIMEOUT, command).await;
+        items::submit_for(
+            broker,
+            Origin::Link(link.to_owned()),
+            plan.iter_mut(),
+            SUBMIT_TIMEOUT,
+            command,
+        )
+        .await;
     }
     plan.into_iter().map(explained).collect()
 }
@@ -42,7 +50,9 @@ pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), Str
         .map_err(Into::into);
     let mut plan = added.map(|added| MorePartitions { topic: topic.id, expected, added });
     let command = |topics| Command::CreatePartitions { topics };
-    items::submit(broker, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;
+    let origin =
+        image.mirror(topic.id).map_or(Origin::Cluster, |it| Origin::Link(it.link.to_string()));
+    items::submit_for(broker, origin, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;
     explained(plan)
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod replica_assignment;
 
 /// Creates a topic with its defaults, unless it exists. The error is for an operator.
 pub async fn ensure(broker: &crate::Broker, name: &str) -> Result<(), String> {
-    let outcome = create_topics::ensure(broker, &[name]).await.remove(0);
+    let outcome =
+        create_topics::ensure(broker, net::audit::Origin::Cluster, &[name]).await.remove(0);
     outcome.map_err(|(code, message)| message.unwrap_or(code.name().to_owned()))
 }

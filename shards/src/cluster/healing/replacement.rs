@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{Command, Image, MetaError, NodeId, SubmitError, HEALING_LEVEL};
+use net::audit::Origin;
 use thiserror::Error;
 
 use super::revival::{self, Stalled};
@@ -73,7 +74,7 @@ pub async fn order(
     if is_joining(broker, node) {
         return Err(ReplaceError::Joining(node));
     }
-    give_up(broker, node, accepts_loss, revival::PATIENCE).await
+    give_up(broker, Origin::Request, node, accepts_loss, revival::PATIENCE).await
 }
 
 /// Whether a replacement has just been admitted and has not connected yet. Its silence does not show that it is dead.
@@ -99,7 +100,7 @@ pub async fn allow(broker: &Broker, node: NodeId) -> Result<(), ReplaceError> {
         unblock_decommission(broker, node).await?;
         return Err(ReplaceError::Leaving(node));
     }
-    give_up(broker, node, false, Duration::ZERO).await.map(drop)
+    give_up(broker, Origin::Join, node, false, Duration::ZERO).await.map(drop)
 }
 
 /// A partition that needs the lost disk for a majority cannot be reassigned. Of two voters, the other one has every
@@ -159,6 +160,7 @@ fn describe(image: &Image, node: NodeId, stalled: &Stalled) -> String {
 
 async fn give_up(
     broker: &Broker,
+    origin: Origin,
     node: NodeId,
     accepts_loss: bool,
     patience: Duration,
@@ -166,6 +168,7 @@ async fn give_up(
     let image = broker.image();
     let unknown = SubmitError::Refused(MetaError::UnknownBroker(node));
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
+    let submit = |command| broker.submit_for(origin, metadata::LogCommand::Base(command));
     let stalled = stalled_without(broker, &image, node, patience).await?;
     if image.format_level() < HEALING_LEVEL {
         if let Some(first) = stalled.first().filter(|_| !accepts_loss) {
@@ -175,7 +178,7 @@ async fn give_up(
                 topic: first.topic.clone(),
             });
         }
-        broker.submit(Command::UnregisterBroker { node }).await?;
+        submit(Command::UnregisterBroker { node }).await?;
         return Ok(Vec::new());
     }
     let losses: Vec<String> = stalled.iter().map(|it| describe(&image, node, it)).collect();
@@ -194,12 +197,12 @@ async fn give_up(
             return Err(ReplaceError::Running(node));
         }
     }
-    broker.submit(Command::ReplaceNode { node, node_uuid }).await.map_err(
-        |error| match complete.len() {
+    submit(Command::ReplaceNode { node, node_uuid }).await.map_err(|error| {
+        match complete.len() {
             0 => error.into(),
             count => ReplaceError::Halfway { node, count, error },
-        },
-    )?;
+        }
+    })?;
     tracing::warn!(
         "the data of node {node} is given up: the next node with this id gets its replicas"
     );

@@ -15,6 +15,7 @@ use bytes::{BufMut, Bytes};
 use metadata::{
     Command, LogCommand, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
 };
+use net::audit::Origin;
 use replication::{CallError, Place};
 use wal::Fields;
 
@@ -104,6 +105,16 @@ impl Broker {
         level: u16,
         only_check: bool,
     ) -> Result<(), SubmitError> {
+        self.raise_format_level_for(Origin::Request, level, only_check).await
+    }
+
+    #[doc(hidden)]
+    pub async fn raise_format_level_for(
+        &self,
+        origin: Origin,
+        level: u16,
+        only_check: bool,
+    ) -> Result<(), SubmitError> {
         let current = self.image().format_level();
         if level < current {
             return Err(MetaError::LevelFalls { current }.into());
@@ -113,7 +124,7 @@ impl Broker {
         }
         require_support(self, level).await?;
         if !only_check {
-            self.submit(Command::SetFormatLevel { level }).await?;
+            self.submit_for(origin, LogCommand::Base(Command::SetFormatLevel { level })).await?;
         }
         Ok(())
     }

@@ -23,7 +23,7 @@ pub(crate) mod submission;
 pub use submission::UNTRUSTED;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -36,6 +36,7 @@ use rt::Dir;
 use thiserror::Error;
 use wal::{Index, Owner, Term};
 
+use crate::shard::audit::Entries;
 pub use snapshots::FOLDER;
 pub(crate) use snapshots::{file_name, index_of, load, MetaArchive, Stored, PIECE};
 use snapshots::{Arrived, Current, Taken};
@@ -87,6 +88,8 @@ struct Inner {
     results: BTreeMap<Index, (Term, CommandResult)>,
     /// The last results whose images are confirmed.
     outcomes: BTreeMap<Index, (Term, CommandResult)>,
+    /// The last commands that have changed nothing, such as the repetitions of other nodes.
+    ineffective: BTreeSet<Index>,
     waiting: BTreeMap<Index, (Term, oneshot::Sender<CommandResult>)>,
     commands_since_snapshot: u64,
     /// So many commands pass between two snapshots.
@@ -153,6 +156,7 @@ impl Controller {
             current_from: None,
             results: BTreeMap::new(),
             outcomes: BTreeMap::new(),
+            ineffective: BTreeSet::new(),
             waiting: BTreeMap::new(),
             commands_since_snapshot: 0,
             snapshot_threshold: u64::MAX,
@@ -273,6 +277,20 @@ impl Controller {
             receiver
         };
         Ok(receiver.await.map_err(|_| lost())??)
+    }
+
+    /// As [`Controller::outcome`], and ends the command's entries in the audit log.
+    pub(crate) async fn audited_outcome(
+        &self,
+        placed: Placed,
+        entries: Entries,
+    ) -> Result<Outcome, SubmitError> {
+        let outcome = self.outcome(placed).await;
+        match outcome.is_ok() && self.inner.borrow().ineffective.contains(&placed.index) {
+            true => entries.discard(),
+            false => entries.settle(&outcome),
+        }
+        outcome
     }
 
     /// A majority has said that everything that was decided before this node started stands up to here
@@ -454,7 +472,14 @@ impl Inner {
                 // Nodes that join begin with other voters than this log did. A snapshot names the right ones.
                 self.commands_since_snapshot += self.snapshot_threshold;
             }
+            let version = self.state.image().version();
             let result = command.apply(&mut self.state, now_ms);
+            if self.state.image().version() == version {
+                self.ineffective.insert(entry.index);
+            }
+            if self.ineffective.len() > OUTCOMES_KEPT {
+                self.ineffective.pop_first();
+            }
             self.results.insert(entry.index, (entry.term, result));
         }
         self.applied = (entry.index, entry.term);

@@ -9,12 +9,14 @@ use metadata::balancing::BalanceStep;
 use metadata::{
     Assignment, Command, GroupId, LogCommand, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
 };
+use net::audit::Origin;
 use raft::driver::ProposeError;
 use replication::{CallError, Place};
 use rt::Instant;
 use wal::{FieldError, Fields, Index, Term};
 
 use super::{levels, Controller, Inner, Placed};
+use crate::shard::audit::Entries;
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::{Broker, META_SHARD};
 
@@ -52,33 +54,49 @@ pub(crate) enum Unplaced {
     Failed(SubmitError),
 }
 
-pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, SubmitError> {
+pub(crate) async fn submit(
+    broker: &Broker,
+    origin: Origin,
+    command: Bytes,
+) -> Result<Outcome, SubmitError> {
     let (controller, shard, nodes) = (broker.controller(), broker.shard(), broker.nodes());
-    let reassigns = is_reassignment(&levels::check(broker, &command).await?);
-    let until = shard.now() + LEADER_LIMIT;
-    loop {
+    let checked = levels::check(broker, &command).await?;
+    let entries = Entries::begin(&origin, &checked, &controller.image());
+    let (reassigns, until) = (is_reassignment(&checked), shard.now() + LEADER_LIMIT);
+    let unsent = loop {
         let leader = match propose(&controller, &command, reassigns) {
-            Ok(placed) => return controller.outcome(placed).await,
-            Err(ProposeError::TooLarge) => return Err(SubmitError::TooLarge),
+            Ok(placed) => return controller.audited_outcome(placed, entries).await,
+            Err(ProposeError::TooLarge) => break SubmitError::TooLarge,
             Err(ProposeError::NotLeader { leader }) if nodes.network().is_some() => leader,
-            Err(error) => return Err(SubmitError::Unavailable(error.to_string())),
+            Err(error) => break SubmitError::Unavailable(error.to_string()),
         };
         let node = leader.and_then(|id| broker.node_of(META_GROUP, id));
         if let Some(node) = node.filter(|node| *node != broker.node_id()) {
             match propose_at(broker, node, command.clone(), LEADER_PATIENCE).await {
-                Ok(placed) => return controller.outcome(placed).await,
-                Err(Unplaced::Failed(error)) => return Err(error),
+                Ok(placed) => return controller.audited_outcome(placed, entries).await,
+                Err(Unplaced::Failed(error)) => {
+                    let failed = Err(error);
+                    entries.settle(&failed);
+                    return failed;
+                }
                 Err(Unplaced::NotLeader) => {}
-                Err(Unplaced::Untrusted) => take_the_lead(broker, until).await?,
+                Err(Unplaced::Untrusted) => {
+                    if let Err(error) = take_the_lead(broker, until).await {
+                        break error;
+                    }
+                }
             }
         }
         if shard.now() >= until {
             let reason = "this node cannot reach its leader; a majority of the nodes must run, \
                           and reach each other. In a large cluster only the voters count, which `cluster status` names";
-            return Err(SubmitError::Unavailable(reason.to_owned()));
+            break SubmitError::Unavailable(reason.to_owned());
         }
         shard.sleep(PAUSE).await;
-    }
+    };
+    // No log has the command, so it cannot take effect later.
+    entries.discard();
+    Err(unsent)
 }
 
 /// Submits reassignments that the controller has planned by itself, from an image that it has taken since its last

@@ -65,6 +65,10 @@ pub(super) async fn check(broker: &Broker) -> Findings {
     all.report_compaction(broker);
     all.report_requests(broker);
     all.report_security(broker);
+    if let Some(failure) = net::audit::status().failure {
+        let text = format!("node {own} cannot write its audit log: {failure}");
+        all.report(broker, Kind::AuditLog, text);
+    }
     all.report_limits(broker);
     if all.lacks_bucket {
         let text = format!(

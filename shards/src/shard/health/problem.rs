@@ -91,6 +91,9 @@ kinds! {
     LeftoverReplica = "leftover_replica", Warning, Node,
         "Start the nodes that have the partition, and let them catch up. If the directory still stays, \
          check that the partition has the records that you need, and delete the directory.";
+    AuditLog = "audit_log", Warning, Node,
+        "Check the free space, the permissions and the disk of `audit_log_file` on node {node}, or the \
+         program that reads its standard error. The node serves its clients meanwhile.";
     NoOauthKeys = "no_oauth_keys", Critical, Node,
         "The log of node {node} says why the keys cannot be fetched.";
     CertificateExpired = "certificate_expired", Critical, Node,

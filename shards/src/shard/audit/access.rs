@@ -1,10 +1,22 @@
 //! The changes of users, ACLs, quotas and tokens as events of the audit log. No secret is in one. Pure.
 
-use metadata::access::{Change, QuotaName};
+use metadata::access::{Change, QuotaName, Rate, Resource};
 use net::audit::{json, Event};
 use security::sasl::Mechanism;
 
-pub(super) fn of(change: &Change) -> Event {
+/// The type of a resource in an event.
+pub(crate) fn type_of(resource: Resource) -> &'static str {
+    match resource {
+        Resource::Topic => "topic",
+        Resource::Group => "group",
+        Resource::Cluster => "cluster",
+        Resource::TransactionalId => "transactional_id",
+        Resource::DelegationToken => "delegation_token",
+        Resource::User => "user",
+    }
+}
+
+pub(crate) fn event(change: &Change) -> Event {
     let of_user = |action, user, hash| {
         Event::new(action)
             .on("user", user)
@@ -14,7 +26,7 @@ pub(super) fn of(change: &Change) -> Event {
         Change::AddAcl(acl) | Change::RemoveAcl(acl) => {
             let action =
                 if matches!(change, Change::AddAcl(_)) { "CreateAcls" } else { "DeleteAcls" };
-            Event::new(action).on(crate::api::audit::type_of(acl.resource), &acl.name).with(json!({
+            Event::new(action).on(type_of(acl.resource), &acl.name).with(json!({
                 "pattern": if acl.is_prefix { "prefixed" } else { "literal" },
                 "principal": acl.grant.principal,
                 "host": acl.grant.host.text(),
@@ -36,7 +48,7 @@ pub(super) fn of(change: &Change) -> Event {
                 "user": name(&entity.user),
                 "client_id": name(&entity.client_id),
                 "ip": name(&entity.ip),
-                "quota": super::quotas::key(*rate),
+                "quota": quota_key(*rate),
                 "limit": limit.map(|it| it.per_second()),
             }))
         }
@@ -46,5 +58,16 @@ pub(super) fn of(change: &Change) -> Event {
         Change::ExpireToken(id, expires_ms) => Event::new("ExpireDelegationToken")
             .on("delegation_token", id)
             .with(json!({ "expires_ms": expires_ms })),
+    }
+}
+
+/// Kafka's name of a quota.
+pub(crate) fn quota_key(rate: Rate) -> &'static str {
+    match rate {
+        Rate::Produce => "producer_byte_rate",
+        Rate::Fetch => "consumer_byte_rate",
+        Rate::Mutations => "controller_mutation_rate",
+        Rate::Connections => "connection_creation_rate",
+        Rate::RequestTime => "request_percentage",
     }
 }

@@ -4,13 +4,31 @@
 
 use std::fmt::{self, Debug, Write};
 
+use net::audit::{json, Value};
+
 /// Their values are shown without them.
 const WRAPPERS: [&str; 2] = ["Some", "Limit"];
 const STRING_MAX_CHARS: usize = 255;
 /// Enough for all configurations of a topic.
-pub(super) const TEXT_MAX_BYTES: usize = 16 << 10;
+pub(crate) const TEXT_MAX_BYTES: usize = 16 << 10;
 
-pub(super) fn described(what: &dyn Debug) -> String {
+/// One change of a configuration, as a detail of an event.
+pub(crate) fn setting(operation: &str, name: &str, value: Option<&str>) -> Value {
+    json!({ "operation": operation, "name": name, "value": shown(name, value) })
+}
+
+/// No setting here is a secret, but a client may send one of Kafka's.
+pub(crate) fn shown<'a>(name: &str, value: Option<&'a str>) -> &'a str {
+    let is_secret =
+        ["password", "secret", "jaas", "keystore.key"].iter().any(|it| name.contains(it));
+    if is_secret {
+        "(not shown)"
+    } else {
+        value.unwrap_or_default()
+    }
+}
+
+pub(crate) fn described(what: &dyn Debug) -> String {
     let mut short = Short::default();
     if write!(short, "{what:?}").is_err() {
         short.text.push('…');
