@@ -14,6 +14,7 @@ mod metrics;
 pub(crate) mod order;
 pub(crate) mod reclaim;
 pub(crate) mod restore;
+mod restored_users;
 
 use std::time::Duration;
 

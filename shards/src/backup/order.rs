@@ -7,13 +7,16 @@ use std::time::Duration;
 use backup::format::{Quality, Summary};
 use backup::{history, time, Catalog, Error};
 use metadata::{
-    Command, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic, BUCKET_LEVEL,
+    Command, LogCommand, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic,
+    BUCKET_LEVEL,
 };
+use net::audit::Origin;
 
 use super::documents::PlannedTopic;
 use super::liveness;
 use super::losses::{self, Forecast, Restored};
 use super::restore::Source;
+use super::restored_users;
 use crate::api::topics::create_topics::{check_new_name, new_topic_id};
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{fill, view, Bucket};
@@ -136,6 +139,12 @@ pub(crate) async fn carry_out(
         restore.topic =
             Some(RestoredTopic { source: old.id, id: new_topic_id(broker, &broker.image()), name });
     } else {
+        let (image, security) = (broker.image(), &broker.options().security);
+        forecast.warnings.extend(restored_users::warning(
+            image.access(),
+            source.image.access(),
+            security,
+        ));
         match Source::load(bucket.store(), newest.number()).await {
             Ok(last) => {
                 epochs_max = epochs_max.max(last.image.epochs_max());
@@ -162,11 +171,7 @@ pub(crate) async fn carry_out(
     }
     let plan = Plan { forecast, ..plan(broker, &source, restore.clone(), false) };
     if !wish.is_dry_run {
-        broker
-            .submit(Command::Restore {
-                step: RestoreStep::Begin { restore, epochs_max, next_producer_id },
-            })
-            .await?;
+        submit(broker, RestoreStep::Begin { restore, epochs_max, next_producer_id }).await?;
         tracing::info!(
             "the restore of point {} of {} begins",
             plan.point.number,
@@ -174,6 +179,10 @@ pub(crate) async fn carry_out(
         );
     }
     Ok(plan)
+}
+
+async fn submit(broker: &Broker, step: RestoreStep) -> Result<(), SubmitError> {
+    broker.submit_for(Origin::Request, LogCommand::Base(Command::Restore { step })).await.map(drop)
 }
 
 /// A wish while a restore is under way can only be about that one.
@@ -200,7 +209,7 @@ async fn steer(
         _ => wish.accepts_loss.then_some(RestoreStep::AcceptLoss(running.id)),
     };
     if let Some(step) = step.filter(|_| !wish.is_dry_run) {
-        broker.submit(Command::Restore { step }).await?;
+        submit(broker, step).await?;
     }
     match source {
         Ok(source) => Ok(plan(broker, &source, Restore::clone(running), true)),

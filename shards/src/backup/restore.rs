@@ -13,14 +13,17 @@ use metadata::{
     AlteredResource, Command, ConfigChange, ConfigResource, Image, LogCommand, MorePartitions,
     NewTopic, Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL,
 };
+use net::audit::Origin;
 use wal::GroupId;
 
+use super::restored_users;
 use crate::api::topics::create_topics::new_topic_id;
 use crate::api::topics::packing::pack;
 use crate::api::topics::replica_assignment::placer;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{calls, Bucket};
 use crate::cluster::membership::decides;
+use crate::shard::audit::Entries;
 use crate::shard::Broker;
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -163,7 +166,10 @@ impl Proposer<'_> {
         let placed = controller
             .propose(&command.encode(self.broker.shard().wall_ms()))
             .map_err(|it| refused(&it))?;
-        match controller.outcome(placed).await.map_err(|it| refused(&it))? {
+        // Nothing was awaited since the proposal, so this image is from before it.
+        let origin = Origin::Restore(self.restore.point);
+        let entries = Entries::begin(&origin, &command, &controller.image());
+        match controller.audited_outcome(placed, entries).await.map_err(|it| refused(&it))? {
             Outcome::Each(results) => {
                 results.into_iter().try_for_each(|result| result.map_err(|it| refused(&it)))
             }
@@ -197,6 +203,12 @@ impl Proposer<'_> {
             self.propose_any(LogCommand::Policy(step)).await?;
         }
         for some in old.access().as_changes().chunks(ITEMS_AT_ONCE) {
+            self.propose(Command::ChangeAccess { changes: some.to_vec() }).await?;
+        }
+        // This comes last: the cluster always has a user, and no start creates one from here on.
+        let (image, security) = (self.broker.controller().image(), &self.broker.options().security);
+        let surplus = restored_users::surplus(image.access(), old.access(), security);
+        for some in surplus.chunks(ITEMS_AT_ONCE) {
             self.propose(Command::ChangeAccess { changes: some.to_vec() }).await?;
         }
         Ok(())
