@@ -2,6 +2,8 @@
 //!
 //! An [`Acl`] keeps the numbers of the broker, so that one of a kind that is unknown here can be listed and deleted too.
 
+use std::net::IpAddr;
+
 use client::{checked, text, Cluster, Error};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -79,6 +81,19 @@ impl Acl {
             Some(_) => self,
             None => Acl { host: "0.0.0.0".to_owned(), ..self },
         }
+    }
+
+    /// Whether the host matches clients in Chronik, and none in Kafka, which compares it with the text
+    /// that Java prints for an address.
+    #[doc(hidden)]
+    pub fn has_host_that_kafka_ignores(&self) -> bool {
+        let as_in_java = self.host.parse().map(|it: IpAddr| match it.to_canonical() {
+            IpAddr::V4(address) => address.to_string(),
+            IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
+        });
+        self.host != "*"
+            && Host::parse(&self.host).is_some()
+            && as_in_java.as_ref() != Ok(&self.host)
     }
 
     /// An ACL that allows nothing is soon noticed, but one that denies nothing is not.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use net::audit::Origin;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shards::api::Admin;
@@ -126,7 +127,7 @@ pub(crate) async fn store(broker: &Broker, mut changes: Vec<ConfigChange>) -> Re
     let known = broker.image().configs(&RESOURCE).cloned().unwrap_or_default();
     changes.retain(|it| known.get(&it.name) != it.value.as_ref());
     for some in changes.chunks(CHANGES_AT_ONCE) {
-        configure(broker, RESOURCE, some.to_vec()).await?;
+        configure(broker, Origin::Cluster, RESOURCE, some.to_vec()).await?;
     }
     Ok(())
 }
@@ -143,14 +144,19 @@ pub(crate) async fn prune(broker: &Broker) -> Result<(), String> {
 
 pub(crate) async fn configure(
     broker: &Broker,
+    origin: Origin,
     resource: ConfigResource,
     changes: Vec<ConfigChange>,
 ) -> Result<(), String> {
     let resources = vec![AlteredResource { resource, replace: false, changes }];
-    commit(broker, Command::AlterConfigs { resources }).await
+    commit(broker, origin, Command::AlterConfigs { resources }).await
 }
 
-pub(crate) async fn commit(broker: &Broker, command: Command) -> Result<(), String> {
-    let outcome = Admin::submit(broker, command, Duration::from_secs(20)).await;
+pub(crate) async fn commit(
+    broker: &Broker,
+    origin: Origin,
+    command: Command,
+) -> Result<(), String> {
+    let outcome = Admin::submit_for(broker, origin, command, Duration::from_secs(20)).await;
     outcome.map(drop).map_err(|error| error.to_string())
 }

@@ -104,6 +104,12 @@ async fn copy_acls(
             "warning: an ACL of `{principal}` on `{name}` never matches, because `{host}` is no IP address; its copy has the host 0.0.0.0"
         )));
     }
+    let is_wider = |it: &&Acl| it.permission != DENY && it.has_host_that_kafka_ignores();
+    if let Some(Acl { principal, host, .. }) = wanted.iter().find(is_wider) {
+        note(&plain(&format!(
+            "warning: the copy of an Allow for `{principal}` matches the host `{host}`; if the source is Kafka, the original matches nobody"
+        )));
+    }
     let denied = BTreeSet::from_iter(
         wanted.iter().filter(|it| it.permission == DENY).map(|it| &it.principal),
     );

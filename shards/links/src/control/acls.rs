@@ -4,20 +4,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::acls::{ALLOW, PREFIXED};
+use admin::acls::{ALLOW, LITERAL, PREFIXED};
+use kafka_protocol::messages::ApiVersionsRequest;
+use net::audit::Origin;
 use net::text::counted;
 use net::ErrorCode;
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
 use shards::metadata::{is_internal, Command, Image, Stage};
 use shards::Broker;
 
+use super::wider_access::{self, Circumstances};
 use crate::notes;
-use crate::source::{Described, Source};
+use crate::source::{shortened, Described, Source};
 
 const CHANGES_AT_ONCE: usize = 500;
 
-/// What would make our ACLs equal to the source's. No prefix of it allows what both sides deny.
-pub(super) struct Difference(Vec<Change>);
+pub(super) struct Difference {
+    /// What would make our ACLs equal to the source's. No prefix of it allows what both sides deny.
+    changes: Vec<Change>,
+    /// Why equal ACLs may still allow more here.
+    pub wider: Vec<String>,
+}
 
 /// After a promotion, this cluster has clients of its own, and the source may be dismantled.
 pub(super) fn are_synced(image: &Image, link: &str) -> bool {
@@ -30,9 +37,10 @@ pub(super) fn has_promoted(image: &Image, link: &str) -> bool {
 }
 
 /// `None` if the source has no authorizer.
-pub(super) async fn compare(
+async fn compare(
     broker: &Broker,
     source: &Source,
+    syncs: bool,
 ) -> Result<Option<Difference>, String> {
     let session = source.session()?;
     let listing = async {
@@ -41,10 +49,16 @@ pub(super) async fn compare(
             listed => listed.map(Some),
         }
     };
-    let Some(listed) = source.in_time(listing).await? else { return Ok(None) };
-    let is_compared = |acl: &Acl| is_compared(acl, broker.options().security.allows_without_acl);
-    let theirs = BTreeSet::from_iter(listed.into_iter().filter_map(stored).filter(is_compared));
-    let ours = BTreeSet::from_iter(broker.image().access().acls.iter().filter(is_compared));
+    let Some(mut listed) = source.in_time(listing).await? else { return Ok(None) };
+    listed.retain(|it| Resource::from_code(it.resource).is_some_and(protects_data));
+    // Only such a host makes it worth a request.
+    let is_source_chronik = listed.iter().any(|it| it.has_host_that_kafka_ignores())
+        && is_chronik(source, &session).await;
+    let (image, security) = (broker.image(), &broker.options().security);
+    let is_open = security.allows_without_acl;
+    let is_compared = |acl: &Acl| protects_data(acl.resource) && !is_seal(acl, is_open);
+    let theirs = BTreeSet::from_iter(listed.iter().filter_map(stored).filter(is_compared));
+    let ours = BTreeSet::from_iter(image.access().acls.iter().filter(is_compared));
     let mut changes = Vec::new();
     for allows in [false, true] {
         let added = theirs.difference(&ours).filter(|it| it.grant.allows == allows);
@@ -54,7 +68,15 @@ pub(super) async fn compare(
         let removed = ours.difference(&theirs).filter(|it| it.grant.allows == allows);
         changes.extend(removed.cloned().map(Change::RemoveAcl));
     }
-    Ok(Some(Difference(changes)))
+    let (policy, has_groups_claim) =
+        (image.policy(), broker.extra_security().groups_claim.is_some());
+    let here = Circumstances { policy, has_groups_claim, is_open, is_source_chronik, syncs };
+    let mut wider =
+        Vec::from_iter(wider_access::warnings(&listed, &here).iter().map(|it| shortened(it)));
+    if !security.has_acls && !theirs.is_empty() && changes.is_empty() {
+        wider.push("the copied ACLs deny nothing: set acls_enabled in this cluster".to_owned());
+    }
+    Ok(Some(Difference { changes, wider }))
 }
 
 /// As [`compare`], for a link that is to apply the result. A topic that only this cluster has
@@ -65,13 +87,14 @@ pub(super) async fn plan(
     described: &Described,
 ) -> Result<Difference, String> {
     broker.options().security.has_acls.then_some(()).ok_or("set acls_enabled in this cluster")?;
-    let mut difference = compare(broker, source).await?.ok_or("the source has no authorizer")?;
+    let mut difference =
+        compare(broker, source, true).await?.ok_or("the source has no authorizer")?;
     let image = broker.image();
     let mut own = Vec::from_iter(image.topics().map(|it| &*it.name));
     own.retain(|it| !is_internal(it) && !described.topics.contains_key(*it));
     let is_kept =
         |acl: &Acl| protects_topics(broker, acl) && own.iter().any(|it| acl.applies_to(it));
-    difference.0.retain(|it| !matches!(it, Change::RemoveAcl(acl) if is_kept(acl)));
+    difference.changes.retain(|it| !matches!(it, Change::RemoveAcl(acl) if is_kept(acl)));
     Ok(difference)
 }
 
@@ -81,12 +104,18 @@ fn protects_topics(broker: &Broker, acl: &Acl) -> bool {
         && (!acl.grant.allows || broker.options().security.allows_without_acl)
 }
 
-/// Names a difference.
-pub(super) async fn warning(broker: &Broker, source: &Source, link: &str) -> Option<String> {
-    let Difference(changes) = match compare(broker, source).await {
-        Ok(difference) => difference?,
-        Err(why) => return Some(format!("the ACLs cannot be compared: {why}")),
-    };
+/// Names a difference, and the ACLs whose copies may allow more than they do.
+pub(super) async fn warnings(broker: &Broker, source: &Source, link: &str) -> Vec<String> {
+    match compare(broker, source, are_synced(&broker.image(), link)).await {
+        Ok(Some(Difference { changes, wider })) => {
+            example(broker, link, &changes).iter().map(|it| shortened(it)).chain(wider).collect()
+        }
+        Ok(None) => Vec::new(),
+        Err(why) => vec![shortened(&format!("the ACLs cannot be compared: {why}"))],
+    }
+}
+
+fn example(broker: &Broker, link: &str, changes: &[Change]) -> Option<String> {
     let missing = changes.iter().filter(|it| matches!(it, Change::AddAcl(_))).count();
     let example = match changes.first()? {
         Change::AddAcl(acl) => {
@@ -115,12 +144,13 @@ pub(super) async fn sync(
     link: &str,
     described: &Described,
 ) -> Result<Vec<Acl>, String> {
-    let Difference(changes) = plan(broker, source, described).await?;
+    let Difference { changes, .. } = plan(broker, source, described).await?;
     let mut missing = Vec::new();
     for some in changes.chunks(CHANGES_AT_ONCE) {
         // A slow source may respond after a forced promotion.
         if are_synced(&broker.image(), link) {
-            notes::commit(broker, Command::ChangeAccess { changes: some.to_vec() }).await?;
+            let command = Command::ChangeAccess { changes: some.to_vec() };
+            notes::commit(broker, Origin::Link(link.to_owned()), command).await?;
             tracing::info!("link {link}: {} synced", counted(some.len(), "ACL"));
             continue;
         }
@@ -156,39 +186,38 @@ pub(super) fn write_restrictions(broker: &Broker, topics: &[String]) -> BTreeMap
 }
 
 impl Difference {
-    /// A warning if a new Deny is for another principal than a user, and so may deny nothing here.
-    pub fn idle_denial(&self) -> Option<String> {
-        let is_idle = |acl: &Acl| !acl.grant.allows && !acl.grant.principal.starts_with("User:");
-        self.0.iter().find_map(|change| match change {
-            Change::AddAcl(acl) if is_idle(acl) => Some(format!(
-                "a Deny of the source may deny nothing here ({acl}): only one for a Group: can \
-                 match, after `security group-acls on`"
-            )),
-            _ => None,
-        })
-    }
-
     pub fn deletions(&self) -> usize {
-        self.0.iter().filter(|it| matches!(it, Change::RemoveAcl(_))).count()
+        self.changes.iter().filter(|it| matches!(it, Change::RemoveAcl(_))).count()
     }
 }
 
 /// A Deny of all writes seals the source before a promotion, and must not seal the promoted topic.
 /// An open cluster has no seals, because they would lock out consumers too.
-fn is_compared(acl: &Acl, is_open: bool) -> bool {
+pub(super) fn is_seal(acl: &Acl, is_open: bool) -> bool {
     let Grant { principal, host, operation, allows } = &acl.grant;
-    let is_seal = !is_open
+    !is_open
         && !allows
         && *operation == Operation::Write
         && principal == "User:*"
-        && host.text() == "*";
-    !is_seal
-        && matches!(acl.resource, Resource::Topic | Resource::Group | Resource::TransactionalId)
+        && host.text() == "*"
 }
 
-/// `None` for an unknown operation or resource type.
-fn stored(acl: admin::acls::Acl) -> Option<Acl> {
-    let acl = acl.with_valid_host();
+fn protects_data(resource: Resource) -> bool {
+    matches!(resource, Resource::Topic | Resource::Group | Resource::TransactionalId)
+}
+
+/// False if the source does not say so.
+async fn is_chronik(source: &Source, session: &client::Session) -> bool {
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(client::text("chronik"))
+        .with_client_software_version(client::text(env!("CARGO_PKG_VERSION")));
+    let response = source.in_time(session.exchange(None, &request, 3)).await;
+    response.is_ok_and(|it| it.finalized_features.iter().any(|it| &*it.name == "chronik.version"))
+}
+
+/// `None` for an unknown operation, or an unknown type of resource or pattern.
+pub(super) fn stored(acl: &admin::acls::Acl) -> Option<Acl> {
+    let acl = [LITERAL, PREFIXED].contains(&acl.pattern).then(|| acl.clone().with_valid_host())?;
     let grant = Grant {
         principal: acl.principal,
         host: Host::parse(&acl.host)?,

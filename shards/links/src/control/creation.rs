@@ -104,14 +104,14 @@ async fn check_acls(survey: &Survey<'_>, syncs: bool) -> Result<Vec<String>, Str
         (Some(own), false) if **own == *name => {
             Ok(vec!["without --sync-acls, the ACLs are no longer synced".to_owned()])
         }
-        (_, false) => Ok(Vec::from_iter(acls::warning(broker, source, name).await)),
+        (_, false) => Ok(acls::warnings(broker, source, name).await),
         (_, true) => {
             let planned = acls::plan(broker, source, described).await;
             let planned = planned.map_err(|why| format!("--sync-acls is not possible: {why}"))?;
             let deletions = Some(planned.deletions()).filter(|count| *count > 0).map(|count| {
                 format!("--sync-acls deletes {} that the source lacks", counted(count, "ACL"))
             });
-            Ok(deletions.into_iter().chain(planned.idle_denial()).collect())
+            Ok(deletions.into_iter().chain(planned.wider).collect())
         }
     }
 }

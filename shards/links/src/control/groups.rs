@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use net::audit::Origin;
 use shards::api::topics::mirrors::ensure_coordinators;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::{ConfigChange, ConfigResource, Link, Mirror, Stage};
@@ -80,7 +81,7 @@ pub(super) async fn copy(
     let mut changes = Vec::new();
     for (at, group) in groups.iter().enumerate() {
         let outcome = outcomes.get(&at).and_then(|it| it.iter().max());
-        let unconfigured = copy_configs(broker, group, outcome).await;
+        let unconfigured = copy_configs(broker, name, group, outcome).await;
         let is_copied = |topic: &str| ends.contains_key(topic);
         if !group.is_affected(is_copied, unconfigured.is_some()) {
             continue;
@@ -134,6 +135,7 @@ fn copies(group: &SourceGroup, ends: &Ends<'_>) -> Vec<Copy> {
 /// Returns why one is missing. A group that runs here keeps its own.
 async fn copy_configs(
     broker: &Broker,
+    link: &str,
     group: &SourceGroup,
     outcome: Option<&Outcome>,
 ) -> Option<String> {
@@ -150,7 +152,10 @@ async fn copy_configs(
         return missing;
     }
     let changes = wanted.into_iter().map(|(name, it)| ConfigChange { name, value: Some(it) });
-    notes::configure(broker, resource, changes.collect()).await.err().or(missing)
+    notes::configure(broker, Origin::Link(link.to_owned()), resource, changes.collect())
+        .await
+        .err()
+        .or(missing)
 }
 
 fn is_behind(group: &SourceGroup, ends: &Ends<'_>) -> bool {

@@ -17,6 +17,7 @@ pub(crate) mod status;
 mod survey;
 mod topics;
 mod watch;
+mod wider_access;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use net::audit::Origin;
 use rt::Instant;
 use shards::coordinators::pattern::Selection;
 use shards::metadata::{Command, Image, LinkStep, Mirror, TopicId};
@@ -65,8 +67,8 @@ struct Seen {
     warnings: Vec<String>,
     /// The partitions that are behind, and have not moved since the previous measurement.
     waiting: u32,
-    /// When the ACLs were compared, and the warning.
-    acls: Option<(Instant, Option<String>)>,
+    /// When the ACLs were compared, and the warnings.
+    acls: Option<(Instant, Vec<String>)>,
 }
 
 /// The end offsets of a mirror's source.
@@ -183,5 +185,10 @@ fn tombstones_kept_ms(broker: &Broker, mirror: &Mirror) -> Option<i64> {
 }
 
 async fn submit(broker: &Broker, step: LinkStep) -> Result<(), String> {
-    crate::notes::commit(broker, Command::Link { step }).await
+    // A link updates its mirrors by itself. All other steps are an operator's orders.
+    let origin = match &step {
+        LinkStep::Update(mirrors) => mirrors.first().map(|it| Origin::Link(it.link.to_string())),
+        _ => None,
+    };
+    crate::notes::commit(broker, origin.unwrap_or(Origin::Request), Command::Link { step }).await
 }

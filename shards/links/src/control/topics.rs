@@ -6,6 +6,7 @@ use client::text;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::DescribeConfigsRequest;
+use net::audit::Origin;
 use shards::api::topics::mirrors;
 use shards::api::Admin;
 use shards::config::group_settings::DEAD_LETTERS_ENABLE;
@@ -319,5 +320,6 @@ async fn update_one(
     checked.map_err(|error| {
         format!("the configurations of the source are not possible here: {error}")
     })?;
-    notes::configure(broker, ConfigResource::Topic(own.id), changes).await
+    let origin = Origin::Link(mirror.link.to_string());
+    notes::configure(broker, origin, ConfigResource::Topic(own.id), changes).await
 }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::copy::report::{gather, Report, Reports};
 use crate::notes;
-use crate::source::{shortened, Described, Source, Trouble};
+use crate::source::{Described, Source, Trouble};
 
 const ENDS_INTERVAL: Duration = Duration::from_secs(1);
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
@@ -69,8 +69,14 @@ async fn pass(broker: &Broker, source: &Source, view: &View, link: &Link) -> Res
     let stored = store_progress(broker, view).await;
     let now = broker.shard().now();
     if view.seen.borrow().acls.as_ref().is_none_or(|it| it.0 + ACLS_INTERVAL <= now) {
-        let warning = acls::warning(broker, source, &view.name).await.map(|it| shortened(&it));
-        view.seen.borrow_mut().acls = Some((now, warning));
+        let warnings = acls::warnings(broker, source, &view.name).await;
+        let before = view.seen.borrow_mut().acls.replace((now, warnings.clone()));
+        // Nobody may look at the status of a standby before it is needed.
+        for new in
+            warnings.iter().filter(|it| before.as_ref().is_none_or(|all| !all.1.contains(it)))
+        {
+            tracing::warn!("link {}: {new}", view.name);
+        }
     }
     let mut seen = view.seen.borrow_mut();
     seen.warnings =
