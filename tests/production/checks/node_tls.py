@@ -23,9 +23,9 @@ EXAMPLES = {"node1 node2 node3": "plain1 plain2 plain3", "node{": "plain{", "/et
 class Load(threading.Thread):
     """An idempotent producer of numbered records, with acks=all."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, user: str = "admin") -> None:
         super().__init__(daemon=True)
-        self.producer = Producer(cluster.client() | {"enable.idempotence": True, "message.timeout.ms": OUTAGE_MS, "log_level": 0})
+        self.producer = Producer(cluster.client(user) | {"enable.idempotence": True, "message.timeout.ms": OUTAGE_MS, "log_level": 0})
         self.sent, self.acknowledged, self.longest_s, self.ended = 0, 0, 0.0, threading.Event()
         self.errors: list[KafkaError] = []
 
