@@ -382,6 +382,25 @@ groups:
           summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} has had an open transaction for more than 20 minutes."
           action: Consumers with read_committed wait for it. Find it with "chronik-server transaction list" or "kafka-transactions find-hanging", and abort it.
 
+      # The node decides when a certificate or a list is due, because that depends on its lifetime.
+      - alert: ChronikCertificateExpiring
+        expr: max by (job, instance) (chronik_health_problems{kind="certificate_expiring"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A TLS certificate or a trusted authority of {{ $labels.instance }} expires soon."
+          action: Run "chronik-server cluster status", which names the certificate and its expiry, and renew it.
+
+      - alert: ChronikRevocationListDue
+        expr: max by (job, instance) (chronik_health_problems{kind="revocation_list_due"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate revocation list of {{ $labels.instance }} is nearly or already overdue."
+          action: Run "chronik-server cluster status", which names the revocation list, and check the job that fetches it.
+
       - alert: ChronikNoOauthKeys
         expr: chronik_oauth_keys == 0
         for: 2m

@@ -43,9 +43,11 @@ pub fn kerberos_rules(bytes: &[u8]) {
     assert!(user.is_none_or(|user| !user.is_empty() && !user.contains(['/', '@'])));
 }
 
-/// The file of `ssl_crl_location`.
+/// The file of `ssl_crl_location`, which a truststore can contain too.
 pub fn revocations(bytes: &[u8]) {
-    let _ = security::tls::Policy::default().revoking(bytes);
+    let (lists, _) = security::tls::Revocations::read(bytes);
+    let _ = lists.doubts(&[]);
+    let _ = security::tls::Authorities::parse(bytes).map(|trusted| trusted.findings(&lists));
 }
 
 /// Every user exists, and nobody knows a password.

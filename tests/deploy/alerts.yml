@@ -41,6 +41,8 @@ tests:
       - {series: 'chronik_request_errors_total{job="chronik",instance="node1:9092",api="Produce",error="NOT_LEADER_OR_FOLLOWER"}', values: '0+1x130'}
       - {series: 'chronik_connections_over_limit_total{job="chronik",instance="node1:9092",limit="max_connections"}', values: '0x130'}
       - {series: 'chronik_partition_transaction_age_seconds{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '5x130'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="certificate_expiring",severity="warning",node=""}', values: '0x130'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="revocation_list_due",severity="warning",node=""}', values: '0x130'}
       - {series: 'chronik_oauth_keys{job="chronik",instance="node1:9092"}', values: '2x130'}
       - {series: 'chronik_audit_log_failing{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'chronik_audit_events_dropped_total{job="chronik",instance="node1:9092",event="change"}', values: '7x130'}
@@ -139,6 +141,8 @@ tests:
       - {eval_time: 2h, alertname: ChronikServerErrors, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConnectionsRefused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikTransactionHangs, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikCertificateExpiring, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikRevocationListDue, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikAuditLogFails, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikAuditEventsDropped, exp_alerts: []}
@@ -761,6 +765,29 @@ tests:
             exp_annotations:
               summary: 'Partition 0 of orders has had an open transaction for more than 20 minutes.'
               action: 'Consumers with read_committed wait for it. Find it with "chronik-server transaction list" or "kafka-transactions find-hanging", and abort it.'
+
+  - name: a certificate and a revocation list are renewed a little late, and then not at all
+    interval: 1m
+    input_series:
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="certificate_expiring",severity="warning",node="1"}', values: '_x5 1x2 stale _x15 1x25'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="revocation_list_due",severity="warning",node="1"}', values: '_x5 1x2 stale _x15 1x25'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: ChronikCertificateExpiring, exp_alerts: []}
+      - {eval_time: 7m, alertname: ChronikRevocationListDue, exp_alerts: []}
+      - eval_time: 35m
+        alertname: ChronikCertificateExpiring
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
+            exp_annotations:
+              summary: 'A TLS certificate or a trusted authority of node1:9092 expires soon.'
+              action: 'Run "chronik-server cluster status", which names the certificate and its expiry, and renew it.'
+      - eval_time: 35m
+        alertname: ChronikRevocationListDue
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
+            exp_annotations:
+              summary: 'A certificate revocation list of node1:9092 is nearly or already overdue.'
+              action: 'Run "chronik-server cluster status", which names the revocation list, and check the job that fetches it.'
 
   - name: a node has no OAuth keys
     interval: 1m

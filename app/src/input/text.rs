@@ -26,12 +26,14 @@ pub fn read_from(input: impl Read) -> io::Result<String> {
     }
 }
 
-/// A file of keys or certificates: PEM as clean text, and a binary format as it is.
+/// A file of keys, certificates or revocation lists. PEM in UTF-16 becomes UTF-8. All else stays as
+/// it is, because PEM and DER may be joined in one file.
 pub fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
+    const BEGIN: &str = "-----BEGIN ";
     let bytes = bytes(path)?;
     let text = decode(&bytes, |_| '?');
-    let trimmed = || text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>();
-    Ok(if text.contains("-----BEGIN ") { trimmed().into_bytes() } else { bytes })
+    let is_utf_16 = text.contains(BEGIN) && !String::from_utf8_lossy(&bytes).contains(BEGIN);
+    Ok(if is_utf_16 { text.into_bytes() } else { bytes })
 }
 
 /// The content of a file that is not too large.

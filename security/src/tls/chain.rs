@@ -12,9 +12,9 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use x509_cert::der::Decode;
 
+use super::anchors::Anchors;
 use super::failure::{Refusal, Rejected};
 use super::version_one::readable;
-use super::Policy;
 
 /// The longest chain, including the client's own certificate.
 pub(super) const CERTIFICATES_MAX: usize = 10;
@@ -25,8 +25,7 @@ const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub usual: Arc<dyn ClientCertVerifier>,
-    pub trusted: Arc<[CertificateDer<'static>]>,
-    pub policy: Policy,
+    pub anchors: Anchors,
 }
 
 /// Whether the certificate is one of the trusted ones. Fails if it is, but not at this time, or if its key is weak.
@@ -64,13 +63,12 @@ impl ClientVerifier {
         if intermediates.len() >= CERTIFICATES_MAX {
             return Err(Refusal::ChainTooLong.into());
         }
-        if [own].into_iter().chain(intermediates).any(|it| self.policy.revokes(it)) {
-            return Err(Refusal::Revoked.into());
-        }
-        match is_pinned(own, &self.trusted, now)? {
-            true => Ok(ClientCertVerified::assertion()),
-            false => self.usual.verify_client_cert(&readable(own), intermediates, now),
-        }
+        self.anchors.check(own, intermediates, || {
+            match is_pinned(own, &self.anchors.trusted, now)? {
+                true => Ok(ClientCertVerified::assertion()),
+                false => self.usual.verify_client_cert(&readable(own), intermediates, now),
+            }
+        })
     }
 }
 

@@ -17,6 +17,13 @@ pub(super) enum Refusal {
     WeakKey,
     #[error("its certificate is revoked (ssl_crl_location); issue a new one")]
     Revoked,
+    #[error("the truststore marks its certificate as rejected for this purpose")]
+    Distrusted,
+    #[error(
+        "its certificate is from an authority that is revoked (ssl_crl_location), or marked as \
+         rejected in the truststore; have another authority issue a new one"
+    )]
+    ExcludedAuthority,
 }
 
 /// Any refusal of a certificate, with its subject. The client has not proved that it has its key.
@@ -31,6 +38,16 @@ impl Rejected {
     pub(super) fn error(certificate: &[u8], cause: Error) -> Error {
         let rejected = Rejected { subject: Rejected::subject_of(certificate), cause };
         Certificate::Other(rustls::OtherError(std::sync::Arc::new(rejected))).into()
+    }
+
+    /// The same for a [`Refusal`]. Clients tell the errors of webpki apart, so those stay as they are.
+    pub(super) fn if_refusal(certificate: &[u8], cause: Error) -> Error {
+        match &cause {
+            Error::InvalidCertificate(Certificate::Other(it)) if it.0.is::<Refusal>() => {
+                Rejected::error(certificate, cause)
+            }
+            _ => cause,
+        }
     }
 
     pub(super) fn subject_of(certificate: &[u8]) -> String {

@@ -31,8 +31,10 @@ pub(super) fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreErr
     }
     Ok(Store {
         is_encrypted: !keys.is_empty(),
+        unopened_keys: entries.keys.len() - keys.len(),
         keys: keys.into_iter().map(|key| PrivatePkcs8KeyDer::from(key).into()).collect(),
         certificates: entries.certificates.iter().map(|it| it.to_vec().into()).collect(),
+        ..Store::default()
     })
 }
 

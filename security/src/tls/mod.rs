@@ -3,34 +3,52 @@
 //! Keys, random numbers and the time for checking certificates come from the operating system. So a
 //! connection under TLS is never the same twice, in the simulator either.
 
+mod anchors;
 mod authority;
 mod chain;
 mod config;
 mod der;
+mod expiry;
 mod failure;
 mod feed;
+mod fields;
 mod jks;
+mod keystore;
 mod nodes;
 mod p521;
+mod parts;
 mod policy;
 mod principal;
+mod revocations;
 mod server;
 mod stores;
 mod stream;
+mod truststore;
 mod version_one;
 
 pub use authority::{Authority, Role};
-pub use config::{Acceptor, Authorities, ClientAuth, Keystore, Trust};
+pub use config::{Acceptor, ClientAuth, Trust};
+#[doc(hidden)]
+pub use expiry::{Expiring, Expiry};
 pub use failure::explain;
+pub use keystore::Keystore;
 #[doc(hidden)]
 pub use nodes::{name_of_cluster, name_of_node, NodeMode};
 pub use nodes::{NodeTls, NODE_NAME};
 #[doc(hidden)]
+pub use parts::{Doubt, Unread};
+#[doc(hidden)]
 pub use policy::Policy;
-pub(crate) use principal::replacement_of_java;
+#[cfg(test)]
+pub(crate) use principal::written_subject;
 pub use principal::PrincipalRules;
+#[doc(hidden)]
+pub use revocations::Revocations;
 pub use stores::StoreError;
 pub use stream::{Detached, Transport};
+pub use truststore::Authorities;
 
+#[cfg(test)]
+mod samples;
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,7 @@ use x509_cert::der::Decode;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::failure::{Refusal, Rejected};
+use super::failure::Rejected;
 use super::{Acceptor, Authorities, ClientAuth, Keystore, Policy, Transport, Trust};
 
 /// The name that all clusters had up to release 0.5.0, unless the operator chose another one.
@@ -64,7 +64,6 @@ pub struct NodeTls {
     /// Not empty, and in lower case.
     names: Arc<[String]>,
     mode: NodeMode,
-    policy: Policy,
 }
 
 impl NodeTls {
@@ -84,10 +83,9 @@ impl NodeTls {
             [] => own.cluster_names()?.into(),
             _ => names.iter().map(|name| name.to_ascii_lowercase()).collect(),
         };
-        let trust = Trust::of_brokers_with_any_name(&trusted, Some(&own))?;
+        let trust = Trust::of_nodes(&trusted, &own, &policy.revocations)?;
         let acceptor = Acceptor::with_policy(own, &ClientAuth::Required(trusted), policy)?;
-        let tls =
-            NodeTls { acceptor, trust, names, mode: NodeMode::Required, policy: policy.clone() };
+        let tls = NodeTls { acceptor, trust, names, mode: NodeMode::Required };
         tls.check_name(tls.acceptor.keystore.certificate())?;
         Ok(tls)
     }
@@ -142,9 +140,6 @@ impl NodeTls {
 
     fn of_node(&self, transport: Transport) -> io::Result<Transport> {
         let shown = transport.peer_certificate().unwrap_or_else(|| Vec::new().into());
-        if self.policy.revokes(&shown) {
-            return Err(io::Error::other(Rejected::error(&shown, Refusal::Revoked.into())));
-        }
         self.check_name(&shown)?;
         transport.lift_limit();
         Ok(transport)

@@ -14,15 +14,25 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
 
+use super::anchors::Anchors;
 use super::chain::is_pinned;
+use super::failure::Rejected;
 use super::version_one::{algorithms, readable};
 
 #[derive(Debug)]
 pub(super) struct BrokerVerifier {
-    pub roots: Arc<RootCertStore>,
-    pub trusted: Arc<[CertificateDer<'static>]>,
-    pub checks_issuer: bool,
-    pub checks_name: bool,
+    roots: Arc<RootCertStore>,
+    /// None: any issuer is accepted.
+    anchors: Option<Anchors>,
+    checks_name: bool,
+}
+
+impl BrokerVerifier {
+    pub fn new(anchors: Option<Anchors>, checks_name: bool) -> BrokerVerifier {
+        let roots =
+            anchors.as_ref().map_or_else(|| RootCertStore::empty().into(), Anchors::issuers);
+        BrokerVerifier { roots, anchors, checks_name }
+    }
 }
 
 pub(super) fn check_name(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
@@ -51,10 +61,22 @@ impl ServerCertVerifier for BrokerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.checks_issuer && !is_pinned(own, &self.trusted, now)? {
-            let (own, all) = (readable(own), algorithms().all);
-            let own = ParsedCertificate::try_from(&own)?;
-            verify_server_cert_signed_by_trust_anchor(&own, &self.roots, intermediates, now, all)?;
+        if let Some(anchors) = &self.anchors {
+            let verified = anchors.check(own, intermediates, || {
+                if is_pinned(own, &anchors.trusted, now)? {
+                    return Ok(());
+                }
+                let (own, all) = (readable(own), algorithms().all);
+                let own = ParsedCertificate::try_from(&own)?;
+                verify_server_cert_signed_by_trust_anchor(
+                    &own,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    all,
+                )
+            });
+            verified.map_err(|cause| Rejected::if_refusal(own, cause))?;
         }
         if self.checks_name {
             check_name(own, name)?;

@@ -1,15 +1,16 @@
-//! Reads the keys and certificates of a PEM, PKCS#12 or JKS file, whatever its name says.
+//! Reads the keys and certificates of a PEM, DER, PKCS#7, PKCS#12 or JKS file, whatever its name says.
 //!
 //! An error tells an operator what to change; the caller adds the name of the file. Pure.
 
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::Pkcs12Archive;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use x509_cert::der::Decode;
 
+use super::anchors::Side;
 use super::der::{unwrap, unwrap_sequence, wrap, BITS, FIRST, INTEGER, OCTETS, SEQUENCE};
 use super::jks;
+use super::parts::{parts, Content, Part};
 use crate::Secret;
 
 const JCEKS_MAGIC: &[u8] = &[0xce; 4];
@@ -55,6 +56,12 @@ pub(super) struct Store {
     pub certificates: Vec<CertificateDer<'static>>,
     /// A password that is not empty protects the keys.
     pub is_encrypted: bool,
+    /// How many further keys it has.
+    pub unopened_keys: usize,
+    /// Those of the certificates that OpenSSL's trust settings reject.
+    pub rejected: Vec<(Side, CertificateDer<'static>)>,
+    /// All that is neither a key nor a certificate.
+    pub others: Vec<Part>,
 }
 
 impl Store {
@@ -67,38 +74,63 @@ impl Store {
             return Err(StoreError::Jks);
         }
         match unwrap_sequence(bytes) {
-            // A certificate begins with a sequence, and keys and PKCS#12 with their versions.
-            Some(([SEQUENCE, ..], [])) => {
-                Ok(Store { certificates: vec![bytes.to_vec().into()], ..Store::default() })
-            }
+            // Keys and PKCS#12 begin with their versions.
             Some(([INTEGER, 1, 0 | 1, ..], [])) => {
                 let key = PrivateKeyDer::try_from(bytes).map_err(|_| StoreError::Format)?;
                 Ok(Store { keys: vec![key.clone_key()], ..Store::default() })
             }
-            Some((_, [])) => Store::of_pkcs12(bytes, passwords),
-            _ => Store::of_pem(&String::from_utf8_lossy(bytes), passwords),
+            Some(([INTEGER, ..], [])) => Store::of_pkcs12(bytes, passwords),
+            _ => Store::of_parts(bytes, passwords),
         }
     }
 
-    fn of_pem(text: &str, passwords: &[Secret]) -> Result<Store, StoreError> {
+    fn of_parts(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
+        let text = String::from_utf8_lossy(bytes);
         if text.contains("Proc-Type: 4,ENCRYPTED") {
             return Err(StoreError::OldEncryption);
         }
-        if !text.contains("-----BEGIN") {
-            return Err(StoreError::Format);
+        let mut store = Store::default();
+        for part in parts(bytes) {
+            store.add(part, passwords)?;
         }
-        // Editors and YAML leave a byte order mark, or indent the lines.
-        let text = Vec::from_iter(text.trim_start_matches('\u{feff}').lines().map(str::trim));
-        let text = text.join("\n");
-        let has_encrypted = text.contains("BEGIN ENCRYPTED PRIVATE KEY");
-        let text = text.replace("ENCRYPTED PRIVATE KEY", "PRIVATE KEY");
-        let certificates: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-        let certificates = certificates.map_err(|_| StoreError::Format)?;
-        let store = match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
-            Ok(key) if has_encrypted => Store::of_pkcs12(&archive_of(key.secret_der()), passwords)?,
-            key => Store { keys: key.into_iter().collect(), ..Store::default() },
-        };
-        Ok(Store { certificates, ..store })
+        // What can be found in a damaged JKS or PKCS#12 file is not all of it.
+        let is_binary = store.others.iter().any(|it| matches!(it.content, Content::Binary(_)));
+        match text.contains("-----BEGIN") || !(is_binary || store.certificates.is_empty()) {
+            true => Ok(store),
+            false => Err(StoreError::Format),
+        }
+    }
+
+    fn add(&mut self, part: Part, passwords: &[Secret]) -> Result<(), StoreError> {
+        match part.content {
+            Content::Certificate(der, settings) => {
+                for side in
+                    [Side::Client, Side::Server].into_iter().filter(|_| !settings.is_empty())
+                {
+                    if side.is_rejected_by(&settings).ok_or(StoreError::Format)? {
+                        self.rejected.push((side, der.clone().into()));
+                    }
+                }
+                self.certificates.push(der.into());
+            }
+            Content::Key(..) if !self.keys.is_empty() => self.unopened_keys += 1,
+            Content::Key(label, der) if label.starts_with("ENCRYPTED") => {
+                let opened = Store::of_pkcs12(&archive_of(&der), passwords)?;
+                (self.keys, self.is_encrypted) = (opened.keys, opened.is_encrypted);
+            }
+            Content::Key(label, der) => self.keys.push(match label.as_str() {
+                "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
+                "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
+                _ => PrivateKeyDer::Pkcs8(der.into()),
+            }),
+            // The file may be half written, and must not replace a complete one.
+            Content::Cut(..) => return Err(StoreError::Format),
+            // Tools describe their blocks in many ways, and `openssl ecparam` repeats the key's curve.
+            Content::Text => {}
+            Content::Other(label) if label == "EC PARAMETERS" => {}
+            _ => self.others.push(part),
+        }
+        Ok(())
     }
 
     fn of_pkcs12(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
@@ -113,6 +145,7 @@ impl Store {
                             .map(|it| it.cert.as_der().to_vec().into())
                             .collect(),
                         is_encrypted: !password.is_empty(),
+                        ..Store::default()
                     });
                 }
                 Err(

@@ -101,12 +101,12 @@ impl SecurityOptions {
         self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
     }
 
-    /// When the first of this node's certificates expires, in Unix seconds; none without TLS.
-    pub(crate) fn certificate_expires_s(&self) -> Option<u64> {
-        let for_clients = self.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
-        let for_clients = for_clients.chain(self.admin_tls.iter().map(|it| it.current()));
-        let acceptors = for_clients.chain(self.node_tls.iter().map(|it| it.current().acceptor));
-        acceptors.map(|it| it.keystore.expires_s).min()
+    /// The ports with TLS, each with its name in the metrics. Those of listeners are in capitals.
+    pub(crate) fn tls_ports<'a>(&'a self, extra: &'a ExtraSecurity) -> Vec<(&'a str, Acceptor)> {
+        let listeners = self.listeners.iter().map(|it| (it.name.as_str(), &it.tls));
+        let all = listeners.chain([("admin", &self.admin_tls), ("metrics", &extra.metrics_tls)]);
+        let for_clients = all.filter_map(|(name, tls)| Some((name, tls.as_ref()?.current())));
+        for_clients.chain(self.node_tls.iter().map(|it| ("raft", it.current().acceptor))).collect()
     }
 
     /// Whether clients must prove more than those who use the Raft port. This never applies to a

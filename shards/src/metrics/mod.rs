@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod clients;
 mod distances;
+mod expiry;
 pub(crate) mod groups;
 #[doc(hidden)]
 pub mod hardware;

@@ -44,8 +44,6 @@ pub struct Node {
     /// Omitted if the file system does not report it.
     space: Option<Space>,
     usage: Option<ProcessUsage>,
-    /// When the first of this node's certificates expires, if it has any.
-    certificate_expires_s: Option<u64>,
     issuer_keys: Option<usize>,
     /// With how much of each is used.
     allowances: Vec<(Allowance, u64)>,
@@ -59,7 +57,6 @@ impl Node {
             (&broker.options().security, broker.nodes().voters(&broker.image()));
         Node {
             members,
-            certificate_expires_s: security.certificate_expires_s(),
             issuer_keys: security.issuer_keys(),
             allowances: allowances(broker),
             expired_ids: broker.transactions().expired(),
@@ -111,10 +108,6 @@ impl Node {
         let help = "1 while produce requests are rejected because free disk space is below \
                     disk_reserve_bytes, otherwise 0.";
         gauge("chronik_disk_full", help, f64::from(u8::from(self.disk_full)));
-        if let Some(seconds) = self.certificate_expires_s {
-            let help = "Earliest expiry of this node's TLS certificates, in Unix seconds.";
-            gauge("chronik_certificate_expiry_time_seconds", help, seconds as f64);
-        }
         if let Some(count) = self.issuer_keys {
             gauge("chronik_oauth_keys", "OAuth signing keys (JWKS) loaded.", count as f64);
         }

@@ -49,6 +49,7 @@ pub(crate) async fn in_detail(broker: &Broker, detail: Detail) -> String {
         (clients::samples(&broker).await, Monitoring::of(&broker).lags.last())
     };
     let (mut all, measured) = broker.call(META_SHARD, monitored).await;
+    all.merge(super::expiry::gather(broker));
     let node = Node::gather(broker).await;
     let health = super::health::gather(broker).await;
     let lag_series_max = broker.options().consumer_lag_series_max;

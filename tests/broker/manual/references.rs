@@ -141,9 +141,11 @@ fn metrics_are_current() {
         "# Metrics\n\n`GET /metrics` exposes these metrics in the Prometheus text format. See \
          [Monitoring](../monitoring.md) for alerts and dashboards. WAL stands for write-ahead log, \
          and ISR for in-sync replica set.\n\n\
-         Four gauges are not in the table, because they are exported only where they apply:\n\n\
+         Five gauges are not in the table, because they are exported only where they apply:\n\n\
          - `chronik_certificate_expiry_time_seconds`, with TLS: the earliest expiry of the node's \
          certificates, in seconds since the Unix epoch.\n\
+         - `chronik_tls_expiry_time_seconds`, with TLS: the same for [each certificate, authority \
+         and revocation list](tls-files.md#expiry).\n\
          - `chronik_oauth_keys`, with OAUTHBEARER: the number of signing keys loaded.\n\
          - `chronik_partition_transaction_age_seconds`: the age of a partition's oldest open \
          transaction.\n\

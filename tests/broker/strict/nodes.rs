@@ -112,6 +112,11 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
         cluster.node(2).signal(rustix::process::Signal::HUP);
         cluster.node(2).wait_for_line(said);
     }
+    // The refused certificate holds back no other file.
+    let trusted = std::fs::read_to_string(folder.join("certs/ca.pem")).unwrap();
+    std::fs::write(folder.join("certs/ca.pem"), trusted + "# changed\n").unwrap();
+    cluster.node(2).signal(rustix::process::Signal::HUP);
+    cluster.node(2).wait_for_line(&format!("reloaded {}/certs/ca.pem", folder.display()));
     std::fs::write(own, before).unwrap();
     let seed = cluster.raft_ports[0];
     let join = |certificate, profile| {

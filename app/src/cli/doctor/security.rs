@@ -1,4 +1,4 @@
-//! The checks of `doctor` for what is still open on this node. They only warn.
+//! The checks of `doctor` for what is still open on this node, and for its TLS files. They only warn.
 
 use shards::config::Profile;
 
@@ -15,6 +15,7 @@ pub(super) fn checks(config: &Config) -> Vec<Check> {
     if secrets::has_shared_name(config) {
         checks.push(open(secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
+    checks.extend(certificates(config));
     let initial = config.security.initial_password_file.as_deref().filter(|it| it.is_file());
     let password = initial.and_then(|path| secrets::secret(path).ok());
     if password.is_some_and(|it| !Profile::STRICT.accepts_password(it.reveal())) {
@@ -31,4 +32,20 @@ pub(super) fn checks(config: &Config) -> Vec<Check> {
         ),
     });
     checks
+}
+
+/// This reads the files, which a running node may not have reloaded yet.
+fn certificates(config: &Config) -> Vec<Check> {
+    const WHAT: &str = "certificates";
+    let (warnings, next) = secrets::check_tls(config);
+    if warnings.is_empty() {
+        return Vec::from_iter(
+            next.map(|it| Check::ok(WHAT, format!("{it}, and nothing earlier"))),
+        );
+    }
+    let check = |warning: String| {
+        let (found, change) = warning.rsplit_once("; ").unwrap_or((&warning, ""));
+        Check::bad(WHAT, Verdict::Warn, found, change)
+    };
+    warnings.into_iter().map(check).collect()
 }

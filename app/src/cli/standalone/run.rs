@@ -75,9 +75,11 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let Validated { mut security, extra, mut reloader, bucket, warnings } = validate(&mut config)?;
+    let Validated { mut security, extra, mut reloader, bucket, warnings: of_files } =
+        validate(&mut config)?;
+    reloader.report(move || warnings.clone());
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
-    warnings.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
+    of_files.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let audit = audit_log(&config, &mut reloader)?;
     if config.force_bootstrap && !offline_dirs::is_restart() {

@@ -92,19 +92,12 @@ pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
         force::own_peer(config)?;
     }
     port::check_distinct(config)?;
-    let mut warnings = Vec::new();
+    let mut warnings = reloader.warnings();
     if extra.profile.refuses_openings && secrets::has_shared_name(config) {
         warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
     let lack = config.lack_of_http_users().filter(|_| extra.profile.http_needs_user);
     warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
-    let ids = security.node_tls.as_ref().map(|it| it.current().own_ids()).unwrap_or_default();
-    if !ids.is_empty() && !config.lacks_node_id && !ids.contains(&config.node_id) {
-        warnings.push(format!(
-            "other nodes will refuse node {}, since its certificate is bound to node {}",
-            config.node_id, ids[0]
-        ));
-    }
     Ok(Validated { security, extra, reloader, bucket, warnings })
 }
 

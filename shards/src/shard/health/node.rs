@@ -9,6 +9,7 @@ use metadata::{GroupId, NodeId};
 use net::allowances::Allowances;
 use net::text::counted;
 use rt::ShardId;
+use security::tls::Expiring;
 
 use super::{Failures, Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
 use crate::shard::broker::absolute;
@@ -223,10 +224,26 @@ impl Findings {
             );
             self.report(broker, Kind::NoOauthKeys, text);
         }
+        self.report_expiries(broker);
+    }
+
+    fn report_expiries(&mut self, broker: &Broker) {
+        let (own, security) = (broker.node_id(), &broker.options().security);
+        let ports = security.tls_ports(broker.extra_security());
         let now_s = u64::try_from(broker.shard().wall_ms() / 1000).unwrap_or(0);
-        if security.certificate_expires_s().is_some_and(|expires_s| expires_s < now_s) {
+        if ports.iter().any(|(_, it)| it.keystore.expires_s < now_s) {
             let text = format!("a TLS certificate of node {own} has expired");
             self.report(broker, Kind::CertificateExpired, text);
+        }
+        let all = ports.iter().flat_map(|(_, it)| it.expiries());
+        let due = Vec::from_iter(all.filter(|it| it.is_due(now_s)));
+        for (kind, is_list) in [(Kind::CertificateExpiring, false), (Kind::RevocationListDue, true)]
+        {
+            // The next one shows when this one is renewed, and the metrics have all.
+            let of_kind = due.iter().filter(|it| (it.what == Expiring::RevocationList) == is_list);
+            if let Some(first) = of_kind.min_by_key(|it| it.expires_s) {
+                self.report(broker, kind, format!("on node {own}, {}", first.describe(now_s)));
+            }
         }
     }
 

@@ -98,6 +98,12 @@ kinds! {
         "The log of node {node} says why the keys cannot be fetched.";
     CertificateExpired = "certificate_expired", Critical, Node,
         "Renew the certificate, and check the clock of node {node}.";
+    CertificateExpiring = "certificate_expiring", Warning, Node,
+        "Renew it, or remove a trusted certificate that has a successor. `chronik-server doctor` on \
+         node {node} names the files, and the node reloads them within a minute.";
+    RevocationListDue = "revocation_list_due", Warning, Node,
+        "Fetch the current list into `ssl_crl_location`. Until then, node {node} keeps the \
+         revocations that it has, and admits all other certificates.";
     LimitReached = "limit_reached", Critical, Node,
         "Raise the setting, or look for a client that keeps creating connections, names or ids.";
     AwaitingRestore = "awaiting_restore", Critical, Cluster,

@@ -1,0 +1,139 @@
+//! Which certificates of a truststore still count, after revocations and OpenSSL's trust settings.
+//!
+//! webpki ends a chain at the first trusted certificate, and never looks at what is above it. So a
+//! revoked or rejected authority must leave the truststore, together with all that it has issued there.
+//! The certificates that the other side sends are checked one by one, whether or not its chain needs
+//! them. Pure.
+
+use std::sync::Arc;
+
+use rustls::pki_types::{CertificateDer, TrustAnchor};
+use rustls::{CertificateError, Error, RootCertStore};
+use x509_cert::der::Decode;
+use x509_cert::ext::pkix::BasicConstraints;
+
+use super::der::{Values, FIRST, OID, SEQUENCE};
+use super::failure::Refusal;
+use super::fields::{Certificate, Name};
+use super::{Authorities, Revocations};
+
+const ANY_PURPOSE: &[u8] = b"\x55\x1d\x25\x00";
+
+/// Whose certificate is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Client,
+    Server,
+}
+
+impl Side {
+    /// Reads what `openssl x509 -addtrust` and `-addreject` append to a certificate. As in OpenSSL, a
+    /// list of trusted purposes rejects all others. None if the settings are malformed.
+    pub fn is_rejected_by(self, settings: &[u8]) -> Option<bool> {
+        let purpose: &[u8] = match self {
+            Side::Client => b"\x2b\x06\x01\x05\x05\x07\x03\x02",
+            Side::Server => b"\x2b\x06\x01\x05\x05\x07\x03\x01",
+        };
+        let names = |list| Values(list).each(OID).any(|it| [purpose, ANY_PURPOSE].contains(&it.0));
+        let mut fields = Values(Values(settings).take(SEQUENCE)?);
+        let (trusted, rejected) = (fields.take(SEQUENCE), fields.take(FIRST));
+        // An alias and a key id may follow.
+        while fields.take_any().is_some() {}
+        let is_rejected = rejected.is_some_and(names) || !trusted.is_none_or(names);
+        fields.0.is_empty().then_some(is_rejected)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Anchors {
+    pub trusted: Vec<CertificateDer<'static>>,
+    /// The subjects of the other certificates of the truststore, also as text.
+    pub excluded: Vec<(Name, String)>,
+    rejected_keys: Vec<Vec<u8>>,
+    revocations: Revocations,
+}
+
+impl Anchors {
+    pub fn new(all: &Authorities, side: Side, revocations: &Revocations) -> Anchors {
+        let rejected = all.rejected.iter().filter(|(it, _)| *it == side);
+        let rejected = rejected.filter_map(|(_, der)| Certificate::parse(der));
+        let mut anchors = Anchors {
+            rejected_keys: rejected.map(|it| it.key.to_vec()).collect(),
+            revocations: all.revocations.with(revocations),
+            ..Anchors::default()
+        };
+        let parsed =
+            all.certificates.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
+        let mut left = Vec::from_iter(parsed);
+        loop {
+            // An authority that was issued again keeps its name, and so does its successor with a new key.
+            let has_issuer = |own: &Certificate<'_>| {
+                left.iter().any(|(_, it)| it.subject == own.issuer && own.signed.is_by(it))
+            };
+            let is_out = |own: &Certificate<'_>| {
+                anchors.refusal(own).is_some()
+                    || (anchors.has_excluded(&own.issuer) && !has_issuer(own))
+            };
+            let Some(index) = left.iter().position(|(_, it)| is_out(it)) else { break };
+            let (_, out) = left.remove(index);
+            anchors.excluded.push((out.subject.clone(), out.shown()));
+        }
+        anchors.trusted = left.into_iter().map(|(der, _)| der.clone()).collect();
+        anchors
+    }
+
+    /// Those that may issue certificates. The others are trusted only for themselves, or their owners could pose
+    /// as anybody.
+    pub fn issuers(&self) -> Arc<RootCertStore> {
+        // A verifier needs a root. This one has issued nothing.
+        let (subject, subject_public_key_info) = (Vec::new().into(), Vec::new().into());
+        let nobody = TrustAnchor { subject, subject_public_key_info, name_constraints: None };
+        let mut issuers = RootCertStore { roots: vec![nobody] };
+        issuers.add_parsable_certificates(self.trusted.iter().filter(|it| may_issue(it)).cloned());
+        Arc::new(issuers)
+    }
+
+    /// Calls `verify` unless a certificate of the chain is revoked or rejected.
+    pub fn check<T>(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        verify: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if self.revocations.is_empty() && self.rejected_keys.is_empty() {
+            return verify();
+        }
+        let chain = [own].into_iter().chain(intermediates).map(|der| Certificate::parse(der));
+        let chain = chain.collect::<Option<Vec<_>>>().ok_or(CertificateError::BadEncoding)?;
+        match chain.iter().enumerate().find_map(|(index, it)| Some((index, self.refusal(it)?))) {
+            Some((0, refusal)) => Err(refusal.into()),
+            Some(_) => Err(Refusal::ExcludedAuthority.into()),
+            None => verify().map_err(|error| {
+                // webpki would advise to add the authority to the truststore.
+                let is_unknown = error == CertificateError::UnknownIssuer.into();
+                match is_unknown && chain.iter().any(|it| self.has_excluded(&it.issuer)) {
+                    true => Refusal::ExcludedAuthority.into(),
+                    false => error,
+                }
+            }),
+        }
+    }
+
+    fn refusal(&self, certificate: &Certificate<'_>) -> Option<Refusal> {
+        let is_rejected = self.rejected_keys.iter().any(|key| key == certificate.key);
+        let revoked = self.revocations.revokes(certificate).then_some(Refusal::Revoked);
+        revoked.or(is_rejected.then_some(Refusal::Distrusted))
+    }
+
+    fn has_excluded(&self, name: &Name) -> bool {
+        self.excluded.iter().any(|(subject, _)| subject == name)
+    }
+}
+
+/// As in Java: an authority, or a certificate of version 1, which cannot say what it is.
+fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
+    let fields = parsed.tbs_certificate();
+    fields.version() == x509_cert::Version::V1
+        || matches!(fields.get_extension::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
+}

@@ -1,0 +1,150 @@
+//! The fields that relate certificates and revocation lists to each other (RFC 5280).
+//!
+//! This reads more than webpki and x509-cert do, such as version 1 and serial numbers of any length,
+//! because a certificate that cannot be read cannot be matched with its revocation. It decides
+//! nothing about trust. Pure.
+
+use x509_cert::der::Decode;
+
+use super::der::{wrap, Values, BITS, FIRST, INTEGER, OCTETS, OID, SEQUENCE, SET};
+
+const BOOLEAN: u8 = 0x01;
+const TIMES: [u8; 2] = [0x17, 0x18];
+/// RFC 5280 suggests 64 characters for each attribute of a name.
+const NAME_SHOWN_MAX_CHARS: usize = 200;
+
+/// A distinguished name, compared as OpenSSL and Java do: the type of a string, its case and repeated
+/// spaces make no difference. A tool often encodes the same name in another way than the previous one did.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name(Vec<Vec<(Vec<u8>, String)>>);
+
+impl Name {
+    pub fn of(contents: &[u8]) -> Name {
+        let attribute = |mut fields: Values<'_>| {
+            let kind = fields.take(OID).unwrap_or_default().to_vec();
+            (kind, fields.take_any().map(normalized).unwrap_or_default())
+        };
+        let part = |attributes: Values<'_>| {
+            let mut attributes = Vec::from_iter(attributes.each(SEQUENCE).map(attribute));
+            attributes.sort();
+            attributes
+        };
+        Name(Values(contents).each(SET).map(part).collect())
+    }
+
+    /// For messages and labels.
+    pub fn shown(contents: &[u8]) -> String {
+        let name = x509_cert::name::Name::from_der(&wrap(SEQUENCE, &[contents]));
+        let text = name.map(|it| it.to_string()).unwrap_or_default();
+        text.chars().take(NAME_SHOWN_MAX_CHARS).collect()
+    }
+}
+
+fn normalized((tag, bytes): (u8, &[u8])) -> String {
+    const UTF_8: u8 = 0x0c;
+    const UNIVERSAL: u8 = 0x1c;
+    const BMP: u8 = 0x1e;
+    let of_width = |width| {
+        let number = |unit: &[u8]| unit.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
+        String::from_iter(bytes.chunks(width).map(number).filter_map(char::from_u32))
+    };
+    let text = match tag {
+        UTF_8 => String::from_utf8_lossy(bytes).into_owned(),
+        UNIVERSAL => of_width(4),
+        BMP => of_width(2),
+        _ => of_width(1),
+    };
+    Vec::from_iter(text.split_whitespace()).join(" ").to_lowercase()
+}
+
+/// A certificate or a revocation list, as its issuer has signed it.
+pub(super) struct Signed<'a> {
+    pub fields: &'a [u8],
+    signature: &'a [u8],
+    /// What follows it.
+    pub rest: &'a [u8],
+}
+
+impl<'a> Signed<'a> {
+    /// None unless the bytes begin with a complete one.
+    pub fn parse(der: &'a [u8]) -> Option<Signed<'a>> {
+        let mut outer = Values(der);
+        let mut parts = Values(outer.take(SEQUENCE)?);
+        let (fields, _algorithm) = (parts.take(SEQUENCE)?, parts.take(SEQUENCE)?);
+        let signature = parts.take(BITS)?.get(1..)?;
+        parts.0.is_empty().then_some(Signed { fields, signature, rest: outer.0 })
+    }
+
+    /// False also for an algorithm that is not supported, such as SHA-1.
+    pub fn is_by(&self, issuer: &Certificate<'_>) -> bool {
+        let signed = wrap(SEQUENCE, &[self.fields]);
+        let all = super::config::provider().signature_verification_algorithms.all;
+        all.iter().any(|it| it.verify_signature(issuer.key, &signed, self.signature).is_ok())
+    }
+}
+
+pub(super) struct Certificate<'a> {
+    pub signed: Signed<'a>,
+    pub serial: &'a [u8],
+    pub issuer: Name,
+    pub subject: Name,
+    encoded_subject: &'a [u8],
+    /// When it becomes valid and when it expires, in Unix seconds.
+    pub validity_s: (u64, u64),
+    pub key: &'a [u8],
+}
+
+impl<'a> Certificate<'a> {
+    pub fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
+        let signed = Signed::parse(der)?;
+        let mut fields = Values(signed.fields);
+        let _version = fields.take(FIRST);
+        let (serial, _algorithm) = (take_serial(&mut fields)?, fields.take(SEQUENCE)?);
+        let (issuer, mut validity) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
+        let (subject, mut key) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
+        let _algorithm = key.take(SEQUENCE)?;
+        Some(Certificate {
+            signed,
+            serial,
+            issuer: Name::of(issuer),
+            subject: Name::of(subject),
+            encoded_subject: subject,
+            validity_s: (take_time(&mut validity)?, take_time(&mut validity)?),
+            key: key.take(BITS)?.get(1..)?,
+        })
+    }
+
+    pub fn shown(&self) -> String {
+        Name::shown(self.encoded_subject)
+    }
+}
+
+/// Without leading zeros, on whose number some authorities disagree with themselves.
+pub(super) fn take_serial<'a>(fields: &mut Values<'a>) -> Option<&'a [u8]> {
+    let number = fields.take(INTEGER)?;
+    Some(&number[number.iter().take_while(|byte| **byte == 0).count()..])
+}
+
+/// In Unix seconds. A time before 1970 is 0.
+pub(super) fn take_time(fields: &mut Values<'_>) -> Option<u64> {
+    let encoded = TIMES.into_iter().find_map(|tag| Some(wrap(tag, &[fields.take(tag)?])))?;
+    Some(x509_cert::time::Time::from_der(&encoded).map_or(0, |it| it.to_unix_duration().as_secs()))
+}
+
+pub(super) struct Extension<'a> {
+    pub id: &'a [u8],
+    pub is_critical: bool,
+    pub value: &'a [u8],
+}
+
+/// The extensions that follow, if any do. None if they are malformed.
+pub(super) fn take_extensions<'a>(fields: &mut Values<'a>) -> Option<Vec<Extension<'a>>> {
+    let (mut list, mut all) = (Values(fields.take(SEQUENCE).unwrap_or_default()), Vec::new());
+    while !list.0.is_empty() {
+        let mut fields = Values(list.take(SEQUENCE)?);
+        let (id, critical) = (fields.take(OID)?, fields.take(BOOLEAN));
+        let is_critical = critical.is_some_and(|it| it != [0]);
+        all.push(Extension { id, is_critical, value: fields.take(OCTETS)? });
+    }
+    fields.0.is_empty().then_some(all)
+}

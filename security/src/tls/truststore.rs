@@ -1,0 +1,134 @@
+//! Trusted certificates, with the trust settings and revocation lists of their file. Cheap to clone.
+//!
+//! [`Anchors`] decides which of them count. An error tells an operator what to change; the caller adds
+//! the name of the file.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::RootCertStore;
+use x509_cert::der::Decode;
+
+use super::anchors::{Anchors, Side};
+use super::fields::Certificate;
+use super::parts::{Content, Doubt, Part, Unread};
+use super::server::BrokerVerifier;
+use super::stores::Store;
+use super::{Keystore, Revocations};
+use crate::Secret;
+
+/// Trusted certificate authorities.
+#[derive(Clone)]
+pub struct Authorities {
+    /// With those that are rejected or revoked.
+    pub(super) certificates: Arc<[CertificateDer<'static>]>,
+    pub(super) rejected: Arc<[(Side, CertificateDer<'static>)]>,
+    pub(super) revocations: Revocations,
+    unread: Arc<[Unread]>,
+}
+
+impl Authorities {
+    /// Reads a file that needs no password.
+    pub fn parse(pem: &[u8]) -> io::Result<Authorities> {
+        Authorities::open(pem, &[])
+    }
+
+    /// Reads a PEM, DER, PKCS#7, PKCS#12 or JKS file.
+    pub fn open(file: &[u8], passwords: &[Secret]) -> io::Result<Authorities> {
+        let store = Store::read(file, passwords).map_err(io::Error::other)?;
+        let mut revocations = Revocations::default();
+        let others = store.others.iter().filter_map(|part| add_other(part, &mut revocations));
+        let mut unread = Vec::from_iter(others);
+        let mut note = |text| unread.push(Unread { doubt: Doubt::None, text });
+        if !store.keys.is_empty() {
+            note("it has a private key, and every certificate of that key's chain is trusted; keep only the authorities".into());
+        }
+        for der in
+            store.certificates.iter().filter(|it| x509_cert::Certificate::from_der(it).is_err())
+        {
+            let name = Certificate::parse(der).map(|it| it.shown()).unwrap_or_default();
+            note(format!("the certificate {name:?} is malformed, and is not trusted"));
+        }
+        let usable =
+            Authorities::new(store.certificates, "it contains no certificate that can be used")?;
+        Ok(Authorities {
+            rejected: store.rejected.into(),
+            revocations,
+            unread: unread.into(),
+            ..usable
+        })
+    }
+
+    /// Those of this machine, or in the file that the variable `SSL_CERT_FILE` names. Blocks.
+    pub fn of_machine() -> io::Result<Authorities> {
+        Authorities::new(
+            rustls_native_certs::load_native_certs().certs,
+            "there are no certificate authorities to trust: install the package ca-certificates",
+        )
+    }
+
+    /// These and those of this machine, if it has any. Blocks.
+    #[doc(hidden)]
+    pub fn with_those_of_machine(&self) -> io::Result<Authorities> {
+        let mut all = rustls_native_certs::load_native_certs().certs;
+        all.extend(self.certificates.iter().cloned());
+        Ok(Authorities { certificates: all.into(), ..self.clone() })
+    }
+
+    /// The parts of its file that have no effect.
+    #[doc(hidden)]
+    pub fn unread(&self) -> &[Unread] {
+        &self.unread
+    }
+
+    /// A sentence for each part that has no effect on clients, or a doubtful one, under these lists.
+    #[doc(hidden)]
+    pub fn findings(&self, revocations: &Revocations) -> Vec<String> {
+        let excluded = Anchors::new(self, Side::Client, revocations).excluded.into_iter();
+        let excluded = excluded.map(|(_, name)| {
+            format!("{name:?} is not trusted, because it or its issuer is revoked, or marked as rejected for clients")
+        });
+        let unread = self.unread.iter().map(Unread::to_string);
+        unread.chain(excluded).chain(self.revocations.doubts(&[self])).collect()
+    }
+
+    /// Whether a server with this certificate is accepted now, whatever its name.
+    #[doc(hidden)]
+    pub fn accept(&self, own: &Keystore, revocations: &Revocations) -> bool {
+        let verifier =
+            BrokerVerifier::new(Some(Anchors::new(self, Side::Server, revocations)), false);
+        let (chain, any) = (&own.key.cert, std::net::Ipv4Addr::LOCALHOST.into());
+        verifier.verify_server_cert(&chain[0], &chain[1..], &any, &[], UnixTime::now()).is_ok()
+    }
+
+    pub(super) fn parsed(&self) -> impl Iterator<Item = Certificate<'_>> {
+        self.certificates.iter().filter_map(|der| Certificate::parse(der))
+    }
+
+    fn new(certificates: Vec<CertificateDer<'static>>, if_none: &str) -> io::Result<Authorities> {
+        if roots(&certificates).is_empty() {
+            return Err(io::Error::other(if_none));
+        }
+        let (rejected, revocations, unread) = Default::default();
+        Ok(Authorities { certificates: certificates.into(), rejected, revocations, unread })
+    }
+}
+
+pub(super) fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    roots
+}
+
+/// A certificate that stays unread only takes trust away. Anything else that is damaged may have been
+/// meant to exclude somebody.
+fn add_other(part: &Part, revocations: &mut Revocations) -> Option<Unread> {
+    match &part.content {
+        Content::Malformed(label, _) if label == "CERTIFICATE" => {}
+        Content::Other(_) | Content::Remains => {}
+        _ => return revocations.add_part(part),
+    }
+    Some(part.unread(Doubt::Unknown, "which is not read; correct or remove it"))
+}
