@@ -279,12 +279,12 @@ fn guessing_is_limited_and_a_deleted_user_is_disconnected() {
     // The quota lowers the burst of failed logins, so that a slow machine reaches it too.
     node.subject.run(&words("quota create --ip 127.0.0.3 --connection-creation-rate 8"));
     let (guesses, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let began = Instant::now();
+    let (began, address) = (Instant::now(), node.subject.broker.address());
     let logins = std::thread::scope(|all| {
         for _ in 0..4 {
             all.spawn(|| {
                 while !is_over.load(Relaxed) && began.elapsed() < Duration::from_secs(120) {
-                    let is_checked = node.connect(other).log_in("counsel", "old").is_some();
+                    let is_checked = Tls::connect(other, &address).log_in("counsel", "old").is_some();
                     guesses.fetch_add(is_checked.into(), Relaxed);
                 }
             });
