@@ -12,7 +12,7 @@ from checks import check
 from checks.node_tls import MARKER, Load
 
 HOUR_S = 3600
-CA_SETTINGS = "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nnew_certs_dir = .\ndefault_md = sha256\ncopy_extensions = copy\npolicy = any\n[any]\ncommonName = supplied\n"
+CA_SETTINGS = "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nserial = serial\nnew_certs_dir = .\ndefault_md = sha256\ncopy_extensions = copy\npolicy = any\n[any]\ncommonName = supplied\n"
 
 
 def shorten(shell: Shell, name: str) -> None:
