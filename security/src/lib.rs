@@ -3,6 +3,7 @@
 //! Owns everything that uses a cryptographic library for connections. Callers pass the contents of
 //! files, except for Kerberos. Configurations are shared by all shards, and a connection stays on one.
 
+mod pattern;
 pub mod sasl;
 pub mod tls;
 

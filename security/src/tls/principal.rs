@@ -1,12 +1,13 @@
 //! The user that a client's certificate stands for: Kafka's `ssl.principal.mapping.rules` (KIP-371).
 //!
 //! The subject is written as Java writes it (RFC 2253), so that the ACLs of a Kafka cluster keep their
-//! meaning. Patterns are matched in linear time; they have no look-around, and their classes are ASCII.
+//! meaning. The rules give a subject Kafka's name or none.
 
 use data_encoding::HEXLOWER;
-use regex::bytes::{Regex, RegexBuilder};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{Decode, Encode};
+
+use crate::pattern::{skip, Case, Substitution};
 
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: [&str; 9] = ["CN", "L", "ST", "O", "OU", "C", "STREET", "DC", "UID"];
@@ -18,7 +19,7 @@ pub struct PrincipalRules(std::sync::Arc<[Rule]>);
 #[derive(Clone, Debug)]
 enum Rule {
     Subject,
-    Replace { pattern: Regex, replacement: String, case: fn(&str) -> String },
+    Replace(Box<Substitution>, Case),
 }
 
 impl Default for PrincipalRules {
@@ -33,49 +34,46 @@ impl PrincipalRules {
     pub fn parse(mut text: &str) -> Result<PrincipalRules, String> {
         let mut rules = Vec::new();
         loop {
-            text = text.trim_start_matches([',', ' ']);
+            text = text.trim_start_matches(|it: char| it == ',' || it.is_whitespace());
             if text.is_empty() {
                 return Ok(PrincipalRules(rules.into()));
             }
-            if let Some(rest) = text.strip_prefix("DEFAULT") {
+            if skip(&mut text, "DEFAULT") {
                 rules.push(Rule::Subject);
-                text = rest;
                 continue;
             }
             let malformed = || format!("write `{text}` as RULE:pattern/replacement/ or DEFAULT");
             let (pattern, rest) =
                 text.strip_prefix("RULE:").and_then(part).ok_or_else(malformed)?;
             let (replacement, rest) = part(rest).ok_or_else(malformed)?;
-            let (case, rest): (fn(&str) -> String, _) = match rest.split_at_checked(1) {
-                Some(("L", rest)) => (str::to_lowercase, rest),
-                Some(("U", rest)) => (str::to_uppercase, rest),
-                _ => (str::to_owned, rest),
-            };
-            let pattern = RegexBuilder::new(&format!("^(?:{pattern})$")).unicode(false).build();
-            let pattern = pattern.map_err(|error| error.to_string())?;
-            let replacement = replacement_of_java(&replacement.replace("\\/", "/"));
-            rules.push(Rule::Replace { pattern, replacement, case });
             text = rest;
+            let substitution = Substitution::parse(pattern, replacement)?;
+            // Kafka escapes such a text once more if it takes it for a reference.
+            let mut escaped = replacement.split("\\$").skip(1);
+            if escaped.any(|after| after.starts_with(|it: char| it.is_ascii_digit())) {
+                return Err(format!("remove the backslash before `$` from `{replacement}`"));
+            }
+            rules.push(Rule::Replace(substitution.into(), Case::parse(&mut text)));
         }
     }
 
     /// None if no rule matches.
     pub fn user(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Subject => Some(subject.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
-                let mut name = Vec::new();
-                pattern.captures(subject.as_bytes())?.expand(replacement.as_bytes(), &mut name);
-                Some(case(std::str::from_utf8(&name).ok()?))
+        for rule in self.0.iter() {
+            let Rule::Replace(substitution, case) = rule else { return Some(subject.to_owned()) };
+            if substitution.pattern.matches(subject).ok()? {
+                // As in Kafka, the search begins anew, so `RULE:.*/a/` gives `aa`.
+                return case.apply(substitution.apply(subject, true).ok()?).ok();
             }
-        })
+        }
+        None
     }
-}
 
-/// In Java `$1_a` is group 1 and a text, and here it would be the name of a group.
-pub(crate) fn replacement_of_java(text: &str) -> String {
-    let braced = |text: String, n| text.replace(&format!("${n}"), &format!("${{{n}}}"));
-    (0..10).fold(text.to_owned(), braced)
+    /// Whether a rule follows `DEFAULT`, which matches every subject.
+    #[doc(hidden)]
+    pub fn has_unreachable(&self) -> bool {
+        self.0.iter().rev().skip(1).any(|rule| matches!(rule, Rule::Subject))
+    }
 }
 
 /// Splits at the first slash that is not escaped.
@@ -88,11 +86,14 @@ fn part(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// The subject of a certificate, with the last encoded attribute first.
 pub(super) fn subject(der: &[u8]) -> Option<String> {
-    let certificate = x509_cert::Certificate::from_der(der).ok()?;
+    written_subject(x509_cert::Certificate::from_der(der).ok()?.tbs_certificate().subject())
+}
+
+/// With the last encoded attribute first.
+pub(crate) fn written_subject(subject: &x509_cert::name::Name) -> Option<String> {
     let mut parts = Vec::new();
-    for part in certificate.tbs_certificate().subject().iter_rdn() {
+    for part in subject.iter_rdn() {
         parts.push(part.iter().map(attribute).collect::<Option<Vec<_>>>()?.join("+"));
     }
     parts.reverse();
@@ -101,12 +102,24 @@ pub(super) fn subject(der: &[u8]) -> Option<String> {
 
 fn attribute(attribute: &AttributeTypeAndValue) -> Option<String> {
     let text = attribute.to_string();
-    let (name, value) = text.split_once('=')?;
+    let (name, _) = text.split_once('=')?;
     Some(match KEYWORDS.contains(&name) {
-        // Otherwise a rule would find `CN=` inside the value of another attribute.
-        true => format!("{name}={}", value.replace('=', "\\=")),
+        true => format!("{name}={}", escaped(str::from_utf8(attribute.value.value()).ok()?)),
         false => format!("{}=#{}", attribute.oid, HEXLOWER.encode(&attribute.value.to_der().ok()?)),
     })
+}
+
+/// Java leaves control characters as they are. Here they get their number, so that no name has any.
+fn escaped(value: &str) -> String {
+    let inner =
+        value.len() - value.trim_start_matches(' ').len()..value.trim_end_matches(' ').len();
+    String::from_iter(value.char_indices().map(|(at, character)| match character {
+        // Without `=`, a rule would find `CN=` inside the value of another attribute.
+        ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => format!("\\{character}"),
+        ' ' if !inner.contains(&at) => "\\ ".to_owned(),
+        '\0'..='\x1f' | '\x7f' => format!("\\{:02x}", u32::from(character)),
+        _ => character.to_string(),
+    }))
 }
 
 #[cfg(test)]

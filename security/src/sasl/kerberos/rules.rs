@@ -1,11 +1,9 @@
 //! The user that a Kerberos principal stands for: Kafka's `sasl.kerberos.principal.to.local.rules`.
 //!
-//! The rules have Kafka's meaning, so that its ACLs keep theirs. Patterns are matched in linear
-//! time; they have no look-around, and their classes are ASCII. Pure.
+//! The rules have Kafka's meaning, so that its ACLs keep theirs: a principal gets Kafka's name or
+//! none. Pure.
 
-use regex::bytes::{Regex, RegexBuilder};
-
-use crate::tls::replacement_of_java;
+use crate::pattern::{skip, until, Case, Pattern, Substitution, Undecided};
 
 /// The first rule that gives a name counts.
 #[derive(Clone, Debug)]
@@ -16,10 +14,10 @@ pub struct Rules(Vec<Option<Rule>>);
 struct Rule {
     components: usize,
     format: String,
-    filter: Option<Regex>,
-    /// With the most matches to replace, where 0 is all.
-    substitution: Option<(Regex, String, usize)>,
-    case: fn(&str) -> String,
+    filter: Option<Pattern>,
+    /// With whether it replaces all matches.
+    substitution: Option<(Substitution, bool)>,
+    case: Case,
 }
 
 impl Rules {
@@ -31,13 +29,9 @@ impl Rules {
             if text.is_empty() {
                 return Ok(Rules(rules));
             }
-            let malformed = format!(
-                "write `{text}` as DEFAULT, or as RULE:[N:FORMAT](FILTER)s/PATTERN/REPLACEMENT/ \
-                 with regular expressions and with $0 to $N in its format"
-            );
             rules.push(match skip(&mut text, "DEFAULT") {
                 true => None,
-                false => Some(Rule::parse(&mut text).ok_or(malformed)?),
+                false => Some(Rule::parse(&mut text)?),
             });
         }
     }
@@ -48,49 +42,55 @@ impl Rules {
         let (name, realm) = principal.split_once('@').filter(|_| !principal.contains('\\'))?;
         let parts = Vec::from_iter([realm].into_iter().chain(name.split('/')));
         let user = self.0.iter().find_map(|rule| match rule {
-            None => (realm == default_realm).then(|| parts[1].to_owned()),
-            Some(rule) => rule.apply(&parts),
+            None => (realm == default_realm).then(|| Ok(parts[1].to_owned())),
+            Some(rule) => rule.apply(&parts).transpose(),
         });
-        user.filter(|user| parts.len() <= 3 && !user.is_empty() && !user.contains(['/', '@']))
+        let is_principal = parts.len() <= 3 && !realm.contains(['/', '@']);
+        user?.ok().filter(|user| is_principal && !user.is_empty() && !user.contains(['/', '@']))
     }
 }
 
 impl Rule {
-    fn parse(text: &mut &str) -> Option<Rule> {
-        let regex = |pattern: &str| RegexBuilder::new(pattern).unicode(false).build().ok();
-        skip(text, "RULE:[").then_some(())?;
-        let components = until(text, ':')?.parse().ok().filter(|count| (1..=2).contains(count))?;
-        let format = until(text, ']')?.to_owned();
-        formatted(&format, &vec![""; components + 1])?;
+    fn parse(text: &mut &str) -> Result<Rule, String> {
+        let written = *text;
+        let malformed = || {
+            format!(
+                "write `{written}` as DEFAULT, or as RULE:[N:FORMAT](FILTER)s/PATTERN/REPLACEMENT/ \
+                 with regular expressions and with $0 to $N in its format"
+            )
+        };
+        let (components, format) = Rule::head(text).ok_or_else(malformed)?;
         let (mut filter, mut substitution) = (None, None);
         if skip(text, "(") {
-            filter = Some(regex(&format!("^(?:{})$", until(text, ')')?))?);
+            filter = Some(Pattern::parse(until(text, ')').ok_or_else(malformed)?)?);
         }
         if skip(text, "s/") {
-            let (pattern, replacement) = (regex(until(text, '/')?)?, until(text, '/')?);
-            let limit = usize::from(!skip(text, "g"));
-            substitution = Some((pattern, replacement_of_java(replacement), limit));
+            let (pattern, by) = until(text, '/').zip(until(text, '/')).ok_or_else(malformed)?;
+            substitution = Some((Substitution::parse(pattern, by)?, skip(text, "g")));
         }
         skip(text, "/");
-        let case: fn(&str) -> String = match () {
-            _ if skip(text, "L") => str::to_lowercase,
-            _ if skip(text, "U") => str::to_uppercase,
-            _ => str::to_owned,
-        };
-        Some(Rule { components, format, filter, substitution, case })
+        Ok(Rule { components, format, filter, substitution, case: Case::parse(text) })
+    }
+
+    /// Takes `RULE:[components:format]`.
+    fn head(text: &mut &str) -> Option<(usize, String)> {
+        skip(text, "RULE:[").then_some(())?;
+        let components = until(text, ':')?.parse().ok().filter(|count| (1..=2).contains(count))?;
+        let format = until(text, ']')?;
+        formatted(format, &vec![""; components + 1]).map(|_| (components, format.to_owned()))
     }
 
     /// `parts` are the realm, and then the components of the name.
-    fn apply(&self, parts: &[&str]) -> Option<String> {
-        let name = formatted(&self.format, parts).filter(|_| parts.len() == self.components + 1)?;
-        if self.filter.as_ref().is_some_and(|filter| !filter.is_match(name.as_bytes())) {
-            return None;
+    fn apply(&self, parts: &[&str]) -> Result<Option<String>, Undecided> {
+        let name = formatted(&self.format, parts).filter(|_| parts.len() == self.components + 1);
+        let Some(mut name) = name else { return Ok(None) };
+        if !self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(&name))? {
+            return Ok(None);
         }
-        let Some((pattern, replacement, limit)) = &self.substitution else {
-            return Some((self.case)(&name));
-        };
-        let replaced = pattern.replacen(name.as_bytes(), *limit, replacement.as_bytes());
-        Some((self.case)(std::str::from_utf8(&replaced).ok()?))
+        if let Some((substitution, is_global)) = &self.substitution {
+            name = substitution.apply(&name, *is_global)?;
+        }
+        self.case.apply(name).map(Some)
     }
 }
 
@@ -104,16 +104,6 @@ fn formatted(format: &str, parts: &[&str]) -> Option<String> {
         name += rest;
     }
     Some(name)
-}
-
-fn skip(text: &mut &str, prefix: &str) -> bool {
-    text.strip_prefix(prefix).map(|rest| *text = rest).is_some()
-}
-
-fn until<'a>(text: &mut &'a str, end: char) -> Option<&'a str> {
-    let (before, after) = text.split_once(end)?;
-    *text = after;
-    Some(before)
 }
 
 #[cfg(test)]
