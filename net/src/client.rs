@@ -153,16 +153,14 @@ impl Client {
         (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
     }
 
-    /// The same with GSSAPI. `host` is the broker's name in its service principal.
+    /// The same with GSSAPI. It takes what [`kerberos::Client::begin`] returns.
     #[doc(hidden)]
     pub async fn log_in_with_kerberos(
         &mut self,
-        kerberos: &kerberos::Client,
-        host: &str,
+        (mut token, attempt): (Vec<u8>, kerberos::Attempt),
     ) -> Result<i64, ClientError> {
         let failed = |failure: kerberos::Failure| ClientError::Login(failure.to_string());
-        let (mut token, mut attempt) =
-            kerberos.attempt(host).take(Vec::new()).await.map_err(failed)?;
+        let mut attempt = Some(attempt);
         self.choose(kerberos::MECHANISM).await?;
         loop {
             let (answer, lifetime_ms) = self.send_token(token).await?;

@@ -21,6 +21,41 @@ pub struct Credentials {
     pub ticket_cache: Option<String>,
 }
 
+/// The service for which a client asks a ticket.
+#[derive(Clone, Debug)]
+pub enum Target {
+    Principal(String),
+    /// `service@host`. The library may replace the host with its canonical name, as `krb5.conf` says.
+    AtCanonicalHost(String),
+}
+
+impl Target {
+    /// The service at exactly this name, as Java asks for it. It reads `krb5.conf`.
+    pub fn at_given_host(service: &str, host: &str) -> Target {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let realm = CString::new(&*host).ok().and_then(|host| library::realm_of(&host));
+        Target::Principal(format!("{service}/{host}@{}", realm.unwrap_or_default()))
+    }
+
+    /// The name that the library makes of it. Its realm may be empty.
+    pub fn principal(&self) -> Result<String, String> {
+        let gss = library::get()?;
+        let (name, mut whole) = (self.import(gss)?, gss.no_name());
+        // SAFETY: all pointers are valid.
+        gss.check(|minor| unsafe {
+            (gss.gss_canonicalize_name)(minor, name.0, KERBEROS, &mut whole.0)
+        })?;
+        gss.display(&whole)
+    }
+
+    fn import(&self, gss: &Library) -> Result<Owned, String> {
+        match self {
+            Target::Principal(name) => gss.import(name, PRINCIPAL_NAME),
+            Target::AtCanonicalHost(name) => gss.import(name, SERVICE_AT_HOST),
+        }
+    }
+}
+
 /// One side of an exchange. It may be dropped on any thread.
 #[derive(Default)]
 pub struct Context {
@@ -58,13 +93,8 @@ pub fn check_keytab(credentials: &Credentials) -> Result<(), String> {
 
 /// The realm that `krb5.conf` gives to a name without one.
 pub fn default_realm() -> Result<String, String> {
-    let gss = library::get()?;
-    let (name, mut whole) = (gss.import("a", PRINCIPAL_NAME)?, gss.no_name());
-    // SAFETY: all pointers are valid.
-    gss.check(|minor| unsafe {
-        (gss.gss_canonicalize_name)(minor, name.0, KERBEROS, &mut whole.0)
-    })?;
-    Ok(gss.display(&whole)?.split_once('@').map_or("", |(_, realm)| realm).to_owned())
+    let whole = Target::Principal("a".into()).principal()?;
+    Ok(whole.split_once('@').map_or("", |(_, realm)| realm).to_owned())
 }
 
 impl Context {
@@ -76,12 +106,12 @@ impl Context {
     pub fn initiate(
         &mut self,
         credentials: &Credentials,
-        service_at_host: &str,
+        target: &Target,
         token: &[u8],
     ) -> Result<Vec<u8>, String> {
         let gss = library::get()?;
         let own = gss.acquire(credentials, INITIATE)?;
-        let service = gss.import(service_at_host, SERVICE_AT_HOST)?;
+        let service = target.import(gss)?;
         // SAFETY: all pointers are valid or optional, and `token` outlives the call.
         self.step(gss, |minor, handle, out| unsafe {
             let (own, service, token) = (own.0, service.0, &Buffer::of(token));

@@ -9,7 +9,7 @@ mod library;
 
 use std::sync::{mpsc, Arc, OnceLock};
 
-pub use context::{check_keytab, default_realm, Context, Credentials};
+pub use context::{check_keytab, default_realm, Context, Credentials, Target};
 
 type Job = Box<dyn FnOnce() + Send>;
 

@@ -151,5 +151,34 @@ impl Library {
     }
 }
 
+/// The realm that `[domain_realm]` gives to a host. Without one it is empty, and then the library asks the
+/// KDC. GSSAPI has no call for this that does not canonicalize the name, so these are from `libkrb5`.
+pub(crate) fn realm_of(host: &CStr) -> Option<String> {
+    type Realms = *mut *mut c_char;
+    // SAFETY: the names end with NUL, and `dlsym` also searches the libraries that this one needs. The
+    // functions have the declared types. The list has a first entry, which is copied before it is freed.
+    unsafe {
+        let library = std::ptr::NonNull::new(libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW))?;
+        let find = |name: &CStr| libc::dlsym(library.as_ptr(), name.as_ptr());
+        let begin: Option<unsafe extern "C" fn(*mut Handle) -> i32> =
+            std::mem::transmute(find(c"krb5_init_context"));
+        let ask: Option<unsafe extern "C" fn(Handle, *const c_char, *mut Realms) -> i32> =
+            std::mem::transmute(find(c"krb5_get_host_realm"));
+        let free: Option<unsafe extern "C" fn(Handle, Realms) -> i32> =
+            std::mem::transmute(find(c"krb5_free_host_realm"));
+        let end: Option<unsafe extern "C" fn(Handle)> =
+            std::mem::transmute(find(c"krb5_free_context"));
+        let (begin, ask, free, end) = (begin?, ask?, free?, end?);
+        let (mut context, mut realms, mut realm) = (NONE, null_mut(), None);
+        (begin(&mut context) == 0).then_some(())?;
+        if ask(context, host.as_ptr(), &mut realms) == 0 {
+            realm = (*realms).as_ref().map(|it| CStr::from_ptr(it).to_string_lossy().into_owned());
+            free(context, realms);
+        }
+        end(context);
+        realm
+    }
+}
+
 /// For an optional argument or result that is not used.
 pub(crate) const NONE: Handle = null_mut();

@@ -7,8 +7,8 @@ mod rules;
 
 use std::sync::Arc;
 
-use gssapi::Context;
 pub use gssapi::{load, Credentials};
+use gssapi::{Context, Target};
 pub use rules::Rules;
 
 pub const MECHANISM: &str = "GSSAPI";
@@ -134,29 +134,63 @@ pub struct Client {
 /// The client's side of one login.
 pub struct Attempt {
     credentials: Credentials,
-    service_at_host: String,
+    target: Target,
     context: Context,
+    /// The principal in its ticket, without the realm.
+    service: String,
 }
 
 impl Client {
-    pub fn attempt(&self, host: &str) -> Attempt {
-        let service_at_host = format!("{}@{host}", self.service_name);
-        Attempt {
-            credentials: self.credentials.clone(),
-            service_at_host,
-            context: Context::default(),
-        }
+    /// Gets a ticket for the service at `host` as it is given, as Java does, or else at the canonical
+    /// name of that host. Returns the first token too.
+    pub async fn begin(&self, host: &str) -> Result<(Vec<u8>, Attempt), Failure> {
+        let (client, host) = (self.clone(), host.to_owned());
+        let begin = move || {
+            client.ticket(Target::at_given_host(&client.service_name, &host)).or_else(|first| {
+                // The KDC counts each wrong key towards a lockout.
+                if Failure::from(first.clone()).advice == OLD_KEY {
+                    return Err(first);
+                }
+                let both =
+                    |second| if second == first { first } else { format!("{first}; {second}") };
+                client.ticket(client.at_canonical(&host)).map_err(both)
+            })
+        };
+        Ok(gssapi::on_own_thread(begin).await?)
+    }
+
+    /// A ticket for the canonical name, if that is not the `refused` service. The KDC may know both
+    /// names, while the broker has the key of only one.
+    pub async fn begin_again(&self, host: &str, refused: &str) -> Option<(Vec<u8>, Attempt)> {
+        let (client, target) = (self.clone(), self.at_canonical(host));
+        let begun = gssapi::on_own_thread(move || client.ticket(target)).await.ok();
+        begun.filter(|(_, attempt)| attempt.service != refused)
+    }
+
+    fn at_canonical(&self, host: &str) -> Target {
+        Target::AtCanonicalHost(format!("{}@{host}", self.service_name))
+    }
+
+    /// Blocks.
+    fn ticket(&self, target: Target) -> Result<(Vec<u8>, Attempt), String> {
+        let (credentials, mut context) = (self.credentials.clone(), Context::default());
+        let token = context.initiate(&credentials, &target, &[])?;
+        let service = target.principal()?.split('@').next().unwrap_or_default().to_owned();
+        Ok((token, Attempt { credentials, target, context, service }))
     }
 }
 
 impl Attempt {
-    /// Takes the broker's token, which is empty at first. Returns the next one to send, and the
+    pub fn service(&self) -> &str {
+        &self.service
+    }
+
+    /// Takes the broker's token. Returns the next one to send, and the
     /// attempt unless that token is the last.
     pub async fn take(mut self, token: Vec<u8>) -> Result<(Vec<u8>, Option<Attempt>), Failure> {
         let step = move || {
             if !self.context.is_established() {
-                let next =
-                    self.context.initiate(&self.credentials, &self.service_at_host, &token)?;
+                let next = self.context.initiate(&self.credentials, &self.target, &token)?;
                 return Ok((next, Some(self)));
             }
             match self.context.verify(&token)?[..] {
