@@ -158,7 +158,7 @@ fn listener(
 fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, String> {
     let set = &config.security;
     let keys = match set.key_set_url.strip_prefix("file:").map(PathBuf::from) {
-        Some(path) => reloader.watch(vec![path.clone()], move || key_set(&path))?,
+        Some(path) => key_set(path, reloader)?,
         None if set.key_set_url.is_empty() => return Ok(None),
         // The broker fetches them.
         None => Reloadable::new(KeySet::default()),
@@ -167,10 +167,17 @@ fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, St
     Ok(Some(Issuer { name, audiences: set.audiences.clone(), keys, user_claim }))
 }
 
-fn key_set(path: &Path) -> Result<KeySet, String> {
-    text::read(path)
-        .and_then(|text| KeySet::parse(text.as_bytes()))
-        .map_err(|error| at(path, error))
+fn key_set(path: PathBuf, reloader: &mut Reloader) -> Result<Reloadable<KeySet>, String> {
+    let read = |path: &Path, parse: fn(&[u8]) -> std::io::Result<KeySet>| {
+        text::read(path).and_then(|text| parse(text.as_bytes())).map_err(|error| at(path, error))
+    };
+    // A start needs a key. Later, a set without one withdraws them all.
+    read(&path, KeySet::parse)?;
+    let file = path.clone();
+    let keys = reloader.watch(vec![path.clone()], move || read(&file, KeySet::of_issuer))?;
+    let loaded = keys.clone();
+    reloader.report(move || loaded.current().unread().iter().map(|it| at(&path, it)).collect());
+    Ok(keys)
 }
 
 fn proxy() -> Option<Proxy> {

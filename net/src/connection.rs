@@ -21,7 +21,7 @@ use crate::frames::{Ended, Expected, FrameReader, Idleness};
 use crate::header::{self, RequestHeader};
 use crate::limits::{Charge, Network, Pace};
 use crate::listener::Listener;
-use crate::login::Login;
+use crate::login::{note_unwanted, Login};
 use crate::moving::{Departure, Moving};
 use crate::phases::{Phase, Timed};
 use crate::pipeline::{Entry, Pipeline, State, ALL_COMMITS_MAX_BYTES};
@@ -361,6 +361,7 @@ impl Connection {
                     if matches!(ended, Ended::Eof | Ended::CutFrame | Ended::Io(_)) {
                         self.note_hang_up();
                     }
+                    login.iter_mut().for_each(|login| login.note_end(&ended));
                     return ended;
                 }
             };
@@ -373,6 +374,7 @@ impl Connection {
                 login => self.start(frame, charge, login).await,
             };
             if let Err(ended) = started {
+                login.iter_mut().for_each(|login| login.note_end(&ended));
                 return ended;
             }
             login.iter().for_each(|login| frames.expect_bearer_token(login.expects_bearer_token()));
@@ -414,6 +416,9 @@ impl Connection {
         // After this the writing half has nothing to send.
         self.turn(ApiKey::SaslAuthenticate, token.len()).await?;
         let answer = login.exchange(token).await.map_err(|_| Ended::Stopped(LOGIN_FAILED))?;
+        if !login.answers_bare_token() {
+            return Ok(());
+        }
         let mut frame = (answer.len() as u32).to_be_bytes().to_vec();
         frame.extend(answer);
         Ok(self.stream.write_all(&mut vec![frame.into()]).await?)
@@ -517,6 +522,7 @@ impl Connection {
 
     /// Passes a Produce request to the queue, and all others to the service.
     async fn begin(&self, request: Request, now: rt::Instant) -> State {
+        note_unwanted(&self.shard, &self.network, &self.context, request.api_key);
         let start = match &request.body {
             RequestKind::Produce(body) => self.produces().map(|it| it.start(&request, body, now)),
             _ => None,

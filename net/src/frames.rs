@@ -199,7 +199,8 @@ impl FrameReader {
             Expected::Request => self.network.limits.frame_max_bytes,
             Expected::Login | Expected::BareToken => self.login_max_bytes,
         };
-        if length <= 0 {
+        // GSSAPI has an empty token.
+        if length < 0 || (length == 0 && self.expected != Expected::BareToken) {
             return Err(Ended::BadLength(length));
         }
         if length as u32 > max {

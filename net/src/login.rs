@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 use security::sasl::{kerberos, Mechanism, ScramServer, Stored};
 
 use crate::audit::{self, json, Event, Kind};
+use crate::frames::Ended;
 use crate::listener::Sasl;
 use crate::stats::add;
 use crate::{ApiKey, ConnectionContext, ErrorCode, Network, RequestKind, ResponseKind, StrBytes};
@@ -28,6 +29,7 @@ use mechanisms::Failure;
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 /// The shortest time between two renewals of a session.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+const LOGGED_MAX_CHARS: usize = 100;
 const INTERRUPTED: &str = "it has sent another request during the SASL exchange";
 
 pub(crate) struct Login {
@@ -125,6 +127,23 @@ impl Login {
         self.has_bare_tokens && !self.is_authenticated()
     }
 
+    /// Kafka sends no frame after the last token of GSSAPI, and clients would take one for a response.
+    pub(crate) fn answers_bare_token(&self) -> bool {
+        !(self.is_authenticated() && self.mechanism == kerberos::MECHANISM)
+    }
+
+    /// Logs why the connection ends in the middle of an exchange.
+    pub(crate) fn note_end(&mut self, ended: &Ended) {
+        match ended {
+            // After a refused bearer token, the reason is logged already.
+            _ if !self.is_exchanging() || matches!(self.step, Step::Confirmation) => {}
+            Ended::BadLength(bytes @ 1..) => self.fail(&format!(
+                "its token of {bytes} bytes is too long; it may list too many groups"
+            )),
+            _ => self.fail(&format!("the SASL exchange has not been completed: {ended}")),
+        }
+    }
+
     /// Fails with the reason if the connection must be closed because of such a request.
     pub(crate) fn admit(&mut self, api: ApiKey) -> Result<(), &'static str> {
         let reason = match (&self.step, api) {
@@ -213,7 +232,7 @@ impl Login {
     pub(crate) async fn exchange(&mut self, token: &[u8]) -> Result<Bytes, Failure> {
         let outcome = self.advance(token).await;
         if let Err(failure) = &outcome {
-            if let Some(reason) = failure.for_log() {
+            if let Some(reason) = self.reason_for_log(failure) {
                 self.fail(&reason.escape_debug().to_string());
             }
             self.shard.sleep(FAILURE_DELAY).await;
@@ -232,7 +251,14 @@ impl Login {
         }
         if let Some(session) = &self.session {
             let is_early = session.is_renewed && self.shard.now() < session.began + RENEWAL_PAUSE;
-            if session.lifetime.is_none() || is_early || version == 0 {
+            let refusals = [
+                (session.lifetime.is_none(), "it renews a session that has no end"),
+                (is_early, "it renews its session twice within a second"),
+                (version == 0, "it renews its session with version 0 of the handshake"),
+            ];
+            if let Some((_, reason)) = refusals.iter().find(|it| it.0) {
+                // The present session goes on.
+                self.report(reason);
                 return ErrorCode::IllegalSaslState;
             }
         }
@@ -261,6 +287,10 @@ impl Login {
 
     fn fail(&mut self, reason: &str) {
         self.step = Step::Failed;
+        self.report(reason);
+    }
+
+    fn report(&self, reason: &str) {
         add(&self.network.stats.login_failures, 1);
         audit::record(Kind::FailedLogin, || {
             let ConnectionContext { peer, listener, .. } = &*self.context;
@@ -295,6 +325,7 @@ impl Login {
 
 impl Drop for Login {
     fn drop(&mut self) {
+        self.note_end(&Ended::Stopped("it has taken too long, or the node stops"));
         if self.socket.is_some() {
             self.network.logins.remove(&self.context);
         }
@@ -318,11 +349,25 @@ pub async fn log_in(
     }
 }
 
+/// Logs the attempt to log in on a listener without SASL, which the broker refuses.
+#[inline]
+pub(crate) fn note_unwanted(
+    shard: &rt::Shard,
+    network: &Network,
+    context: &ConnectionContext,
+    api: ApiKey,
+) {
+    if api == ApiKey::SaslHandshake && network.refusal_lines.allows(shard.now()) {
+        let ConnectionContext { peer, listener, .. } = context;
+        tracing::warn!(target: "audit", %peer, "login on {listener} failed: this listener has no SASL; check the client's port and security.protocol");
+    }
+}
+
 pub(crate) fn nonce(shard: &rt::Shard) -> String {
     format!("{:032x}", u128::from_le_bytes(shard.entropy()))
 }
 
 /// As much of a stranger's text as is logged.
 fn shortened(text: &str) -> String {
-    text.chars().take(100).collect()
+    text.chars().take(LOGGED_MAX_CHARS).collect()
 }

@@ -255,6 +255,23 @@ class Issuer(unittest.TestCase):
         run(root, "security group-acls off --yes", self.admin_port)
         self.assertEqual(access(member), as_user)
 
+    def test_a_refused_token_leaves_its_reason_in_the_log(self) -> None:
+        self.issuer.keys.append({"kty": "OKP", "crv": "Ed25519", "kid": "edwards", "x": encoded(bytes(32))})
+        self.start(more="--sasl-oauthbearer-groups-claim-name $.groups[*]")
+        self.assertTrue(self.logs_in("first"))
+        self.assertFalse(self.logs_in("first", hasgroups=True))
+        bearer = {"Authorization": f"Bearer {self.token('first', _claim_names={'groups': 'src1'})}"}
+        self.assertEqual(self.get("/api/v1/topics", bearer)[0], 401)
+        with self.assertRaises((OSError, struct.error)):
+            self.logs_in("first", groups=["g" * 40] * 1500)
+        # An issuer that has only a key which we cannot use has withdrawn the others.
+        del self.issuer.keys[0]
+        self.assertFalse(self.logs_in("first", head={"kid": "unknown"}))
+        self.assertFalse(self.logs_in("first"))
+        log = pathlib.Path("log").read_text()
+        for words, count in [('"edwards" verifies no token', 1), ("has no claim", 1), ("a reference in place", 2), ("is too long", 1)]:
+            self.assertEqual(log.count(words), count, words)
+
     def test_a_node_without_keys_is_not_healthy(self):
         key = self.issuer.keys.pop()
         self.start()

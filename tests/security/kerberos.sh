@@ -3,7 +3,7 @@
 #
 #   tests/security/kerberos.sh BINARY
 #
-# Installs, when missing: MIT Kerberos, Cyrus SASL's plugin for it, faketime and kcat. Everything runs in its own namespaces.
+# Installs, when missing: MIT Kerberos, Cyrus SASL's plugin for it, faketime, kcat and Debian's kafka-python. Everything runs in its own namespaces.
 set -u
 here=$(cd "$(dirname "$0")/../clients" && pwd)
 COMMAND_SECONDS=${COMMAND_SECONDS:-90}
@@ -17,6 +17,8 @@ if [ $$ != 1 ]; then
         need "${pair%:*}" "${pair#*:}"
     done
     compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || install_package libsasl2-modules-gssapi-mit
+    /usr/bin/python3 -c 'import kafka' 2>/dev/null || install_package python3-kafka
+    /usr/bin/python3 -c 'import gssapi' 2>/dev/null || install_package python3-gssapi
     fetch_kafka
     folder=$(mktemp -d)
     trap 'rm -rf "$folder" "$out"' EXIT
@@ -175,6 +177,11 @@ for broker in kafka ours; do
     ticket
     run "$binary" consume orders --from-beginning --until-end -b ${!broker} --command-config cache.kcat
     prints_count 3 '^(keytab|cache)\.(java|kcat)$'
+
+    check "$broker: kafka-python 2.0 logs in with tokens that have no header"
+    run /usr/bin/python3 -c 'import sys, kafka
+print(*kafka.KafkaConsumer(bootstrap_servers=sys.argv[1], security_protocol="SASL_PLAINTEXT", sasl_mechanism="GSSAPI").topics())' ${!broker}
+    prints orders
 done
 logs node 'login on SASL_PLAINTEXT failed: no rule .*alice/admin@AWAY'
 
@@ -213,6 +220,23 @@ run "${list[@]}" $any
 client web.kcat sasl.kerberos.service.name=HTTP
 fails "$binary" topic list -b $any --command-config web.kcat
 prints 'the ticket is for another service'
+
+check "a command asks for a host's name as it is given, and then for its canonical name"
+printf '%s\n' '127.0.0.1 localhost' '127.0.0.1 real.test alias.test other.test stale.test' >hosts
+run mount --bind hosts /etc/hosts
+sed 's/^dns_canonicalize_hostname.*/rdns = false/; s/^localhost = HOME/&\n.test = HOME/' krb5.conf >canonical.conf
+# The KDC does not know other.test, and the broker lacks the key of stale.test.
+principal kafka/alias.test@HOME kafka.keytab
+principal kafka/stale.test@HOME stale.keytab
+# The client is from another realm, so the realm of the service comes from krb5.conf.
+run kinit -k -t users.keytab -c away-tickets Bob@AWAY
+fails env KRB5_CONFIG=canonical.conf KRB5CCNAME=away-tickets "${list[@]}" alias.test:9292
+prints 'no rule in .*principal.to.local.rules'
+run env KRB5_CONFIG=canonical.conf "${list[@]}" alias.test:9292
+fails env KRB5_CONFIG=canonical.conf "${list[@]}" other.test:9292
+prints 'kafka/other.test@HOME not found.*kafka/real.test@HOME not found'
+principal kafka/real.test@HOME kafka.keytab
+for host in other stale; do run env KRB5_CONFIG=canonical.conf "${list[@]}" $host.test:9292; done
 
 check "over TLS, Java renews a session that ends every two seconds, and kcat logs in"
 run "$binary" certs init --dir certs --host localhost

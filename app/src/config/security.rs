@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use security::sasl::{kerberos, Mechanism};
+use security::sasl::{kerberos, GroupsClaim, Mechanism};
 use security::tls::{NodeMode, Policy, PrincipalRules};
 
 use super::listeners::{self, Listener};
@@ -193,6 +193,8 @@ pub fn resolve(
         found.push("super_users: write them as \"User:NAME;User:NAME\"".into());
     }
     found.extend(set.all_mechanisms().err());
+    let path = set.groups_claim.as_deref().and_then(|it| GroupsClaim::parse(it).err());
+    found.extend(path.map(|why| format!("sasl_oauthbearer_groups_claim_name: {why}")));
     found.extend(set.by_listener.values().chain([set]).find_map(|it| it.principal_rules().err()));
     found.extend(set.listeners.iter().filter_map(|it| incomplete_listener(it, set.of(it))));
     found.extend(incomplete(set, &is_set));
@@ -355,6 +357,7 @@ pub(super) mod tests {
             ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 bootstrap=true", "Raft or admin port"),
             ("sasl_enabled_mechanisms=OAUTHBEARER", "needs sasl_oauthbearer_jwks_endpoint_url"),
             ("sasl_enabled_mechanisms=DIGEST-MD5", "choose from PLAIN"),
+            ("sasl_oauthbearer_groups_claim_name=$.a[0]", "cannot be followed"),
             ("admin_addr=::1", "needs admin_port"),
             ("metrics_addr=::1", "needs metrics_port"),
             ("metrics_port=9092", "and so is kafka_port"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use security::sasl::kerberos::{self, Progress};
 use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer, Stored, Turn};
 
-use super::{nonce, shortened, Login, Session, Step};
+use super::{nonce, shortened, Login, Session, Step, LOGGED_MAX_CHARS};
 use crate::audit::{self, json, Event, Kind};
 
 /// Why a login has failed. The client is told the text.
@@ -23,18 +23,38 @@ pub(crate) enum Failure {
     Limited,
 }
 
-impl Failure {
+impl Login {
     /// None if it is logged already.
-    pub(super) fn for_log(&self) -> Option<String> {
-        match self {
+    pub(super) fn reason_for_log(&self, failure: &Failure) -> Option<String> {
+        match failure {
             Failure::Refused(Refused::BearerToken) => None,
+            Failure::Refused(Refused::Credentials(_) | Refused::Password) => {
+                Some(format!("{failure} ({})", self.cause_of_mismatch()))
+            }
             Failure::Kerberos(failure) => Some(format!("{:.600}", failure.to_string())),
             other => Some(other.to_string()),
         }
     }
-}
 
-impl Login {
+    /// What the client of PLAIN or SCRAM is not told, because it would learn which users exist.
+    fn cause_of_mismatch(&self) -> &'static str {
+        let (users, name) = (&self.sasl.users, &self.claimed);
+        let is_user = users.newest_credential(name).is_some();
+        let has_credential = match Mechanism::named(self.mechanism) {
+            Some(Mechanism::Scram(hash)) => {
+                users.credential(name, hash).is_some() || users.delegation(name, hash).is_some()
+            }
+            _ => is_user,
+        };
+        match name.chars().count() {
+            0 => "its first message is malformed or too long, or asks for channel binding",
+            LOGGED_MAX_CHARS.. => "the name or the password is wrong",
+            _ if has_credential => "the password is wrong",
+            _ if is_user => "the user has no credential for this mechanism",
+            _ => "there is no such user, and no such delegation token is valid",
+        }
+    }
+
     pub(super) async fn advance(&mut self, token: &[u8]) -> Result<Vec<u8>, Failure> {
         let users = self.sasl.users.clone();
         match std::mem::replace(&mut self.step, Step::Failed) {
@@ -130,13 +150,16 @@ impl Login {
         }
         match verified {
             Ok((user, left, groups)) => {
+                if let Some(claim) = sasl.users.groups_claim().filter(|_| groups.is_none()) {
+                    warn_of_missing_claim(&user, claim);
+                }
                 self.accept(user, Some(left), None)?;
-                self.context.set_groups(&groups);
+                self.context.set_groups(&groups.unwrap_or_default());
                 Ok(String::new())
             }
             Err(reason) => {
                 // Logged now, because the client may leave without a confirmation.
-                self.fail(&shortened(&reason).escape_debug().to_string());
+                self.fail(&format!("{reason:.600}").escape_debug().to_string());
                 self.step = Step::Confirmation;
                 Ok(Refused::BearerToken.to_string())
             }
@@ -170,4 +193,16 @@ impl Login {
         self.resume(Session { user, mechanism, stored, began, lifetime, is_renewed });
         Ok(())
     }
+}
+
+/// Only once, because issuers leave the claim out for a user without groups. A mistyped name looks the same.
+fn warn_of_missing_claim(user: &str, claim: &str) {
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    WARNED.call_once(|| {
+        tracing::warn!(
+            user = shortened(user),
+            "a token has no claim `{claim}`, so no ACL for a group applies to it; if its user has groups, \
+             correct sasl_oauthbearer_groups_claim_name"
+        )
+    });
 }

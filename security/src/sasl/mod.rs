@@ -3,6 +3,7 @@
 //! PLAIN (RFC 4616) is verified against the user's newest SCRAM credential, so no password is
 //! stored. An unknown user gets a made-up credential and fails at the same step as a wrong password.
 
+mod claims;
 mod credential;
 mod delegation;
 #[doc(hidden)]
@@ -10,6 +11,8 @@ pub mod kerberos;
 mod oauth;
 mod scram;
 
+#[doc(hidden)]
+pub use claims::GroupsClaim;
 pub use credential::{Credential, Hash, ITERATIONS};
 pub use delegation::TokenHmac;
 pub use oauth::{Issuer, KeySet};

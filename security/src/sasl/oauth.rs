@@ -13,6 +13,7 @@ use jsonwebtoken::{signature, Algorithm, DecodingKey, DecodingKeyKind, Validatio
 use ring::signature as schemes;
 use serde_json::Value;
 
+use super::GroupsClaim;
 use crate::Reloadable;
 
 /// By so much the clock of the issuer may differ.
@@ -20,6 +21,8 @@ const SKEW_MS: f64 = 30_000.0;
 
 /// For a token without a key id. Each attempt takes about 50 us of the shard.
 const KEYS_TRIED_MAX: usize = 16;
+
+const NO_KEY: &str = "it must be a JSON web key set with a public signing key";
 
 /// Whose tokens are accepted.
 #[derive(Clone, Debug)]
@@ -34,24 +37,68 @@ pub struct Issuer {
 
 /// Public keys with their ids (RFC 7517).
 #[derive(Clone, Default)]
-pub struct KeySet(Arc<[(Option<String>, DecodingKey)]>);
+pub struct KeySet {
+    keys: Arc<[(Option<String>, DecodingKey)]>,
+    unread: Arc<[String]>,
+}
 
 impl KeySet {
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.keys.len()
     }
 
     /// Leaves out keys that cannot verify a signature here.
     pub fn parse(json: &[u8]) -> io::Result<KeySet> {
+        let set = KeySet::of_issuer(json)?;
+        match set.count() {
+            0 => Err(io::Error::other([&[NO_KEY.into()], set.unread()].concat().join("; "))),
+            _ => Ok(set),
+        }
+    }
+
+    /// Also accepts a set without a key that can be used. Its issuer has withdrawn the earlier ones.
+    #[doc(hidden)]
+    pub fn of_issuer(json: &[u8]) -> io::Result<KeySet> {
         let set: Value = serde_json::from_slice(json).unwrap_or_default();
-        let all = set["keys"].as_array().into_iter().flatten();
-        let keys = all.filter(|key| key["kty"] != "oct" && key["use"] != "enc").filter_map(|key| {
-            let key = serde_json::from_value(key.clone()).ok()?;
-            let public = DecodingKey::from_jwk(&key).ok()?;
-            Some((key.common.key_id, public))
-        });
-        let none = || io::Error::other("it must be a JSON web key set with a public signing key");
-        Some(KeySet(keys.collect())).filter(|set| !set.0.is_empty()).ok_or_else(none)
+        let all = set["keys"].as_array().ok_or_else(|| io::Error::other(NO_KEY))?;
+        let (mut keys, mut unread) = (Vec::new(), Vec::new());
+        // Issuers publish their keys for encryption in the same set.
+        for (place, key) in all.iter().enumerate().filter(|(_, key)| is_for_signatures(key)) {
+            let jwk = serde_json::from_value(key.clone()).ok().filter(|_| key["kty"] != "oct");
+            let read = jwk.and_then(|jwk| Some((DecodingKey::from_jwk(&jwk).ok()?, jwk.common)));
+            if !read.as_ref().is_some_and(|(public, _)| can_verify(key, public)) {
+                let name = key["kid"].as_str().map(|id| format!("{:.100}", format!("{id:?}")));
+                unread.push(format!(
+                    "the key {} verifies no token: it must be a public key for RS256, RS384, RS512 \
+                     or PS256 with 2,048 to 8,192 bits, or for ES256 or ES384",
+                    name.unwrap_or_else(|| format!("number {}", place + 1))
+                ));
+            }
+            keys.extend(read.map(|(public, common)| (common.key_id, public)));
+        }
+        Ok(KeySet { keys: keys.into(), unread: unread.into() })
+    }
+
+    /// A sentence for each signing key that verifies no token.
+    #[doc(hidden)]
+    pub fn unread(&self) -> &[String] {
+        &self.unread
+    }
+}
+
+fn is_for_signatures(key: &Value) -> bool {
+    let is_signing = |operation: &Value| operation == "verify" || operation == "sign";
+    key["use"] != "enc" && key["key_ops"].as_array().is_none_or(|all| all.iter().any(is_signing))
+}
+
+/// Whether [`Verifier`] implements the key's type, size and algorithm.
+fn can_verify(key: &Value, public: &DecodingKey) -> bool {
+    match public.kind() {
+        DecodingKeyKind::RsaModulusExponent { n, .. } => {
+            let is_known = |name| ["RS256", "RS384", "RS512", "PS256"].contains(&name);
+            (256..=1025).contains(&n.len()) && key["alg"].as_str().is_none_or(is_known)
+        }
+        DecodingKeyKind::SecretOrDer(_) => key["crv"] == "P-256" || key["crv"] == "P-384",
     }
 }
 
@@ -65,14 +112,14 @@ impl Issuer {
         self.verify_with_groups(message, now_ms, None).map(|(user, left, _)| (user, left))
     }
 
-    /// Also returns the groups in a claim, whose name may be a path such as `realm_access.roles`.
+    /// Also returns the groups in a [`GroupsClaim`], if the token has that.
     #[doc(hidden)]
     pub fn verify_with_groups(
         &self,
         message: &[u8],
         now_ms: i64,
         groups_claim: Option<&str>,
-    ) -> Result<(String, Duration, Vec<String>), String> {
+    ) -> Result<(String, Duration, Option<Vec<String>>), String> {
         let (authorization_id, token) = parts(message).ok_or("the message has no bearer token")?;
         let claims = self.claims(token)?;
         let ahead_ms = |name: &str| claims[name].as_f64().map(|time| time * 1e3 - now_ms as f64);
@@ -92,10 +139,14 @@ impl Issuer {
             .as_str()
             .filter(|user| !user.is_empty())
             .ok_or_else(|| format!("the token has no `{}` claim", self.user_claim))?;
+        // Kafka would trim it, and so apply the ACLs of another name.
+        if user.starts_with(|it| it <= ' ') || user.ends_with(|it| it <= ' ') {
+            return Err(format!("the `{}` claim begins or ends with a space", self.user_claim));
+        }
         match authorization_id.is_empty() || authorization_id.strip_prefix("a=") == Some(user) {
             true => {
-                let groups = groups_claim.map(|name| groups(&claims, name)).transpose()?;
-                Ok((user.to_owned(), left, groups.unwrap_or_default()))
+                let groups = groups_claim.map(|path| GroupsClaim::parse(path)?.groups(&claims));
+                Ok((user.to_owned(), left, groups.transpose()?.flatten()))
             }
             false => Err("the authorization id is not the subject of the token".into()),
         }
@@ -107,6 +158,10 @@ impl Issuer {
         let _ = RING.install_default();
         let header =
             jsonwebtoken::decode_header(token).map_err(|_| "the token is not a signed JWT")?;
+        // RFC 7515, section 4.1.11.
+        if header.crit.is_some() {
+            return Err("the token's header `crit` demands an extension that is unknown".into());
+        }
         let mut rules = Validation::new(header.alg);
         rules.set_required_spec_claims(&["iss", "aud"]);
         rules.set_issuer(&[&self.name]);
@@ -116,7 +171,7 @@ impl Issuer {
         let keys = self.keys.current();
         // Without an id on both sides, any key may be meant.
         let meant = keys
-            .0
+            .keys
             .iter()
             .filter(|(id, _)| id.is_none() || header.kid.is_none() || *id == header.kid);
         for (id, key) in meant.take(KEYS_TRIED_MAX) {
@@ -136,20 +191,6 @@ impl Issuer {
         }
         Err(Issuer::UNKNOWN_KEY.into())
     }
-}
-
-/// Sorted. A claim that cannot be read is an error, because its user would escape a Deny.
-fn groups(claims: &Value, name: &str) -> Result<Vec<String>, String> {
-    let nested = || name.trim_start_matches("$.").split('.').fold(claims, |it, part| &it[part]);
-    let groups: Option<Vec<&str>> = match claims.get(name).unwrap_or_else(nested) {
-        Value::Null => Some(Vec::new()),
-        Value::String(list) => Some(list.split(',').map(str::trim).collect()),
-        Value::Array(list) => list.iter().map(Value::as_str).collect(),
-        _ => None,
-    };
-    let mut groups = groups.ok_or_else(|| format!("the claim `{name}` is not a list of names"))?;
-    groups.sort_unstable();
-    Ok(groups.into_iter().map(str::to_owned).collect())
 }
 
 /// The field of the authorization id, and the token.
@@ -210,13 +251,21 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn groups_come_from_a_list_a_text_or_a_nested_claim() {
-        let claims = json!({"a": ["y", "x"], "b": "x, y", "c": {"d": ["x", "y"]}, "e.f": "x,y"});
-        for name in ["a", "b", "c.d", "$.c.d", "e.f"] {
-            assert_eq!(groups(&claims, name).unwrap(), ["x", "y"], "{name}");
-        }
-        assert_eq!(groups(&claims, "a.b.c"), Ok(Vec::new()));
-        assert!(groups(&claims, "c").is_err());
+    fn a_signing_key_that_verifies_nothing_is_named() {
+        let n = BASE64.encode(&[255; 256]);
+        let set = json!({"keys": [
+            {"kid": "good", "kty": "RSA", "n": n, "e": "AQAB"},
+            {"kid": "encrypts", "kty": "RSA", "n": n, "e": "AQAB", "key_ops": ["wrapKey"]},
+            {"kid": "pss", "kty": "RSA", "n": n, "e": "AQAB", "alg": "PS512"},
+            {"kid": "short", "kty": "RSA", "n": "AQAB", "e": "AQAB"},
+            {"kid": "edwards", "kty": "OKP", "crv": "Ed25519", "x": "AQAB"},
+            {"kid": "shared", "kty": "oct", "k": "AQAB"},
+            {"kid": "cut", "kty": "RSA"},
+        ]});
+        let set = KeySet::parse(set.to_string().as_bytes()).unwrap();
+        let named = Vec::from_iter(set.unread().iter().filter_map(|it| it.split('"').nth(1)));
+        assert_eq!(named, ["pss", "short", "edwards", "shared", "cut"]);
+        assert!(set.keys.iter().all(|(id, _)| id.as_deref() != Some("encrypts")));
     }
 
     #[test]
@@ -239,7 +288,7 @@ mod tests {
             let claims =
                 json!({"sub": "al", "iss": "idp", "aud": "kafka", "iat": 990, "exp": 1100});
             let mut parts = [json!({"alg": "ES256", "kid": "k"}), claims];
-            parts[usize::from(!["alg", "kid"].contains(&field))][field] = value;
+            parts[usize::from(!["alg", "kid", "crit"].contains(&field))][field] = value;
             let text = parts.map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
             let signed = BASE64.encode(&sign(text.as_bytes()));
             let message = format!("n,a=al,\x01auth=Bearer {text}.{signed}\x01\x01");
@@ -256,6 +305,8 @@ mod tests {
         }
         assert!(verify("iat", json!(null), &sign).is_err());
         assert!(verify("nbf", json!(1040), &sign).is_err());
+        assert!(verify("crit", json!(["b64"]), &sign).is_err());
+        assert!(verify("sub", json!("al "), &sign).unwrap_err().contains("space"));
         assert!(verify("iat", json!(1020), &|_| sign(b"another text")).is_err());
         let as_secret = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, point);
         let forge = |text: &[u8]| ring::hmac::sign(&as_secret, text).as_ref().to_vec();

@@ -56,8 +56,20 @@ async fn refresh(broker: Broker) {
 async fn fetch_keys(broker: &Broker) -> Duration {
     let security = &broker.options().security;
     if let Some((issuer, url)) = security.issuer.as_ref().zip(security.key_set_url.as_ref()) {
-        match read(broker, url).await.and_then(|json| KeySet::parse(&json)) {
-            Ok(keys) => issuer.keys.replace(keys),
+        match read(broker, url).await.and_then(|json| KeySet::of_issuer(&json)) {
+            Ok(keys) => {
+                let (before, is_empty) = (issuer.keys.current(), keys.count() == 0);
+                // The reloader of files names what stays unread in those.
+                let unread = keys.unread().iter().filter(|_| !url.starts_with("file:"));
+                for sentence in unread.filter(|it| !before.unread().contains(it)) {
+                    tracing::warn!("sasl_oauthbearer_jwks_endpoint_url: {sentence}");
+                }
+                issuer.keys.replace(keys);
+                if is_empty {
+                    tracing::warn!("sasl_oauthbearer_jwks_endpoint_url has no public signing key, so all tokens are refused");
+                    return KEYS_PATIENCE;
+                }
+            }
             Err(error) => {
                 tracing::warn!("cannot use sasl_oauthbearer_jwks_endpoint_url: {error}");
                 return KEYS_PATIENCE;

@@ -227,6 +227,7 @@ fn the_audit_log_names_people_and_topics() {
     assert_eq!(node.connect(Ipv4Addr::LOCALHOST).log_in("a\n\u{202e}", "wrong"), Some(58));
     let failed = node.await_events(json!({ "event": "failed_login", "action": "PLAIN" }));
     assert_eq!(failed[0]["details"]["user"], "a\n\u{202e}");
+    assert!(failed[0]["details"]["reason"].to_string().contains("there is no such user"));
     let created = node.await_events(
         json!({ "action": "CreateTopics", "resource": "takeover", "principal": "User:admin" }),
     );
