@@ -11,6 +11,7 @@ mod declare;
 pub mod deployment;
 mod file;
 mod http;
+mod ineffective;
 mod kafka;
 mod keys;
 mod listeners;
@@ -477,9 +478,11 @@ impl Resolver {
     fn report(&mut self, config: &Config) {
         self.warnings.extend(cluster::warnings(config));
         self.warnings.extend(security::warnings(config));
+        self.warnings.extend(ineffective::warnings(&config.security));
         self.warnings.extend(access::warnings(config));
         self.warnings.extend(object_store::warnings(config));
         self.warnings.extend(self.held_back.iter().map(kafka::upgraded::warning));
+        self.judge_issuer_settings(&config.security);
         self.unmet.extend(overrides::unused(&config.security.listeners, &self.overrides));
         self.unmet.extend(config.conversion_incomplete.then(|| {
             "conversion_incomplete is set: resolve the Kafka settings that the comments above it list, and remove it".into()

@@ -53,6 +53,12 @@ pub fn split(name: &str, options: &[&str]) -> Option<(String, &'static Key)> {
     })
 }
 
+/// Whether what [`split`] returns as the listener is this one, with or without a mechanism.
+pub fn names(prefix: &str, listener: &str) -> bool {
+    let rest = prefix.strip_prefix(&plain(listener));
+    rest.is_some_and(|rest| rest.is_empty() || MECHANISMS.contains(&rest))
+}
+
 /// A name in lower case, with an underscore for each separator.
 pub fn plain(name: &str) -> String {
     name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_")
@@ -87,7 +93,15 @@ pub fn applied(config: &Config, listener: &Listener, overrides: &[Override]) -> 
     if listener.protocol != "SSL" {
         own.security.client_auth = "none".into();
     }
-    let mut overrides = Vec::from_iter(overrides.iter().filter(|it| it.applies_to(listener)));
+    // Beside a listener A_GSSAPI, the Kerberos settings under that name are not meant for A.
+    let is_of_another = |it: &Override| {
+        let is_exact = |other: &Listener| plain(&other.name) == it.listener;
+        it.key.name != REAUTH
+            && !is_exact(listener)
+            && config.security.listeners.iter().any(is_exact)
+    };
+    let meant = overrides.iter().filter(|it| it.applies_to(listener) && !is_of_another(it));
+    let mut overrides = Vec::from_iter(meant);
     if overrides.iter().any(|it| it.key.name == "ssl_keystore_location") {
         own.security.key = None;
     }
@@ -122,11 +136,10 @@ impl Override {
     }
 
     fn applies_to(&self, listener: &Listener) -> bool {
-        let is_named = self.listener.strip_prefix(&plain(&listener.name)).is_some_and(|rest| {
-            rest.is_empty()
-                || ((self.key.name == REAUTH || self.key.name.contains("kerberos"))
-                    && MECHANISMS.contains(&rest))
-        });
+        let is_named = match self.key.name == REAUTH || self.key.name.contains("kerberos") {
+            true => names(&self.listener, &listener.name),
+            false => self.listener == plain(&listener.name),
+        };
         match self.key.name.starts_with("ssl_") {
             true => is_named && listener.has_tls(),
             false => is_named && listener.has_sasl(),

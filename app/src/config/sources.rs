@@ -25,6 +25,7 @@ impl Resolver {
             settings.iter().all(|it| registry::find(&it.key).is_some() || is_override(&it.key))
         };
         if !settings.as_ref().is_ok_and(is_ours) && kafka::is_properties(path, &bytes) {
+            self.warnings.extend(kafka::replaced(path, &bytes));
             return self.take_kafka(kafka::of_file(path, &bytes));
         }
         match settings {

@@ -22,6 +22,15 @@ pub const ESCAPE_ADVICE: &str = "a backslash begins an escape here; write two fo
 
 /// In the order of their lines. Of two with one name, the later one counts.
 pub fn parse(bytes: &[u8]) -> Vec<Property> {
+    let (mut found, mut seen) = (with_repeats(bytes), std::collections::BTreeSet::new());
+    found.reverse();
+    found.retain(|property| seen.insert(property.name.clone()));
+    found.reverse();
+    found
+}
+
+/// Also those that a later line replaces.
+pub fn with_repeats(bytes: &[u8]) -> Vec<Property> {
     let text = text::decode(bytes, char::from);
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let mut found: Vec<Property> = Vec::new();
@@ -39,10 +48,6 @@ pub fn parse(bytes: &[u8]) -> Vec<Property> {
         let literal = is_whole.then(|| right.trim().to_owned());
         found.push(Property { name, value, literal, line });
     }
-    let mut seen = std::collections::BTreeSet::new();
-    found.reverse();
-    found.retain(|property| seen.insert(property.name.clone()));
-    found.reverse();
     found
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::translation::knows;
-use super::{of_environment, of_file};
+use super::{of_environment, of_file, replaced};
 use crate::config::{Kind, Mistake, Resolver, Value, KEYS};
 use crate::input::text;
 
@@ -22,13 +22,16 @@ pub fn convert(
     let unreadable = |path: &Path, error: std::io::Error| {
         vec![Mistake::Contradiction(format!("{}: cannot be read: {error}", path.display()))]
     };
-    let entries = match file {
-        Some(path) => of_file(path, &text::bytes(path).map_err(|error| unreadable(path, error))?),
-        None => of_environment(environment),
+    let (entries, warnings) = match file {
+        Some(path) => {
+            let bytes = text::bytes(path).map_err(|error| unreadable(path, error))?;
+            (of_file(path, &bytes), replaced(path, &bytes))
+        }
+        None => (of_environment(environment), Vec::new()),
     };
     let has_settings = entries.iter().any(|it| knows(&it.name));
     let mut resolver = Resolver { environment: environment.clone(), ..Resolver::default() };
-    resolver.is_converting = true;
+    (resolver.is_converting, resolver.warnings) = (true, warnings);
     resolver.take_kafka(entries);
     let fatal = resolver.complete_kafka_settings();
     resolver.unmet.extend(fatal);

@@ -4,6 +4,7 @@
 //! dropped in silence, and one about membership, security or retention stops a new node.
 
 mod converting;
+mod jaas;
 mod node;
 mod quorum;
 mod resolving;
@@ -85,6 +86,20 @@ pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Vec<Entry> {
         origin: Origin::File { path: path.into(), line: it.line },
     };
     properties::parse(bytes).into_iter().map(entry).collect()
+}
+
+/// A sentence for each security setting that a later line of the file replaces with another value.
+pub(super) fn replaced(path: &Path, bytes: &[u8]) -> Vec<String> {
+    let all = properties::with_repeats(bytes);
+    let sentence = |it: &properties::Property| {
+        let last = all.iter().rfind(|other| other.name == it.name)?;
+        let name = name_of_variable(&it.name).unwrap_or(it.name.clone());
+        let origin = Origin::File { path: path.into(), line: it.line };
+        (last.value != it.value && translation::is_about_security(&name)).then(|| {
+            format!("{origin}: {name} has no effect, because line {} sets it again", last.line)
+        })
+    };
+    all.iter().filter_map(sentence).collect()
 }
 
 fn of_environment(environment: &BTreeMap<String, String>) -> Vec<Entry> {

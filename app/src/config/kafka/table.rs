@@ -3,6 +3,7 @@
 //! A row says when such a setting would change membership, security or retention, and what to write instead. Then a
 //! new node refuses to start. Otherwise the setting causes a warning. `outcomes.golden.txt` lists every name. Pure.
 
+use super::jaas::checks_tokens;
 use super::node::Node;
 use crate::input::word;
 
@@ -34,7 +35,7 @@ const JAVA_TLS: [&str; 3] = ["jdk.tls.", "checkRevocation", "java.security.prope
 
 /// The first row that fits counts.
 const ROWS: &[Row] = &[
-    harmless("confluent.*", "it belongs to another product"),
+    harmless("confluent.* cruise.control.*", "it belongs to another product"),
     row(
         "*listeners.file zookeeper.connect.file opts.file",
         |_, _| true,
@@ -63,6 +64,12 @@ const ROWS: &[Row] = &[
         "nodes talk over the Raft port, which raft.ssl_keystore_location secures",
     ),
     // Authentication.
+    row(
+        "listener.name.*.oauthbearer.sasl.jaas.config",
+        |line, node| node.has_sasl() && (checks_tokens(line, node) || defines_logins(line, node)),
+        "its options are not read, so remove it. The sasl.oauthbearer settings name the issuer's keys, the \
+         audience and the claims for the user and the groups. No other claim is checked",
+    ),
     row("sasl.jaas.config", |line, node| node.has_sasl() && defines_logins(line, node), USERS),
     row("client.users* client.passwords*", |_, node| node.has_sasl(), USERS),
     row(
@@ -208,6 +215,10 @@ const ROWS: &[Row] = &[
     harmless("create.topics", "`chronik-server topic create` creates topics"),
     // Mistyped names, plug-ins, and later versions of Kafka.
     row("ssl.* tls.* sasl.* security.* listener* ldap.* *authoriz* *.acl* super.* *retention* *cleanup.polic*", |_, _| true, ""),
+    harmless(
+        "*.sasl.* *.ssl.* *.security.protocol",
+        "its prefix is not listener.name.NAME, so it configures another component, such as a metrics reporter",
+    ),
 ];
 
 /// What can follow `listener.name.NAME.` and a mechanism.
@@ -237,6 +248,8 @@ fn is_of_kafka(class: &str) -> bool {
 /// Whether a JAAS line admits clients that this node would not know. `username` is only the broker's own login.
 fn defines_logins(line: &str, node: &Node) -> bool {
     let mut users = line.split(['=', ' ', '\t']).filter_map(|it| it.strip_prefix("user_"));
-    let mut modules = line.split_whitespace().filter(|it| it.ends_with("LoginModule"));
+    // A Kerberos line that is skipped is the login of a client.
+    let is_module = |it: &&str| it.ends_with("LoginModule") && !it.ends_with("Krb5LoginModule");
+    let mut modules = line.split_whitespace().filter(is_module);
     users.any(|user| !node.creates_user(user)) || modules.any(|module| !is_of_kafka(module))
 }

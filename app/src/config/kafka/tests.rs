@@ -64,6 +64,7 @@ fn a_setting_stops_a_node_only_where_ignoring_it_would_matter() {
     let sasl = "listeners=OUT://:1\nlistener.security.protocol.map=OUT:SASL_SSL,IN:SSL\n";
     let open = format!("{sasl}acls_enabled=false\n");
     let jaas = format!("{open}listener.name.out.plain.sasl.jaas.config={plain} username=a");
+    let oauth = format!("{open}listener.name.out.oauthbearer.sasl.jaas.config=M required");
     let voters = "node.id=1\ncontroller.listener.names=IN\ncontroller.quorum.voters=1@a:2,2@b:2";
     for (text, expected) in [
         ("ssl.cipher.suites=A\nsasl.jaas.config=user_a=b".into(), ""),
@@ -79,6 +80,11 @@ fn a_setting_stops_a_node_only_where_ignoring_it_would_matter() {
         (format!("{open}KAFKA_CFG_NUM_PARTITIONS=1\nKAFKA_TLS_CLIENT_AUTH=none"), ""),
         (format!("{open}KAFKA_OPTS=-Dcom.sun.net.ssl.checkRevocation=true"), "Java options"),
         (jaas.clone(), ""),
+        (format!("{oauth} oauth.client.id=a oauth.username.claim=sub;"), ""),
+        (format!("{oauth} oauth.custom.claim.check=\"@.a == 'b'\";"), "No other claim"),
+        (format!("{oauth} oauth.groups.claim=a;"), "the groups"),
+        (format!("{oauth} oauth.groups.claim=a;\nsasl.oauthbearer.groups.claim.name=a"), ""),
+        (format!("{open}cruise.control.metrics.topic.retention.ms=1"), ""),
         (format!("{jaas} user_admin=b;"), "initial_password_file"),
         (format!("{jaas} user_admin=b;\ninitial_password_file=a"), ""),
         (format!("{jaas} password=\" #\" user_bob=b;\ninitial_password_file=a"), "user create"),
@@ -168,4 +174,54 @@ fn the_variables_of_an_image_name_its_secrets_and_the_settings_of_each_listener(
     assert_eq!((sasl.mechanisms.as_str(), sasl.reauth_ms), ("PLAIN", 5));
     assert_eq!((ssl.keystore.clone(), &resolved.config.cluster_id), (Some("/c".into()), &None));
     assert!(matches!(&resolved.unmet[..], [only] if only.contains("names no listener with TLS")));
+}
+
+#[test]
+fn only_the_brokers_own_kerberos_line_is_taken() {
+    for (prefix, principal, is_taken) in [
+        ("listener.name.out.gssapi.", "kafka/a", true),
+        ("", "kafka/a", true),
+        ("", "reporter", false),
+        ("", "reporter/a", false),
+        ("listener.name.out.plain.", "kafka/a", false),
+        ("cruise.control.metrics.reporter.", "kafka/a", false),
+        ("remote.log.metadata.common.client.", "kafka/a", false),
+        ("confluent.metrics.reporter.gssapi.", "kafka/a", false),
+    ] {
+        let text = format!(
+            "sasl.kerberos.service.name=kafka\n\
+             {prefix}sasl.jaas.config=a.Krb5LoginModule required keytab=k principal={principal};"
+        );
+        let found = translate(&entries(&text), false);
+        let has_principal = found.settings.iter().any(|it| it.text == principal);
+        assert_eq!((has_principal, found.skipped.is_empty()), (is_taken, is_taken), "{text}");
+        assert_eq!(found.notes.concat().contains("keytab in"), is_taken, "{text}");
+    }
+}
+
+#[test]
+fn a_setting_of_one_listener_does_not_reach_another_unnoticed() {
+    let node = "CHRONIK_KAFKA_ENVIRONMENT=true CHRONIK_ACLS_ENABLED=false \
+        KAFKA_LISTENERS=A://:1,A_GSSAPI://:2 KAFKA_CONTROLLER_LISTENER_NAMES=C \
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:SASL_PLAINTEXT,A_GSSAPI:SASL_PLAINTEXT \
+        KAFKA_SASL_ENABLED_MECHANISMS=OAUTHBEARER,GSSAPI KAFKA_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL=file:a \
+        KAFKA_SASL_OAUTHBEARER_EXPECTED_ISSUER=a KAFKA_SASL_OAUTHBEARER_EXPECTED_AUDIENCE=a KAFKA_LISTENER_NAME";
+    let with = |rest: &str| with_variables(&format!("{node}_{rest}"));
+    let set = with("A__GSSAPI_SASL_KERBEROS_SERVICE_NAME=b").config.security;
+    assert_eq!([0, 1].map(|it| &*set.of(&set.listeners[it]).kerberos_service), ["kafka", "b"]);
+    let shared = with("A_OAUTHBEARER_SASL_OAUTHBEARER_SUB_CLAIM_NAME=b");
+    assert!(
+        shared.warnings.concat().contains("also applies to A_GSSAPI") && shared.unmet.is_empty()
+    );
+    let stray = with("B_OAUTHBEARER_SASL_OAUTHBEARER_SUB_CLAIM_NAME=b");
+    assert!(stray.unmet.concat().contains("names no listener with OAUTHBEARER"));
+}
+
+#[test]
+fn a_security_setting_that_a_later_line_replaces_is_named() {
+    let text = "ssl.client.auth=required\nnum.partitions=1\nnum.partitions=2\nssl.client.auth=none";
+    let said = replaced(Path::new("a"), text.as_bytes());
+    assert!(
+        matches!(&said[..], [only] if only.contains("client.auth has no effect, because line 4"))
+    );
 }

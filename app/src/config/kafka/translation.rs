@@ -2,10 +2,11 @@
 //!
 //! Most have the same name with underscores. The others are renamed, have another unit, or have no effect.
 
+use super::jaas::KerberosLogin;
 use super::table::{self, Row};
 use super::{last, upgraded, Entry};
 use crate::config::{listeners, overrides, reading, registry, Key, Kind, Mistake, Origin, KEYS};
-use crate::input::properties::{jaas_option, ESCAPE_ADVICE};
+use crate::input::properties::ESCAPE_ADVICE;
 use crate::input::{amounts, word};
 
 /// Kafka's name, our option, and the unit of a number. They yield to our option's own name, and to earlier rows.
@@ -34,19 +35,12 @@ const OF_IMAGES: [(&str, &str); 5] = [
 const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Kafka has these for each listener. A node has one issuer, so here they apply to all.
-const OF_ISSUER: [&str; 5] = [
+pub(super) const OF_ISSUER: [&str; 5] = [
     "sasl_oauthbearer_groups_claim_name",
     "sasl_oauthbearer_jwks_endpoint_url",
     "sasl_oauthbearer_sub_claim_name",
     "sasl_oauthbearer_expected_issuer",
     "sasl_oauthbearer_expected_audience",
-];
-
-/// The options of Java's login module, and ours.
-const OF_KERBEROS: [(&str, &str); 3] = [
-    ("keyTab", "sasl_kerberos_keytab"),
-    ("principal", "sasl_kerberos_principal"),
-    ("serviceName", "sasl_kerberos_service_name"),
 ];
 
 /// The authorizers that only check ACLs.
@@ -89,6 +83,11 @@ pub fn knows(name: &str) -> bool {
         || table::row_of(name).is_some_and(|row| !row.advice.is_empty())
 }
 
+pub(super) fn is_about_security(name: &str) -> bool {
+    name.starts_with("listener.name.")
+        || option_of(name).is_some_and(|(_, key, _)| key.section == registry::Section::Security)
+}
+
 /// `is_upgraded` holds back the settings that release 0.2.0 ignored.
 pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
     let mut result = Translation::default();
@@ -105,7 +104,7 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
         let is_new = of_listener.is_some()
             || (option.is_some() && upgraded::was_ignored(name))
             || OF_IMAGES.iter().any(|it| it.0 == name);
-        let is_kerberos = name.ends_with("sasl.jaas.config") && value.contains("Krb5LoginModule");
+        let kerberos = KerberosLogin::of(entry, entries);
         match (option, of_listener) {
             _ if entry.word().is_empty() && name == "log.cleanup.policy" => result.skip(entry),
             _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
@@ -115,8 +114,12 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
             _ if is_of_controllers(name, controllers) => result.notes.push(format!(
                 "{origin}: {name} has no effect: the Raft port takes the place of this listener"
             )),
-            _ if is_upgraded && (is_new || is_kerberos) => result.held_back.push(origin.clone()),
-            _ if is_kerberos => result.set_kerberos(value, entry),
+            _ if is_upgraded && (is_new || kerberos.is_some()) => {
+                result.held_back.push(origin.clone())
+            }
+            _ if kerberos.is_some() => {
+                kerberos.iter().for_each(|it| result.set_kerberos(it, entry))
+            }
             (Some((_, key, unit)), _) => {
                 result.set(key, spelled(key, name, value, unit, controllers), entry)
             }
@@ -146,9 +149,14 @@ pub(super) fn finer_unit<'a>(entry: &Entry, earlier: &'a [Entry]) -> Option<&'a 
 }
 
 /// Whether it is a setting for one of the listeners of controllers.
-fn is_of_controllers(name: &str, controllers: &str) -> bool {
+pub(super) fn is_of_controllers(name: &str, controllers: &str) -> bool {
     let Some(rest) = name.strip_prefix("listener.name.") else { return false };
-    word::entries(controllers).any(|it| rest.starts_with(&format!("{}.", it.to_lowercase())))
+    // In a variable, the listener SASL_SSL begins like one that is named SASL.
+    let split = overrides::split(name, &[&overrides::OPTIONS[..], &OF_ISSUER].concat());
+    word::entries(controllers).any(|it| match &split {
+        Some((prefix, _)) => overrides::names(prefix, it),
+        None => rest.starts_with(&format!("{}.", it.to_lowercase())),
+    })
 }
 
 /// Our option for a name, how weak that name is, and its unit.
@@ -222,18 +230,16 @@ impl Translation {
         }
     }
 
-    /// The broker's own login in a JAAS line.
-    fn set_kerberos(&mut self, line: &str, entry: &Entry) {
-        let listener = entry
-            .name
-            .strip_prefix("listener.name.")
-            .and_then(|it| it.strip_suffix(".sasl.jaas.config"));
-        for (in_jaas, option) in OF_KERBEROS {
-            let (key, listener) =
-                (registry::find(option).expect("it is an option"), listener.map(overrides::plain));
-            let setting = |text| Setting { key, listener, text, origin: entry.origin.clone() };
-            self.settings.extend(jaas_option(line, in_jaas).map(setting));
+    fn set_kerberos(&mut self, login: &KerberosLogin, entry: &Entry) {
+        let Entry { name, origin, .. } = entry;
+        for (option, text) in login.settings() {
+            let key = registry::find(option).expect("it is an option");
+            let listener = login.listener.map(overrides::plain);
+            self.settings.push(Setting { key, listener, text, origin: origin.clone() });
         }
+        self.notes.extend(login.unread().iter().map(|part| {
+            format!("{origin}: {part} in {name} has no effect: only keyTab, principal and serviceName of the first module are read")
+        }));
     }
 
     fn skip(&mut self, entry: &Entry) {

@@ -3,12 +3,16 @@
 //! It runs when all sources are read. A node that has data only warns about what is unmet, and runs as before.
 //! No message contains the value of a setting, which may be a secret.
 
+use security::sasl::Mechanism;
+
 use super::node::Node;
 use super::quorum::{self, Quorum};
-use super::translation::{translate, Setting, Skipped};
+use super::translation::{is_of_controllers, translate, Setting, Skipped, OF_ISSUER};
 use super::{last, Entry};
 use crate::config::registry::Section;
-use crate::config::{listeners, registry, Mistake, Origin, Resolver};
+use crate::config::{
+    listeners, overrides, registry, Listener, Mistake, Origin, Resolver, Security,
+};
 use crate::input::word;
 
 /// The options about retention that lack that word.
@@ -31,6 +35,44 @@ impl Resolver {
             self.serves_controller_listener(),
         ];
         self.unmet.extend(found.into_iter().flatten());
+    }
+
+    /// Kafka has an OAuth issuer for each listener, and a node has one for all. Reports the settings
+    /// that Kafka would apply to no listener, or to fewer.
+    pub(in crate::config) fn judge_issuer_settings(&mut self, set: &Security) {
+        let entries = Vec::from_iter(self.kafka_entries.iter().filter(|it| !it.word().is_empty()));
+        let controllers =
+            last(&self.kafka_entries, "controller.listener.names").map_or("", Entry::word);
+        let has_oauth = |it: &&Listener| {
+            it.has_sasl()
+                && set.of(it).mechanisms().is_ok_and(|it| it.contains(&Mechanism::OauthBearer))
+        };
+        let offering = Vec::from_iter(set.listeners.iter().filter(has_oauth));
+        for Entry { name, origin, .. } in &entries {
+            let split = overrides::split(name, &OF_ISSUER)
+                .filter(|_| !is_of_controllers(name, controllers));
+            let Some((prefix, key)) = split.filter(|(_, key)| self.of_kafka.contains(key.name))
+            else {
+                continue;
+            };
+            let is_set_for = |listener: &Listener| {
+                entries.iter().any(|it| match overrides::split(&it.name, &[key.name]) {
+                    Some((prefix, _)) => overrides::names(&prefix, &listener.name),
+                    None => overrides::plain(&it.name) == key.name,
+                })
+            };
+            let said = format!("{origin}: {name}");
+            if !offering.iter().any(|it| overrides::names(&prefix, &it.name)) {
+                self.unmet.push(format!(
+                    "{said} names no listener with OAUTHBEARER, and would apply to all; correct the name, or remove it"
+                ));
+            } else if let Some(other) = offering.iter().find(|it| !is_set_for(it)) {
+                let other = &other.name;
+                self.warnings.push(format!(
+                    "{said} also applies to {other}, because all listeners share one OAuth issuer"
+                ));
+            }
+        }
     }
 
     /// Kafka has no ACLs without an authorizer, while authentication enables them here. Neither is safe to assume:
