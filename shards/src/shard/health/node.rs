@@ -237,11 +237,14 @@ impl Findings {
         }
         let all = ports.iter().flat_map(|(_, it)| it.expiries());
         let due = Vec::from_iter(all.filter(|it| it.is_due(now_s)));
-        for (kind, is_list) in [(Kind::CertificateExpiring, false), (Kind::RevocationListDue, true)]
-        {
-            // The next one shows when this one is renewed, and the metrics have all.
-            let of_kind = due.iter().filter(|it| (it.what == Expiring::RevocationList) == is_list);
-            if let Some(first) = of_kind.min_by_key(|it| it.expires_s) {
+        // One of each sort, so that an old authority hides no certificate. The metrics have all.
+        for (what, kind) in [
+            (Expiring::Certificate, Kind::CertificateExpiring),
+            (Expiring::Authority, Kind::CertificateExpiring),
+            (Expiring::RevocationList, Kind::RevocationListDue),
+        ] {
+            let of_sort = due.iter().filter(|it| it.what == what);
+            if let Some(first) = of_sort.min_by_key(|it| it.expires_s) {
                 self.report(broker, kind, format!("on node {own}, {}", first.describe(now_s)));
             }
         }
