@@ -139,12 +139,7 @@ pub(crate) async fn carry_out(
         restore.topic =
             Some(RestoredTopic { source: old.id, id: new_topic_id(broker, &broker.image()), name });
     } else {
-        let (image, security) = (broker.image(), &broker.options().security);
-        forecast.warnings.extend(restored_users::warning(
-            image.access(),
-            source.image.access(),
-            security,
-        ));
+        forecast.warnings.extend(restored_users::warning(broker, source.image.access()));
         match Source::load(bucket.store(), newest.number()).await {
             Ok(last) => {
                 epochs_max = epochs_max.max(last.image.epochs_max());

@@ -1,4 +1,4 @@
-//! Decides which passwords and tokens of the new cluster a restore deletes. Pure.
+//! Decides which passwords and tokens of the new cluster a restore deletes. Any shard.
 //!
 //! The new nodes have created the initial user before they knew of the backup. The restored cluster is
 //! to have the users that a restart of the old one would have left.
@@ -6,6 +6,7 @@
 use metadata::access::{Access, Change};
 
 use crate::config::SecurityOptions;
+use crate::shard::Broker;
 
 /// The changes that take from `new` what `old` lacks.
 pub(super) fn surplus(new: &Access, old: &Access, security: &SecurityOptions) -> Vec<Change> {
@@ -27,8 +28,9 @@ pub(super) fn surplus(new: &Access, old: &Access, security: &SecurityOptions) ->
 }
 
 /// A warning if the restore deletes users altogether.
-pub(super) fn warning(new: &Access, old: &Access, security: &SecurityOptions) -> Option<String> {
-    let deleted = surplus(new, old, security).into_iter().find_map(|change| match change {
+pub(super) fn warning(broker: &Broker, old: &Access) -> Option<String> {
+    let changes = surplus(broker.image().access(), old, &broker.options().security);
+    let deleted = changes.into_iter().find_map(|change| match change {
         Change::RemoveCredential(user, _) if !old.users.contains_key(&user) => Some(user),
         _ => None,
     })?;

@@ -2,6 +2,7 @@
 
 mod node_tls;
 mod nodes;
+mod origins;
 mod teams;
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener};
@@ -43,10 +44,14 @@ struct Strict {
 impl Strict {
     /// It has the topic `takeover`, and the users `counsel` without ACLs and `reader` with Describe.
     fn start() -> Strict {
+        Strict::start_with("--log-filter info")
+    }
+
+    fn start_with(more: &str) -> Strict {
         let ([admin, metrics], token) = ([(); 2].map(|()| ports::reserve()), secret_file());
         let audit = tempfile::NamedTempFile::new().unwrap();
         let subject = Subject::secured(&words(&format!(
-            "--security-profile strict --admin-port {admin} --metrics-port {metrics} \
+            "--security-profile strict --admin-port {admin} --metrics-port {metrics} {more} \
              --admin-token-file {} --audit-log-file {} --sasl-enabled-mechanisms PLAIN,SCRAM-SHA-512",
             token.path().display(),
             audit.path().display()
@@ -121,7 +126,7 @@ impl Tls {
         version: i16,
         request: &R,
     ) -> Option<R::Response> {
-        use kafka_protocol::protocol::Decodable;
+        use kafka_protocol::protocol::{Decodable, HeaderVersion};
         use std::io::{Read, Write};
         let body = crate::support::wire::encode(R::KEY.try_into().unwrap(), version, 1, request);
         let frame = [&(body.len() as u32).to_be_bytes()[..], &body].concat();
@@ -130,7 +135,9 @@ impl Tls {
         from.read_exact(&mut size).ok()?;
         let mut response = vec![0; u32::from_be_bytes(size) as usize];
         from.read_exact(&mut response).ok()?;
-        Some(R::Response::decode(&mut &response[4..], version).unwrap())
+        // The header of a flexible version ends with an empty list of tagged fields.
+        let header = 4 + R::Response::header_version(version) as usize;
+        Some(R::Response::decode(&mut &response[header..], version).unwrap())
     }
 
     fn log_in(&mut self, user: &str, password: &str) -> Option<i16> {

@@ -82,11 +82,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     of_files.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let audit = audit_log(&config, &mut reloader)?;
-    if config.force_bootstrap && !offline_dirs::is_restart() {
-        let forced = force::run(&config);
-        audit.iter().for_each(AuditLog::flush);
-        forced?;
-    }
+    force_bootstrap(&config, audit.as_ref())?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
@@ -130,6 +126,16 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
                 .map_err(|failure| causes::explain(failure, attempt.config.data_dirs()))?,
         }
     }
+}
+
+fn force_bootstrap(config: &Config, audit: Option<&AuditLog>) -> Result<(), Failure> {
+    if !config.force_bootstrap || offline_dirs::is_restart() {
+        return Ok(());
+    }
+    let forced = force::run(config);
+    // The start may still fail, and the change would stay.
+    audit.into_iter().for_each(AuditLog::flush);
+    forced
 }
 
 fn warn_of_relaxed_flush(config: &Config) {
