@@ -193,8 +193,8 @@ impl Inner {
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
             Ok(Err(_)) if buffer == TLS_IS_REQUIRED => {
                 let error = io::Error::other(
-                    "it requires TLS, and this node connects without; give this node \
-                     raft.ssl_keystore_location and raft.ssl_mode = \"preferred\"",
+                    "it requires TLS, and this node connects in plaintext; either this node lacks \
+                     raft.ssl_keystore_location, or one of them has skipped a step of raft.ssl_mode",
                 );
                 return Err(ConnectError::Tls { address, error });
             }

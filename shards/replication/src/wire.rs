@@ -50,8 +50,8 @@ impl Wire {
             // The refusal is logged here even if the other node has gone.
             let _ = stream.write_all(&mut vec![Bytes::from_static(TLS_IS_REQUIRED)]).await;
             return Err(io::Error::other(
-                "it does not use TLS, which this node requires; set raft.ssl_mode = \"preferred\" \
-                 on this node until all nodes connect with TLS",
+                "it does not use TLS, which this node requires; either it lacks \
+                 raft.ssl_keystore_location, or one of them has skipped a step of raft.ssl_mode",
             ));
         }
         Ok((Wire(Box::pin(tls.accept_after(stream, first)).await?), BytesMut::new()))
