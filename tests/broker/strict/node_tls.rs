@@ -79,7 +79,7 @@ impl Switching {
             "resource_name": "t", "pattern": "Literal", "operation": "Read", "permission": "Allow",
         });
         let api = Api(self.ports[node - 1].1, BASIC.into());
-        api.expect(201, "POST /acls", acl);
+        api.expect(204, "POST /acls", acl);
         api.get("/cluster")["controller_id"].clone()
     }
 
@@ -90,7 +90,9 @@ impl Switching {
 
     fn join(&self, mode: &str) -> Broker {
         let (seed, own) = (self.cluster.raft_ports[0], self.flags(4, mode, 4));
-        let line = format!("--node-id 4 --shards 1 --join 127.0.0.1:{seed} {own}");
+        let line = format!(
+            "--node-id 4 --shards 1 --advertised-addr 127.0.0.1 --join 127.0.0.1:{seed} {own}"
+        );
         Broker::begin_in(self.cluster.folder(), &words(&line))
     }
 }
