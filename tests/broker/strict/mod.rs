@@ -292,7 +292,8 @@ fn guessing_is_limited_and_a_deleted_user_is_disconnected() {
         for _ in 0..4 {
             all.spawn(|| {
                 while !is_over.load(Relaxed) && began.elapsed() < Duration::from_secs(120) {
-                    let is_checked = Tls::connect(other, &address).log_in("counsel", "old").is_some();
+                    let is_checked =
+                        Tls::connect(other, &address).log_in("counsel", "old").is_some();
                     guesses.fetch_add(is_checked.into(), Relaxed);
                 }
             });

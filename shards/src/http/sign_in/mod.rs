@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::audit::{self, json, Event, Kind};
+use net::listener::Sasl;
 use net::service::Proofs;
 use net::ConnectionContext;
 use security::sasl::{Mechanism, Users};
@@ -27,11 +28,18 @@ pub use remembered::{Login, Remembered};
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// Every shard has one, and only that of shard 0 is used.
-#[derive(Default)]
 pub(crate) struct SignIns {
+    /// How the Kafka listeners check a login.
+    sasl: fn(&Broker) -> Sasl,
     attempts: attempts::Attempts,
     /// By the header `Authorization`.
     applications: Remembered,
+}
+
+impl SignIns {
+    pub(crate) fn new(sasl: fn(&Broker) -> Sasl) -> SignIns {
+        SignIns { sasl, attempts: Default::default(), applications: Default::default() }
+    }
 }
 
 impl Feature for SignIns {}
@@ -174,7 +182,7 @@ impl Sender {
         };
         let context =
             Rc::new(ConnectionContext::new(0, self.peer, self.peer, "the console".into()));
-        let sasl = Rc::new(crate::connections::users::sasl(broker));
+        let sasl = Rc::new((state(broker).sasl)(broker));
         net::log_in(broker.shard(), broker.network(), &context, sasl, mechanism, &message).await;
         if !context.is_authenticated() {
             return Err(Refusal::Wrong(way));
