@@ -2,6 +2,8 @@
 //!
 //! They come from the values that the sources have chosen, so they also exist for an incomplete configuration. Pure.
 
+use security::tls::NodeMode;
+
 use super::last;
 use crate::config::{cluster, listeners, registry, Resolver, Value};
 
@@ -47,7 +49,9 @@ impl Node<'_> {
         is_member
             && self.value("enabled") != Some(Value::Bool(false))
             && self.value("raft.trusted_network") != Some(Value::Bool(true))
-            && (!self.has("raft.ssl_keystore_location") || self.text("raft.ssl_mode") != "required")
+            && (!self.has("raft.ssl_keystore_location")
+                || NodeMode::named(&self.text("raft.ssl_mode"))
+                    .is_some_and(NodeMode::accepts_plaintext))
     }
 
     /// Whether Kafka has TLS or SASL on the listener with this name, which may be that of the controllers.

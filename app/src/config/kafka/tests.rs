@@ -90,6 +90,11 @@ fn a_setting_stops_a_node_only_where_ignoring_it_would_matter() {
         (format!("{jaas} password=\" #\" user_bob=b;\ninitial_password_file=a"), "user create"),
         (format!("{open}{voters}"), "raft.ssl_keystore_location"),
         (format!("{open}{voters}\nraft.trusted_network=true"), ""),
+        (format!("{open}{voters}\nraft.ssl_keystore_location=a"), ""),
+        (
+            format!("{open}{voters}\nraft.ssl_keystore_location=a\nraft.ssl_mode=preferred"),
+            "raft.ssl_keystore_location",
+        ),
     ] {
         let said = objections(&text);
         assert!(

@@ -442,7 +442,7 @@ pub const KEYS: &[Key] = &[
         Section::Security,
         "raft.ssl_mode",
         Kind::Choice(&NodeMode::NAMES),
-        Default::Is("required"),
+        Default::Unset("required, if raft.ssl_keystore_location is set"),
         "The steps by which a running cluster enables inter-node TLS, with one rolling restart \
          each. With allowed, a node accepts TLS and plaintext, and connects in plaintext. With \
          preferred, it connects with TLS. With required, it also accepts only TLS. The Raft port is \
