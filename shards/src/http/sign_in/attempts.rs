@@ -42,6 +42,9 @@ impl Attempts {
             None => check.await,
             Some(seconds) => {
                 broker.network().stats.denials.update(|count| count + 1);
+                if broker.network().refusal_lines.allows(broker.shard().now()) {
+                    tracing::warn!(target: "audit", peer = %address, "login over HTTP failed: its address has too many failed logins, so it is not checked");
+                }
                 Err(Refusal::Limited { seconds })
             }
         };
