@@ -59,12 +59,16 @@ impl Login {
         let users = self.sasl.users.clone();
         match std::mem::replace(&mut self.step, Step::Failed) {
             Step::FirstToken(Mechanism::Plain) => {
-                let login = PlainLogin::parse(token, &*users)?;
-                self.claimed = shortened(&login.user);
-                let (name, checking) = (login.user.clone(), async || {
-                    let verified = self.shard.blocking(move || login.verify()).await;
-                    verified.unwrap_or(Err(Refused::Password))
-                });
+                let name = PlainLogin::parse(token, &*users)?.user;
+                self.claimed = shortened(&name);
+                // The password can change while the login waits for its turn, and while it is hashed.
+                let checking = async || {
+                    let login = PlainLogin::parse(token, &*users)?;
+                    let checked = users.newest_credential(&name);
+                    let verified = self.shard.blocking(move || login.verify()).await.ok();
+                    let is_current = users.newest_credential(&name) == checked;
+                    verified.filter(|_| is_current).unwrap_or(Err(Refused::Password))
+                };
                 let user =
                     self.within_limit(&name, Some(&self.network.password_checks), checking).await?;
                 self.accept(user, None, Some(Stored::Password { user: name }))?;

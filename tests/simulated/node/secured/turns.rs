@@ -64,3 +64,32 @@ fn the_queue_is_bounded_and_delays_no_other_user() {
         },
     );
 }
+
+#[test]
+fn a_waiting_login_is_checked_against_the_password_at_its_turn() {
+    run_with(
+        Profile::STRICT,
+        1,
+        |_| {},
+        |node| async move {
+            start_stale_clients(&node, 10);
+            node.shard.sleep(20 * SECOND).await;
+            let log_in = async |mechanism| {
+                let mut client = node.connect(PORT).await;
+                client.log_in(&node.shard, mechanism, "alice", &Secret::new("alice")).await.is_ok()
+            };
+            let change = async {
+                node.shard.sleep(SECOND).await;
+                let credential =
+                    Credential::of_password(Hash::Sha512, &Secret::new("new"), [2; 16]);
+                node.change(vec![Change::SetCredential("alice".into(), credential)]).await;
+                std::future::pending::<()>().await
+            };
+            let logins = rt::join_all(Vec::from([SCRAM, Mechanism::Plain].map(log_in)));
+            let rt::Either::Left(admitted) = rt::either(logins, change).await else {
+                unreachable!()
+            };
+            assert_eq!(admitted, [false; 2]);
+        },
+    );
+}
