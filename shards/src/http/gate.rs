@@ -85,9 +85,13 @@ impl Access {
         matches!(self, Access::Change | Access::ChangeSecurity)
     }
 
+    pub(super) fn is_about_security(self) -> bool {
+        matches!(self, Access::ReadSecurity | Access::ChangeSecurity)
+    }
+
     fn needs_user(self, broker: &Broker) -> bool {
-        let is_security = matches!(self, Access::ReadSecurity | Access::ChangeSecurity);
-        broker.profile().http_needs_user || is_security && broker.options().security.is_restricted()
+        broker.profile().http_needs_user
+            || self.is_about_security() && broker.options().security.is_restricted()
     }
 }
 

@@ -130,18 +130,25 @@ type Handler = fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>;
 fn find(broker: &Broker, request: &HttpRequest) -> (Access, Result<Handler, HttpAnswer>) {
     let (features, HttpRequest { method, path, .. }) = (broker.features().all(), request);
     let declared = ROUTES.iter().chain(features.iter().flat_map(|it| it.endpoints()));
-    let mut methods = match router::find(declared, method, path) {
+    let mut methods = match router::find(declared.clone(), method, path) {
         Ok((Endpoint { handler: (access, handler), .. }, _)) => return (*access, Ok(*handler)),
         Err(methods) => methods,
     };
-    let access = if gate::reads(request) { Access::Read } else { Access::Change };
+    let is_security =
+        declared.clone().any(|it| it.path == path && it.handler.0.is_about_security());
+    let access = match (gate::reads(request), is_security) {
+        (true, false) => Access::Read,
+        (false, false) => Access::Change,
+        (true, true) => Access::ReadSecurity,
+        (false, true) => Access::ChangeSecurity,
+    };
     match router::find(features.iter().flat_map(|it| it.routes()), method, path) {
         Ok((route, _)) => return (access, Ok(route.handler)),
         Err(more) => methods.extend(more),
     }
-    let missing = match access {
+    let missing = match () {
         _ if methods.contains(&"POST") => HttpAnswer::text(405, "this is a change: use POST\n"),
-        Access::Read => not_found(),
+        _ if gate::reads(request) => not_found(),
         _ => HttpAnswer::text(405, "only GET is supported here\n"),
     };
     (access, Err(missing))
