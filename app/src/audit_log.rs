@@ -8,7 +8,7 @@ mod shares;
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{mpsc, Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ struct State {
     shares: [Shares; Kind::ALL.len()],
     /// When the present call to the file has begun.
     busy_since: Option<Instant>,
-    /// Of the last write, which may have left a part of its line.
+    /// Of the last write.
     write_error: Option<String>,
     /// Of the last rotation. The lines still go to the previous file, which may be deleted.
     open_error: Option<String>,
@@ -55,7 +55,8 @@ impl AuditLog {
     pub fn start(file: Option<PathBuf>) -> io::Result<AuditLog> {
         let (out, (messages, received)) = (open(file.as_deref())?, mpsc::channel());
         let log = AuditLog { messages, shared: Shared::default() };
-        let writer = LineWriter { file, out, shared: log.shared.clone() };
+        let is_cut = ends_within_line(file.as_deref());
+        let writer = LineWriter { file, out, is_cut, shared: log.shared.clone() };
         std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&received))?;
         Ok(log)
     }
@@ -70,6 +71,10 @@ impl AuditLog {
         let (done, waiting) = mpsc::channel();
         let _ = self.messages.send(Message::Flush(done));
         let _ = waiting.recv_timeout(SECOND);
+        let lost: u64 = self.shared.lock().shares.iter().map(|it| it.unreported.count).sum();
+        if lost > 0 {
+            tracing::error!("the audit log lacks {lost} events, and no line in it says so");
+        }
     }
 }
 
@@ -116,6 +121,8 @@ impl Shared {
 struct LineWriter {
     file: Option<PathBuf>,
     out: Box<dyn Write + Send>,
+    /// A failed write, also of an earlier process, may have left a part of its line.
+    is_cut: bool,
     shared: Shared,
 }
 
@@ -174,9 +181,10 @@ impl LineWriter {
     fn put(&mut self, line: &str) -> bool {
         let has_failed = self.shared.lock().write_error.is_some();
         let written = self.shared.watch(|| {
-            let start = if has_failed { self.out.write_all(b"\n") } else { Ok(()) };
+            let start = if self.is_cut { self.out.write_all(b"\n") } else { Ok(()) };
             start.and_then(|()| self.out.write_all(line.as_bytes()))
         });
+        self.is_cut = written.is_err();
         self.shared.lock().write_error = written.as_ref().err().map(ToString::to_string);
         if let (Err(error), false) = (&written, has_failed) {
             tracing::error!(
@@ -208,6 +216,15 @@ fn open(file: Option<&Path>) -> io::Result<Box<dyn Write + Send>> {
         }
         None => Box::new(io::stderr()),
     })
+}
+
+fn ends_within_line(file: Option<&Path>) -> bool {
+    let last = |path: &Path| {
+        let (mut byte, end) = ([0], path.metadata().ok().filter(|it| it.is_file())?.len());
+        std::fs::File::open(path).ok()?.read_exact_at(&mut byte, end.checked_sub(1)?).ok()?;
+        Some(byte)
+    };
+    file.and_then(last).is_some_and(|byte| byte != *b"\n")
 }
 
 /// JSON itself would keep the characters that control a terminal, or reverse its text.
@@ -288,10 +305,29 @@ mod tests {
     }
 
     #[test]
+    fn a_line_that_an_earlier_process_has_cut_swallows_no_event() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "{\"act").unwrap();
+        let log = AuditLog::start(Some(file.path().into())).unwrap();
+        log.record(Kind::Change, by("admin"));
+        let (done, waiting) = mpsc::channel();
+        log.messages.send(Message::Flush(done)).unwrap();
+        waiting.recv().unwrap_err();
+        let text = std::fs::read_to_string(&file).unwrap();
+        let event: Value = serde_json::from_str(text.lines().nth(1).unwrap()).unwrap();
+        assert_eq!(event["principal"], "admin");
+    }
+
+    #[test]
     fn a_write_that_hangs_is_a_failure() {
         let ((mut reader, pipe), (messages, received)) = (io::pipe().unwrap(), mpsc::channel());
         let log = AuditLog { messages, shared: Shared::default() };
-        let writer = LineWriter { file: None, out: Box::new(pipe), shared: log.shared.clone() };
+        let writer = LineWriter {
+            file: None,
+            out: Box::new(pipe),
+            is_cut: false,
+            shared: log.shared.clone(),
+        };
         std::thread::spawn(move || writer.run(&received));
         // That is more than a pipe holds.
         (0..3000).for_each(|_| log.record(Kind::Change, by(&"a".repeat(500))));
