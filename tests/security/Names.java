@@ -26,11 +26,11 @@ public final class Names {
     private static final String[] ODD_ATOMS = "\\1 \\B \\G \\h \\R \\pL \\0141 \\Q \\E \\y { ( ) [ * (?x) (?m) (?u) (?U) [[:alpha:]] \\b{start}".split(" ");
     private static final String[] MEMBERS = "a a b A a-b a-z A-Z 0-9 - - . _ \u00f6 ^ ] & && ~~ -- \\w \\W \\d \\] \\- \\Q-\\E \\P{Upper} [a] [^b] &&[^a] :".split(" ");
     private static final String[] GROUPS = "( ( ( ( ( ( (?: (?: (?i: (?<n>".split(" ");
-    private static final String[] ODD_GROUPS = "(?= (?! (?<= (?> (?P<n>".split(" ");
+    private static final String[] ODD_GROUPS = "(?= (?! (?<= (?>".split(" ");
     private static final String[] QUANTIFIERS = "* * * + + ? ? *? +? ?? {2} {1} {1,} {0,1} {0,2} {1,2}?".split(" ");
     private static final String[] ODD_QUANTIFIERS = "*+ ++ ?+ {0} {,2} {2,1} {1}{2} **".split(" ");
     private static final String[] REPLACEMENTS = "x x y _ 0 1 $0 $0 $1 $1 $1 $1 $2 \\. \\$ \\\\".split(" ");
-    private static final String[] ODD_REPLACEMENTS = "$3 $01 ${n} ${1} $ $$ $x \\".split(" ");
+    private static final String[] ODD_REPLACEMENTS = "$3 $01 ${n} $ $$ $x \\".split(" ");
     /** The last bytes of the ids of CN, the serial number, C, L, ST, STREET, O, OU and the title. */
     private static final int[] ATTRIBUTES = {3, 5, 6, 7, 8, 9, 10, 11, 12};
 

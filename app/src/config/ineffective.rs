@@ -3,7 +3,7 @@
 //! None of them admits anybody, so they only cause warnings. A setting with its default value is not
 //! named, because Kafka's files often spell those out.
 
-use security::sasl::Mechanism;
+use security::sasl::{kerberos, Mechanism};
 use security::tls::PrincipalRules;
 
 use super::listeners::Listener;
@@ -18,6 +18,11 @@ pub(super) fn warnings(set: &Security) -> Vec<String> {
     if rules.iter().any(PrincipalRules::has_unreachable) {
         found.push("ssl_principal_mapping_rules: the rules after DEFAULT have no effect; make DEFAULT the last one".into());
     }
+    let surprise = rules.iter().find_map(PrincipalRules::surprise);
+    found.extend(surprise.map(|it| format!("ssl_principal_mapping_rules: {it}")));
+    let surprise =
+        with_sasl(set).find_map(|it| kerberos::Rules::parse(&it.kerberos_rules).ok()?.surprise());
+    found.extend(surprise.map(|it| format!("sasl_kerberos_principal_to_local_rules: {it}")));
     if set.user_claim.starts_with(['$', '[']) {
         found.push("sasl_oauthbearer_sub_claim_name is not read as a path, so tokens are refused; write the name of a top-level claim".into());
     }
@@ -147,6 +152,19 @@ mod tests {
             (SASL, "ssl_principal_mapping_rules=RULE:a/b/", "by their certificates"),
             (TLS, "ssl_principal_mapping_rules=RULE:a/b/,DEFAULT", ""),
             (TLS, "ssl_principal_mapping_rules=DEFAULT,RULE:a/b/", "after DEFAULT"),
+            (TLS, "ssl_principal_mapping_rules=RULE:.*/guest/", "appears twice"),
+            (TLS, "ssl_principal_mapping_rules=RULE:^.*/guest/,RULE:(.*)/$1/L", ""),
+            (
+                KERBEROS,
+                "sasl_kerberos_principal_to_local_rules=RULE:[1:$1]s/.*/a/g",
+                "appears twice",
+            ),
+            (KERBEROS, "sasl_kerberos_principal_to_local_rules=RULE:[1:$1]s/.*/a/", ""),
+            (
+                KERBEROS,
+                "sasl_kerberos_principal_to_local_rules=RULE:[1:$1]s/(a)/\\1/",
+                "write `$1`",
+            ),
             (SASL, "acls_enabled=false super_users=User:a", "ACLs are disabled"),
             (SASL, "super_users=User:*", "no wildcard"),
             (SASL, "super_users=User:a,b", "separate users"),

@@ -33,6 +33,8 @@ pub(crate) struct Substitution {
     pub(crate) pattern: Pattern,
     /// In the syntax of the `regex` crate.
     replacement: String,
+    /// It has `\1`, which is a group in sed and a digit in Java.
+    has_escaped_digit: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +70,10 @@ impl Pattern {
         let groups = &self.translation.groups;
         if let Some((name, after)) = rest.strip_prefix('{').and_then(|it| it.split_once('}')) {
             *rest = after;
-            return Some(1 + groups.iter().position(|it| it.name.as_deref() == Some(name))?);
+            let named =
+                groups.iter().position(|it| it.name.as_deref() == Some(name)).map(|at| 1 + at);
+            // Java rejects a number here. It has one meaning, and 0.6.0 accepts it.
+            return named.or(name.parse().ok().filter(|number| *number <= groups.len()));
         }
         // Digits belong to the number as long as there is such a group.
         let mut found = None;
@@ -87,7 +92,10 @@ impl Substitution {
     pub(crate) fn parse(pattern: &str, text: &str) -> Result<Substitution, String> {
         let wrong = |why: &str| format!("the replacement `{text}` has {why}; rewrite it");
         let (pattern, mut replacement, mut rest) = (Pattern::parse(pattern)?, String::new(), text);
+        let mut has_escaped_digit = false;
         while let Some(character) = take(&mut rest) {
+            has_escaped_digit |=
+                character == '\\' && rest.starts_with(|it: char| it.is_ascii_digit());
             match character {
                 '\\' => match take(&mut rest).ok_or_else(|| wrong("a backslash at its end"))? {
                     '$' => replacement += "$$",
@@ -104,7 +112,23 @@ impl Substitution {
                 other => replacement.push(other),
             }
         }
-        Ok(Substitution { pattern, replacement })
+        Ok(Substitution { pattern, replacement, has_escaped_digit })
+    }
+
+    /// What it does, as in Kafka, although its author hardly means that.
+    pub(crate) fn surprise(&self, is_global: bool) -> Option<&'static str> {
+        let mut after_end = String::new();
+        // The text stands for any of which a first match has left nothing.
+        if let Some(found) = self.pattern.anywhere.captures_at("a", 1).filter(|_| is_global) {
+            found.expand(&self.replacement, &mut after_end);
+        }
+        let can_end_in_match = self.pattern.anywhere.find("a").is_some_and(|it| !it.is_empty());
+        match self.has_escaped_digit {
+            true => Some("a replacement has `\\1` or the like, which is the digit itself; write `$1` for a group"),
+            false => (can_end_in_match && !after_end.is_empty()).then_some(
+                "a pattern also matches the empty text at the end, so its replacement appears twice in the name; begin it with `^`",
+            ),
+        }
     }
 
     /// Java's `replaceAll`, or `replaceFirst`. Unlike the `regex` crate's, it also replaces an empty
@@ -121,7 +145,7 @@ impl Substitution {
                 _ if !is_global => break,
                 _ if !range.is_empty() => {}
                 None => break,
-                // Java goes on in the middle of a surrogate pair.
+                // Java continues in the middle of a surrogate pair.
                 Some(next) if next.len_utf16() > 1 => return Err(Undecided),
                 Some(next) => from += next.len_utf8(),
             }

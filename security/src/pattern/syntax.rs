@@ -188,9 +188,10 @@ impl Reader<'_> {
         if captures {
             let is_name = |name: &&str| {
                 name.starts_with(|it: char| it.is_ascii_alphabetic())
-                    && name.chars().all(|it| it.is_ascii_alphanumeric())
+                    && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
             };
-            let name = match self.skip("?<") {
+            // Java rejects `?P<` and an underscore. They have one meaning, and 0.6.0 accepts them.
+            let name = match self.skip("?<") || self.skip("?P<") {
                 true => Some(until(&mut self.rest, '>').filter(is_name).ok_or(OTHER)?.to_owned()),
                 false if self.rest.starts_with('?') => return Err(OTHER),
                 false => None,

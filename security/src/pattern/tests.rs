@@ -42,6 +42,12 @@ fn a_text_that_cannot_be_matched_as_in_java_does_not_reach_a_later_rule() {
 }
 
 #[test]
+fn spellings_that_java_rejects_keep_their_meaning() {
+    let rules = PrincipalRules::parse("RULE:^CN=(?P<a_b>[^,]+),O=(.*)$/${a_b}_${2}x/").unwrap();
+    assert_eq!(rules.user("CN=al,O=shop").as_deref(), Some("al_shopx"));
+}
+
+#[test]
 #[ignore = "tests/security/names.sh runs it with a table from Kafka"]
 fn a_rule_gives_the_name_that_kafka_gives_or_an_error() {
     let table = std::fs::read_to_string(std::env::var("TABLE_OF_NAMES").unwrap()).unwrap();

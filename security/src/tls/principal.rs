@@ -62,11 +62,20 @@ impl PrincipalRules {
         for rule in self.0.iter() {
             let Rule::Replace(substitution, case) = rule else { return Some(subject.to_owned()) };
             if substitution.pattern.matches(subject).ok()? {
-                // As in Kafka, the search begins anew, so `RULE:.*/a/` gives `aa`.
+                // As in Kafka, the search begins again, so `RULE:.*/a/` gives `aa`.
                 return case.apply(substitution.apply(subject, true).ok()?).ok();
             }
         }
         None
+    }
+
+    /// The first thing that a rule does although its author hardly means it.
+    #[doc(hidden)]
+    pub fn surprise(&self) -> Option<&'static str> {
+        self.0.iter().find_map(|rule| match rule {
+            Rule::Subject => None,
+            Rule::Replace(substitution, _) => substitution.surprise(true),
+        })
     }
 
     /// Whether a rule follows `DEFAULT`, which matches every subject.

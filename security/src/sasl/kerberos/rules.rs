@@ -36,6 +36,12 @@ impl Rules {
         }
     }
 
+    /// The first thing that a rule does although its author hardly means it.
+    pub fn surprise(&self) -> Option<&'static str> {
+        let mut all = self.0.iter().flatten().flat_map(|rule| &rule.substitution);
+        all.find_map(|(substitution, is_global)| substitution.surprise(*is_global))
+    }
+
     /// None if no rule applies, or if the name that one gives has `/` or `@`.
     pub fn user(&self, principal: &str, default_realm: &str) -> Option<String> {
         // An escaped separator could make one principal look like another.
