@@ -26,8 +26,9 @@ from launcher import Process, broker, wait_until
 BINARY = str(Path(sys.argv[1]).resolve())
 HOUR_S = 3600
 # The issuer of each certificate. `alone` is self-signed, and `mid2` is `mid` with another key.
-AUTHORITIES = {"root": None, "other": None, "apps": "root", "mid": "root", "mid2": "root", "sub": "mid"}
-CLIENTS = {"own": "root", "good": "apps", "stolen": "apps", "near": "mid", "far": "sub", "later": "mid2", "alone": None}
+AUTHORITIES = {"root": None, "other": None, "apps": "root", "mid": "root", "mid2": "root", "sub": "mid", "old": None}
+CLIENTS = {"own": "root", "good": "apps", "stolen": "apps", "near": "mid", "far": "sub", "later": "mid2", "alone": None, "first": "old", "second": "old"}
+SERIALS = {"old": 1, "first": 1, "second": 2}
 # A node repeats this warning at the end of each reload.
 UNUSED_SUITE = "TLS_RSA_WITH_AES_128_CBC_SHA"
 CA_SETTINGS = """[ca]
@@ -106,6 +107,7 @@ def stamp(hours: float) -> str:
 
 def issue(name: str, issuer: str | None) -> None:
     signer = f"-CA {issuer}.crt -CAkey {issuer}.key" if issuer else ""
+    signer += f" -set_serial {SERIALS[name]}" if name in SERIALS else ""
     kind = "CA:TRUE" if name in AUTHORITIES else "CA:FALSE -addext subjectAltName=DNS:localhost"
     shell(f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -keyout {name}.key -out {name}.crt \\
         -subj /CN={name.rstrip("2")} {signer} -addext basicConstraints=critical,{kind}""")
@@ -296,11 +298,23 @@ def truststores(node: Node) -> None:
     bundle = shell("openssl crl2pkcs7 -certfile all -outform DER", without_mid)
     node.case("a PKCS#7 truststore with a list", nothing, below, trusted=bundle, said=gone)
     node.case("a list in the truststore", nothing, ["stolen"], trusted=pem("root", "apps") + crl("apps", "stolen"))
+    for rest in (b"", b"<html>502</html>\n"):
+        node.reload(trusted=pem("root", "apps") + crl("apps", "stolen"))
+        assert "stay until a restart" in node.reload(trusted=pem("root", "apps") + rest)
+        node.expect(["good"], ["stolen"])
+    node.reload(trusted=pem("root", "apps") + crl("apps"))
+    node.expect(["good", "stolen"], [])
+    headless = crl("apps", "stolen").split(b"\n", 1)[1]
+    node.case("one without its first line", nothing, [], trusted=pem("root", "apps") + headless, said="trusted: .*may hide")
     node.case("a damaged one", nothing, [], trusted=pem("root", "apps") + der(crl("apps", "stolen"))[:90], said="trusted: .*may hide")
     for options in ("-addreject clientAuth", "-addreject anyExtendedKeyUsage", "-addtrust emailProtection"):
         trusted = pem("root", "apps", "sub") + marked("mid", options)
         node.case(f"an authority with {options}", nothing, below, trusted=trusted, said=gone)
         assert b"rejected" in shell("! openssl verify -purpose sslclient -CAfile trusted near.crt 2>&1")
+    both = pem("root", "apps", "mid") + marked("mid", "-addtrust serverAuth")
+    node.case("a plain copy beside one for other purposes", nothing, [], trusted=both, admitted=("near",))
+    numbered = pem("root", "apps", "old")
+    node.case("a root with the serial number of a client", crl("old", "first"), ["first"], trusted=numbered, said="still trusted", admitted=("second", "second old"))
     node.case("a trusted purpose", nothing, [], trusted=pem("root", "apps") + marked("mid", "-addtrust clientAuth"), admitted=("near",))
     node.case("certificates without final newlines", nothing, [], trusted=pem("root").strip() + pem("apps").strip())
     disabled = pem("root", "apps") + b"#" + pem("mid") + pem("sub").replace(b"CERTIFICATE", b"OLD CERTIFICATE")
@@ -354,9 +368,32 @@ def expiry(node: Node) -> None:
         log, (code, doctor) = node.reload(**healthy | files), node.command("doctor")
         assert code == 0 and all(said in it for it in (log, doctor, node.get("/health/ready"), node.get("/health").replace("\\", ""))), doctor
         assert f'kind="{kind}",severity="warning",node="1"}} 1' in node.get("/metrics")
-    node.reload(**healthy)
+    bundle = b"".join(reissued("other", "other", (-800, -it)) for it in range(1, 32))
+    node.reload(**healthy | {"trusted": pem("root", "apps") + bundle})
     assert node.get("/health/ready") == "ready\n"
+    node.reload(**healthy)
     print("ok    certificates, authorities and lists are exported, and warn before they expire")
+
+
+def link(node: Node) -> None:
+    """A second node follows the first, with a certificate that expires soon."""
+    Path("links").mkdir()
+    Path("links/link.pem").write_bytes(Path("good.key").read_bytes() + reissued("good", "apps", (-20, 4)))
+    files = "ssl.truststore.location=../root.crt\nssl.keystore.location=link.pem\nssl.endpoint.identification.algorithm="
+    Path("links/main.properties").write_text(f"bootstrap.servers=localhost:{node.ports['SSL']}\nsecurity.protocol=SSL\n{files}\n")
+    (port,) = free_ports(1)
+    flags = f"--bind-addr 127.0.0.1 --kafka-port {port} --data-dir standby --link-sources-dir links --shards 2 --wal-budget-bytes 128MiB --disk-reserve-bytes 0"
+
+    def get(path: str) -> str:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", timeout=60) as response:
+            return str(response.read().decode())
+
+    with broker(BINARY, *flags.split(), log="standby.log") as standby:
+        standby.await_ready()
+        shell(f"{BINARY} link create main -b 127.0.0.1:{port}")
+        wait_until("health warns", lambda: 'the certificate "CN=good" expires at' in get("/health/ready"))
+        assert all(f'port="link:main",kind="{it}' in get("/metrics") for it in ('certificate",subject="CN=good', 'authority",subject="CN=root'))
+    print("ok    the certificates of a link are exported, and warn too")
 
 
 def dialling(node: Node) -> None:
@@ -400,7 +437,7 @@ def main() -> None:
     node = Node()
     with node.start("node", "--bootstrap") as process:
         process.await_ready()
-        for test in (joined_lists, doubtful_lists, truststores, independence, resumption, expiry):
+        for test in (joined_lists, doubtful_lists, truststores, independence, resumption, expiry, link):
             test(node)
     dialling(node)
     settings()

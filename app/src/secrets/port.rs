@@ -94,7 +94,7 @@ impl Port {
                 let mut next = loaded.clone();
                 match part {
                     Part::Revocations => next.read_revocations(stores)?,
-                    Part::Truststore => next.trusted = stores.authorities()?,
+                    Part::Truststore => next.read_truststore(stores)?,
                     Part::Keystore => next.keystore = stores.keystore()?,
                 }
                 publish((*part == Part::Keystore).then_some(&loaded.keystore), &next)?;
@@ -114,6 +114,20 @@ impl Loaded {
     /// Whether a node with this truststore and these lists accepts the certificate now.
     pub fn accepts(&self, own: &Keystore) -> bool {
         self.trusted.as_ref().is_some_and(|it| it.accept(own, &self.revocations))
+    }
+
+    fn read_truststore(&mut self, stores: &Stores) -> Result<(), String> {
+        let all = stores.truststore.as_ref().zip(stores.authorities()?).zip(self.trusted.as_ref());
+        let ((path, found), previous) = all.expect("only a file that is set can change");
+        let (trusted, gone) = found.replacing(previous);
+        for issuer in gone {
+            let loss = format!(
+                "it no longer has a list of {issuer:?}; those revocations stay until a restart"
+            );
+            tracing::warn!("{}", at(path, loss));
+        }
+        self.trusted = Some(trusted);
+        Ok(())
     }
 
     fn read_revocations(&mut self, stores: &Stores) -> Result<(), String> {

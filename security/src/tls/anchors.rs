@@ -17,6 +17,8 @@ use super::failure::Refusal;
 use super::fields::{Certificate, Name};
 use super::{Authorities, Revocations};
 
+/// Tools draw 8 to 20 bytes, of which the first may be zero. Such numbers do not collide.
+const RANDOM_SERIAL_MIN_BYTES: usize = 6;
 const ANY_PURPOSE: &[u8] = b"\x55\x1d\x25\x00";
 
 /// Whose certificate is verified.
@@ -26,10 +28,17 @@ pub(super) enum Side {
     Server,
 }
 
+/// What OpenSSL's trust settings say about a purpose.
+pub(super) enum Standing {
+    Trusted,
+    /// They trust the certificate only for others.
+    Unlisted,
+    Rejected,
+}
+
 impl Side {
-    /// Reads what `openssl x509 -addtrust` and `-addreject` append to a certificate. As in OpenSSL, a
-    /// list of trusted purposes rejects all others. None if the settings are malformed.
-    pub fn is_rejected_by(self, settings: &[u8]) -> Option<bool> {
+    /// Reads what `openssl x509 -addtrust` and `-addreject` append to a certificate. None if that is malformed.
+    pub fn standing_in(self, settings: &[u8]) -> Option<Standing> {
         let purpose: &[u8] = match self {
             Side::Client => b"\x2b\x06\x01\x05\x05\x07\x03\x02",
             Side::Server => b"\x2b\x06\x01\x05\x05\x07\x03\x01",
@@ -39,8 +48,13 @@ impl Side {
         let (trusted, rejected) = (fields.take(SEQUENCE), fields.take(FIRST));
         // An alias and a key id may follow.
         while fields.take_any().is_some() {}
-        let is_rejected = rejected.is_some_and(names) || !trusted.is_none_or(names);
-        fields.0.is_empty().then_some(is_rejected)
+        fields.0.is_empty().then_some(
+            match (rejected.is_some_and(names), trusted.is_none_or(names)) {
+                (true, _) => Standing::Rejected,
+                (false, false) => Standing::Unlisted,
+                (false, true) => Standing::Trusted,
+            },
+        )
     }
 }
 
@@ -71,7 +85,7 @@ impl Anchors {
                 left.iter().any(|(_, it)| it.subject == own.issuer && own.signed.is_by(it))
             };
             let is_out = |own: &Certificate<'_>| {
-                anchors.refusal(own).is_some()
+                anchors.refusal(own, true).is_some()
                     || (anchors.has_excluded(&own.issuer) && !has_issuer(own))
             };
             let Some(index) = left.iter().position(|(_, it)| is_out(it)) else { break };
@@ -105,7 +119,11 @@ impl Anchors {
         }
         let chain = [own].into_iter().chain(intermediates).map(|der| Certificate::parse(der));
         let chain = chain.collect::<Option<Vec<_>>>().ok_or(CertificateError::BadEncoding)?;
-        match chain.iter().enumerate().find_map(|(index, it)| Some((index, self.refusal(it)?))) {
+        match chain
+            .iter()
+            .enumerate()
+            .find_map(|(index, it)| Some((index, self.refusal(it, index > 0)?)))
+        {
             Some((0, refusal)) => Err(refusal.into()),
             Some(_) => Err(Refusal::ExcludedAuthority.into()),
             None => verify().map_err(|error| {
@@ -119,9 +137,19 @@ impl Anchors {
         }
     }
 
-    fn refusal(&self, certificate: &Certificate<'_>) -> Option<Refusal> {
+    /// Whether it is a root whose list has its serial number, probably for another certificate. That is
+    /// common where both are numbered from 1, and excluding the root would lock everybody out.
+    pub fn shares_revoked_serial(&self, root: &Certificate<'_>) -> bool {
+        root.subject == root.issuer
+            && root.serial.len() < RANDOM_SERIAL_MIN_BYTES
+            && self.revocations.revokes(root)
+    }
+
+    fn refusal(&self, certificate: &Certificate<'_>, is_issuer: bool) -> Option<Refusal> {
         let is_rejected = self.rejected_keys.iter().any(|key| key == certificate.key);
-        let revoked = self.revocations.revokes(certificate).then_some(Refusal::Revoked);
+        let is_spared = is_issuer && self.shares_revoked_serial(certificate);
+        let revoked =
+            (self.revocations.revokes(certificate) && !is_spared).then_some(Refusal::Revoked);
         revoked.or(is_rejected.then_some(Refusal::Distrusted))
     }
 

@@ -20,7 +20,7 @@ use super::{p521, Authorities, Expiry, Keystore, Policy, Revocations};
 
 /// The side that opens connections.
 #[derive(Clone)]
-pub struct Trust(pub(super) Arc<ClientConfig>);
+pub struct Trust(pub(super) Arc<ClientConfig>, Arc<[Expiry]>);
 
 impl Trust {
     /// Trusts the authorities of this machine.
@@ -76,7 +76,9 @@ impl Trust {
         checks_name: bool,
     ) -> io::Result<Trust> {
         let anchors = Anchors::new(trusted, Side::Server, revocations);
-        Trust::by(BrokerVerifier::new(Some(anchors), checks_name), own)
+        let Trust(config, _) = Trust::by(BrokerVerifier::new(Some(anchors), checks_name), own)?;
+        let trusted = Some(trusted).filter(|it| !it.are_of_machine);
+        Ok(Trust(config, Expiry::of(own, trusted, revocations).into()))
     }
 
     fn by(verifier: BrokerVerifier, own: Option<&Keystore>) -> io::Result<Trust> {
@@ -89,10 +91,17 @@ impl Trust {
         builder: ConfigBuilder<ClientConfig, WantsClientCert>,
         own: Option<&Keystore>,
     ) -> Trust {
-        Trust(Arc::new(match own {
+        let config = match own {
             Some(own) => builder.with_client_cert_resolver(own.resolver()),
             None => builder.with_no_client_auth(),
-        }))
+        };
+        Trust(Arc::new(config), Arc::default())
+    }
+
+    /// Of the files for a connection to brokers, with the earliest first.
+    #[doc(hidden)]
+    pub fn expiries(&self) -> Arc<[Expiry]> {
+        self.1.clone()
     }
 }
 
@@ -167,8 +176,8 @@ impl Acceptor {
 
     /// Of its certificates, authorities and revocation lists, with the earliest first.
     #[doc(hidden)]
-    pub fn expiries(&self) -> &[Expiry] {
-        &self.expiries
+    pub fn expiries(&self) -> Arc<[Expiry]> {
+        self.expiries.clone()
     }
 }
 

@@ -15,6 +15,9 @@ const CERTIFICATE_SHARE: u64 = 5;
 /// A list is due later, because its successor appears later: at Vault when a sixth of its life is left,
 /// and at Microsoft's authority an eleventh. An overdue list locks nobody out.
 const LIST_SHARE: u64 = 12;
+/// A larger truststore is a bundle of public authorities, some of which have always expired. There only
+/// the issuers of the own chain are ever due, or the warning would never end, and hide the next one.
+const OWN_AUTHORITIES_MAX: usize = 30;
 
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +37,7 @@ pub struct Expiry {
     pub subject: String,
     /// In Unix seconds.
     pub expires_s: u64,
-    /// From when it should be renewed. None if its renewal is loaded too.
+    /// From when it should be renewed. None if its renewal is loaded too, or is not up to the operator.
     due_s: Option<u64>,
 }
 
@@ -42,8 +45,19 @@ impl Expiry {
     /// Everything that a port has loaded, with the earliest expiry first. Only a port with a truststore
     /// uses the lists.
     pub fn all(own: &Keystore, trusted: Option<&Authorities>, lists: &Revocations) -> Vec<Expiry> {
+        Expiry::of(Some(own), trusted, lists)
+    }
+
+    /// The same for a client, which need not have a certificate.
+    pub(super) fn of(
+        own: Option<&Keystore>,
+        trusted: Option<&Authorities>,
+        lists: &Revocations,
+    ) -> Vec<Expiry> {
         let of = |what, it: &Certificate<'_>| Expiry::new(what, it.shown(), it.validity_s);
-        let mut all = Vec::from_iter(own.parsed().map(|it| of(Expiring::Certificate, &it)));
+        let own = Vec::from_iter(own.into_iter().flat_map(Keystore::parsed));
+        let mut all = Vec::from_iter(own.iter().map(|it| of(Expiring::Certificate, it)));
+        let issuers = Vec::from_iter(own.into_iter().map(|it| it.issuer));
         if let Some(trusted) = trusted {
             let authorities = Vec::from_iter(trusted.parsed());
             for old in &authorities {
@@ -52,7 +66,12 @@ impl Expiry {
                     (&new.subject, new.key) == (&old.subject, old.key)
                         && new.validity_s.1 > old.validity_s.1
                 });
-                all.push(Expiry { due_s: expiry.due_s.filter(|_| !is_renewed), ..expiry });
+                let matters =
+                    authorities.len() <= OWN_AUTHORITIES_MAX || issuers.contains(&old.subject);
+                all.push(Expiry {
+                    due_s: expiry.due_s.filter(|_| matters && !is_renewed),
+                    ..expiry
+                });
             }
             for list in trusted.revocations.with(lists).lists.into_values() {
                 let validity_s = list.next_update_s.map(|until_s| (list.issued_s, until_s));

@@ -12,6 +12,8 @@ use super::fields::{Certificate, Signed};
 const BEGIN: &[u8] = b"-----BEGIN ";
 const DASHES: &[u8] = b"-----";
 const LABEL_MAX_BYTES: usize = 64;
+/// Of the line before a BEGIN. Without a limit, a file of one line would be read again for each block.
+const PREFIX_MAX_BYTES: usize = 256;
 /// Under any other label, OpenSSL does not trust a certificate either.
 const LABELS: [&str; 5] =
     ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE", "PKCS7", "CMS"];
@@ -62,7 +64,9 @@ pub(super) enum Content {
     Cut(String, Vec<u8>),
     Binary(Vec<u8>),
     /// The lines of a block whose first line is missing or changed.
-    Remains,
+    Remains {
+        is_of_list: bool,
+    },
     /// Other lines, unless OpenSSL has written them to describe a revocation list.
     Text,
 }
@@ -77,7 +81,7 @@ impl Part {
             Content::Malformed(label, _) => format!("the malformed block {label:?}"),
             Content::Cut(label, _) => format!("the incomplete block {label:?}"),
             Content::Binary(bytes) => format!("{} bytes of unknown or truncated data", bytes.len()),
-            Content::Remains => "a block without a valid BEGIN line".into(),
+            Content::Remains { .. } => "a block without a valid BEGIN line".into(),
             Content::Text => "text outside a block".into(),
         };
         Unread { doubt, text: format!("line {} has {what}, {consequence}", self.line) }
@@ -133,8 +137,10 @@ fn block(before: &[u8], rest: &[u8]) -> Option<(Vec<Content>, usize)> {
         after.windows(DASHES.len()).take(LABEL_MAX_BYTES).position(|it| it == DASHES)?;
     let label = String::from_utf8_lossy(&after[..label_bytes]).into_owned();
     // Text before BEGIN is how an operator disables a certificate. A list can only take trust away, so it still counts.
-    let prefix = lines(before).next_back().unwrap_or_default();
-    if !prefix.iter().all(is_blank) && (is_comment(prefix) || !label.contains("CRL")) {
+    let prefix = lines(&before[before.len().saturating_sub(PREFIX_MAX_BYTES)..]).next_back();
+    let prefix = prefix.unwrap_or_default();
+    let is_first = prefix.len() < PREFIX_MAX_BYTES && prefix.iter().all(is_blank);
+    if !is_first && (is_comment(prefix) || !label.contains("CRL")) {
         return None;
     }
     let body = &after[label_bytes + DASHES.len()..];
@@ -240,7 +246,8 @@ fn between(bytes: &[u8]) -> Option<Content> {
             || (is_encoded && line.len() >= BASE64_LINE_MIN_BYTES)
     };
     if text().any(is_of_block) {
-        return Some(Content::Remains);
+        let is_label = |line: &[u8]| line.windows(7).any(|it| it == b" CRL---");
+        return Some(Content::Remains { is_of_list: text().any(is_label) });
     }
     // `openssl crl -text` indents all but these lines.
     let known = ["Certificate Revocation List", "Revoked Certificates", "No Revoked", "issuer="];

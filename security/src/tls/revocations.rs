@@ -103,7 +103,9 @@ impl Revocations {
                 self.add_list(der);
                 (Doubt::Damaged, "which may hide revocations; fetch the lists again")
             }
-            Content::Remains => (Doubt::Damaged, "which may hide revocations; restore that line"),
+            Content::Remains { .. } => {
+                (Doubt::Damaged, "which may hide revocations; restore that line")
+            }
             Content::Other(_) | Content::Text => {
                 (Doubt::Unknown, "which is not read; check that no list is missing, and remove it")
             }

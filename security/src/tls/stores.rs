@@ -7,7 +7,7 @@ use p12_keystore::Pkcs12Archive;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use x509_cert::der::Decode;
 
-use super::anchors::Side;
+use super::anchors::{Side, Standing};
 use super::der::{unwrap, unwrap_sequence, wrap, BITS, FIRST, INTEGER, OCTETS, SEQUENCE};
 use super::jks;
 use super::parts::{parts, Content, Part};
@@ -60,6 +60,8 @@ pub(super) struct Store {
     pub unopened_keys: usize,
     /// Those of the certificates that OpenSSL's trust settings reject.
     pub rejected: Vec<(Side, CertificateDer<'static>)>,
+    /// Those whose trust settings list only other purposes.
+    pub unlisted: Vec<(Side, CertificateDer<'static>)>,
     /// All that is neither a key nor a certificate.
     pub others: Vec<Part>,
 }
@@ -107,8 +109,10 @@ impl Store {
                 for side in
                     [Side::Client, Side::Server].into_iter().filter(|_| !settings.is_empty())
                 {
-                    if side.is_rejected_by(&settings).ok_or(StoreError::Format)? {
-                        self.rejected.push((side, der.clone().into()));
+                    match side.standing_in(&settings).ok_or(StoreError::Format)? {
+                        Standing::Trusted => {}
+                        Standing::Unlisted => self.unlisted.push((side, der.clone().into())),
+                        Standing::Rejected => self.rejected.push((side, der.clone().into())),
                     }
                 }
                 self.certificates.push(der.into());

@@ -27,6 +27,8 @@ pub struct Authorities {
     pub(super) rejected: Arc<[(Side, CertificateDer<'static>)]>,
     pub(super) revocations: Revocations,
     unread: Arc<[Unread]>,
+    /// They are not from a file of the operator, who therefore need not renew them.
+    pub(super) are_of_machine: bool,
 }
 
 impl Authorities {
@@ -51,22 +53,25 @@ impl Authorities {
             let name = Certificate::parse(der).map(|it| it.shown()).unwrap_or_default();
             note(format!("the certificate {name:?} is malformed, and is not trusted"));
         }
+        // A distribution's bundle may list other purposes for an authority that the operator has added too.
+        let mut rejected = store.rejected;
+        for own in &store.unlisted {
+            let copies = store.certificates.iter().filter(|it| **it == own.1).count();
+            let is_only = store.unlisted.iter().filter(|it| *it == own).count() == copies;
+            rejected.extend(is_only.then(|| own.clone()));
+        }
         let usable =
             Authorities::new(store.certificates, "it contains no certificate that can be used")?;
-        Ok(Authorities {
-            rejected: store.rejected.into(),
-            revocations,
-            unread: unread.into(),
-            ..usable
-        })
+        Ok(Authorities { rejected: rejected.into(), revocations, unread: unread.into(), ..usable })
     }
 
     /// Those of this machine, or in the file that the variable `SSL_CERT_FILE` names. Blocks.
     pub fn of_machine() -> io::Result<Authorities> {
-        Authorities::new(
+        let all = Authorities::new(
             rustls_native_certs::load_native_certs().certs,
             "there are no certificate authorities to trust: install the package ca-certificates",
-        )
+        );
+        Ok(Authorities { are_of_machine: true, ..all? })
     }
 
     /// These and those of this machine, if it has any. Blocks.
@@ -75,6 +80,17 @@ impl Authorities {
         let mut all = rustls_native_certs::load_native_certs().certs;
         all.extend(self.certificates.iter().cloned());
         Ok(Authorities { certificates: all.into(), ..self.clone() })
+    }
+
+    /// Keeps the revocations of the truststore that it replaces, if one of those lists has gone or may
+    /// be incomplete: a failed download looks the same as a removal. Also returns the issuers of the former.
+    #[doc(hidden)]
+    pub fn replacing(self, previous: &Authorities) -> (Authorities, Vec<String>) {
+        let gone = previous.revocations.lacking_in(&self.revocations, Some(&self));
+        if gone.is_empty() && self.unread.iter().all(|it| it.doubt == Doubt::None) {
+            return (self, gone);
+        }
+        (Authorities { revocations: previous.revocations.with(&self.revocations), ..self }, gone)
     }
 
     /// The parts of its file that have no effect.
@@ -86,12 +102,15 @@ impl Authorities {
     /// A sentence for each part that has no effect on clients, or a doubtful one, under these lists.
     #[doc(hidden)]
     pub fn findings(&self, revocations: &Revocations) -> Vec<String> {
-        let excluded = Anchors::new(self, Side::Client, revocations).excluded.into_iter();
-        let excluded = excluded.map(|(_, name)| {
+        let anchors = Anchors::new(self, Side::Client, revocations);
+        let spared = self.parsed().filter(|it| anchors.shares_revoked_serial(it)).map(|it| {
+            format!("{:?} is still trusted, although its own list has its serial number, because another certificate may have the same; if it is compromised, remove it", it.shown())
+        });
+        let excluded = anchors.excluded.iter().map(|(_, name)| {
             format!("{name:?} is not trusted, because it or its issuer is revoked, or marked as rejected for clients")
         });
         let unread = self.unread.iter().map(Unread::to_string);
-        unread.chain(excluded).chain(self.revocations.doubts(&[self])).collect()
+        unread.chain(excluded).chain(spared).chain(self.revocations.doubts(&[self])).collect()
     }
 
     /// Whether a server with this certificate is accepted now, whatever its name.
@@ -111,8 +130,14 @@ impl Authorities {
         if roots(&certificates).is_empty() {
             return Err(io::Error::other(if_none));
         }
-        let (rejected, revocations, unread) = Default::default();
-        Ok(Authorities { certificates: certificates.into(), rejected, revocations, unread })
+        let (rejected, revocations, unread, are_of_machine) = Default::default();
+        Ok(Authorities {
+            certificates: certificates.into(),
+            rejected,
+            revocations,
+            unread,
+            are_of_machine,
+        })
     }
 }
 
@@ -127,7 +152,7 @@ pub(super) fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
 fn add_other(part: &Part, revocations: &mut Revocations) -> Option<Unread> {
     match &part.content {
         Content::Malformed(label, _) if label == "CERTIFICATE" => {}
-        Content::Other(_) | Content::Remains => {}
+        Content::Other(_) | Content::Remains { is_of_list: false } => {}
         _ => return revocations.add_part(part),
     }
     Some(part.unread(Doubt::Unknown, "which is not read; correct or remove it"))

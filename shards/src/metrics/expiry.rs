@@ -1,4 +1,4 @@
-//! The expiry of every certificate and revocation list that this node has loaded, by port.
+//! The expiry of every certificate and revocation list that this node has loaded, by port or link.
 //!
 //! Collected on the shard that answers the scrape.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use security::tls::Expiring;
 
 use crate::metrics::{Labels, Samples};
-use crate::shard::Broker;
+use crate::shard::{expiries, Broker};
 
 /// More than a system's bundle of public authorities has. Those that expire last are left out.
 const SERIES_PER_PORT_MAX: usize = 256;
@@ -20,9 +20,9 @@ pub(super) fn gather(broker: &Broker) -> Samples {
         let name = "chronik_certificate_expiry_time_seconds";
         samples.gauge(name, help, &Labels::none(), seconds as f64);
     }
-    for (port, acceptor) in &ports {
+    for (port, expiries) in &expiries::of_node(broker) {
         let mut namesakes = BTreeMap::<_, usize>::new();
-        for expiry in acceptor.expiries().iter().take(SERIES_PER_PORT_MAX) {
+        for expiry in expiries.iter().take(SERIES_PER_PORT_MAX) {
             let kind = match expiry.what {
                 Expiring::Certificate => "certificate",
                 Expiring::Authority => "authority",

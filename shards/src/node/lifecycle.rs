@@ -146,6 +146,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     }
     if shard.id().0 == 0 {
         shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();
+        shard.spawn(crate::shard::expiries::follow_links(broker.clone())).detach();
     }
     crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)

@@ -11,6 +11,7 @@ pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;
 pub(crate) mod disks;
+pub(crate) mod expiries;
 pub mod feature;
 pub mod health;
 mod key_refreshes;
