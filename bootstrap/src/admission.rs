@@ -162,7 +162,10 @@ pub async fn ask(
 /// `waits` is the reason that a member has given, and `reasons` are those for which the others gave none.
 fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String {
     match waits {
-        Some(reason) if [UNTRUSTED, profile::REASON].contains(&&*reason) => {
+        Some(reason) if reason == UNTRUSTED => format!(
+            "the cluster does not admit this node: {reason}. While the cluster enables TLS, a new node needs raft.ssl_mode = \"preferred\""
+        ),
+        Some(reason) if reason == profile::REASON => {
             format!("the cluster does not admit this node: {reason}")
         }
         Some(reason) => format!(

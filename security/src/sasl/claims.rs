@@ -127,6 +127,9 @@ impl<'a> Step<'a> {
 fn collect<'v>(value: &'v Value, steps: &[Step], found: &mut Option<Vec<&'v str>>) -> Option<()> {
     match (value, steps) {
         (Value::Null, _) => {}
+        (Value::String(text), [] | [Step::All]) if text == "[]" => {
+            _ = found.get_or_insert_default()
+        }
         (Value::Array(list), [] | [Step::All]) => {
             let names: Vec<&str> = list.iter().map(Value::as_str).collect::<Option<_>>()?;
             found.get_or_insert_default().extend(names);

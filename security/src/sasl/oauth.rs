@@ -146,7 +146,9 @@ impl Issuer {
         match authorization_id.is_empty() || authorization_id.strip_prefix("a=") == Some(user) {
             true => {
                 let groups = groups_claim.map(|path| GroupsClaim::parse(path)?.groups(&claims));
-                Ok((user.to_owned(), left, groups.transpose()?.flatten()))
+                let groups =
+                    groups.transpose().map_err(|why| format!("for the user {user:.100}, {why}"));
+                Ok((user.to_owned(), left, groups?.flatten()))
             }
             false => Err("the authorization id is not the subject of the token".into()),
         }

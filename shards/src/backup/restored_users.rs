@@ -4,6 +4,7 @@
 //! to have the users that a restart of the old one would have left.
 
 use metadata::access::{Access, Change};
+use security::sasl::Mechanism;
 
 use crate::config::SecurityOptions;
 use crate::shard::Broker;
@@ -27,16 +28,27 @@ pub(super) fn surplus(new: &Access, old: &Access, security: &SecurityOptions) ->
     tokens.map(|id| Change::ExpireToken(id.clone(), None)).chain(passwords).collect()
 }
 
-/// A warning if the restore deletes users altogether.
+/// A warning if the restore deletes users, or their passwords for one mechanism.
 pub(super) fn warning(broker: &Broker, old: &Access) -> Option<String> {
-    let changes = surplus(broker.image().access(), old, &broker.options().security);
-    let deleted = changes.into_iter().find_map(|change| match change {
-        Change::RemoveCredential(user, _) if !old.users.contains_key(&user) => Some(user),
+    // The settings that count are those of the controller, which may be another node.
+    let changes = surplus(broker.image().access(), old, &SecurityOptions::default());
+    let losers = changes.into_iter().filter_map(|change| match change {
+        Change::RemoveCredential(user, _) => Some(user),
         _ => None,
-    })?;
+    });
+    let (staying, deleted): (Vec<_>, Vec<_>) = losers.partition(|it| old.users.contains_key(it));
+    let Some(deleted) = deleted.first() else {
+        let user = staying.first()?;
+        let names = old.users[user].iter().map(|it| Mechanism::Scram(it.hash).name());
+        return Some(format!(
+            "after the restore, {user:?} has a password only for {}: check that sasl_enabled_mechanisms has that, or PLAIN",
+            Vec::from_iter(names).join(" and ")
+        ));
+    };
     Some(format!(
-        "the restore deletes the users that its point lacks, such as {deleted:?}: go on with a \
-         user of the backup, or the admin token"
+        "the restore deletes the users that its point lacks, such as {deleted:?}, except for an \
+         initial user while the controller has initial_user_again: continue as a user of the backup, \
+         or with the admin token"
     ))
 }
 

@@ -233,7 +233,7 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Out
     let end = loop {
         let answer = http::of_any(shard, bootstrap, "GET", &path).await;
         if answer.as_ref().is_ok_and(|it| it.status == 401) {
-            let why = "the restore has brought back the old passwords: use one, or the admin token";
+            let why = "the restore has brought back the old users: sign in as one, or use the admin token";
             return Err(Failure::new(Exit::Failed, why).hint(again));
         }
         match answer.and_then(document::<RestoreProgress>) {

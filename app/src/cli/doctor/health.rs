@@ -139,7 +139,11 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 fn health(config: &Config, address: SocketAddr) -> Result<Vec<String>, String> {
     let body = ready::ask(config, address).map_err(|failure| failure.message)?.body;
     if ready::problems(&body).any(|problem| problem.starts_with("sign in")) {
-        return Err("it has problems that it shows only to a user".into());
+        let kinds = ready::ask_kinds(config, address).map_err(|failure| failure.message)?.body;
+        return match kinds.contains("\"replica_damaged\"") {
+            true => Err("it has damaged replicas, which it names only to a user".into()),
+            false => Ok(Vec::new()),
+        };
     }
     let problems = ready::problems(&body);
     // `repair` is no remedy for any other problem.

@@ -114,6 +114,11 @@ pub fn ask(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
     get(config, address, "/health/ready", ANSWER_LIMIT)
 }
 
+/// `GET /health`, which shows a stranger the kinds of the problems.
+pub fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
+    get(config, address, "/health", ANSWER_LIMIT)
+}
+
 fn get(
     config: &Config,
     address: SocketAddr,
