@@ -206,7 +206,7 @@ class Node:
 
     def case(self, name: str, lists: bytes, refused: list[str], *, trusted: bytes = b"", said: str = "", admitted: tuple[str, ...] = ()) -> None:
         """Nobody is revoked before. `said` is the warning, and without it there must be none about the files."""
-        self.reload(revoked=crl("root"), trusted=pem("root", "apps"))
+        self.reload(revoked=crl("root"), trusted=pem("root", "apps") + crl("root") + crl("apps"))
         log = self.reload(revoked=lists, trusted=trusted or pem("root", "apps"))
         self.expect(["good", *admitted], refused)
         code, check = self.command("config", "check")

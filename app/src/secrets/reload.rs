@@ -5,7 +5,9 @@
 //! a reload all show the same [`Reloader::warnings`]. Filled on the main thread, then runs on its own.
 
 use std::collections::BTreeSet;
+use std::fs::Metadata;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -97,7 +99,7 @@ impl Watched {
 
     /// Calls `load` if the files have changed since it last succeeded. Returns whether it has now.
     pub fn reload(&mut self, load: impl FnOnce() -> Result<(), String>) -> bool {
-        let found = contents(&self.files);
+        let (before, found) = (stamps(&self.files), contents(&self.files));
         if found == self.loaded {
             return false;
         }
@@ -105,11 +107,17 @@ impl Watched {
             tracing::warn!("the previous file stays in use: {reason}");
             return false;
         }
-        self.loaded = found;
+        // `load` reads the files again, and may have met a writer that has since restored this content.
+        self.loaded = if stamps(&self.files) == before { found } else { Vec::new() };
         let names = Vec::from_iter(self.files.iter().map(|it| it.display().to_string()));
         tracing::info!("reloaded {}", names.join(" and "));
         true
     }
+}
+
+fn stamps(files: &[PathBuf]) -> Vec<Option<(u64, i64, i64)>> {
+    let stamp = |it: Metadata| (it.ino(), it.ctime(), it.ctime_nsec());
+    files.iter().map(|path| path.metadata().ok().map(stamp)).collect()
 }
 
 fn contents(files: &[PathBuf]) -> Vec<Option<Vec<u8>>> {

@@ -89,6 +89,18 @@ impl Revocations {
         all
     }
 
+    /// The entries and lists of the issuers that have no list in `other`.
+    pub(super) fn without_issuers_of(&self, other: &Revocations) -> Revocations {
+        let is_kept = |issuer: &Name| other.lists.keys().all(|it| it.issuer != *issuer);
+        let mut kept = self.clone();
+        kept.lists
+            .retain(|scope, _| is_kept(&scope.issuer) && self.revoked.contains_key(&scope.issuer));
+        for entries in [&mut kept.revoked, &mut kept.released] {
+            Arc::make_mut(entries).retain(|issuer, _| is_kept(issuer));
+        }
+        kept
+    }
+
     pub(super) fn revokes(&self, certificate: &Certificate<'_>) -> bool {
         self.revoked.get(&certificate.issuer).is_some_and(|it| it.contains(certificate.serial))
     }

@@ -87,10 +87,12 @@ impl Authorities {
     #[doc(hidden)]
     pub fn replacing(self, previous: &Authorities) -> (Authorities, Vec<String>) {
         let gone = previous.revocations.lacking_in(&self.revocations, Some(&self));
-        if gone.is_empty() && self.unread.iter().all(|it| it.doubt == Doubt::None) {
-            return (self, gone);
-        }
-        (Authorities { revocations: previous.revocations.with(&self.revocations), ..self }, gone)
+        let kept = match self.unread.iter().all(|it| it.doubt == Doubt::None) {
+            true if gone.is_empty() => return (self, gone),
+            true => previous.revocations.without_issuers_of(&self.revocations),
+            false => previous.revocations.clone(),
+        };
+        (Authorities { revocations: kept.with(&self.revocations), ..self }, gone)
     }
 
     /// The parts of its file that have no effect.
