@@ -209,7 +209,7 @@ impl Allowance {
         }
     }
 
-    /// Whether grants would exceed the limit by at most so many sixteenths of it.
+    /// Whether grants would exceed the limit by at most this many sixteenths of it.
     fn fits_reserve(&self, more: usize, sixteenths: u64) -> bool {
         let (max, after) = (self.max(), self.used().saturating_add(more as u64));
         let granted = after.saturating_sub(self.0.overflow.load(Relaxed));
@@ -223,7 +223,7 @@ impl Allowance {
         let after = self.0.used.fetch_add(change, Relaxed).wrapping_add(change);
         let growth = if is_granted { 0 } else { to.saturating_sub(from) as u64 };
         let arrived = growth.min(after.saturating_sub(self.max()));
-        // `used` is read anew, or this could cut off what another shard has added meanwhile.
+        // `used` is read again, or this could cut off what another shard has added meanwhile.
         let settle = |before: u64| {
             let overflow = (before + arrived).min(self.used().saturating_sub(self.max()));
             (overflow != before).then_some(overflow)

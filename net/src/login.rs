@@ -257,7 +257,7 @@ impl Login {
                 (version == 0, "it renews its session with version 0 of the handshake"),
             ];
             if let Some((_, reason)) = refusals.iter().find(|it| it.0) {
-                // The present session goes on.
+                // The present session continues.
                 self.report(reason);
                 return ErrorCode::IllegalSaslState;
             }

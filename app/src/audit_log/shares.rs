@@ -2,7 +2,7 @@
 //! its own events. Pure.
 //!
 //! A source may hold as much of a pool as is still free. So one source gets half of the pool, `n`
-//! busy ones approach one part in `n + 1` each, and the last part stays free for whoever comes next.
+//! busy ones approach one part in `n + 1` each, and the last part stays free for the next source.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -20,7 +20,7 @@ const PER_SECOND: f64 = 500.0;
 const QUEUED_MAX_BYTES: usize = 8 << 20;
 /// Addresses can take only half of the places, because anybody can have many of them.
 const SOURCES_MAX: usize = 40_000;
-/// A line about dropped events names so many sources, with so many characters each.
+/// A line about dropped events names at most this many sources, with this many characters each.
 const NAMED_MAX: usize = 20;
 const NAME_MAX_CHARS: usize = 255;
 
