@@ -13,20 +13,26 @@ FORMAT = {"xfs": "mkfs.xfs -qK", "ext4": "mkfs.ext4 -q -j -E nodiscard,lazy_itab
 DIRTY_MAX_BYTES = 128 << 20
 
 
+def attach(image: list[str], file_system: str, path: Path, stack: contextlib.ExitStack, mount_options: str = "defaults") -> str:
+    """Formats a loop device, mounts it until the stack closes, and returns its path. `image` are the arguments of losetup."""
+    device = subprocess.check_output(["losetup", "--find", "--show", *image], text=True).strip()
+    try:
+        subprocess.check_call([*FORMAT[file_system].split(), device])
+        subprocess.check_call(["mount", "--mkdir", "-o", mount_options, device, path])
+    finally:
+        # The kernel defers this until the unmount.
+        subprocess.check_call(["losetup", "--detach", device])
+    stack.callback(subprocess.check_call, ["umount", "--lazy", path])
+    return device
+
+
 class Volume:
     """Is mounted at `path` until the stack closes."""
 
     def __init__(self, path: Path, file_system: str, stack: contextlib.ExitStack, gibibytes: int = 10) -> None:
         with tempfile.NamedTemporaryFile(dir=path.parent) as image:
             os.posix_fallocate(image.fileno(), 0, gibibytes << 30)
-            device = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", image.name], text=True).strip()
-        try:
-            subprocess.check_call([*FORMAT[file_system].split(), device])
-            subprocess.check_call(["mount", "--mkdir", device, path])
-        finally:
-            # The kernel defers this until the unmount.
-            subprocess.check_call(["losetup", "--detach", device])
-        stack.callback(subprocess.check_call, ["umount", "--lazy", path])
+            attach(["--direct-io=on", image.name], file_system, path, stack)
         self.number = f"{os.major(path.stat().st_dev)}:{os.minor(path.stat().st_dev)}"
         stack.callback(self.cap, 0, 0)
 
