@@ -48,7 +48,7 @@ pub struct ShardStats {
     pub live_tasks: u64,
     /// Time slices begun; 0 in the simulator.
     pub turns: u64,
-    /// Processor time that the shard's thread has used; zero in the simulator.
+    /// Processor time that the shard's thread has used; in the simulator, zero unless it is modelled.
     pub cpu: Duration,
 }
 
@@ -338,7 +338,7 @@ impl Shard {
             Backend::Uring(host) => {
                 ShardStats { live_tasks, turns: host.turns(), cpu: crate::process::thread_cpu() }
             }
-            Backend::Sim(_) => ShardStats { live_tasks, ..ShardStats::default() },
+            Backend::Sim(host) => ShardStats { live_tasks, turns: 0, cpu: host.cpu_time() },
         }
     }
 

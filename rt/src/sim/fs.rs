@@ -223,6 +223,7 @@ impl File {
         state.trace.add_bytes(&buf);
         let bytes = buf.len() as u64;
         state.nodes[node].written_bytes += bytes;
+        self.host.note_transfer(bytes);
         let is_unwritten = state.volume(device).disk.take_unwritten(inode, position + bytes);
         let cost = Cost::Write(Operation { bytes, is_durable: dsync, is_unwritten });
         let at = state.finish_time(device, cost, self.host.world().now.get());

@@ -4,12 +4,15 @@
 //! life, operations have no effect on the disk or the network, and never complete. So destructors
 //! that run while a crash drops the tasks cannot change anything.
 
+use std::cell::OnceCell;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::rc::Rc;
+use std::time::Duration;
 
+use super::cpu::Cpu;
 use super::disk::Outcome;
 use super::volume::Device;
 use super::world::{answered, Event, Inner, State};
@@ -45,11 +48,21 @@ pub(crate) struct Host {
     world: Rc<Inner>,
     node: usize,
     life: u64,
+    pub(super) cpu: Rc<OnceCell<Cpu>>,
 }
 
 impl Host {
     pub(super) fn new(world: Rc<Inner>, node: usize, life: u64) -> Host {
-        Host { world, node, life }
+        Host { world, node, life, cpu: Rc::default() }
+    }
+
+    pub(crate) fn cpu_time(&self) -> Duration {
+        self.cpu.get().map_or(Duration::ZERO, |cpu| cpu.used().time)
+    }
+
+    /// Charges the shard for bytes of a file or a socket.
+    pub(super) fn note_transfer(&self, bytes: u64) {
+        self.cpu.get().inspect(|cpu| cpu.note_transfer(bytes));
     }
 
     pub(super) fn node(&self) -> usize {
@@ -139,6 +152,9 @@ impl Host {
     ) -> impl Future<Output = io::Result<T>> {
         let (sender, receiver) = oneshot();
         if self.is_alive() {
+            if let Cost::Read { bytes } = cost {
+                self.note_transfer(bytes);
+            }
             let mut state = self.world.state.borrow_mut();
             let at = state.finish_time(device, cost, self.world.now.get());
             let act = Box::new(move |state: &mut State, now| {

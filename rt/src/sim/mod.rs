@@ -8,6 +8,7 @@
 //!
 //! Not simulated: threads (`blocking` runs inline), real DNS, TLS randomness.
 
+mod cpu;
 pub(crate) mod datagrams;
 mod disk;
 pub(crate) mod fs;
@@ -22,6 +23,7 @@ mod seeds;
 mod volume;
 mod world;
 
+pub use cpu::{CpuModel, CpuUse};
 pub(crate) use host::Host;
 pub use link::Link;
 pub use model::{DeviceModel, ModelledDevice, Operation};
@@ -37,7 +39,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::{AnyMutation, Instant, Mutation, Services, Shard, Space};
+use crate::{AnyMutation, Instant, Mutation, Services, Shard, ShardId, Space};
 use network::NetFaults;
 use volume::{Device, Volume};
 use world::Inner;
@@ -292,6 +294,36 @@ impl World {
     #[doc(hidden)]
     pub fn set_cpu_cost(&self, per_byte: Duration) {
         self.inner.cpu_ns_per_byte.set(per_byte.as_nanos() as u64);
+    }
+
+    /// Gives each running shard of the node a core of its own, until the node restarts. `own_work` returns the
+    /// total time of a shard's work that the model does not count. Every poll of a node without a model stops all cores.
+    #[doc(hidden)]
+    pub fn set_cpu(
+        &self,
+        node: NodeId,
+        model: CpuModel,
+        own_work: impl Fn(ShardId) -> Duration + Clone + 'static,
+    ) {
+        for (id, host) in self.inner.hosts(node.index()) {
+            let own_work = own_work.clone();
+            let is_first =
+                host.cpu.set(cpu::Cpu::new(model, Box::new(move || own_work(id)))).is_ok();
+            assert!(is_first, "a shard gets one model");
+        }
+    }
+
+    /// The sum over the shards that have a model.
+    #[doc(hidden)]
+    pub fn cpu_use(&self, node: NodeId) -> CpuUse {
+        let hosts = self.inner.hosts(node.index());
+        let uses = hosts.iter().filter_map(|(_, host)| Some(host.cpu.get()?.used()));
+        uses.fold(CpuUse::default(), |sum, one| CpuUse {
+            time: sum.time + one.time,
+            polls: sum.polls + one.polls,
+            wake_ups: sum.wake_ups + one.wake_ups,
+            bytes: sum.bytes + one.bytes,
+        })
     }
 
     /// Continues a paused node.

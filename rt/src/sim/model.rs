@@ -20,7 +20,8 @@ pub struct DeviceModel {
     /// What a sync or a durable write adds. If it is not zero, the device has a volatile cache, and
     /// the flush waits for all earlier writes.
     pub flush: Duration,
-    /// What the first write to a block adds, for the file system's journal.
+    /// What the first write to a block adds, for the file system's journal. On a volume in memory, fio
+    /// measures about 90 µs with XFS, and 160 µs with ext4.
     pub unwritten: Duration,
     /// Transfers share this bandwidth, one after the other.
     pub bytes_per_second: u64,
@@ -34,7 +35,7 @@ impl DeviceModel {
     pub const DATACENTRE_NVME: DeviceModel = DeviceModel {
         latency: MICROSECOND.saturating_mul(25),
         flush: Duration::ZERO,
-        unwritten: MICROSECOND.saturating_mul(15),
+        unwritten: MICROSECOND.saturating_mul(90),
         bytes_per_second: 3_000_000_000,
         iops: 1_000_000,
         parallelism: 64,

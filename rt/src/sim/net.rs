@@ -175,6 +175,7 @@ impl Stream {
             match state.net.read(self.conn, self.side, room) {
                 Read::Bytes(bytes) => {
                     buffer.extend_from_slice(&bytes);
+                    self.host.note_transfer(bytes.len() as u64);
                     let world = self.host.world();
                     world.now.update(|now| now + world.cpu_ns_per_byte.get() * bytes.len() as u64);
                     Poll::Ready(Ok(bytes.len()))
@@ -192,6 +193,7 @@ impl Stream {
 
     pub(crate) async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
         let mut written = 0;
+        self.host.note_transfer(parts.iter().map(|part| part.len() as u64).sum());
         let result = poll_fn(|context| {
             if !self.host.is_alive() {
                 return Poll::Pending;

@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
+use super::cpu::Cpu;
 use super::datagrams::Mailboxes;
 use super::host::Host;
 use super::network::{Later, NetFaults, Network};
@@ -69,7 +70,7 @@ pub(super) struct State {
 
 enum Pick {
     Ready(Rc<Core>),
-    /// No shard has work before its first timer fires.
+    /// No shard can work before a timer fires or its core is free.
     IdleUntil(Instant),
 }
 
@@ -294,6 +295,12 @@ impl Inner {
         shards.insert(place, core);
     }
 
+    pub(super) fn hosts(&self, number: usize) -> Vec<(ShardId, Host)> {
+        let shards = self.shards.borrow();
+        let own = shards.iter().filter(|core| node_of(core) == number);
+        own.map(|core| (core.id, host_of(core).clone())).collect()
+    }
+
     /// Ends a node's life: first its handles lose their effect, then its tasks are dropped.
     pub(super) fn crash(self: &Rc<Self>, number: usize, kind: CrashKind) {
         {
@@ -351,7 +358,15 @@ impl Inner {
         }
         let next_timer = match self.pick() {
             Pick::Ready(core) => {
-                self.turn(&core);
+                match host_of(&core).cpu.get() {
+                    Some(cpu) => self.modelled_turn(&core, cpu),
+                    None => self.turn(&core),
+                }
+                if core.ended.get() {
+                    self.retire(&core);
+                }
+                // This must happen before the next event is chosen.
+                self.close_orphans();
                 self.crash_where_due();
                 return true;
             }
@@ -377,8 +392,10 @@ impl Inner {
                 continue;
             }
             let deadline = core.timers.borrow().next_deadline().unwrap_or(Instant::FAR);
-            next_timer = next_timer.min(deadline);
-            if deadline <= now || !core.queue.is_idle() {
+            let free = Instant::from_nanos(host_of(core).cpu.get().map_or(0, Cpu::busy_until));
+            let due = if core.queue.is_idle() { deadline.max(free) } else { free };
+            next_timer = next_timer.min(due);
+            if due <= now {
                 state.ready.push(place);
             }
         }
@@ -436,11 +453,21 @@ impl Inner {
         }
         drop(entered);
         self.state.borrow_mut().nodes[number].wake_ups += u64::from(core.queue.is_idle());
-        if core.ended.get() {
-            self.retire(core);
+    }
+
+    /// Polls one task of a shard that has its own core.
+    fn modelled_turn(&self, core: &Rc<Core>, cpu: &Cpu) {
+        let now = self.now.get();
+        if !cpu.is_awake(now) {
+            return;
         }
-        // This must happen before the next event is chosen.
-        self.close_orphans();
+        let _entered = core.queue.enter();
+        if cpu.begins_slice(now, core.queue.runnable_tasks() > 0) {
+            core.queue.take_mail();
+            fire_timers(core, Instant::from_nanos(now));
+        }
+        core.queue.run_one();
+        cpu.note_poll();
     }
 
     /// A main future has returned: its shard ends. The process ends with its last shard.
@@ -536,8 +563,12 @@ pub(super) async fn answered<T>(receiver: oneshot::Receiver<T>) -> T {
 }
 
 fn node_of(core: &Rc<Core>) -> usize {
+    host_of(core).node()
+}
+
+fn host_of(core: &Rc<Core>) -> &Host {
     match &core.backend {
-        Backend::Sim(host) => host.node(),
+        Backend::Sim(host) => host,
         Backend::Uring(_) => unreachable!("a world holds simulated shards"),
     }
 }
