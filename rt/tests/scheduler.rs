@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chronik_rt::disk::{Class, Commit, Commits, Disk, Work};
-use chronik_rt::sim::{DeviceModel, ModelledDevice, Operation, World, WorldOptions};
+use chronik_rt::sim::{CpuModel, DeviceModel, ModelledDevice, Operation, World, WorldOptions};
 use chronik_rt::{Buf, DiskBudget, FileOptions, FrameBudget, Instant, ReadWindow, Shard};
 
 const BATCH_BYTES: u64 = 16 << 10;
@@ -89,8 +89,7 @@ impl Bench {
             let (began, bytes) = (shard.now(), arrivals.len() as u64 * BATCH_BYTES);
             self.operate(Class::Commit, bytes).await;
             let now = shard.now();
-            commits
-                .done(now, Commit { bytes, took: now - began, has_next: next <= now, debt: 0.0 });
+            commits.done(now, Commit { bytes, took: now - began, debt: 0.0 });
             self.unflushed_bytes.update(|unflushed| unflushed + bytes);
             let mut outcome = self.outcome.borrow_mut();
             outcome.is_saturated = disk.is_saturated();
@@ -233,52 +232,102 @@ fn a_light_load_is_flushed_and_not_kept() {
     }
 }
 
+/// The disk has written 1 MB in a millisecond, and a block in 25 microseconds.
 #[test]
-fn long_frames_saturate_a_disk_although_none_waits_for_another() {
-    for (bytes, pause_ms, saturates) in
-        [(256 << 10, 4, true), (256 << 10, 20, false), (BATCH_BYTES, 4, false)]
-    {
-        chronik_rt::sim::run(1, move |shard| async move {
-            let dir = shard.create_dir("/data").await.unwrap();
-            let disk = Disk::of(
-                &shard,
-                &dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap(),
-            );
-            let mut commits = Commits::new(disk.clone());
-            let took = Duration::from_millis(3);
-            for _ in 0..300 {
-                shard.sleep(took + Duration::from_millis(pause_ms)).await;
-                commits.done(shard.now(), Commit { bytes, took, has_next: false, debt: 0.0 });
+fn a_disk_is_saturated_only_if_it_lacks_bandwidth() {
+    // The size, time and distance of frames, and whether the shard uses its whole core.
+    for (name, bytes, took_us, pause_us, is_busy, saturates) in [
+        ("one producer", 40_000, 60, 100, false, false),
+        ("one producer without a break, behind the journal", 40_000, 300, 0, false, false),
+        ("half of the bandwidth", 400_000, 500, 300, false, true),
+        ("a cap below the speed of bursts", 400_000, 4000, 0, false, true),
+        ("the same, with long requests one by one", 400_000, 4000, 4000, false, true),
+        ("rare slow frames", 400_000, 4000, 20_000, false, false),
+        ("a shard that lacks CPU time", 400_000, 4000, 0, true, false),
+    ] {
+        let world = World::new(1, WorldOptions::default());
+        let is_saturated = Rc::new(Cell::new(None));
+        let seen = is_saturated.clone();
+        let node = world.add_node("node", 1, move |shard| {
+            let seen = seen.clone();
+            async move {
+                let disk = any_disk(&shard).await;
+                let _work = is_busy.then(|| shard.spawn(spin(shard.clone())));
+                let mut commits = Commits::new(disk.clone());
+                let first = [(4096, 25), (1_000_000, 1000)];
+                for (bytes, took_us) in first.into_iter().chain(std::iter::repeat((bytes, took_us)))
+                {
+                    let took = Duration::from_micros(took_us);
+                    shard.sleep(took + Duration::from_micros(pause_us)).await;
+                    commits.done(shard.now(), Commit { bytes, took, debt: 0.0 });
+                    seen.set(Some(disk.is_saturated()));
+                }
             }
-            assert_eq!(disk.is_saturated(), saturates, "{bytes} bytes, {pause_ms} ms");
         });
+        world.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
+        world.run_for(Duration::from_secs(2));
+        assert_eq!(is_saturated.get(), Some(saturates), "{name}");
     }
 }
 
-/// A flush has found 1 MB/s, and commits take 0.4 MB/s. Nothing is flushed after that.
+/// A write has found 1 MB/s, and commits take 0.4 MB/s. Nothing is flushed after that.
 #[test]
-fn a_disk_that_has_become_faster_is_not_saturated() {
-    // Commits that are short of bandwidth show it at once. Others leave it to time.
-    for (took_ms, seconds) in [(1, 3), (30, 300)] {
-        chronik_rt::sim::run(1, move |shard| async move {
-            let dir = shard.create_dir("/data").await.unwrap();
-            let file = dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap();
-            let disk = Disk::of(&shard, &file);
-            let flush = disk.turn(Work::flush(1.0), 100_000).await;
-            shard.sleep(Duration::from_millis(100)).await;
-            drop(flush);
-            let mut commits = Commits::new(disk.clone());
-            for (took_ms, seconds, is_saturated) in [(40, 3, true), (took_ms, seconds, false)] {
+fn short_commits_show_that_a_disk_has_become_faster() {
+    chronik_rt::sim::run(1, |shard| async move {
+        let disk = any_disk(&shard).await;
+        let mut commits = Commits::new(disk.clone());
+        let phases = [(100_000, 100, 1, false), (40_000, 40, 30, true), (40_000, 1, 30, false)];
+        for (bytes, took_ms, frames, is_saturated) in phases {
+            for _ in 0..frames {
+                shard.sleep(Duration::from_millis(100)).await;
                 let took = Duration::from_millis(took_ms);
-                for _ in 0..10 * seconds {
-                    shard.sleep(Duration::from_millis(100)).await;
-                    let commit = Commit { bytes: 40_000, took, has_next: false, debt: 0.0 };
-                    commits.done(shard.now(), commit);
-                }
-                assert_eq!(disk.is_saturated(), is_saturated, "{took:?}");
+                commits.done(shard.now(), Commit { bytes, took, debt: 0.0 });
             }
-        });
+            assert_eq!(disk.is_saturated(), is_saturated, "{took_ms} ms");
+        }
+    });
+}
+
+const SLOW_POLLS: CpuModel =
+    CpuModel { poll: Duration::from_micros(10), wake_up: Duration::ZERO, mebibyte: Duration::ZERO };
+
+async fn any_disk(shard: &Shard) -> Disk {
+    let (dir, name) = (shard.create_dir("/data").await.unwrap(), shard.id().to_string());
+    Disk::of(shard, &dir.create_file(&name, FileOptions::READ_WRITE_DIRECT).await.unwrap())
+}
+
+async fn spin(shard: Shard) {
+    loop {
+        shard.yield_now().await;
     }
+}
+
+#[test]
+fn busy_shards_can_flush_at_the_speed_of_their_disk() {
+    const BYTES: u64 = 128 << 10;
+    let (world, model) = (World::new(1, WorldOptions::default()), DeviceModel::DATACENTRE_NVME);
+    let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
+    let written = Rc::new(Cell::new(0));
+    let count = written.clone();
+    let node = world.add_node("node", 32, move |shard| {
+        let (device, count) = (device.clone(), count.clone());
+        async move {
+            let disk = any_disk(&shard).await;
+            let flush = async || loop {
+                let _turn = disk.turn(Work::flush(1.0), BYTES as usize).await;
+                let write = Operation { bytes: BYTES, ..Operation::default() };
+                let end = device.borrow_mut().submit(shard.now(), write);
+                shard.sleep_until(end).await;
+                count.update(|count| count + BYTES);
+            };
+            let _work = shard.spawn(spin(shard.clone()));
+            chronik_rt::join_all([flush(), flush()]).await;
+        }
+    });
+    world.set_cpu(node, SLOW_POLLS, |_| Duration::ZERO);
+    world.run_for(Duration::from_millis(100));
+    let part = 10.0 * written.get() as f64 / model.bytes_per_second as f64;
+    assert!(part > 0.9, "{part} of the bandwidth");
 }
 
 #[test]

@@ -142,9 +142,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Commit, WalError> {
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
             core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
-            let state = core.state();
-            let has_next = !state.gather.is_empty();
-            Ok(Commit { bytes, took, has_next, debt: debt(&state, &core.options, bytes) })
+            Ok(Commit { bytes, took, debt: debt(&core.state(), &core.options, bytes) })
         }
         Err(error) => {
             core.poison(error);

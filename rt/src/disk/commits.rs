@@ -16,24 +16,22 @@ const SAMPLE: Duration = Duration::from_millis(250);
 /// A sample ends early once it has this many bytes and this age, so that little of a burst is copied.
 const SAMPLE_BYTES: u64 = 16 << 20;
 const SAMPLE_MIN: Duration = Duration::from_millis(50);
-/// The disk is saturated if frames follow each other without a break for this part of the time, ...
-const BACK_TO_BACK: f64 = 0.5;
-/// ... if long frames take this part of the time, ...
-const LONG_FRAMES: f64 = 0.25;
-/// ... or if commits alone take this part of its bandwidth.
+/// The disk is saturated if commits alone take this part of its bandwidth, ...
 const BANDWIDTH: f64 = 0.35;
-/// It stays saturated down to this part of any limit, because keeping files relieves it.
+/// ... or if a shard idles for this part of the time while its frames are *late*. That reveals a
+/// volume whose limit is far below the speed of its bursts.
+const LATE_FRAMES: f64 = 0.25;
+/// A frame is late after this multiple of the shortest one, and this time for the file system's
+/// journal and for a CPU. So the delay that keeping files adds cannot prove that they must be kept.
+const LATE_FACTOR: u32 = 3;
+const LATE_AFTER: Duration = Duration::from_millis(1);
+/// It stays saturated down to this part of either limit, because keeping files relieves it.
 const HYSTERESIS: f64 = 0.8;
-/// A producer with many partitions queues its batches itself, and sends them in long requests. It
-/// waits for the disk although no frame does.
-const LONG_FRAME_BYTES: u64 = 128 << 10;
 
 /// A frame that has just become durable.
 pub struct Commit {
     pub bytes: u64,
     pub took: Duration,
-    /// Whether the next frame is already waiting.
-    pub has_next: bool,
     /// The part of the WAL that waits for the flush, if further frames would take the disk from it.
     pub debt: f64,
 }
@@ -46,8 +44,8 @@ pub struct Commits {
     pause_until: Instant,
     /// When the next frame first asked.
     asked: Option<Instant>,
-    /// The end of the last frame, if the next one was waiting then.
-    followed: Option<Instant>,
+    /// The time of the fastest frame so far.
+    shortest: Duration,
     sample: Sample,
 }
 
@@ -56,8 +54,9 @@ struct Sample {
     began: Instant,
     committed_bytes: u64,
     own_bytes: u64,
-    back_to_back: Duration,
-    long_frames: Duration,
+    /// The time for which the shard had run, or waited for a CPU, at the beginning.
+    busy: Duration,
+    late: Duration,
     /// Whether the sample before it exceeded a limit.
     follows_load: bool,
 }
@@ -67,8 +66,8 @@ impl Commits {
         if let Backend::Uring(host) = &disk.shard.0.backend {
             host.note_wal_device(disk.device.number);
         }
-        let (turn, pause_until, asked, followed, sample) = Default::default();
-        Commits { disk, turn, pause_until, asked, followed, sample }
+        let (turn, pause_until, asked, sample) = Default::default();
+        Commits { disk, turn, pause_until, asked, shortest: Duration::MAX, sample }
     }
 
     /// The time until which a frame of this size must wait, if any.
@@ -80,7 +79,7 @@ impl Commits {
         }
     }
 
-    pub fn done(&mut self, now: Instant, Commit { bytes, took, has_next, debt }: Commit) {
+    pub fn done(&mut self, now: Instant, Commit { bytes, took, debt }: Commit) {
         self.disk.device.frame_rate.note(now, bytes, took);
         self.disk.device.meter.note_commit(now, bytes, took);
         let waited = self.asked.take().map_or(Duration::ZERO, |asked| now - took - asked);
@@ -89,11 +88,8 @@ impl Commits {
         // would fill, and stop all producers until a whole round has ended.
         let factor = (0.5 / (1.0 - debt) - 1.0).clamp(0.0, PAUSE_FACTOR_MAX);
         self.pause_until = now + took.mul_f64(factor).min(PAUSE_MAX);
-        let followed = std::mem::replace(&mut self.followed, has_next.then_some(now));
-        self.sample.back_to_back += followed.map_or(Duration::ZERO, |since| now - since);
-        if bytes >= LONG_FRAME_BYTES {
-            self.sample.long_frames += took;
-        }
+        self.shortest = self.shortest.min(took);
+        self.sample.late += took.saturating_sub(self.shortest * LATE_FACTOR + LATE_AFTER);
         self.sample.own_bytes += bytes;
         let length = if self.sample.own_bytes < SAMPLE_BYTES { SAMPLE } else { SAMPLE_MIN };
         if now >= self.sample.began + length {
@@ -111,20 +107,26 @@ impl Commits {
 
     fn end_sample(&mut self, now: Instant) {
         let meter = &self.disk.device.meter;
-        let seconds = (now - self.sample.began).as_secs_f64();
+        let length = now - self.sample.began;
         let committed_bytes = self.disk.stats(Class::Commit).bytes;
-        let rate = (committed_bytes - self.sample.committed_bytes) as f64 / seconds;
+        let rate = (committed_bytes - self.sample.committed_bytes) as f64 / length.as_secs_f64();
         let by_bandwidth =
-            meter.bytes_per_second(now).map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
-        let by_time = self.sample.back_to_back.as_secs_f64() / seconds / BACK_TO_BACK;
-        let by_length = self.sample.long_frames.as_secs_f64() / seconds / LONG_FRAMES;
+            meter.bytes_per_second().map_or(0.0, |most| rate / most as f64 / BANDWIDTH);
+        let busy = self.disk.shard.stats().cpu + self.disk.shard.cpu_wait();
+        let idle = length.saturating_sub(busy.saturating_sub(self.sample.busy));
+        let by_time = self.sample.late.min(idle).div_duration_f64(length) / LATE_FRAMES;
         let limit = if meter.is_saturated(now) { HYSTERESIS } else { 1.0 };
-        let is_loaded = by_bandwidth.max(by_time).max(by_length) >= limit;
+        let is_loaded = by_bandwidth.max(by_time) >= limit;
         // One stall of the disk fills a sample too.
         if is_loaded && self.sample.follows_load {
             meter.note_saturation(now + 4 * SAMPLE);
         }
-        self.sample =
-            Sample { began: now, committed_bytes, follows_load: is_loaded, ..Sample::default() };
+        self.sample = Sample {
+            began: now,
+            committed_bytes,
+            busy,
+            follows_load: is_loaded,
+            ..Sample::default()
+        };
     }
 }

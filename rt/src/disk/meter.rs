@@ -20,19 +20,15 @@ const LATE_BESIDE_BACKGROUND: u64 = 3;
 const LATE_BESIDE_READS: u64 = 8;
 /// For this long after an operation, clients count as using the disk.
 const ACTIVE: Duration = Duration::from_millis(200);
-/// The bandwidth is forgotten if no flush has measured it for this long. A shard that keeps its WAL
-/// files then flushes again, which costs its producers latency for one round.
-const BANDWIDTH_LIFETIME: Duration = Duration::from_secs(300);
-/// A commit refutes a measurement if it is faster by this factor. A lower one would react to noise.
+/// A commit refutes the usual time if it is faster by this factor. A lower one would react to noise.
 const REFUTING: u64 = 2;
 
 /// Times are in nanoseconds.
 pub(crate) struct Meter {
     /// The median time of commits that had the disk to themselves; 0 before the first.
     usual: AtomicU64,
-    /// The rate of the fastest recent flushes; 0 before the first.
+    /// The rate of the fastest write; 0 before the first long one.
     bytes_per_second: AtomicU64,
-    bandwidth_until: AtomicU64,
     step_bytes: AtomicU64,
     read_window_bytes: AtomicU64,
     /// [`Use`] of each queued class.
@@ -51,7 +47,6 @@ impl Default for Meter {
         Meter {
             usual: zero(),
             bytes_per_second: zero(),
-            bandwidth_until: zero(),
             step_bytes: (2 * STEP_MIN_BYTES).into(),
             read_window_bytes: READ_WINDOW_MIN_BYTES.into(),
             uses: Default::default(),
@@ -67,12 +62,8 @@ impl Default for Meter {
 impl Meter {
     pub fn note_commit(&self, now: Instant, bytes: u64, took: Duration) {
         self.note_staged(now, bytes);
+        self.note_write(bytes, took);
         let took = took.as_nanos() as u64;
-        // A saturated disk gets no flushes, so only its commits can show that it has become faster.
-        let rate = bytes.saturating_mul(1_000_000_000).checked_div(took).unwrap_or(0);
-        if self.bytes_per_second(now).is_some_and(|known| rate / REFUTING > known) {
-            self.bytes_per_second.store(rate, Relaxed);
-        }
         let usual = self.usual.load(Relaxed);
         // A write that has just ended may still be in the device's cache, which this commit flushes.
         let overlaps = |class: &Class| {
@@ -116,13 +107,11 @@ impl Meter {
         self.commit_debt.store((debt * 1000.0) as u64, Relaxed);
     }
 
-    /// A write of a flush. Commits may have delayed it, so only fast ones raise the estimate.
-    pub fn note_write(&self, now: Instant, bytes: u64, took: Duration) {
-        if bytes >= STEP_MIN_BYTES && !took.is_zero() {
-            let before = self.bytes_per_second(now).unwrap_or(0);
-            self.bandwidth_until.store((now + BANDWIDTH_LIFETIME).as_nanos(), Relaxed);
-            let rate = (bytes as f64 / took.as_secs_f64()) as u64;
-            self.bytes_per_second.store(rate.max(before - before / 256), Relaxed);
+    /// Other operations and a busy shard only make a write seem slower, so the fastest one counts.
+    pub fn note_write(&self, bytes: u64, took: Duration) {
+        // A short one says too little by itself, but can show that the disk has become faster.
+        if (bytes >= STEP_MIN_BYTES || self.bytes_per_second().is_some()) && !took.is_zero() {
+            self.bytes_per_second.fetch_max((bytes as f64 / took.as_secs_f64()) as u64, Relaxed);
         }
     }
 
@@ -156,9 +145,8 @@ impl Meter {
         now.as_nanos() < self.saturated_until.load(Relaxed)
     }
 
-    pub fn bytes_per_second(&self, now: Instant) -> Option<u64> {
-        let is_current = now.as_nanos() < self.bandwidth_until.load(Relaxed);
-        Some(self.bytes_per_second.load(Relaxed)).filter(|rate| is_current && *rate > 0)
+    pub fn bytes_per_second(&self) -> Option<u64> {
+        Some(self.bytes_per_second.load(Relaxed)).filter(|rate| *rate > 0)
     }
 
     pub fn commit_stats(&self, now: Instant) -> ClassStats {

@@ -148,7 +148,7 @@ impl Disk {
                 queue.admit(work.class, ticket, (now, self.conditions(now)), context.waker());
             // A new debt or a new head changes who is next.
             if std::mem::take(&mut is_new) || wait.is_none() {
-                self.publish(queue, work.class, ticket);
+                self.publish(queue, ticket, now);
             } else {
                 drop(queue);
             }
@@ -162,7 +162,10 @@ impl Disk {
     /// As [`File::write_at`], in turn. The caller should size the buffer by [`Self::step_bytes`].
     pub async fn write(&self, work: Work, file: &File, buf: Buf, at: u64) -> io::Result<Buf> {
         let _turn = self.turn(work, buf.len()).await;
-        file.write_at(buf, at).await
+        let began = self.shard.now();
+        let buf = file.write_at(buf, at).await?;
+        self.device.meter.note_write(buf.len() as u64, self.shard.now() - began);
+        Ok(buf)
     }
 
     /// As [`File::read_at`], in steps that take turns. `buf` must be empty, and its capacity must be
@@ -215,12 +218,14 @@ impl Disk {
         self.device.meter.conditions(now, self.device.frame_rate.is_limited(now))
     }
 
-    /// Tells the meter and the first waiter of each class that the queue has changed.
-    fn publish(&self, queue: MutexGuard<'_, Queue>, class: Class, own_ticket: u64) {
-        self.device.meter.note_use(class, queue.use_of(class));
-        let heads = queue.heads(self.shard.id(), own_ticket);
+    /// The queue has changed: admits what may begin now, and tells the meter.
+    fn publish(&self, mut queue: MutexGuard<'_, Queue>, own_ticket: u64, now: Instant) {
+        let wakers = queue.dispatch((self.shard.id(), own_ticket), (now, self.conditions(now)));
+        for class in queue::QUEUED {
+            self.device.meter.note_use(class, queue.use_of(class));
+        }
         drop(queue);
-        heads.into_iter().flatten().for_each(std::task::Waker::wake);
+        wakers.into_iter().for_each(std::task::Waker::wake);
     }
 }
 
@@ -228,11 +233,8 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let now = self.disk.shard.now();
         let mut queue = lock(&self.disk.device.queue);
-        let ended = queue.leave(self.class, self.ticket, now);
-        if let Some((bytes, took)) = ended.filter(|_| self.class == Class::Flush) {
-            self.disk.device.meter.note_write(now, bytes, took);
-        }
-        self.disk.publish(queue, self.class, self.ticket);
+        queue.leave(self.class, self.ticket, now);
+        self.disk.publish(queue, self.ticket, now);
     }
 }
 

@@ -5,8 +5,12 @@
 //! which holds a single short operation unless a debt is high. So a commit waits
 //! for at most one of them. Below that debt, a class pauses after each operation. Of the two, the one
 //! that has been due for longer goes first, so neither starves.
+//!
+//! Whichever shard changes the queue admits all operations that may begin, also those of other shards.
+//! If each had to be the first of its class when it polls, a disk would get one operation for each
+//! pass through a busy shard's tasks.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -15,6 +19,7 @@ use crate::{Instant, ShardId, BLOCK_BYTES};
 
 pub(super) const STEP_MAX_BYTES: u64 = 1 << 20;
 pub(super) const WINDOW_MAX_BYTES: u64 = 4 << 20;
+pub(super) const QUEUED: [Class; 3] = [Class::Read, Class::Flush, Class::Maintenance];
 /// A stall of the disk must not be followed by a pause that is 31 times as long.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// If a class has started no operation for this long, its next one starts without waiting for others.
@@ -71,6 +76,8 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct Lane {
     waiting: VecDeque<Request>,
+    /// How many of them have each debt. Its bits sort like the number.
+    debts: BTreeMap<u64, usize>,
     running: Vec<Request>,
     began: Instant,
     /// The end and the duration of the last operation.
@@ -95,7 +102,9 @@ impl Queue {
     pub fn enter(&mut self, shard: ShardId, work: Work, bytes: u64, now: Instant) -> u64 {
         self.tickets += 1;
         let request = Request { ticket: self.tickets, shard, work, bytes, since: now, waker: None };
-        self.lanes[work.class as usize].waiting.push_back(request);
+        let lane = &mut self.lanes[work.class as usize];
+        *lane.debts.entry(work.debt.abs().to_bits()).or_default() += 1;
+        lane.waiting.push_back(request);
         self.tickets
     }
 
@@ -107,13 +116,15 @@ impl Queue {
         (now, conditions): (Instant, Conditions),
         waker: &Waker,
     ) -> Option<Instant> {
-        let Lane { waiting, running, began, .. } = &self.lanes[class as usize];
-        let place = waiting
-            .binary_search_by_key(&ticket, |request| request.ticket)
-            .expect("it has entered");
-        let Request { since, shard, .. } = waiting[place];
-        let overdue = since.max(*began) + WAIT_MAX;
-        let due = match class == Class::Read && running.iter().all(|other| other.shard != shard) {
+        let lane = &mut self.lanes[class as usize];
+        let Some(place) = lane.place_of(ticket) else {
+            let admitted = lane.running.iter_mut().find(|request| request.ticket == ticket);
+            admitted.expect("it has entered").since = now;
+            return None;
+        };
+        let Request { since, shard, .. } = lane.waiting[place];
+        let overdue = since.max(lane.began) + WAIT_MAX;
+        let due = match class == Class::Read && lane.running.iter().all(|it| it.shard != shard) {
             true => Some(now),
             false => (place == 0).then(|| self.due(class, now, &conditions)).flatten(),
         };
@@ -124,36 +135,40 @@ impl Queue {
             // The class that is to go first may lose that place while both sleep.
             return Some(if place == 0 { start.min(now + PAUSE_MAX) } else { start });
         }
-        let request = lane.waiting.remove(place).expect("it was found");
-        lane.stats.bytes += request.bytes;
-        lane.stats.waited += now - request.since;
-        lane.stats.debt = request.work.debt;
-        lane.last_bytes = request.bytes;
-        lane.began = now;
-        lane.running.push(Request { since: now, waker: None, ..request });
+        lane.begin(place, now);
         None
     }
 
-    /// Returns the size and the duration of the operation, if it had begun.
-    pub fn leave(&mut self, class: Class, ticket: u64, now: Instant) -> Option<(u64, Duration)> {
+    pub fn leave(&mut self, class: Class, ticket: u64, now: Instant) {
         let lane = &mut self.lanes[class as usize];
         let Some(place) = lane.running.iter().position(|request| request.ticket == ticket) else {
-            lane.waiting.retain(|request| request.ticket != ticket);
-            return None;
+            lane.take(lane.place_of(ticket).expect("it has entered"));
+            return;
         };
         let request = lane.running.swap_remove(place);
         lane.ended = now;
         lane.took = now - request.since;
-        Some((request.bytes, lane.took))
     }
 
-    /// The wakers of the first request of each class and of this shard's first read, except for that
-    /// with this ticket.
-    pub fn heads(&self, shard: ShardId, ticket: u64) -> [Option<Waker>; 4] {
+    /// Admits all that may begin. Returns their wakers, and those of the requests whose time may have
+    /// changed: the first of each class except for this ticket, and this shard's first read.
+    pub fn dispatch(
+        &mut self,
+        (shard, ticket): (ShardId, u64),
+        (now, conditions): (Instant, Conditions),
+    ) -> Vec<Waker> {
+        let mut wakers = Vec::new();
+        let may_begin = |queue: &Queue, class: &Class| {
+            queue.due(*class, now, &conditions).is_some_and(|due| due <= now)
+        };
+        while let Some(class) = QUEUED.into_iter().find(|class| may_begin(self, class)) {
+            wakers.extend(self.lanes[class as usize].begin(0, now));
+        }
         let [reads, flushes, maintenance] = self.lanes.each_ref().map(|lane| &lane.waiting);
         let own_read = reads.iter().find(|request| request.shard == shard);
-        let heads = [reads.front(), own_read, flushes.front(), maintenance.front()];
-        heads.map(|head| head.filter(|head| head.ticket != ticket)?.waker.clone())
+        let heads = [own_read, flushes.front(), maintenance.front()].into_iter().flatten();
+        wakers.extend(heads.filter(|it| it.ticket != ticket).filter_map(|it| it.waker.clone()));
+        wakers
     }
 
     pub fn use_of(&self, class: Class) -> Use {
@@ -177,7 +192,8 @@ impl Queue {
             Class::Flush => (flushes, maintenance),
             Class::Maintenance => (maintenance, flushes),
             _ => {
-                return fits(reads, &reads.running, conditions.read_window_bytes, 0).then_some(now)
+                reads.waiting.front()?;
+                return fits(reads, &reads.running, conditions.read_window_bytes, 0).then_some(now);
             }
         };
         let due = own.due(conditions)?;
@@ -192,19 +208,44 @@ impl Queue {
         let window_bytes = WINDOW_MAX_BYTES.min((conditions.step_bytes as f64 * steps) as u64);
         let running = own.running.iter().chain(&other.running);
         // A sync has no bytes, and two of them delay a commit more than one step does.
-        (is_first && fits(own, running, window_bytes, conditions.step_bytes / 3 * 2)).then_some(due)
+        // But a window that has reached its limit must hold as many short operations as the debt allows.
+        let least_bytes = (window_bytes as f64 / steps) as u64 / 3 * 2;
+        (is_first && fits(own, running, window_bytes, least_bytes)).then_some(due)
     }
 }
 
 impl Lane {
+    fn place_of(&self, ticket: u64) -> Option<usize> {
+        self.waiting.binary_search_by_key(&ticket, |request| request.ticket).ok()
+    }
+
+    fn take(&mut self, place: usize) -> Request {
+        let request = self.waiting.remove(place).expect("it waits there");
+        let debt = request.work.debt.abs().to_bits();
+        match self.debts.get_mut(&debt) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.debts.remove(&debt)),
+        }
+        request
+    }
+
+    fn begin(&mut self, place: usize, now: Instant) -> Option<Waker> {
+        let request = self.take(place);
+        self.stats.bytes += request.bytes;
+        self.stats.waited += now - request.since;
+        self.stats.debt = request.work.debt;
+        self.last_bytes = request.bytes;
+        self.began = now;
+        self.running.push(Request { since: now, waker: None, ..request });
+        request.waker
+    }
+
     /// The highest debt counts for all that wait, because they keep their order.
     fn share(&self, conditions: &Conditions) -> f64 {
-        let highest = self
-            .waiting
-            .iter()
-            .map(|request| request.work)
-            .max_by(|a, b| a.debt.total_cmp(&b.debt));
-        highest.map_or(0.0, |work| conditions.share(work))
+        let highest = self.waiting.front().zip(self.debts.last_key_value());
+        highest.map_or(0.0, |(first, (debt, _))| {
+            conditions.share(Work { debt: f64::from_bits(*debt), ..first.work })
+        })
     }
 
     /// Since when its share allows the first request. `None` if there is none, or it must wait for the last.

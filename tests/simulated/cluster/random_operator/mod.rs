@@ -445,11 +445,15 @@ fn a_bystander_is_served_beside_its_neighbours() {
     });
 }
 
-/// In this seed, a follower installs a snapshot while its slow disk delays a swap of compaction.
+/// A follower may install a snapshot while its slow disk delays a swap of compaction.
 #[test]
 fn a_node_survives_the_removal_of_a_log_that_it_is_compacting() {
-    run(10, 3, vec![Kind::SlowDisk], Some(Mutation::IgnoreSlowDisk))
-        .unwrap_or_else(|what| panic!("{what}"));
+    for seed in 10..13 {
+        let outcome = run(seed, 3, vec![Kind::SlowDisk], Some(Mutation::IgnoreSlowDisk));
+        // The mutation also lets a node lead on a slow disk.
+        let violation = outcome.err().filter(|what| !what.starts_with("UNSERVED"));
+        assert_eq!(violation, None, "seed {seed}");
+    }
 }
 
 /// In this seed, the bucket is unmounted while a slow disk delays the first move of the local start.
