@@ -24,8 +24,6 @@ use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
 use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Index, Location, Owner};
 
-/// If no frame follows a durable one within this time, an empty frame confirms it.
-pub(crate) const CONFIRM_AFTER: Duration = Duration::from_millis(10);
 /// A write that takes longer than this is reported ([`crate::Wal::stalled`]).
 pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(1);
 

@@ -16,6 +16,7 @@ mod background;
 mod buffers;
 mod builder;
 mod compat;
+mod confirming;
 mod core;
 mod error;
 mod fields;

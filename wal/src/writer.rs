@@ -12,7 +12,8 @@ use std::time::Duration;
 use rt::disk::{Commit, Commits};
 use rt::{Buf, Instant, Mutation};
 
-use crate::core::{Core, DurableFrame, State, Stop, CONFIRM_AFTER};
+use crate::confirming::Confirming;
+use crate::core::{Core, DurableFrame, State, Stop};
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
 use crate::format::BLOCK_BYTES;
@@ -22,10 +23,15 @@ use crate::types::{FileSequence, FrameNumber};
 
 pub(crate) async fn run(core: Rc<Core>) {
     let mut commits = Commits::new(core.disk.clone());
+    let mut confirming = Confirming::new();
     loop {
-        match next(&core, &mut commits) {
+        match next(&core, &mut commits, confirming.due()) {
             Next::Write(frame) => {
+                let has_records = frame.records > 0;
                 let Ok(commit) = write(&core, *frame).await else { return };
+                if has_records {
+                    confirming.note_frame(core.last_written.get());
+                }
                 if commits.done_and_saturates(core.last_written.get(), commit) {
                     // Its listener decides whether files are kept.
                     core.pressure_bell.notify_one();
@@ -51,7 +57,7 @@ enum Next {
 }
 
 /// Decides what to do next, without I/O.
-fn next(core: &Core, commits: &mut Commits) -> Next {
+fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
     let mut state = core.state_mut();
     if state.poisoned.is_some() {
         return Next::Done;
@@ -59,7 +65,6 @@ fn next(core: &Core, commits: &mut Commits) -> Next {
     let now = core.shard.now();
     let mut is_empty_due = false;
     if state.gather.is_empty() {
-        let confirm_at = core.last_written.get() + CONFIRM_AFTER;
         let room = state.has_room_for_empty(&core.options);
         let confirm = state.unconfirmed && room;
         if state.stop == Stop::Asked {

@@ -124,6 +124,23 @@ fn a_burst_is_split_and_what_gathers_meanwhile_goes_out_together() {
 }
 
 #[test]
+fn a_steady_trickle_confirms_itself_and_its_end_is_confirmed_soon() {
+    rt::sim::run(3, |shard| async move {
+        let (wal, _) = open(&shard).await;
+        let mut empty_frames = Vec::new();
+        for index in 1..=60 {
+            wal.wait_durable(entry(&wal, index, 1, b"x").unwrap()).await.unwrap();
+            shard.sleep(Duration::from_millis(16)).await;
+            empty_frames.push(wal.stats().empty_frames);
+        }
+        // One may release a file.
+        assert!(empty_frames[59] <= empty_frames[20] + 1, "{empty_frames:?}");
+        shard.sleep(Duration::from_millis(90)).await;
+        assert_eq!(wal.stats().empty_frames, empty_frames[59] + 1);
+    });
+}
+
+#[test]
 fn an_idle_log_is_confirmed_once_and_then_silent() {
     rt::sim::run(3, |shard| async move {
         let (wal, _) = open(&shard).await;
