@@ -1,7 +1,7 @@
 //! The probe at the first start: measures which way to make 4 KiB durable is faster on this disk.
 //!
 //! Overwrites blocks of a small file that was written before, alternately with O_DSYNC and with
-//! write + fdatasync, and compares the medians. The result is stored in the data folder, so that
+//! write + fdatasync, and compares the medians. O_DSYNC wins unless it is much slower. The result is stored in the data folder, so that
 //! only the first start takes this time (some tens of milliseconds). Removing the file repeats the
 //! probe. On the shard that calls it.
 
@@ -42,7 +42,9 @@ impl Probe {
     }
 
     fn new(dsync: Duration, fdatasync: Duration) -> Probe {
-        let flush = if dsync <= fdatasync { Flush::Dsync } else { Flush::Fdatasync };
+        // `fdatasync` costs each frame a second call and a thread switch, and noise on a busy disk
+        // can make it seem a third faster.
+        let flush = if dsync * 2 <= fdatasync * 3 { Flush::Dsync } else { Flush::Fdatasync };
         Probe { flush, dsync, fdatasync, kept: false }
     }
 
@@ -140,6 +142,14 @@ mod tests {
             data.replace(RESULT_FILE, b"nonsense").await.unwrap();
             assert!(!probe(&shard, &data).await.unwrap().kept);
         });
+    }
+
+    #[test]
+    fn only_a_clear_lead_selects_fdatasync_also_in_a_stored_result() {
+        for (fdatasync_us, flush) in [(1493, Flush::Dsync), (1000, Flush::Fdatasync)] {
+            let text = format!("chronik wal probe 1\ndsync_us 2062\nfdatasync_us {fdatasync_us}\n");
+            assert_eq!(Probe::parse(&text).unwrap().flush, flush);
+        }
     }
 
     #[test]

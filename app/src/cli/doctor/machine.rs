@@ -144,6 +144,10 @@ fn judge_file_system(mount: &Mount) -> Check {
             "use ext4 or xfs; on this file system a full disk also stops the broker, so keep \
              disk_reserve_bytes well above what other programs and snapshots may take",
         ),
+        "xfs" if !mount.options.iter().any(|it| it == "lazytime") => Check::ok(
+            "file system",
+            "xfs; the mount option lazytime would save most acknowledgements a thread switch",
+        ),
         kind => Check::ok("file system", kind),
     }
 }
@@ -182,6 +186,10 @@ mod tests {
         ] {
             let mount = Mount { kind: kind.into(), ..Mount::default() };
             assert_eq!(judge_file_system(&mount).verdict, verdict, "{kind}");
+        }
+        for (options, advises) in [(vec![], true), (vec!["lazytime".to_owned()], false)] {
+            let xfs = Mount { kind: "xfs".into(), options, ..Mount::default() };
+            assert_eq!(judge_file_system(&xfs).found.contains("lazytime"), advises);
         }
         let root = "/var/tmp/systemd-private-1f-chronik.service-a/tmp".into();
         let private = Mount { root, kind: "ext4".into(), ..Mount::default() };
