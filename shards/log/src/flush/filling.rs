@@ -29,6 +29,9 @@ const PIECE_BYTES: u64 = 512 << 10;
 const FILES_PER_STEP: usize = 4;
 /// Filling with at most this debt stops when the shard keeps WAL files again.
 const YIELDING_DEBT_MAX: f64 = 0.5;
+/// Below that debt, longer writes are split while producers write. Their copies would take fresh
+/// memory, whose page faults stop the shard for milliseconds in a virtual machine.
+const YIELDING_WRITE_BYTES: usize = 128 << 10;
 /// A step that is not urgent starts no further segment after this time.
 const STEP_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -189,7 +192,10 @@ impl PartitionInner {
                 VerifiedBytes::from(self, holes.base, run.start, debt).await.map_err(unreadable)?;
             let mut start = run.start;
             while start < run.end {
-                let length = disk.step_bytes(work).min((run.end - start) as usize);
+                let mut length = disk.step_bytes(work).min((run.end - start) as usize);
+                if debt < YIELDING_DEBT_MAX && files.has_commits() {
+                    length = length.min(YIELDING_WRITE_BYTES);
+                }
                 let bytes = source.take(length).await.map_err(unreadable)?;
                 let gives_way = debt <= YIELDING_DEBT_MAX && context.keeping.get().is_some();
                 if !is_current() || context.closing.get() || gives_way {
