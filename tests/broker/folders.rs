@@ -1,6 +1,7 @@
 //! A node with several data folders.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
@@ -10,6 +11,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::budgets::{fetch_from, produce_to, start};
+use crate::repair::files;
 use crate::support::http::get;
 use crate::support::wire::Wire;
 use crate::support::{eventually, run, Broker};
@@ -88,6 +90,28 @@ fn logs_and_partitions_are_spread_and_found_again_under_other_paths() {
     fs::rename(partition, moved).unwrap();
     assert_eq!(node.serves_all(&["b", "c"], "3"), [3, 4, 2]);
     assert_eq!(node.serves_all(&["c", "b", "d"], "1"), [3, 2, 4, 0]);
+}
+
+#[test]
+fn new_partitions_join_their_wal_so_that_all_can_keep_its_files() {
+    let disks = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [a, b] = disks.each_ref().map(|disk| disk.path().to_owned());
+    let (listed, reordered) =
+        (format!("{},{}", a.display(), b.display()), format!("{},{}", b.display(), a.display()));
+    let flags = |more| ["--shards", "3", "--more-data-dirs", more, "--wal-keep-files", "always"];
+    let (mut broker, _) = start(&flags(&listed), 12);
+    broker.kill();
+    // The WALs stay where they are.
+    broker.restart_with(&flags(&reordered));
+    produce_to(&mut Wire::connect(broker.port()), 12, 20_000);
+    for (shard, directory) in [broker.data_dir(), a, b].into_iter().enumerate() {
+        let links = || files(&directory.join("topics"), ".kept");
+        eventually("four partitions have a hole", || links().len() == 4);
+        let inode = |path: &PathBuf| fs::metadata(path).unwrap().ino();
+        let mut wal = files(&directory.join("wal"), ".kept.wal");
+        wal.retain(|file| file.parent().unwrap().ends_with(shard.to_string()));
+        assert!(links().iter().all(|link| wal.iter().any(|file| inode(file) == inode(link))));
+    }
 }
 
 #[test]

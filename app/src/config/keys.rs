@@ -262,9 +262,9 @@ const BROKER: &[Key] = &[
         Default::Is("8"),
         "The maximum number of a new topic's partitions that are grouped on one shard of their \
          leader. A produce request costs one disk write per shard that it touches. 1 distributes \
-         the partitions across all shards; use it if a single core is the bottleneck. With more \
-         than two shards, the default is 16 divided by their number, and at least 1. The value \
-         on the node that receives the topic creation request applies.",
+         the partitions across all shards; use it if a single core is the bottleneck. The default \
+         is 5 with three shards, 4 with four, and 1 with more shards or with several data \
+         directories. The value on the node that receives the topic creation request applies.",
         |config, value| config.partitions_per_shard = value.number(),
     ),
     key(
@@ -625,7 +625,8 @@ const BROKER: &[Key] = &[
         Kind::Choice(&["auto", "dsync", "fdatasync"]),
         Default::Is("auto"),
         "The fsync method of the write-ahead log (WAL): O_DSYNC writes, or writes followed by \
-         fdatasync. `auto` benchmarks both and selects the faster one.",
+         fdatasync. `auto` benchmarks both, and selects O_DSYNC unless it takes 1.5 times \
+         as long.",
         |config, value| config.wal_flush = value.word(&WAL_FLUSH),
     ),
     key(

@@ -44,8 +44,10 @@ const SHARD_MIB: u64 = 16;
 const SHARDS_DIVISOR: u64 = 4;
 const LOG_DIVISOR: u64 = 20;
 
-/// The default of `partitions_per_shard` is at most this number divided by the number of shards.
+/// The default of `partitions_per_shard` is at most this number divided by the number of shards, and
+/// 1 with more than [`GROUPING_SHARDS_MAX`].
 const PARTITIONS_FOR_ALL_SHARDS: u64 = 16;
+const GROUPING_SHARDS_MAX: u64 = 4;
 
 /// What the start screen and `doctor` say about shards and memory.
 #[derive(Clone, Debug, Default)]
@@ -178,12 +180,17 @@ fn grow(resolved: &mut Resolved, name: &str, (each_mib, shards): (u64, u64), max
     }
 }
 
-/// Grouping partitions saves CPU time, which matters less the more shards would stay idle.
+/// Grouping partitions saves CPU time, but limits a small topic to few cores, and to the disks of their WALs.
 fn spread(resolved: &mut Resolved, shards: u64) {
-    let (name, most) = ("partitions_per_shard", (PARTITIONS_FOR_ALL_SHARDS / shards).max(1) as i64);
+    let (most, reason) = match resolved.config.more_data_dirs.is_empty() {
+        false => (1, "for several data directories".to_owned()),
+        true if shards > GROUPING_SHARDS_MAX => (1, format!("for {shards} shards")),
+        true => ((PARTITIONS_FOR_ALL_SHARDS / shards) as i64, format!("for {shards} shards")),
+    };
+    let name = "partitions_per_shard";
     let default = resolved.value(name).filter(|_| *resolved.origin(name) == Origin::Default);
     if default.is_some_and(|default| most < default.number()) {
-        resolved.derive(name, Value::Integer(most), &format!("for {shards} shards"));
+        resolved.derive(name, Value::Integer(most), &reason);
     }
 }
 
@@ -345,7 +352,8 @@ mod tests {
     fn partitions_are_grouped_less_on_more_shards_unless_that_is_set() {
         let most = |flags: &[(&str, &str)]| fitted(flags, None, None).config.partitions_per_shard;
         let by_shards = ["1", "2", "4", "8", "64"].map(|shards| most(&[("shards", shards)]));
-        assert_eq!(by_shards, [8, 8, 4, 2, 1]);
+        assert_eq!(by_shards, [8, 8, 4, 1, 1]);
+        assert_eq!(most(&[("shards", "2"), ("more_data_dirs", "/disk2")]), 1);
         assert_eq!((most(&[]), most(&[("partitions_per_shard", "8")])), (1, 8));
     }
 

@@ -167,6 +167,7 @@ impl LogContext {
     /// Lets kept files be freed in steps, which needs a sync of the WAL's directory.
     #[doc(hidden)]
     pub fn set_wal_dir(&self, dir: Dir) {
+        self.files.disks.set_home(&dir);
         self.files.reclaim.wal_dir.replace(Some(dir));
     }
 

@@ -86,6 +86,8 @@ pub(super) struct PartitionInner {
     dirty: Cell<Option<u64>>,
     /// It stays out of that list while its disk hangs.
     pub is_deferred: Cell<bool>,
+    /// It had no segment when it was opened, and has not been in that list since.
+    is_new: Cell<bool>,
     pub is_mirror: Cell<bool>,
     /// See [`PartitionLog::set_unread`].
     pub is_unread: Cell<bool>,
@@ -229,6 +231,7 @@ impl PartitionLog {
             identity,
             context: Rc::clone(context),
             settled: Cell::new(state.closed_end()),
+            is_new: Cell::new(state.active.is_none() && state.closed.is_empty()),
             readers: Semaphore::new(READERS_MAX),
             compacting: Semaphore::new(READERS_MAX),
             staging: Semaphore::new(READERS_MAX),
@@ -488,6 +491,10 @@ impl PartitionInner {
             None => {
                 dirty.bytes += writable;
                 dirty.partitions.push_back(Rc::downgrade(self));
+                if self.is_new.replace(false) && context.files.disks.count() > 1 {
+                    let PartitionIdentity { topic, partition, .. } = self.identity;
+                    context.files.disks.placement.expect((topic, partition));
+                }
             }
         }
         if dirty.since.is_none() {

@@ -1,24 +1,19 @@
 //! The folders `topics` of a node's data folders, and which of them has a partition.
 //!
 //! Nothing records that: a partition is where its folder is found. So an operator can move the folder
-//! to another disk while the broker is stopped. New partitions take turns at the disks that have
-//! enough free space. Belongs to one shard; the turn is shared by all shards.
+//! to another disk while the broker is stopped. New partitions get one of the disks that have
+//! enough free space. Belongs to one shard.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::Arc;
 
 use rt::{Dir, Shard};
 
 use crate::store::files::{existing, subdir, Folder};
+use crate::store::placement::Placement;
 use crate::types::PartitionIdentity;
-
-/// The number of partitions of the node that have been given a disk.
-#[derive(Clone, Default)]
-struct Turn(Arc<AtomicUsize>);
 
 pub(crate) struct Disks {
     shard: Shard,
@@ -26,7 +21,7 @@ pub(crate) struct Disks {
     pub roots: Vec<Dir>,
     /// The folders of topics that are known to exist, by topic and disk.
     topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
-    turn: Turn,
+    pub placement: Placement,
     /// The replicas that get the first disk.
     pub pinned: RefCell<BTreeSet<wal::Owner>>,
     /// The disks that get no new replicas, unless that is all of them.
@@ -47,12 +42,12 @@ impl Disks {
         assert!(!roots.is_empty(), "a node has a data directory");
         Disks {
             shard: shard.clone(),
+            placement: Placement::new(shard),
             roots,
             topics: RefCell::default(),
             moved: RefCell::default(),
             pinned: RefCell::default(),
             cordoned: RefCell::default(),
-            turn: shard.common(Turn::default),
         }
     }
 
@@ -126,6 +121,16 @@ impl Disks {
         self.roots.iter().position(|root| path.starts_with(root.path()))
     }
 
+    /// New partitions prefer the disk of this directory.
+    pub fn set_home(&self, wal: &Dir) {
+        let data = |disk: &usize| {
+            self.roots[*disk].path().parent().filter(|it| wal.path().starts_with(it))
+        };
+        // One data directory may be mounted below another.
+        let home = (0..self.count()).filter(|disk| data(disk).is_some()).max_by_key(data);
+        self.placement.home.set(home.unwrap_or(0));
+    }
+
     pub fn count(&self) -> usize {
         self.roots.len()
     }
@@ -147,7 +152,7 @@ impl Disks {
             _ => match self.find(identity).await? {
                 Some(home) => home.disk,
                 None if self.pinned.borrow().contains(&identity.owner) => 0,
-                None => self.choose().await,
+                None => self.choose(identity).await,
             },
         };
         let topic = self.make_topic(identity, disk).await?;
@@ -155,8 +160,8 @@ impl Disks {
         Ok(Home { disk, topic, partition })
     }
 
-    /// The next one of the disks that have at least half as much free space as the emptiest.
-    async fn choose(&self) -> usize {
+    /// One of the disks that have at least half as much free space as the emptiest.
+    async fn choose(&self, identity: &PartitionIdentity) -> usize {
         let available = self.available().await;
         let cordoned = self.cordoned.borrow();
         // A replica that was assigned before the node was cordoned still needs a disk.
@@ -167,7 +172,7 @@ impl Disks {
         let open = open.filter(|disk| all_hang || !self.hangs(*disk));
         let most = open.clone().map(|disk| available[disk]).max().unwrap_or(0);
         let roomy: Vec<usize> = open.filter(|at| available[*at] >= most / 2).collect();
-        roomy[self.turn.0.fetch_add(1, Ordering::Relaxed) % roomy.len()]
+        self.placement.choose((identity.topic, identity.partition), &roomy)
     }
 
     pub async fn make_topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {

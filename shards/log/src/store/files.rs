@@ -577,6 +577,7 @@ impl Files {
         let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&FolderKey::range(identity));
         self.moves.borrow_mut().remove(&identity.owner);
+        self.disks.placement.forget((identity.topic, identity.partition));
         self.disks.remove_move_leftovers(identity).await?;
         let home = self.disks.find(identity).await;
         self.forget_topic(identity);

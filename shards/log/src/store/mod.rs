@@ -11,6 +11,7 @@ pub(crate) mod disks;
 pub(crate) mod files;
 mod folder_locks;
 pub(crate) mod holes;
+pub(crate) mod placement;
 pub(crate) mod reader;
 pub(crate) mod rebuild;
 pub(crate) mod reclaim;
