@@ -109,6 +109,9 @@ struct Session {
     watch: Option<Arc<Watch>>,
     /// None while a request has taken marks, which are lost if it gets no response.
     full_read: Option<FullRead>,
+    /// The partitions whose last records were in the last response, by index, with the offset after
+    /// these. A request that continues there needs no read, which would wake the partition's shard.
+    drained: BTreeMap<usize, i64>,
 }
 
 struct Entry {
@@ -130,13 +133,25 @@ impl Session {
     fn update(&mut self, topic: TopicKey, partition: i32, ask: Ask) {
         let key = (topic, partition);
         if let Some((index, _, entry)) = self.partitions.get_full_mut(&key) {
-            entry.ask = ask;
-            return self.watch.iter().for_each(|watch| watch.mark(index));
+            let before = std::mem::replace(&mut entry.ask, ask);
+            let at_end = self.drained.remove(&index).map(|end| Ask { fetch_offset: end, ..before });
+            if let Some(watch) = self.watch.as_ref().filter(|_| at_end != Some(ask)) {
+                watch.mark(index);
+            }
+            return;
         }
         self.watch = None;
         self.turns += 1;
         self.bytes += bytes_of(&key.0);
         self.partitions.insert(key, Entry { ask, last: LastAnswer::NOTHING, turn: self.turns });
+    }
+
+    /// The client has not taken the records of these partitions, so it gets them again.
+    fn mark_drained(&mut self) {
+        let drained = std::mem::take(&mut self.drained);
+        if let Some(watch) = &self.watch {
+            drained.into_keys().for_each(|index| watch.mark(index));
+        }
     }
 
     fn in_turn(&self, mut indexes: Vec<usize>) -> Vec<(usize, Asked)> {
@@ -233,9 +248,20 @@ impl Sessions {
         Some(session.in_turn(own.take()))
     }
 
-    /// The request has marked all partitions again that have more to give.
-    pub(crate) fn finish(&mut self, id: i32, full_read: FullRead) {
-        self.sessions.entry(id).and_modify(|session| session.full_read = Some(full_read));
+    /// The request has marked all partitions again that have more to give, except for `drained`.
+    pub(crate) fn finish(
+        &mut self,
+        (id, watch): (i32, &Arc<Watch>),
+        full_read: FullRead,
+        drained: BTreeMap<usize, i64>,
+    ) {
+        let is_own = |it: &&mut Session| it.watch.as_ref().is_some_and(|it| Arc::ptr_eq(it, watch));
+        if let Some(session) = self.sessions.get_mut(&id).filter(is_own) {
+            session.full_read = Some(full_read);
+            // Another connection may have sent a request for this session meanwhile.
+            session.mark_drained();
+            session.drained = drained;
+        }
     }
 
     /// Records the answer for one partition. False if an incremental answer must omit the
@@ -285,6 +311,7 @@ impl Sessions {
             turns: 0,
             watch: None,
             full_read: None,
+            drained: BTreeMap::new(),
         };
         for (topic, partition, ask) in &asks {
             session.update(topic.clone(), *partition, *ask);
@@ -321,6 +348,7 @@ impl Sessions {
         for (topic, partition, ask) in request.asks {
             session.update(topic, partition, ask);
         }
+        session.mark_drained();
         let has_grown = bytes_before < session.bytes;
         if session.partitions.len() > PARTITIONS_MAX || has_grown && !self.has_memory(0, now) {
             self.sessions.remove(&id);

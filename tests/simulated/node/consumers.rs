@@ -100,6 +100,38 @@ fn a_fetch_that_waits_for_min_bytes_reads_each_batch_once() {
 }
 
 #[test]
+fn a_session_that_continues_at_the_end_calls_no_other_shard_and_misses_nothing() {
+    converse(async |shard, client, brokers| {
+        let mut consumer = another(shard, client).await;
+        let all = |offset| (0..PARTITIONS).map(move |it| (it, offset));
+        let opening = waiting(all(0), 0).with_session_epoch(0);
+        let session = consumer.call(&opening, VERSION).await.unwrap().session_id;
+        let mut epochs = 1..;
+        let mut fetch = async |offset| {
+            let request = waiting(all(offset), 0).with_session_id(session);
+            let request = request.with_session_epoch(epochs.next().unwrap());
+            consumer.send(&request, VERSION).await.unwrap();
+            lengths(shard, &mut consumer).await.len() as i32
+        };
+        let mut produce_to_all = async || {
+            for partition in 0..PARTITIONS {
+                produce(client, partition, b"record").await;
+            }
+        };
+        let messages = || brokers.iter().map(Broker::messages_to_shards).sum::<u64>();
+        produce_to_all().await;
+        assert_eq!(fetch(0).await, PARTITIONS);
+        let before = messages();
+        assert_eq!((fetch(1).await, messages()), (0, before));
+        // Records may arrive between a response and the next request, and a consumer may go back.
+        produce_to_all().await;
+        assert_eq!(fetch(1).await, PARTITIONS);
+        produce_to_all().await;
+        assert_eq!([fetch(2).await, fetch(2).await, fetch(3).await], [PARTITIONS, PARTITIONS, 0]);
+    });
+}
+
+#[test]
 fn a_session_misses_no_change_before_or_during_a_request() {
     converse(async |shard, client, _| {
         let mut consumer = another(shard, client).await;

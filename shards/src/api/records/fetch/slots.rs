@@ -106,8 +106,14 @@ impl<'a> Slots<'a> {
             }
         }
         if let Some((id, full_read)) = self.session {
-            self.all.iter().filter(|it| !it.is_quiet()).for_each(|it| self.watch.mark(it.index));
-            self.broker.sessions().borrow_mut().finish(id, full_read);
+            let mut drained = BTreeMap::new();
+            for slot in self.all.iter().filter(|it| !it.is_quiet()) {
+                match slot.drained_at() {
+                    Some(end) => drop(drained.insert(slot.index, end)),
+                    None => self.watch.mark(slot.index),
+                }
+            }
+            self.broker.sessions().borrow_mut().finish((id, &self.watch), full_read, drained);
         }
         self.all
     }
@@ -152,6 +158,14 @@ impl Slot {
     fn is_quiet(&self) -> bool {
         let is_at_end = |item: Item| item.ask.fetch_offset >= self.found.end_for(&item);
         self.item.is_some_and(is_at_end) && self.found.error.is_none() && !self.found.ends_wait()
+    }
+
+    /// The offset after its records, if a request from there would be quiet.
+    fn drained_at(&self) -> Option<i64> {
+        // An outdated replica refuses such a request.
+        let end = self.found.end_for(&self.item.filter(|item| !item.may_be_outdated)?);
+        let is_plain = self.found.error.is_none() && !self.found.ends_wait();
+        self.found.next_offset().filter(|next| is_plain && *next == end)
     }
 
     fn refuse(&mut self, error: ErrorCode) {
