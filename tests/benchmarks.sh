@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs each Python benchmark and the production rows briefly through perf/run, in their own network and process namespaces. It judges no speed.
 #
-#   tests/benchmarks.sh BINARY TOOLS_DIR        TOOLS_DIR has loadgen and measure
+#   tests/benchmarks.sh BINARY TOOLS_DIR        TOOLS_DIR has hosts, loadgen and measure
 #
 # Needs root, and 10 GiB in TMPDIR. Exits with 77 if this machine lacks the namespaces, or the capped volumes of perf/writes.py.
 set -euo pipefail
@@ -47,6 +47,8 @@ briefly queues.py "$binary" memory
 briefly reads.py tls,follower "chronik=$binary"
 briefly schemas.py "$binary"
 briefly validation.py "$binary"
+"$tools/hosts" simulate --shards 8 --disks 4 --scale 0.02 || fail "hosts simulate has failed"
+"${isolated[@]}" "$tools/hosts" check --scale 0.01 "$binary" "$work" || fail "hosts check has failed"
 
 need losetup mount
 need mkfs.xfs xfsprogs
@@ -54,5 +56,7 @@ if ! { [ -w /sys/fs/cgroup/blkio ] && grep -q ':blkio:/$' /proc/self/cgroup && l
     cannot "writes.py and recovery.py need a loop device, and the root group of cgroup v1's blkio controller"
 fi
 briefly writes.py many "chronik=$binary --wal-budget-bytes 64MiB" --turns 1 --seconds 3
+briefly fast.py --count 2 --gibibytes 2 xfs mountpoint "{}/1"
+CHRONIK_WAL_BUDGET_BYTES=128MiB briefly --built "$tools" --server "$binary" --fast ext4 --out "$work/fast" --no-kafka --rounds 1 --scale 0.02 production-one-node
 briefly recovery.py restart "chronik=$binary --wal-budget-bytes 64MiB" --turns 1 --gibibytes 1
 echo "all benchmarks have run in $SECONDS s"

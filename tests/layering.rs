@@ -79,6 +79,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("net/lines", &["net"]),
     ("net/schemas", &[]),
     ("perf", &["net", "rt", "security", "requests"]),
+    ("perf/hosts", &["rt", "net", "shards", "bootstrap", "requests"]),
     ("tests/requests", &["client", "net"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap", "schemas"]),
