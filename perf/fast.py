@@ -9,12 +9,13 @@ The device copies with the same processors as the broker, so compare subjects wi
 
 import argparse
 import contextlib
+import os
+import signal
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from reads import isolate
 from volume import FORMAT, attach
 
 
@@ -28,7 +29,11 @@ def main() -> int:
     options = parser.parse_args()
     if not options.command or min(options.count, options.gibibytes) < 1:
         parser.error("expected a command, at least one volume and at least 1 GiB")
-    isolate()
+    # The other scripts' function for this would also hide the broker's variables from the command.
+    if not os.environ.pop("FAST_HAS_NAMESPACE", None):
+        setup = 'ip link set lo up && echo reno >/proc/sys/net/ipv4/tcp_congestion_control && FAST_HAS_NAMESPACE=1 exec "$@"'
+        os.execvp("unshare", ["unshare", "--net", "--mount", "sh", "-c", setup, "sh", sys.executable, *sys.argv])
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         subprocess.check_call(["mount", "-t", "tmpfs", "-o", f"size={options.gibibytes}G", "tmpfs", directory])
