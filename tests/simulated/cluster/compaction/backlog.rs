@@ -195,6 +195,7 @@ fn a_hanging_disk_stops_no_compaction_on_another() {
     assert!(metric(&cluster, "chronik_compaction_read_bytes_total") > 0.0);
     assert_eq!(metric(&cluster, PASSES), 0.0);
     second.set_state(DiskState::WritesHang);
-    cluster.world.run_for(Duration::from_secs(40));
+    // The other pass begins once the hang is detected, and its rate allows two segments in 40 seconds.
+    cluster.world.run_for(Duration::from_secs(65));
     assert_eq!(metric(&cluster, PASSES), 1.0);
 }
