@@ -94,7 +94,7 @@ impl Node {
         let world = World::new(1, options);
         let brokers = Rc::<RefCell<BTreeMap<ShardId, Broker>>>::default();
         let (started, options) = (brokers.clone(), Arc::new(options_for(host)));
-        let paths = [&[options.data_dir.clone()], &options.more_data_dirs[..]].concat();
+        let paths = [std::slice::from_ref(&options.data_dir), &options.more_data_dirs].concat();
         let address = options.kafka_port;
         let id = world.add_node("broker", host.shards, move |shard| {
             let (started, options) = (started.clone(), options.clone());
