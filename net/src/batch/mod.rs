@@ -18,6 +18,8 @@ pub mod record_scan;
 pub mod record_summary;
 pub mod records;
 pub mod rewrite;
+#[doc(hidden)]
+pub mod unpacked;
 
 use bytes::Bytes;
 

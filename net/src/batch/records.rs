@@ -146,6 +146,16 @@ impl DecompressedRecords {
     pub fn iter(&self) -> Records<'_> {
         Records::new(self.header, &self.records)
     }
+
+    /// The offset of each record, and its bytes in the batch.
+    pub(super) fn encoded(&self) -> impl Iterator<Item = Result<(i64, &[u8]), RecordError>> {
+        let mut records = self.iter();
+        let position = |it: &Records<'_>| self.records.len() - it.reader.remaining();
+        std::iter::from_fn(move || {
+            let start = position(&records);
+            Some(records.next()?.map(|it| (it.offset, &self.records[start..position(&records)])))
+        })
+    }
 }
 
 impl<'a> IntoIterator for &'a DecompressedRecords {

@@ -3,6 +3,7 @@
 mod assignor;
 mod member;
 mod membership;
+mod received;
 mod share;
 
 use std::cell::Cell;

@@ -23,6 +23,7 @@ use net::StrBytes;
 use rt::{Either, Instant, Notify};
 use uuid::Uuid;
 
+use super::received::Received;
 use super::{must_rejoin, Coordinator, RESPONSE_LIMIT};
 use crate::in_flight::InFlight;
 use crate::metadata::{grouped, named, Metadata, Partition};
@@ -279,10 +280,11 @@ impl Shared {
     }
 
     fn process(&self, partition: &Partition, data: PartitionData) -> AcknowledgePartition {
+        let mut received = Received::new(data.records.unwrap_or_default());
         let acquired = data.acquired_records.iter().take_while(|_| self.left.get() > 0);
         let batches = acquired.filter_map(|it| {
             let offsets = it.first_offset..it.last_offset.saturating_add(1);
-            let records = data.records.clone().unwrap_or_default();
+            let records = received.batches_for(offsets.clone());
             let next = (self.process)(partition, records, offsets, &self.left);
             let batch = AcknowledgementBatch::default().with_acknowledge_types(vec![ACCEPT]);
             let batch = batch.with_first_offset(it.first_offset).with_last_offset(next - 1);
