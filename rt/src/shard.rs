@@ -256,6 +256,12 @@ impl Shard {
         matches!(&self.0.backend, Backend::Sim(host) if host.is_mutated(mutation))
     }
 
+    /// Whether it runs in the simulator, which can afford checks that are too slow otherwise.
+    #[doc(hidden)]
+    pub fn is_simulated(&self) -> bool {
+        matches!(self.0.backend, Backend::Sim(_))
+    }
+
     /// Allocates an empty buffer for direct I/O, aligned to 4096 bytes. The capacity is rounded up
     /// to a multiple of that.
     pub fn buffer(&self, capacity: usize) -> Buf {

@@ -6,7 +6,6 @@
 //! window, no matter how large its records are. Treats the contents as untrusted, like
 //! `records.rs`. Pure; on any shard.
 
-use std::hash::{DefaultHasher, Hasher};
 use std::io;
 use std::ops::{ControlFlow, Range};
 
@@ -16,6 +15,9 @@ use crate::batch::one_shot::with_decompressed;
 use crate::batch::records::{seal, RecordError, Records};
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::reader::Reader;
+
+const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 /// The properties of a record that a scan reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +52,7 @@ pub fn scan(
 }
 
 /// Calls `see` with the offset of each record and a hash of its key, until it breaks. The hash is
-/// valid only in this process. Fails like [`scan`], but does not check values and headers.
+/// FNV-1a, and part of a stored format. Fails like [`scan`], but does not check values and headers.
 #[doc(hidden)]
 pub fn scan_keys(
     batch: &Batch,
@@ -250,11 +252,10 @@ impl<'a> Window<'a> {
     }
 
     fn key(&mut self) -> Result<Option<u64>, RecordError> {
-        let (Some(length), mut hasher) = (self.length()?, DefaultHasher::new()) else {
-            return Ok(None);
-        };
-        self.pass(length, |piece| hasher.write(piece))?;
-        Ok(Some(hasher.finish()))
+        let (Some(length), mut hash) = (self.length()?, FNV_BASIS) else { return Ok(None) };
+        let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
+        self.pass(length, |piece| hash = piece.iter().fold(hash, mix))?;
+        Ok(Some(hash))
     }
 
     fn headers(&mut self) -> Result<(), RecordError> {

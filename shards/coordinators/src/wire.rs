@@ -106,6 +106,10 @@ impl Writer {
         self.unsigned(value << 1);
     }
 
+    pub(crate) fn signed_varlong(&mut self, value: i64) {
+        self.unsigned((value << 1 ^ value >> 63) as u64);
+    }
+
     fn varint(&mut self, value: usize) {
         self.unsigned(u32::try_from(value).expect("bounded by the frame limit").into());
     }

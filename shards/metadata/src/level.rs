@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 11] = [
+const ENABLED: [&str; 12] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -28,6 +28,8 @@ const ENABLED: [&str; 11] = [
     "A cluster of strict nodes admits no weaker one. ACLs can apply to groups of users, and topics can have rules \
      and be protected from deletion. Topics can validate records against their schemas, and share groups can keep \
      the order of keys and delay deliveries.",
+    "Share groups store only what an acknowledgement changes. Their waits outlast a restart, and a busy key lets \
+     others pass.",
 ];
 
 /// The level from which on the cluster heals.
@@ -66,6 +68,11 @@ pub const BALANCING_LEVEL: u16 = 10;
 /// would also ignore schema validation, and the order and the delays of share groups.
 #[doc(hidden)]
 pub const POLICY_LEVEL: u16 = 11;
+
+/// The level from which on `__consumer_offsets` has the changes of share groups' windows. An older coordinator
+/// would skip them, and deliver finished records again.
+#[doc(hidden)]
+pub const WINDOW_CHANGES_LEVEL: u16 = 12;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

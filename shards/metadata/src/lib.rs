@@ -51,7 +51,7 @@ pub use image::{
 pub use level::{
     enabled_between, BALANCING_LEVEL, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, KEPT_FILES_LEVEL,
     LINKS_LEVEL, OWNERSHIP_LEVEL, POLICY_LEVEL, QUEUES_LEVEL, SCALING_LEVEL, SITES_LEVEL,
-    STOPS_LEVEL,
+    STOPS_LEVEL, WINDOW_CHANGES_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use log_command::LogCommand;

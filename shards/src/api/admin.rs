@@ -75,6 +75,12 @@ pub trait Admin {
         self.submit(command, timeout)
     }
 
+    /// A share group is about to get a delay, which must not apply to the records that it has already.
+    #[doc(hidden)]
+    fn note_backlog(&self, _group: &str) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
     /// Records that a user has chosen replicas of these topics, which need not exist yet.
     #[doc(hidden)]
     fn mark_manual(&self, _topics: Vec<TopicId>) -> impl Future<Output = Result<(), SubmitError>> {

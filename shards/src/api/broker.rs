@@ -47,6 +47,10 @@ impl Admin for Broker {
         self.state_topics().into_iter().find(|it| it.name == topic)?.setting
     }
 
+    async fn note_backlog(&self, group: &str) {
+        crate::queues::calls::note_backlog(self, group).await
+    }
+
     fn shards(&self) -> u16 {
         self.shard().count()
     }

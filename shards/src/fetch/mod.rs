@@ -151,7 +151,7 @@ pub(crate) async fn read_in_turn(
     let mut empty = true;
     let mut found = Vec::with_capacity(items.len());
     for item in items {
-        let one = read_partition(find, item, left, empty, reach(item)).await;
+        let one = read_partition(find, item, left, empty, (reach(item), true)).await;
         left = left.saturating_sub(one.bytes());
         empty &= one.records.is_empty();
         found.push(one);
@@ -176,8 +176,9 @@ pub(crate) async fn read_together(
         });
         let now;
         (now, items) = items.split_at(fitting.count().max(1));
-        let read =
-            |(at, item)| read_partition(find, item, left, bytes == 0 && at == 0, Reach::Disk);
+        let read = |(at, item)| {
+            read_partition(find, item, left, bytes == 0 && at == 0, (Reach::Disk, true))
+        };
         for one in rt::join_all(now.iter().enumerate().map(read)).await {
             bytes += one.bytes();
             found.push(one);
@@ -186,12 +187,21 @@ pub(crate) async fn read_together(
     found
 }
 
+/// As [`read`], for records that are not sent as they are read. The caller counts what it sends.
+pub(crate) async fn read_uncounted(
+    find: FindPartition<'_>,
+    item: &Item,
+    max_bytes: usize,
+) -> FetchedPartition {
+    read_partition(find, item, max_bytes, true, (Reach::Disk, false)).await
+}
+
 async fn read_partition(
     find: FindPartition<'_>,
     item: &Item,
     left: usize,
     at_least_one: bool,
-    reach: Reach,
+    (reach, is_counted): (Reach, bool),
 ) -> FetchedPartition {
     let partition = match find(item.group) {
         Ok(partition) => partition,
@@ -228,23 +238,18 @@ async fn read_partition(
     let Some(read) = read_unless_hanging(&log, request, reach).await else {
         return FetchedPartition::failed(item.slot, ErrorCode::KafkaStorageError);
     };
-    // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
-    if request.from < log.log_start() && (read.is_err() || item.read_committed) {
-        return remote::read(&partition.borrow(), item, request, found);
-    }
     match read {
+        // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
+        _ if request.from < log.log_start() && (read.is_err() || item.read_committed) => {
+            found = remote::read(&partition.borrow(), item, request, found);
+        }
         Ok(answer) => {
-            found.records = answer.batches;
-            // Only a filler at the end tells the consumer something: where to continue.
-            let last = found.records.pop();
-            found.records.retain(|batch| !is_filler(batch));
-            found.records.extend(last);
+            found.records = without_inner_fillers(answer.batches);
             if item.read_committed && !found.records.is_empty() {
                 found.aborted =
                     partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
                 end_at_lost_marker(&mut found.records, &found.aborted);
             }
-            partition.borrow().traffic().read(found.bytes() as u64);
         }
         Err(ReadError::OutOfRange { .. }) => {
             return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange)
@@ -254,7 +259,18 @@ async fn read_partition(
             return FetchedPartition::failed(item.slot, ErrorCode::KafkaStorageError);
         }
     }
+    if is_counted && !found.records.is_empty() {
+        partition.borrow().traffic().read(found.bytes() as u64);
+    }
     found
+}
+
+/// Only a filler at the end tells the consumer something: where to continue.
+fn without_inner_fillers(mut batches: Vec<Bytes>) -> Vec<Bytes> {
+    let last = batches.pop();
+    batches.retain(|batch| !is_filler(batch));
+    batches.extend(last);
+    batches
 }
 
 /// All disks share the memory for reads of segments, so none of those waits for a disk that hangs.

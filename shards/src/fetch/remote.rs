@@ -37,7 +37,6 @@ pub(super) fn read(
                 found.aborted = read.aborted;
                 end_at_lost_marker(&mut found.records, &found.aborted);
             }
-            partition.traffic().read(found.bytes() as u64);
         }
         Some(Err(error)) => {
             partition.note_remote_failure(from, &error);

@@ -16,7 +16,7 @@
 //! call 13, 14 and 0x8003 to 0x8005  for the backup (`backup/bucket/calls.rs`)
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (its `nodes/mod.rs`)
-//! call 17 to 21 and 0x8007  for share groups (`queues/calls.rs`)
+//! call 17 to 25, 0x8007, 0x8012 and 0x8013  for share groups (`queues/calls.rs`)
 //! call 0x8008 to 0x800b, 0x800e  for links (their `calls.rs`)
 //! call 0x800c, 0x800d  for the schema registry (its `log/mod.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)

@@ -9,6 +9,13 @@
 //! call 20      open         the group's name                      empty
 //! call 21      lease        takes u8, id u64, member and group    whether it is granted u8
 //! call 0x8007  dead letters a record batch                        empty, once it is committed
+//!
+//! from format level 12 on:
+//! call 22      load         as call 17                            0, the notes and the window | 1 | 2 | 3 too long
+//! call 23      store        changes                               for each: 0 | 1 | 2 | 3 its base is not stored
+//! call 24      open all     the group's name                      empty, once its leaders were asked to open it
+//! call 25      busy         numbers of members, as JSON           null
+//! call 0x8012, 0x8013  calls 22 and 23, if they are too long
 //! ```
 //! `leader_calls` adds the partition that is asked. A window has the form of its record (`share_protocol/records.rs`), and
 //! the other numbers are little-endian. A call without a response may have had its effect, and can be repeated.
@@ -17,9 +24,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordinators::consumer_groups::consumer_protocol::PartitionId;
+use coordinators::consumer_groups::share_protocol::changes::NamedChange;
+use coordinators::consumer_groups::share_protocol::notes::Notes;
 use coordinators::consumer_groups::share_protocol::{FencedWindow, NamedWindow, WindowError};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
-use metadata::Topic;
+use metadata::{Topic, TopicId, WINDOW_CHANGES_LEVEL};
 use net::batch::Batch;
 use net::ErrorCode;
 use wal::{Fields, GroupId};
@@ -35,19 +45,43 @@ const STORE: u16 = 18;
 const BOUNDS: u16 = 19;
 const OPEN: u16 = 20;
 pub(super) const LEASE: u16 = 21;
+const LOAD_NOTES: u16 = 22;
+const STORE_CHANGES: u16 = 23;
+const OPEN_ALL: u16 = 24;
+pub(super) const BUSY: u16 = 25;
 const DEAD_LETTERS: u16 = replication::BULK_KINDS + 7;
+const LOAD_LONG: u16 = replication::BULK_KINDS + 0x12;
+const STORE_LONG: u16 = replication::BULK_KINDS + 0x13;
+
+const TOO_LONG: u8 = 3;
+const WITHOUT_BASE: u8 = 3;
+const SHORT_MAX_BYTES: usize = replication::CALL_MAX_BYTES - 1024;
+const OPENED_AT_ONCE: usize = 64;
 
 /// The pause before a coordinator is asked again. It adds to the time of a failover.
 pub(super) const RETRY: Duration = Duration::from_millis(25);
 /// Each queue loads by itself, so a long outage must not keep them all busy.
 const LOAD_RETRY_MAX: Duration = Duration::from_millis(200);
 
+pub(super) enum Stored {
+    Yes,
+    /// The coordinator has lost the state to which the change applies.
+    WithoutBase,
+    Refused,
+}
+
 pub(super) fn table() -> &'static [Call] {
     crate::calls! { broker, body;
-        LOAD, Any => respond_to_load(&broker, &body).await;
+        LOAD, Any => respond_to_load(&broker, &body, LOAD).await;
+        LOAD_NOTES, Any => respond_to_load(&broker, &body, LOAD_NOTES).await;
+        LOAD_LONG, Any => respond_to_load(&broker, &body, LOAD_LONG).await;
         STORE, Any => respond_to_store(&broker, &body).await;
-        BOUNDS, Any => respond_to_bounds(&broker, &body);
+        STORE_CHANGES, Any => respond_to_changes(&broker, &body).await;
+        STORE_LONG, Any => respond_to_changes(&broker, &body).await;
+        BOUNDS, Any => respond_to_bounds(&broker, &body).await;
         OPEN, Any => respond_to_open(&broker, &body);
+        OPEN_ALL, Any => respond_to_open_all(&broker, &body).await;
+        BUSY, Any => super::busy_members::respond(&broker, &body).await;
         LEASE, Any => super::leases::respond(&broker, &body);
         DEAD_LETTERS, Any => append(&broker, &body).await;
     }
@@ -59,15 +93,28 @@ pub(super) fn home(broker: &Broker, group: &str) -> Option<GroupId> {
 }
 
 /// Asks until the coordinator responds.
-pub(super) async fn load(broker: &Broker, asked: NamedWindow) -> Result<FencedWindow, ErrorCode> {
+pub(super) async fn load(
+    broker: &Broker,
+    asked: NamedWindow,
+) -> Result<(FencedWindow, Notes), ErrorCode> {
     let (question, mut pause) = (asked.encode(), RETRY);
+    let mut kind = if has_changes(broker) { LOAD_NOTES } else { LOAD };
     loop {
         let home = home(broker, &asked.group).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        match ask(broker, home, LOAD, &[&question]).await.as_deref() {
-            Some([0, window @ ..]) => {
-                let loaded = NamedWindow::decode_all(window).ok().and_then(|mut it| it.pop());
-                return loaded.map(|it| it.fenced).ok_or(ErrorCode::UnknownServerError);
+        match ask(broker, home, kind, &[&question]).await.as_deref() {
+            Some([0, bytes @ ..]) => {
+                let loaded = match kind {
+                    LOAD => NamedWindow::decode_all(bytes)
+                        .ok()
+                        .and_then(|mut it| it.pop())
+                        .zip(Some(Notes::default())),
+                    _ => Notes::decode_with_window(bytes).ok(),
+                };
+                return loaded
+                    .map(|(it, notes)| (it.fenced, notes))
+                    .ok_or(ErrorCode::UnknownServerError);
             }
+            Some([TOO_LONG]) => kind = LOAD_LONG,
             Some([code]) if *code == WindowError::Fenced as u8 => {
                 return Err(ErrorCode::NotLeaderOrFollower)
             }
@@ -78,21 +125,56 @@ pub(super) async fn load(broker: &Broker, asked: NamedWindow) -> Result<FencedWi
     }
 }
 
-async fn respond_to_load(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+pub(super) fn has_changes(broker: &Broker) -> bool {
+    broker.with_image(|image| image.format_level() >= WINDOW_CHANGES_LEVEL)
+}
+
+async fn respond_to_load(broker: &Broker, question: &[u8], kind: u16) -> Option<Bytes> {
     let (partition, window) = addressed(broker, question)?;
     let (number, asked) =
         (partition.borrow().identity().partition, NamedWindow::decode_all(window).ok()?.pop()?);
-    Some(match broker.coordinators().load_window(number, asked).await.ok()? {
-        Ok(loaded) => [&[0][..], &loaded.encode()].concat().into(),
-        Err(error) => vec![error as u8].into(),
-    })
+    let loaded = match broker.coordinators().load_with_notes(number, asked).await.ok()? {
+        Ok((loaded, _)) if kind == LOAD => loaded.encode(),
+        Ok((loaded, notes)) => notes.encode_with(&loaded),
+        Err(error) => return Some(vec![error as u8].into()),
+    };
+    let is_too_long = kind == LOAD_NOTES && loaded.len() > SHORT_MAX_BYTES;
+    Some(if is_too_long { vec![TOO_LONG] } else { [&[0][..], &loaded].concat() }.into())
 }
 
-/// Whether each window is stored.
-pub(super) async fn store(broker: &Broker, home: GroupId, windows: &[Bytes]) -> Option<Vec<bool>> {
+/// The outcome for each window, which has the form of this format level.
+pub(super) async fn store(
+    broker: &Broker,
+    home: GroupId,
+    windows: &[Bytes],
+    level: u16,
+) -> Option<Vec<Stored>> {
+    let kind = match windows.iter().map(Bytes::len).sum() {
+        _ if level < WINDOW_CHANGES_LEVEL => STORE,
+        0..=SHORT_MAX_BYTES => STORE_CHANGES,
+        _ => STORE_LONG,
+    };
     let fields = Vec::from_iter(windows.iter().map(|window| &window[..]));
-    let codes = ask(broker, home, STORE, &fields).await.filter(|it| it.len() == windows.len())?;
-    Some(codes.iter().map(|code| *code == 0).collect())
+    let codes = ask(broker, home, kind, &fields).await.filter(|it| it.len() == windows.len())?;
+    let outcome = |code: &u8| match *code {
+        0 => Stored::Yes,
+        WITHOUT_BASE => Stored::WithoutBase,
+        _ => Stored::Refused,
+    };
+    Some(codes.iter().map(outcome).collect())
+}
+
+async fn respond_to_changes(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let (partition, changes) = addressed(broker, question)?;
+    let (number, changes) =
+        (partition.borrow().identity().partition, NamedChange::decode_all(changes).ok()?);
+    let code = |outcome: Result<bool, WindowError>| match outcome {
+        Ok(true) => 0,
+        Ok(false) => WITHOUT_BASE,
+        Err(error) => error as u8,
+    };
+    let outcomes = broker.coordinators().store_changes(number, changes).await.ok()?;
+    Some(outcomes.into_iter().map(code).collect())
 }
 
 async fn respond_to_store(broker: &Broker, question: &[u8]) -> Option<Bytes> {
@@ -124,7 +206,8 @@ pub async fn bind_to_term(
     topic: &Topic,
     (number, start): (i32, i64),
 ) -> Option<()> {
-    let response = ask(broker, topic.partition(number)?.group, BOUNDS, &[]).await?;
+    // With the group's name, a leader that still shows the old window notices the reset.
+    let response = ask(broker, topic.partition(number)?.group, BOUNDS, &[group.as_bytes()]).await?;
     let mut fields = Fields::new(response.get(8..)?);
     (0..=fields.i64().ok()?).contains(&start).then_some(())?;
     // A node of 0.3.0 does not send it.
@@ -133,7 +216,7 @@ pub async fn bind_to_term(
     load(broker, window).await.ok().map(drop)
 }
 
-fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+async fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let (partition, group) = addressed(broker, question)?;
     let mut numbers = vec![
         partition.borrow().log_start(),
@@ -143,23 +226,49 @@ fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let (group, partition) =
         (std::str::from_utf8(group).ok()?, partition.borrow().identity().owner.group);
     let queue = Queues::of(broker).find(&group.into(), partition);
-    if let Some(waits) = queue.and_then(|it| it.waits()) {
+    if let Some(waits) = async { queue?.confirmed_waits().await }.await {
         let (offset, blocked) = waits.blocker.unwrap_or((-1, 0));
         numbers.extend([waits.records, offset, blocked]);
     }
     Some(numbers.into_iter().flat_map(i64::to_le_bytes).collect())
 }
 
-/// Asks the leader of a partition to load the queue of a group.
-pub(super) async fn open(broker: &Broker, partition: GroupId, group: &str) {
-    ask(broker, partition, OPEN, &[group.as_bytes()]).await;
+/// Makes the leaders of a group note which records are due, before the group gets a delay.
+pub async fn note_backlog(broker: &Broker, group: &str) {
+    if let Some(home) = home(broker, group).filter(|_| has_changes(broker)) {
+        ask(broker, home, OPEN_ALL, &[group.as_bytes()]).await;
+    }
+}
+
+async fn respond_to_open_all(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let (partition, group) = addressed(broker, question)?;
+    let (number, group) =
+        (partition.borrow().identity().partition, std::str::from_utf8(group).ok()?);
+    let windows = broker.coordinators().windows(number, group.to_owned()).await.unwrap_or_default();
+    let started = windows.into_iter().filter(|(_, window)| window.start.is_some());
+    open(broker, &Vec::from_iter(started.map(|(partition, _)| (group.to_owned(), partition))))
+        .await;
+    Some(Bytes::new())
+}
+
+/// Asks the leaders of these partitions to load the queues of these groups.
+pub(super) async fn open(broker: &Broker, windows: &[(String, PartitionId)]) {
+    for some in windows.chunks(OPENED_AT_ONCE) {
+        let image = broker.image();
+        let calls = some.iter().filter_map(|(group, (topic, number))| {
+            let partition = image.topic_by_id(TopicId(*topic))?.partition(*number)?.group;
+            Some(ask(broker, partition, OPEN, &[group.as_bytes()]))
+        });
+        rt::join_all(calls).await;
+    }
 }
 
 fn respond_to_open(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let (partition, group) = addressed(broker, question)?;
     let (partition, group) =
         (partition.borrow().identity().owner.group, std::str::from_utf8(group).ok()?);
-    Queues::of(broker).open(broker, &group.into(), partition).ok().map(|_| Bytes::new())
+    Queues::of(broker).open(broker, &group.into(), partition).ok()?.note_wanted();
+    Some(Bytes::new())
 }
 
 /// Whether the batch is committed.

@@ -13,18 +13,15 @@ use wal::GroupId;
 
 use super::letter_batches::{copy, Copies, Letter, Letters, ROUND_BYTES};
 use super::queue::Queue;
-use super::{calls, delivery};
+use super::{calls, reads};
 use crate::config::group_settings::{takes_dead_letters, DEAD_LETTERS_ENABLE};
 use crate::fetch;
-use crate::shard::Broker;
 
 /// In one round.
 const LETTERS_MAX: usize = 500;
 const BATCH_MAX_BYTES: usize = replication::BULK_MAX_BYTES - 1024;
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
-const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
-const REMINDERS_AT_ONCE: usize = 64;
 
 enum Obstacle {
     Temporary,
@@ -37,22 +34,6 @@ enum Obstacle {
 struct Destination {
     partition: GroupId,
     batch_max_bytes: usize,
-}
-
-/// Runs on the coordinators' side. A new leader loads a queue only when it is asked, and a group may have no worker.
-pub(super) async fn remind_leaders(broker: Broker) {
-    loop {
-        broker.shard().sleep(REMINDER_INTERVAL).await;
-        for some in broker.coordinators().pending_dead_letters().chunks(REMINDERS_AT_ONCE) {
-            let image = broker.image();
-            let reminders = some.iter().filter_map(|(group, (topic, number))| {
-                let partition =
-                    image.topic_by_id(metadata::TopicId(*topic))?.partition(*number)?.group;
-                Some(calls::open(&broker, partition, group))
-            });
-            rt::join_all(reminders).await;
-        }
-    }
 }
 
 /// Returns when the queue has closed.
@@ -171,11 +152,11 @@ async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
 /// The records of the letters below the returned offset, as far as the log still has them.
 async fn read_copies(queue: &Queue, letters: &[Letter]) -> Result<(Copies, i64), Obstacle> {
     let (item, log_start) =
-        (delivery::item(queue, letters[0].0, false), queue.partition.borrow().log_start());
+        (reads::item(queue, letters[0].0, false), queue.partition.borrow().log_start());
     if item.ask.fetch_offset < log_start {
         return Ok((Copies::new(), log_start));
     }
-    let found = delivery::read(queue, item, ROUND_BYTES).await;
+    let found = reads::read(queue, item, ROUND_BYTES).await;
     if found.is_loading {
         fetch::wait(&|group| queue.broker.find_partition(group), vec![item]).await;
     }

@@ -1,15 +1,16 @@
 //! Decides up to which offset a queue's records have waited for `share.delivery.delay.ms`.
 //!
 //! Producers choose timestamps, so the leader notes when the high watermark has passed each offset,
-//! in about a thousand steps for each delay. Records from before the queue was loaded count as
-//! new, unless the topic has the broker's timestamps. No record is due early. On the queue's shard.
+//! in about a thousand steps for each delay. A few of those are stored with the window. Other
+//! records from before the load count as new, unless the topic has the broker's timestamps. No
+//! record is due early. On the queue's shard.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::delivery;
 use super::queue::Queue;
+use super::reads;
 use crate::config::topic::TimestampType;
 use crate::fetch;
 use crate::shard::replicas::time_search::search;
@@ -58,27 +59,29 @@ async fn follow_arrivals(queue: &Rc<Queue>, mut arrivals: VecDeque<Arrival>) {
         let due = sleep(arrivals.front().map_or(delay_ms.max(60_000), |it| it.0 + delay_ms - now));
         let arrival = async {
             let find = |group| queue.broker.find_partition(group);
-            fetch::wait(&find, vec![delivery::item(queue, seen, false)]).await;
+            fetch::wait(&find, vec![reads::item(queue, seen, false)]).await;
             sleep(step).await;
         };
         rt::either(rt::either(due, arrival), rescheduled).await;
     }
 }
 
-/// What the timestamps say about the records that are in the log already.
+/// What the window's notes and the timestamps say about the records that are in the log already.
 async fn earlier_arrivals(queue: &Queue, delay_ms: i64) -> VecDeque<Arrival> {
-    let mut arrivals = VecDeque::new();
-    if queue.partition.borrow().config().timestamp_type != TimestampType::LogAppendTime {
-        return arrivals;
-    }
     let (now, wall_ms) = (now_ms(queue), queue.broker.shard().wall_ms());
-    let end = queue.partition.borrow().high_watermark();
-    for age in (1..=SEARCHES).rev().map(|it| it * delay_ms / SEARCHES) {
-        if let Ok(hit) = search(&queue.partition, (wall_ms - age).max(0), end).await {
-            arrivals.push_back((now - age, hit.map_or(end, |hit| hit.offset.0.min(end))));
+    let noted = queue.look(|it| it.notebook.arrivals(queue.broker.shard().now()));
+    let mut arrivals =
+        Vec::from_iter(noted.iter().flatten().map(|(age, end)| (now + 1 - age, *end)));
+    if queue.partition.borrow().config().timestamp_type == TimestampType::LogAppendTime {
+        let end = queue.partition.borrow().high_watermark();
+        for age in (1..=SEARCHES).map(|it| it * delay_ms / SEARCHES) {
+            if let Ok(hit) = search(&queue.partition, (wall_ms - age).max(0), end).await {
+                arrivals.push((now - age, hit.map_or(end, |hit| hit.offset.0.min(end))));
+            }
         }
     }
-    arrivals
+    arrivals.sort_unstable();
+    arrivals.into()
 }
 
 fn now_ms(queue: &Queue) -> i64 {

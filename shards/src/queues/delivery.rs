@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use net::batch::{Batch, BatchHeader, Batches};
+use net::batch::{Batch, BatchHeader};
 use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use wal::GroupId;
@@ -14,18 +14,15 @@ use wal::GroupId;
 use super::gaps::{self, Aborted};
 use super::leases::{self, Lease};
 use super::queue::Queue;
-use super::window::{Holder, Piece, Wanted};
-use super::{keys, Queues};
-use crate::fetch::sessions::Ask;
-use crate::fetch::{self, FetchedPartition, Item};
+use super::reads::{self, item};
+use super::window::{Holder, Piece, Wanted, Window};
+use super::{keys, thinning, Queues};
+use crate::fetch;
 use crate::partition::confirm_leader;
 use crate::shard::Broker;
 
-/// The size of a read while the size of the records is unknown, and the least size of later ones.
-const FIRST_READ_BYTES: usize = 1 << 20;
-const READ_MIN_BYTES: usize = 16 << 10;
 /// For one response from one queue.
-const READS_MAX: usize = 8;
+const READS_MAX: usize = 64;
 
 /// What a response still has room for.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +37,8 @@ pub struct Room {
 pub struct Delivery {
     pub records: Vec<Bytes>,
     pub acquired: Vec<AcquiredRecords>,
+    /// Whether records wait behind these, so that the member should return soon.
+    pub has_followers: bool,
 }
 
 /// The partitions that have records or an error, each by its index in the request.
@@ -117,9 +116,7 @@ async fn collect(
     for _ in (1..READS_MAX).take_while(|_| queue.settings().rules.is_sparse()) {
         let left = share - (wanted - room.wanted.records);
         let end = all.records.last().and_then(|it| BatchHeader::parse(it).ok());
-        let from = queue.next_offset().ok().flatten().filter(|from| {
-            end.is_some_and(|it| it.next_offset() <= *from) && queue.next_isolated().is_none()
-        });
+        let from = end.and_then(|it| queue.next_offset_from(it.next_offset()));
         let Some(from) = from.filter(|_| left > 0 && !room.is_full()) else { break };
         // The next fetch reports an error.
         let Ok(Some(more)) = read_and_acquire(queue, holder, (from, None), left, room).await else {
@@ -128,6 +125,8 @@ async fn collect(
         all.records.extend(more.records);
         all.acquired.extend(more.acquired);
     }
+    all.has_followers =
+        queue.is_ordered && queue.look(|it| it.has_followers(holder.session)) == Some(true);
     Ok(Some(all))
 }
 
@@ -143,83 +142,49 @@ async fn read_and_acquire(
     wanted.records = wanted.records.min(share);
     wanted.is_exact |= queue.is_ordered;
     let records = wanted.records.min(settings.rules.window_limit) as usize;
-    let bytes = expected_bytes(queue, records).min(room.bytes);
-    let (batches, aborted) = batches(queue, from, bytes, (room.bytes, room.is_empty)).await?;
-    if batches.is_empty() {
+    let (rules, mut batches) = (settings.rules, Vec::new());
+    let unpacked =
+        queue.queues.unpacked.find(queue.id, from).flatten().filter(|_| rules.is_sparse());
+    let pieces = if let Some(unpacked) = &unpacked {
+        let free = queue.look(|it| Vec::from_iter(it.free_in(unpacked.offsets(), rules)));
+        thinning::pieces(unpacked, free.unwrap_or_default(), Room { wanted, ..*room })
+    } else {
+        let expected =
+            |it: &Window| reads::expected_bytes(queue, it.free_in(from..i64::MAX, rules), records);
+        let bytes = queue.look(expected).unwrap_or(0).min(room.bytes);
+        let (found, aborted) =
+            reads::batches(queue, from, bytes, (room.bytes, room.is_empty)).await?;
+        batches = found;
+        pieces(queue, from, &batches, aborted, records).await?
+    };
+    if pieces.is_empty() {
         return Ok(None);
     }
-    let pieces = pieces(queue, from, &batches, aborted, records).await?;
     let until = queue.broker.shard().now() + settings.lock_duration;
     let acquired = queue.change(|window, it| {
         window.acquire(&pieces, (holder, until), (wanted, isolated), it.rules)
     });
     let Some(acquired) = acquired.filter(|it| !it.is_empty()) else { return Ok(None) };
-    let has_acquired = |batch: &Batch| {
-        let at = acquired.partition_point(|it| it.offsets.end <= batch.header.base_offset);
-        acquired.get(at).is_some_and(|it| it.offsets.start < batch.header.next_offset())
-    };
-    let records = Vec::from_iter(batches.into_iter().filter(has_acquired).map(|it| it.bytes));
+    let mut records = Vec::new();
+    if let Some(unpacked) = unpacked {
+        records.push(thinning::copy(queue, &unpacked, &acquired)?);
+    }
+    for batch in batches {
+        match thinning::within(&acquired, batch.header.base_offset..batch.header.next_offset()) {
+            [] => {}
+            own if rules.is_sparse() => records.push(thinning::thin(queue, batch, own).await?),
+            _ => records.push(batch.bytes),
+        }
+    }
+    let bytes = records.iter().map(Bytes::len).sum();
+    queue.partition.borrow().traffic().read(bytes as u64);
     room.wanted.records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
-    room.bytes = room.bytes.saturating_sub(records.iter().map(Bytes::len).sum());
+    room.bytes = room.bytes.saturating_sub(bytes);
     room.is_empty = false;
     if isolated.is_some() {
         room.wanted.records = 0;
     }
-    Ok(Some(Delivery { records, acquired }))
-}
-
-pub(super) fn expected_bytes(queue: &Queue, records: usize) -> usize {
-    match queue.record_bytes.get() {
-        0 => FIRST_READ_BYTES,
-        each => each * (records + records / 8) + READ_MIN_BYTES,
-    }
-}
-
-/// Reads about `bytes` at the group's isolation level, and cuts them as [`fetch::fit`] does.
-pub(super) async fn batches(
-    queue: &Queue,
-    from: i64,
-    bytes: usize,
-    (max_bytes, at_least_one): (usize, bool),
-) -> Result<(Vec<Batch>, Aborted), ErrorCode> {
-    let mut found = read(queue, item(queue, from, queue.settings().reads_committed), bytes).await;
-    match found.error {
-        // Retention has overtaken the read.
-        ErrorCode::OffsetOutOfRange => return Ok(Default::default()),
-        error => error.is_none().then_some(()).ok_or(error)?,
-    }
-    fetch::fit(&mut found.records, max_bytes, at_least_one);
-    let batches =
-        found.records.iter().cloned().flat_map(Batches::new).collect::<Result<Vec<_>, _>>();
-    let batches = batches.or(Err(ErrorCode::KafkaStorageError))?;
-    if let Some((first, last)) = batches.first().zip(batches.last()) {
-        let offsets = (last.header.next_offset() - first.header.base_offset).max(1) as usize;
-        queue.record_bytes.set(found.bytes().div_ceil(offsets));
-    }
-    let aborted = found.aborted.iter();
-    Ok((batches, aborted.map(|it| ((it.producer_id, it.first_offset), it.marker_offset)).collect()))
-}
-
-/// Returns at least one batch, if there is any.
-pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> FetchedPartition {
-    let network = queue.broker.network();
-    let log = queue.partition.borrow().log().clone();
-    let from = log::Offset(item.ask.fetch_offset);
-    let reserved = match log.is_cached(from, max_bytes as u64) || from >= log.log_end() {
-        true => None,
-        false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
-    };
-    let find = |group| queue.broker.find_partition(group);
-    let reading = fetch::read(&find, vec![item], max_bytes);
-    let found = network.hold_briefly(queue.broker.shard(), max_bytes, || drop(reserved), reading);
-    found.await.pop().expect("each item has a result")
-}
-
-pub(super) fn item(queue: &Queue, fetch_offset: i64, read_committed: bool) -> Item {
-    let ask =
-        Ask { fetch_offset, current_leader_epoch: -1, last_fetched_epoch: -1, max_bytes: i32::MAX };
-    let group = queue.raft_group();
-    Item { slot: 0, group, ask, read_committed, from_follower: false, may_be_outdated: false }
+    Ok(Some(Delivery { records, acquired, has_followers: false }))
 }
 
 async fn pieces(

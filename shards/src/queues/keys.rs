@@ -1,6 +1,7 @@
 //! Reads the keys of an ordered queue's next records, before any of them can be acquired.
 //!
-//! Only their hashes are kept. Batches are decompressed piece by piece, on a thread.
+//! Only their hashes are kept, and those that an earlier leader has stored need no read.
+//! Batches are decompressed piece by piece, on a thread.
 
 use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
@@ -13,26 +14,48 @@ use net::record_scan::scan_keys;
 use net::records::RecordError;
 use net::ErrorCode;
 
-use super::delivery;
 use super::gaps::{has_jobs, Aborted};
 use super::queue::Queue;
+use super::reads;
 use super::window::{Key, Keys};
 
 /// In one read. They bound the shard's time for it, and by how much it exceeds the limit on waiting records.
 const READ_MAX_BYTES: usize = 1 << 20;
 const RECORDS_MAX: usize = 2000;
+/// For one fetch, if the records of a loaded window lie far apart.
+const READS_MAX: usize = 16;
 /// A read with a batch that decompresses to more times its size may take seconds. A shard has only one such at a time.
 const USUAL_RATIO: usize = 64;
 
 /// Reads more keys if the members need them.
 pub(super) async fn read_more(queue: &Rc<Queue>) -> Result<(), ErrorCode> {
     let _turn = queue.reading.acquire(1).await;
-    let Some(Range { start: from, end }) = queue.next_unread() else { return Ok(()) };
+    let mut left = RECORDS_MAX;
+    for _ in 0..READS_MAX {
+        let Some(unread) = queue.next_unread().filter(|_| left > 0) else { break };
+        let noted = queue.look(|it| it.noted_keys(unread.start, RECORDS_MAX)).flatten();
+        let Some(found) = (if noted.is_some() { noted } else { read(queue, unread).await? }) else {
+            break;
+        };
+        left = left.saturating_sub(found.records.len());
+        queue.change(|window, it| window.admit(&found, queue.broker.shard().now(), it.rules));
+    }
+    Ok(())
+}
+
+async fn read(
+    queue: &Queue,
+    Range { start: from, end }: Range<i64>,
+) -> Result<Option<Keys>, ErrorCode> {
+    if from >= queue.partition.borrow().high_watermark() {
+        return Ok(None);
+    }
     let records = RECORDS_MAX.min((end - from) as usize);
-    let bytes = delivery::expected_bytes(queue, records).min(READ_MAX_BYTES);
-    let read = Arc::new(delivery::batches(queue, from, bytes, (usize::MAX, true)).await?);
+    let bytes = queue.look(|it| reads::expected_bytes(queue, it.unread(from), records));
+    let bytes = bytes.unwrap_or(0).min(READ_MAX_BYTES);
+    let read = Arc::new(reads::batches(queue, from, bytes, (usize::MAX, true)).await?);
     if read.0.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let shard = queue.broker.shard();
     let attempt = |ratio| {
@@ -44,9 +67,7 @@ pub(super) async fn read_more(queue: &Rc<Queue>) -> Result<(), ErrorCode> {
         let _turn = queue.broker.validation_workers().huge.acquire(1).await;
         found = attempt(usize::MAX).await;
     }
-    let found = found.ok().flatten().ok_or(ErrorCode::KafkaStorageError)?;
-    queue.change(|window, settings| window.admit(&found, shard.now(), settings.rules));
-    Ok(())
+    found.ok().flatten().map(Some).ok_or(ErrorCode::KafkaStorageError)
 }
 
 /// `None` if a batch decompresses to more than `ratio` times its size.
@@ -106,6 +127,7 @@ mod tests {
         };
         let plain = found(Codec::None, b"", USUAL_RATIO).unwrap();
         assert!(matches!(plain[..], [(0, None), (1, Some(a)), (2, Some(b))] if a != b));
+        assert_eq!(plain[2].1, Key::new(0xcbf2_9ce4_8422_2325), "hashes are stored");
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             assert_eq!(found(codec, &padding, usize::MAX).as_ref(), Some(&plain));
             assert_eq!(found(codec, b"a", usize::MAX).as_ref(), Some(&plain));

@@ -4,6 +4,7 @@
 //! coordinator at the first fetch, and every change is stored there before an acknowledgement is confirmed. Locks are
 //! only in memory. `Partition` knows nothing of queues, so a produce does not pay for them. One instance per shard.
 
+pub mod busy_members;
 pub mod calls;
 mod dead_letters;
 mod delay;
@@ -14,17 +15,21 @@ mod leases;
 mod letter_batches;
 mod metrics;
 mod queue;
+mod reads;
 mod settings;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod thinning;
+mod unpacked;
 pub mod window;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use net::{ErrorCode, LocalFuture};
 use wal::GroupId;
@@ -34,6 +39,8 @@ use self::window::{Acknowledgement, Holder};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::samples::Samples;
 use crate::shard::Broker;
+
+const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Creates a dead-letter topic of this name.
 type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), (ErrorCode, String)>>;
@@ -47,6 +54,10 @@ pub struct Queues {
     stores: stores::Stores,
     counts: metrics::Counts,
     leases: leases::Leases,
+    unpacked: unpacked::Cache,
+    busy: busy_members::Unsent,
+    /// Counts the queues.
+    started: Cell<u64>,
     create_topic: CreateTopic,
 }
 
@@ -62,8 +73,7 @@ impl Drop for Ending {
 
 impl Feature for Queues {
     fn start(&self, broker: &Broker) {
-        let (ending, reminding) =
-            (Ending(Queues::of(broker)), dead_letters::remind_leaders(broker.clone()));
+        let (ending, reminding) = (Ending(Queues::of(broker)), remind_leaders(broker.clone()));
         let task = async move {
             let _ending = ending;
             reminding.await;
@@ -84,8 +94,8 @@ impl Feature for Queues {
 
 impl Queues {
     pub fn new(create_topic: CreateTopic) -> Queues {
-        let (table, stores, counts, leases) = Default::default();
-        Queues { table, stores, counts, leases, create_topic }
+        let (table, stores, counts, leases, unpacked, busy, started) = Default::default();
+        Queues { table, stores, counts, leases, unpacked, busy, started, create_topic }
     }
 
     pub fn of(broker: &Broker) -> Rc<Queues> {
@@ -151,5 +161,13 @@ impl Queues {
         let queue = Queue::start(broker, self, group, led);
         self.table.borrow_mut().insert((group.clone(), partition), queue.clone());
         Ok(queue)
+    }
+}
+
+/// Runs on the coordinators' side. A new leader loads a queue only when it is asked, and a group may have no worker.
+async fn remind_leaders(broker: Broker) {
+    loop {
+        broker.shard().sleep(REMINDER_INTERVAL).await;
+        calls::open(&broker, &broker.coordinators().windows_with_work()).await;
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use metadata::WINDOW_CHANGES_LEVEL;
 use net::allowances::{Allowance, Claimant};
 
 use super::window::{Rules, RUN_BYTES};
@@ -22,10 +23,12 @@ pub(super) struct Settings {
     pub delay_ms: i64,
     pub reads_committed: bool,
     pub allows_renewal: bool,
+    /// Whether the cluster stores the changes of windows, and notes about their records.
+    pub has_notes: bool,
 }
 
 impl Settings {
-    pub fn of(config: GroupSettings<'_>) -> Settings {
+    pub fn of(config: GroupSettings<'_>, format_level: u16) -> Settings {
         let duration = |name| Duration::from_millis(config.number(name) as u64);
         let rules = Rules {
             delivery_limit: config.number("share.delivery.count.limit") as u8,
@@ -35,6 +38,7 @@ impl Settings {
             backoff: duration(BACKOFF),
             backoff_max: duration(BACKOFF_MAX),
             waiting_limit: WAITING_LIMIT,
+            busy_limit: WAITING_LIMIT / 2,
             due_end: i64::MAX,
         };
         Settings {
@@ -43,13 +47,19 @@ impl Settings {
             delay_ms: config.number(DELAY).into(),
             reads_committed: config.reads_committed(),
             allows_renewal: config.allows_renewal(),
+            has_notes: format_level >= WINDOW_CHANGES_LEVEL,
         }
     }
 
-    /// Waiting records leave half of the memory for groups to other state.
+    /// Waiting records leave half of the memory for groups to other state, and those behind
+    /// busy keys three quarters.
     pub fn limit_to(&mut self, memory: &Allowance) {
         if !memory.admits(RUN_BYTES, Claimant::Known) {
             self.rules.window_limit = SHORT_WINDOW_LIMIT;
+        }
+        // A busy key would get slower if each of its turns stored a longer window.
+        if !self.has_notes || memory.used() > memory.max() / 4 {
+            self.rules.busy_limit = 2 * self.rules.window_limit as usize;
         }
         if memory.used() > memory.max() / 2 {
             self.rules.waiting_limit = self.rules.window_limit as usize;

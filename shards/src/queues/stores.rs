@@ -1,6 +1,6 @@
 //! Sends changed windows to their coordinators, as a group commit.
 //!
-//! A shard has at most one call in flight to each partition of `__consumer_offsets`. The call carries the present state of
+//! A shard has at most one call in flight to each partition of `__consumer_offsets`. The call carries the changes of
 //! all windows that wait, and a failed one is repeated until its queues close.
 
 use std::cell::{Cell, RefCell};
@@ -9,23 +9,22 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metadata::POLICY_LEVEL;
 use rt::Instant;
 use wal::GroupId;
 
-use super::calls::{self, RETRY};
+use super::calls::{self, Stored, RETRY};
 use super::queue::Queue;
 use super::Queues;
 use crate::shard::Broker;
 
 /// A call takes no further window beyond this size. The longest window has about 730 KB.
 pub(super) const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 4;
-/// A shard stores sparse windows of more bytes at 10 MB/s together, so that it and the coordinators have time for others.
+/// A shard sends longer stores of sparse windows at 10 MB/s together, so that it and the coordinators have time for others.
 const PACED_BYTES: usize = 16 << 10;
 const PACE_PER_BYTE: Duration = Duration::from_nanos(100);
 
-/// A queue, and the version of it that a call carries.
-type Sent = (Rc<Queue>, u64);
+/// A queue, and the version and the serial number that a call carries.
+type Sent = (Rc<Queue>, u64, u64);
 
 #[derive(Default)]
 pub(super) struct Stores {
@@ -69,19 +68,18 @@ impl Stores {
     }
 
     /// The next queues with their versions, and their windows. `None` ends the task.
-    fn take(&self, home: GroupId) -> Option<(Vec<Sent>, Vec<Bytes>)> {
+    fn take(&self, home: GroupId, level: u16) -> Option<(Vec<Sent>, Vec<Bytes>)> {
         let (mut queues, mut windows, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut waiting = self.waiting.borrow_mut();
         while bytes < CALL_BYTES {
             let Some(queue) = waiting.get_mut(&home)?.pop_front() else { break };
             queue.is_queued_for_store.set(false);
             if queue.is_open() {
-                let may_pack = queue.broker.with_image(|it| it.format_level() >= POLICY_LEVEL);
-                let (window, version) = (queue.named_window().encode_as(may_pack), queue.version());
+                let ((window, serial), version) = (queue.take_store(level), queue.version());
                 queue.stored_bytes.set(window.len());
                 bytes += window.len();
                 windows.push(window);
-                queues.push((queue, version));
+                queues.push((queue, version, serial));
             }
         }
         if queues.is_empty() {
@@ -92,19 +90,20 @@ impl Stores {
 }
 
 async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
-    while let Some((queues, windows)) = all.stores.take(home) {
-        let began = broker.shard().now();
-        let Some(outcomes) = calls::store(&broker, home, &windows).await else {
-            queues.iter().for_each(|(queue, _)| all.stores.add(queue));
+    loop {
+        let (level, began) = (broker.with_image(|it| it.format_level()), broker.shard().now());
+        let Some((queues, windows)) = all.stores.take(home, level) else { return };
+        let Some(outcomes) = calls::store(&broker, home, &windows, level).await else {
+            queues.iter().for_each(|(queue, ..)| all.stores.add(queue));
             broker.shard().sleep(RETRY).await;
             continue;
         };
         all.counts.stored(broker.shard().now().saturating_since(began));
-        for ((queue, version), is_stored) in queues.into_iter().zip(outcomes) {
-            if is_stored {
-                queue.note_stored(version)
-            } else {
-                queue.close()
+        for ((queue, version, serial), outcome) in queues.into_iter().zip(outcomes) {
+            match outcome {
+                Stored::Yes => queue.note_stored(version, serial),
+                Stored::WithoutBase => all.stores.add(&queue),
+                Stored::Refused => queue.close(),
             }
         }
     }

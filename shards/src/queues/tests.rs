@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use coordinators::consumer_groups::share_protocol::changes::{Change, NamedChange, StoredWindow};
+use coordinators::consumer_groups::share_protocol::notes::{self, Notes, Timer};
 use coordinators::consumer_groups::share_protocol::{
     self as stored, FencedWindow, NamedWindow, RecordState,
 };
@@ -24,6 +26,7 @@ const PLAIN: Rules = Rules {
     backoff: Duration::ZERO,
     backoff_max: Duration::from_secs(3),
     waiting_limit: 90,
+    busy_limit: 45,
     due_end: i64::MAX,
 };
 
@@ -55,6 +58,9 @@ struct Model {
     rules: Rules,
     now: Instant,
     versions: Versions,
+    coordinator: StoredWindow,
+    /// The serial number that it has, if the leader knows that.
+    base: Option<u64>,
     /// The records that the stored window has as ended.
     stored_ends: BTreeSet<i64>,
     /// The earliest time of each released record's next delivery.
@@ -75,6 +81,8 @@ impl Model {
             rules,
             now,
             versions,
+            coordinator: StoredWindow::new(FencedWindow::default()),
+            base: None,
             stored_ends,
             retries,
             held,
@@ -86,12 +94,25 @@ impl Model {
 
     fn settle(&mut self) {
         self.window.settle(self.now, self.versions, self.rules);
+        self.window.check(self.rules);
         self.versions.next += u64::from(self.window.take_changes().0);
     }
 
+    /// A store whose response is lost.
+    fn send(&mut self, does_arrive: bool) -> u64 {
+        let serial = self.coordinator.to_full().0.serial + 1;
+        let change = Change { serial, ..self.window.take_change(self.base.take(), self.now) };
+        let sent = NamedChange { group: "g".to_owned(), partition: Default::default(), change };
+        assert_eq!(NamedChange::decode_all(&sent.encode()).unwrap(), std::slice::from_ref(&sent));
+        assert!(!does_arrive || self.coordinator.apply(sent.change));
+        serial
+    }
+
     fn store(&mut self) {
+        self.base = Some(self.send(true));
         self.versions.stored = self.versions.next - 1;
         let stored = self.window.stored();
+        assert_eq!(*self.coordinator.window(), stored);
         let mut end = stored.start.unwrap();
         self.stored_ends = (0..end).collect();
         for run in stored.runs {
@@ -125,12 +146,14 @@ impl Model {
         if let Some(from) = unread.filter(|it| *it < END) {
             let offsets = from..END.min(from + 2 * records);
             let found = self::records().filter(|it| offsets.contains(it));
-            let keys = Keys { records: found.map(|it| (it, key(it))).collect(), offsets };
+            let read = Keys { records: found.map(|it| (it, key(it))).collect(), offsets };
+            let keys = self.window.noted_keys(from, records as usize).unwrap_or(read);
+            assert!(keys.records.iter().all(|(offset, it)| *it == key(*offset)));
             self.window.admit(&keys, self.now, self.rules);
             self.settle();
         }
         let isolated = self.window.next_isolated(self.rules);
-        let Some(from) = self.window.next_offset(self.rules) else { return 0 };
+        let Some(from) = self.window.next_offset(0, self.rules) else { return 0 };
         let pieces = Vec::from_iter(log().into_iter().filter(|it| it.offsets.end > from));
         let (wanted, until) = (
             Wanted { records, is_exact, range_records: 5 },
@@ -216,9 +239,14 @@ impl Model {
             }
             12 => {
                 self.store();
-                let stored = self.window.stored();
+                let (FencedWindow { window: stored, .. }, notes) = self.coordinator.to_full();
                 self.window = Window::new(stored.start.unwrap(), &stored.runs);
-                self.window.resume(self.now, self.rules);
+                let notes = if number % 4 > 0 {
+                    notes
+                } else {
+                    Notes { clock_ms: notes.clock_ms, ..Notes::default() }
+                };
+                self.window.resume(notes, self.now, self.rules);
                 self.settle();
                 assert_eq!(self.window.stored(), stored);
                 self.window.follow_log_start(self.log_start);
@@ -230,6 +258,7 @@ impl Model {
                 self.log_start += i64::from(number % 10);
                 self.window.follow_log_start(self.log_start);
             }
+            15 | 16 if number < 50 => drop(self.send(kind == 15)),
             15 | 16 => self.store(),
             17 => self.now = self.now + SECOND * u32::from(number) / 100,
             18 => self.rules.due_end = self.rules.due_end.saturating_add(number.into()),
@@ -274,6 +303,21 @@ fn the_longest_window_fits_into_a_call() {
     let named = NamedWindow { group: "g".repeat(32_767), partition: Default::default(), fenced };
     assert!(named.encode().len() + CALL_BYTES < replication::CALL_MAX_BYTES - 1024);
     assert_eq!(NamedWindow::decode_all(&named.encode()).unwrap(), [named]);
+}
+
+#[test]
+fn the_longest_notes_fit_into_a_record() {
+    let offsets =
+        (0..WAITING_LIMIT as i64 + 20_000).map(|it| (1 << 50) + it * 7_670 + it % 3 * 600);
+    let timer = |at: i64| Timer { delivery_count: 24, offsets: at..at + 1, since_ms: 1 << 40 };
+    let notes = Notes {
+        timers: offsets.clone().step_by(17).take(notes::TIMERS_MAX).map(timer).collect(),
+        keys: offsets.zip((0..notes::DIFFERENT_KEYS_MAX as u64).cycle()).collect(),
+        ..Notes::default()
+    };
+    let change = Change { notes, ..Change::default() };
+    let named = NamedChange { group: "g".repeat(32_767), partition: Default::default(), change };
+    assert!(named.encode().len() < 1_000_000);
 }
 
 #[test]

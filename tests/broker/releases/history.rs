@@ -53,6 +53,7 @@ const DETAILS: [&str; FORMAT_LEVEL as usize] = [
     "[Stopping nodes](stopping.md), [balancing](balancing.md)",
     "[Strict profile](security.md#strict-profile), [teams](teams.md), [schemas](schemas.md), \
      [queues](queues.md)",
+    "[Queues](queues.md#retries-and-delays)",
 ];
 
 /// The newest release that cannot open a cluster of this level.

@@ -53,7 +53,7 @@ pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
 
 #[test]
 fn what_this_build_founds_has_its_highest_level() {
-    assert!(is_at(&Broker::start(), 11));
+    assert!(is_at(&Broker::start(), 12));
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
@@ -67,7 +67,7 @@ fn what_this_build_founds_has_its_highest_level() {
     assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 11)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 12)));
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let mut cluster = open_cluster(&setup, "cluster-stopped");
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
-    eventually("all are shown", || shows("format level 0; all nodes support level 11"));
-    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-11\n")));
+    eventually("all are shown", || shows("format level 0; all nodes support level 12"));
+    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-12\n")));
     let refuses = |arguments: &[&str], reason: &str| {
         let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
         assert!(!is_done && said.contains(reason), "{said}");
     };
-    refuses(&["--level=12"], "supports format levels up to 11, not 12");
+    refuses(&["--level=13"], "supports format levels up to 12, not 13");
     let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
@@ -92,12 +92,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
 
     eventually("it is raised", || {
-        cluster_command(&address, &["upgrade"]).1.contains("level 11 now")
+        cluster_command(&address, &["upgrade"]).1.contains("level 12 now")
     });
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 11)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 12)));
     assert_eq!(
         cluster_command(&address, &["upgrade"]).1,
-        "the cluster is at format level 11 already\n"
+        "the cluster is at format level 12 already\n"
     );
     refuses(&["--level=0"], "never lowered");
     (1..=3).for_each(|node| cluster.node(node).kill());
@@ -139,7 +139,7 @@ fn kafkas_tools_see_and_raise_the_level() {
         (nodes.ask(2, &request, |_| 0).error_code, finalized())
     };
     assert_eq!(update(&[("chronik.version", 1)], true), (0, None));
-    assert_eq!(update(&[("chronik.version", 12)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 13)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1), ("group.version", 9)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1)], false), (0, Some(1)));
     assert_eq!(update(&[("chronik.version", 0)], false), (95, Some(1)));
@@ -173,7 +173,7 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
         (22, &[0; 8], "needs format level 2"),
         (200, &[], "unknown kind 200"),
         (24, &[4; 9], "needs format level 4"),
-        (17, &[12, 0], "format level 12"),
+        (17, &[13, 0], "format level 13"),
         (17, &[1, 0], "node 3 does not respond"),
         (9, &[99, 0], "feature level 99"),
     ];

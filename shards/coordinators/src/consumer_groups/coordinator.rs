@@ -34,6 +34,7 @@ use super::group::Group;
 use super::history::{History, Why};
 use super::readers::Readers;
 use super::records::{GroupValue, OffsetKey, Record, RecordError};
+use super::share_protocol::change_records::ChangeRecord;
 use super::share_protocol::records::ShareRecord;
 use super::streams_protocol::records::StreamsRecord;
 use super::types::*;
@@ -210,7 +211,10 @@ impl Coordinator {
     ) -> Result<(), RecordError> {
         match ShareRecord::decode(key, value) {
             Err(RecordError::UnknownKey(_)) => match StreamsRecord::decode(key, value) {
-                Err(RecordError::UnknownKey(_)) => self.replay_empty_time(key, value),
+                Err(RecordError::UnknownKey(_)) => match ChangeRecord::decode(key, value) {
+                    Err(RecordError::UnknownKey(_)) => self.replay_empty_time(key, value),
+                    decoded => decoded.map(|(group, it)| self.replay_change(&group, it)),
+                },
                 decoded => decoded.map(|(group, it)| self.replay_streams(&group, it)),
             },
             decoded => decoded.map(|(group, it)| self.replay_share(&group, it)),

@@ -21,6 +21,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::check_topic_name;
 use crate::config::alter::{self, Change, Target};
+use crate::config::group_settings::{GroupSettings, DELAY};
 use crate::config::topic::MIRRORED_KEYS;
 use crate::config::{leader_racks, BrokerView, ConfigError};
 
@@ -94,10 +95,24 @@ pub(super) async fn alter_all<A: Admin>(
     };
     let mut planned: Vec<Result<AlteredResource, Refusal>> = resources.iter().map(check).collect();
     if !validate_only {
+        let delayed = planned.iter().flatten().filter_map(|it| delayed_group(admin, &image, it));
+        rt::join_all(delayed.map(|group| admin.note_backlog(group))).await;
         let command = |resources| Command::AlterConfigs { resources };
         items::submit(admin, planned.iter_mut(), SUBMIT_TIMEOUT, command).await;
     }
     planned.into_iter().map(|result| result.map(|_| ())).collect()
+}
+
+/// The group, if the change gives it a delay that it does not have yet.
+fn delayed_group<'a>(
+    admin: &impl Admin,
+    image: &Image,
+    altered: &'a AlteredResource,
+) -> Option<&'a str> {
+    let ConfigResource::Group(group) = &altered.resource else { return None };
+    let is_set = altered.changes.iter().any(|it| it.name == DELAY && it.value.is_some());
+    (is_set && GroupSettings::of(admin.settings(), image, group).number(DELAY) == 0)
+        .then_some(group)
 }
 
 fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredResource, Refusal> {

@@ -5,7 +5,7 @@
 //! reads while they are being stored.
 //!
 //! Departures: a session cannot be continued on another connection. MinBytes is ignored, because records that wait in the
-//! broker would use up their lock.
+//! broker would use up their lock. A member that is busy with a key at another broker gets a shorter wait.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ use crate::config::group_settings::GroupSettings;
 use crate::fetch::sessions::TopicKey;
 use crate::queues::delivery::{self, Room};
 use crate::queues::window::Holder;
-use crate::queues::Queues;
+use crate::queues::{busy_members, Queues};
 use crate::shard::Broker;
 
 /// A request holds memory itself, so an unlimited wait for more could deadlock.
@@ -48,6 +48,7 @@ pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answ
         caller: Caller::of(&broker, &request),
         response: ShareResponse::default(),
         memory: broker.network().memory.charge(0),
+        fetches_in_turn: false,
     };
     if let Err(Refusal { code, message }) = handler.run(&body).await {
         handler.response = ShareResponse {
@@ -65,6 +66,8 @@ struct Handler<'a> {
     response: ShareResponse,
     /// For the records, until the connection accounts for the response.
     memory: Charge,
+    /// Whether the group is ordered, and the client asks one broker after the other.
+    fetches_in_turn: bool,
 }
 
 /// Partitions with their indexes in a list, by shard.
@@ -133,6 +136,14 @@ impl Handler<'_> {
         let (broker, image) = (self.broker, self.broker.image());
         let config = GroupSettings::of(&broker.options().settings, &image, &asked.group);
         self.response.lock_timeout_ms = config.lock_duration().as_millis() as i32;
+        self.fetches_in_turn = config.orders_keys()
+            && self
+                .request
+                .context
+                .software
+                .borrow()
+                .as_ref()
+                .is_some_and(busy_members::fetches_in_turn);
         let (names, most) =
             ((&*asked.group, &*asked.member), config.limit("group.share.max.share.sessions"));
         let session = sessions::enter(broker, &self.request.context, names, asked.epoch, most)?;
@@ -245,7 +256,10 @@ impl Handler<'_> {
             .map_or(u32::MAX, |it| it.burst() as u32);
         room.bytes = room.bytes.min(broker.config().fetch_max_bytes.min(burst.max(1)) as usize);
         let session_end = self.request.context.session_end.get();
-        let deadline = (shard.now() + fetch.max_wait).min(session_end.unwrap_or(rt::Instant::FAR));
+        let is_busy = self.fetches_in_turn && busy_members::is_busy_elsewhere(broker, holder);
+        let max_wait =
+            if is_busy { fetch.max_wait.min(busy_members::WAIT) } else { fetch.max_wait };
+        let deadline = (shard.now() + max_wait).min(session_end.unwrap_or(rt::Instant::FAR));
         for round in (0_u64..).take_while(|_| !room.is_full()) {
             let Ok(memory) =
                 shard.timeout(MEMORY_WAIT, broker.network().memory.grant(room.bytes)).await
@@ -313,14 +327,17 @@ impl Handler<'_> {
                     topic.remove(&partitions[*slot].1);
                 }
             }
-            let (holder, own) = (holder.clone(), own.clone());
+            let (member, own) = (holder.clone(), own.clone());
             let acquiring = self
                 .broker
-                .call(*shard, move |broker| delivery::acquire(broker, holder, own, room));
+                .call(*shard, move |broker| delivery::acquire(broker, member, own, room));
             let (deliveries, left) = acquiring.await;
             self.memory.set(self.memory.bytes() + room.bytes - left.bytes);
             room = left;
             for (slot, delivery) in deliveries {
+                if self.fetches_in_turn && delivery.as_ref().is_ok_and(|it| it.has_followers) {
+                    busy_members::announce(self.broker, holder);
+                }
                 let partition = self.partition(partitions[slot]);
                 match delivery {
                     Ok(it) => (partition.records, partition.acquired) = (it.records, it.acquired),

@@ -9,6 +9,8 @@ use backup::Catalog;
 use coordinators::by_topic;
 use coordinators::consumer_groups::consumer_protocol::PartitionId;
 use coordinators::consumer_groups::records::{OffsetKey, OffsetValue, Record};
+use coordinators::consumer_groups::share_protocol::change_records::ChangeRecord;
+use coordinators::consumer_groups::share_protocol::changes::StoredWindow;
 use coordinators::consumer_groups::share_protocol::records::ShareRecord;
 use coordinators::consumer_groups::share_protocol::Window;
 use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
@@ -31,7 +33,7 @@ pub(super) struct Offsets {
     /// By producer.
     pending: BTreeMap<i64, Vec<(OffsetKey, i64, Option<OffsetValue>)>>,
     /// By share group. They are never part of a transaction.
-    windows: BTreeMap<(String, PartitionId), Window>,
+    windows: BTreeMap<(String, PartitionId), StoredWindow>,
 }
 
 /// What one group gets back.
@@ -55,14 +57,7 @@ impl Offsets {
         let Ok(records) = DecompressedRecords::new(batch, DECOMPRESSED_MAX_BYTES) else { return };
         for record in records.iter().flatten() {
             let key = record.key.unwrap_or_default();
-            if let Ok((group, ShareRecord::Window(partition, it))) =
-                ShareRecord::decode(key, record.value)
-            {
-                match it {
-                    Some(it) => self.windows.insert((group, partition), it.window),
-                    None => self.windows.remove(&(group, partition)),
-                };
-            }
+            self.replay_window(key, record.value);
             match Record::decode(key, record.value) {
                 Ok(Record::Offset(key, value)) if batch.header.is_transactional() => {
                     self.pending.entry(producer).or_default().push((key, record.offset, value));
@@ -70,6 +65,18 @@ impl Offsets {
                 Ok(Record::Offset(key, value)) => self.set(key, record.offset, value),
                 _ => {}
             }
+        }
+    }
+
+    fn replay_window(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if let Ok((group, ShareRecord::Window(partition, it))) = ShareRecord::decode(key, value) {
+            match it {
+                Some(it) => self.windows.insert((group, partition), StoredWindow::new(it)),
+                None => self.windows.remove(&(group, partition)),
+            };
+        } else if let Ok((group, record)) = ChangeRecord::decode(key, value) {
+            let window = self.windows.get_mut(&(group, record.partition));
+            window.zip(record.change).map(|(window, change)| window.apply(change));
         }
     }
 
@@ -135,7 +142,8 @@ impl Offsets {
             for (number, state) in (0..).map_while(|it| Some((it, source.partition((id, it))?))) {
                 // A partition without a window was added since the group's last heartbeat.
                 let stored = self.windows.get(&(group.clone(), (id.0, number)));
-                let mut window = stored.cloned().unwrap_or(Window::starting_at(0));
+                let mut window =
+                    stored.map_or(Window::starting_at(0), |it| it.window().into_owned());
                 window.truncate(state.end);
                 windows.push((&**group, (name.clone(), (number, window))));
             }

@@ -5,7 +5,10 @@
 //!
 //! Events change the window at once. Their caller must not confirm an acknowledgement before it has stored the window.
 
+mod invariants;
+mod notebook;
 mod settling;
+mod stored;
 mod waiting;
 
 use std::collections::VecDeque;
@@ -14,11 +17,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinators::consumer_groups::share_protocol::{self as stored, RecordState};
+use coordinators::consumer_groups::share_protocol::{self as protocol, RecordState};
 use net::wire::share::AcquiredRecords;
 use net::ErrorCode;
 use rt::Instant;
 
+use self::notebook::Notebook;
 pub use self::settling::{Keys, Versions};
 use self::waiting::Waiting;
 pub use self::waiting::{Key, Waits};
@@ -47,6 +51,8 @@ pub struct Rules {
     pub backoff_max: Duration,
     /// No new record joins the window while this many wait.
     pub waiting_limit: usize,
+    /// Nor while this many wait behind keys that are not stuck.
+    pub busy_limit: usize,
     /// The records from this offset on still wait for their first delivery.
     pub due_end: i64,
 }
@@ -151,10 +157,8 @@ pub struct Window {
     read_end: i64,
     /// Where the parked records ended at the load.
     loaded_end: i64,
-    /// The start, and since when it has not moved.
-    start_since: (i64, Instant),
-    /// What may wait in an ordered window beyond [`Window::usual_waiting`], because a key was stuck.
-    backlog: usize,
+    /// When it has last looked for stuck keys.
+    swept_at: Instant,
     /// Whether the last event has found records deleted.
     has_skipped: bool,
     /// The version that says so, until it is stored. Ordered records wait for it, because the next
@@ -162,6 +166,9 @@ pub struct Window {
     unstored_skip: Option<u64>,
     /// Whether the stored form has changed since [`Window::take_changes`].
     is_changed: bool,
+    /// The offsets whose stored form has changed since [`Window::take_change`].
+    changed: Vec<Range<i64>>,
+    pub notebook: Notebook,
     tally: Tally,
 }
 
@@ -170,9 +177,9 @@ const SHORT_RANGE: i64 = 8;
 pub const RUN_BYTES: usize = size_of::<Run>();
 
 impl Window {
-    pub fn new(start: i64, runs: &[stored::Run]) -> Window {
+    pub fn new(start: i64, runs: &[protocol::Run]) -> Window {
         let mut window = Window { start, ..Window::default() };
-        for &stored::Run { length, state, delivery_count } in runs {
+        for &protocol::Run { length, state, delivery_count } in runs {
             let offsets = window.end()..window.end() + length;
             window.runs.push_back(Run::new(offsets, state, delivery_count));
         }
@@ -180,33 +187,13 @@ impl Window {
         window
     }
 
-    /// Acquisitions are not stored, so the next leader offers such records with their previous count.
-    pub fn stored(&self) -> stored::Window {
-        let mut runs = Vec::<stored::Run>::new();
-        let mut push = |length, state, delivery_count| match runs.last_mut() {
-            _ if length == 0 => {}
-            Some(it) if (it.state, it.delivery_count) == (state, delivery_count) => {
-                it.length += length
-            }
-            _ => runs.push(stored::Run { length, state, delivery_count }),
-        };
-        let mut parked = self.waiting.ranges(self.start).peekable();
-        for run in &self.runs {
-            let Range { start: mut from, end } = run.offsets;
-            while let Some((offsets, count)) = parked.next_if(|(it, _)| it.start < end) {
-                assert!(run.state == RecordState::Finished && offsets.end <= end, "it is parked");
-                push(offsets.start - from, run.state, 0);
-                push(offsets.end - offsets.start, RecordState::Available, count);
-                from = offsets.end;
-            }
-            push(end - from, run.state, run.delivery_count - u8::from(run.lock.is_some()));
-        }
-        stored::Window { start: Some(self.start), runs }
-    }
-
     /// Whether the window must be stored, and what has happened to its records, since the last call.
     pub fn take_changes(&mut self) -> (bool, Tally) {
         (std::mem::take(&mut self.is_changed), std::mem::take(&mut self.tally))
+    }
+
+    pub fn start(&self) -> i64 {
+        self.start
     }
 
     pub fn runs(&self) -> usize {
@@ -215,13 +202,26 @@ impl Window {
 
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        2 * self.runs() * RUN_BYTES + self.waiting.bytes()
+        2 * self.runs() * RUN_BYTES + self.waiting.bytes() + self.notebook.bytes()
     }
 
-    /// The lowest offset that can be acquired once the log has it.
-    pub fn next_offset(&self, rules: Rules) -> Option<i64> {
-        let again = self.runs.iter().find(|run| run.is_free()).map(|run| run.offsets.start);
-        again.or_else(|| (self.room(rules) > 0).then(|| self.end()))
+    /// The lowest offset from `from` on that can be acquired once the log has it.
+    pub fn next_offset(&self, from: i64, rules: Rules) -> Option<i64> {
+        self.free_in(from..i64::MAX, rules).next().map(|offsets| offsets.start)
+    }
+
+    /// The parts of this range that can be acquired. New offsets must follow the window's end.
+    pub fn free_in(
+        &self,
+        offsets: Range<i64>,
+        rules: Rules,
+    ) -> impl Iterator<Item = Range<i64>> + '_ {
+        let Range { start, end } = offsets;
+        let again =
+            self.runs_in(offsets).filter(|run| run.is_free()).map(|run| run.offsets.clone());
+        let new = Some(self.end()..end).into_iter();
+        let all = again.chain(new.filter(move |it| it.start >= start && self.room(rules) > 0));
+        all.map(move |it| it.start.max(start)..it.end.min(end)).filter(|it| !it.is_empty())
     }
 
     /// The delivery count of the record at [`Window::next_offset`], if that record is isolated.
@@ -299,8 +299,7 @@ impl Window {
 
     /// The next offsets from `from` on that can be acquired, with their delivery count.
     fn free_from(&self, from: i64, taking: &Taking) -> Option<(u8, Range<i64>)> {
-        let at = self.runs.partition_point(|run| run.offsets.end <= from);
-        if let Some(run) = self.runs.range(at..).find(|run| run.is_free()) {
+        if let Some(run) = self.runs_in(from..i64::MAX).find(|run| run.is_free()) {
             return Some((run.delivery_count, run.offsets.start.max(from)..run.offsets.end));
         }
         let (rules, room) = (taking.rules, self.room(taking.rules));
@@ -325,8 +324,7 @@ impl Window {
             if offsets.end > self.end() && !self.runs.is_empty() {
                 return Err(ErrorCode::InvalidRequest);
             }
-            let at = self.runs.partition_point(|run| run.offsets.end <= offsets.start);
-            let mut runs = self.runs.range(at..).take_while(|run| run.offsets.start < offsets.end);
+            let mut runs = self.runs_in(offsets);
             let is_held =
                 |run: &Run| run.lock.as_ref().is_some_and(|it| it.holder.member == holder.member);
             // A client may report the gaps between its records, which are finished already.
@@ -337,6 +335,9 @@ impl Window {
         }
         let renewed = Rc::new(Lock { holder: holder.clone(), until: renewed });
         for (offsets, verdict) in open {
+            if verdict != Verdict::Renew {
+                self.note_change(offsets.clone());
+            }
             for at in self.split(offsets) {
                 let (run, tally) = (&mut self.runs[at], &mut self.tally);
                 let length = run.length() as u64;
@@ -348,7 +349,6 @@ impl Window {
                 }
                 tally.accepted += if verdict == Verdict::Accept { length } else { 0 };
                 tally.rejected += if verdict == Verdict::Reject { length } else { 0 };
-                self.is_changed |= verdict != Verdict::Renew;
             }
         }
         self.tidy();
@@ -390,8 +390,9 @@ impl Window {
         let mut count = 0;
         for run in self.runs.iter_mut().filter(|run| run.lock.as_deref().is_some_and(&is_over)) {
             count += run.release(rules, &mut self.tally);
-            self.is_changed = true;
+            self.changed.push(run.offsets.clone());
         }
+        self.is_changed |= count > 0;
         self.tidy();
         count
     }
@@ -402,8 +403,11 @@ impl Window {
         if offsets.is_empty() {
             return 0;
         }
-        let count = self.waiting.unpark(offsets.clone()) + self.finish_where(offsets, Run::is_free);
-        self.is_changed |= count > 0;
+        let parked = self.waiting.unpark(offsets.clone());
+        if parked > 0 {
+            self.note_change(offsets.clone());
+        }
+        let count = parked + self.finish_where(offsets, Run::is_free);
         self.has_skipped |= count > 0;
         count
     }
@@ -416,11 +420,25 @@ impl Window {
             if is_meant(&self.runs[at]) {
                 count += self.runs[at].length() as u64;
                 self.runs[at].finish();
-                self.is_changed = true;
+                self.note_change(self.runs[at].offsets.clone());
             }
         }
         self.advance();
         count
+    }
+
+    fn note_change(&mut self, offsets: Range<i64>) {
+        self.is_changed = true;
+        match self.changed.last_mut() {
+            Some(last) if last.end == offsets.start => last.end = offsets.end,
+            _ => self.changed.push(offsets),
+        }
+    }
+
+    /// The runs that have any of these offsets.
+    fn runs_in(&self, offsets: Range<i64>) -> impl Iterator<Item = &Run> {
+        let at = self.runs.partition_point(|run| run.offsets.end <= offsets.start);
+        self.runs.range(at..).take_while(move |run| run.offsets.start < offsets.end)
     }
 
     fn end(&self) -> i64 {

@@ -1,22 +1,21 @@
 //! Moves records between the runs of a window and its waiting records.
 //!
 //! A parked record looks finished among the runs, and only [`Window::stored`] shows it as available.
-//! Neither keys nor timers are stored: the next leader reads the keys from the log again, and
-//! starts each wait anew. Pure.
+//! Its key and its timer are stored as notes (`notebook.rs`). Without those, the next leader reads
+//! the key from the log again, and starts the wait again. Pure.
 
 use std::ops::Range;
-use std::time::Duration;
 
+use coordinators::consumer_groups::share_protocol::notes::Notes;
 use coordinators::consumer_groups::share_protocol::RecordState::{Available, Finished};
 use rt::Instant;
 
-use super::waiting::{Entry, Key, Waits};
+use super::notebook::Notebook;
+use super::waiting::{Entry, Key, Waits, STUCK};
 use super::{Rules, Run, Window};
 
 /// With this many offsets, a window takes no more. That bounds the size of its stored form.
 const SPAN_MAX: i64 = 1 << 30;
-/// A first record that is unfinished for so long counts as stuck.
-const STUCK: Duration = Duration::from_secs(1);
 
 /// Versions of a window.
 #[derive(Debug, Clone, Copy)]
@@ -36,16 +35,16 @@ pub struct Keys {
 
 impl Window {
     /// Event: the window was loaded.
-    pub fn resume(&mut self, now: Instant, rules: Rules) {
-        self.start_since = (self.start, now);
+    pub fn resume(&mut self, notes: Notes, now: Instant, rules: Rules) {
+        self.notebook = Notebook::new(notes, now);
         if !rules.is_sparse() && self.sum_of(Run::is_free) <= 2 * rules.window_limit {
-            return;
+            return self.notebook.forget_loaded();
         }
         for run in self.runs.iter_mut().filter(|run| run.is_free()) {
             self.waiting.park(run.offsets.clone(), run.delivery_count);
             run.finish();
         }
-        (self.loaded_end, self.backlog) = (self.end(), self.waiting.len());
+        self.loaded_end = self.waiting.end();
         self.tidy();
     }
 
@@ -58,6 +57,7 @@ impl Window {
             if std::mem::take(&mut run.must_wait) {
                 let (key, at) = (run.key.take(), rules.retry_at(now, run.delivery_count));
                 self.waiting.park(run.offsets.clone(), run.delivery_count);
+                self.notebook.note_release(run.offsets.clone(), run.delivery_count, now);
                 run.offsets.clone().for_each(|offset| self.waiting.schedule((offset, key), at));
                 run.finish();
             } else if let Some(key) = run.key.take_if(|_| run.state != Available) {
@@ -68,6 +68,10 @@ impl Window {
             self.follow(key, offset, now, rules);
         }
         self.schedule_loaded(now, rules);
+        if self.waiting.ranges(self.read_end).next().is_none_or(|it| it.0.start >= self.loaded_end)
+        {
+            self.notebook.forget_loaded();
+        }
         self.waiting.advance_time(now, now + rules.longest_backoff());
         if std::mem::take(&mut self.has_skipped) && rules.is_ordered {
             self.unstored_skip = Some(versions.next);
@@ -76,7 +80,10 @@ impl Window {
         let has_refilled = self.unstored_skip.is_none() && self.refill(now, rules);
         self.tidy();
         let was_full = self.is_full(rules);
-        self.adjust_backlog(now);
+        if was_full && now >= self.swept_at + STUCK {
+            self.swept_at = now;
+            self.waiting.excuse_stuck(now);
+        }
         has_refilled || was_full && !self.is_full(rules)
     }
 
@@ -91,34 +98,18 @@ impl Window {
         }
     }
 
-    /// Each acknowledgement stores the whole window. So it grows to the limit only behind a stuck record or a retry,
-    /// and not behind a busy key, which that would slow down further. It keeps its size until that key catches up.
-    fn adjust_backlog(&mut self, now: Instant) {
-        if self.start != self.start_since.0 || self.runs.is_empty() {
-            self.start_since = (self.start, now);
-        }
-        let is_stuck = now >= self.start_since.1 + STUCK || self.next_retry().is_some();
-        let waiting = self.waiting.len();
-        self.backlog = if is_stuck { waiting } else { self.backlog.min(waiting) };
-    }
-
-    fn usual_waiting(rules: Rules) -> usize {
-        match rules.is_ordered {
-            true => 2 * rules.window_limit as usize,
-            false => rules.waiting_limit,
-        }
-    }
-
     /// The first record of a key has ended for good, so it is the next one's turn.
     fn follow(&mut self, key: Key, offset: i64, now: Instant, rules: Rules) {
-        if let Some(next) = self.waiting.unchain(key, offset) {
+        if let Some(next) = self.waiting.unchain(key, offset, now) {
             self.schedule((next, Some(key)), now, rules);
         }
     }
 
     fn schedule(&mut self, entry: Entry, now: Instant, rules: Rules) {
         let count = self.waiting.count_of(entry.0).unwrap_or(0);
-        self.waiting.schedule(entry, rules.retry_at(now, count));
+        let waited = self.notebook.waited(entry.0, count, now).unwrap_or_default();
+        let rest = rules.wait_after(count).saturating_sub(waited);
+        self.waiting.schedule(entry, (!rest.is_zero()).then(|| now + rest));
     }
 
     fn refill(&mut self, now: Instant, rules: Rules) -> bool {
@@ -150,8 +141,8 @@ impl Window {
     }
 
     fn is_full(&self, rules: Rules) -> bool {
-        let limit = rules.waiting_limit.min(self.backlog + Window::usual_waiting(rules));
-        self.waiting.len() >= limit || self.end() - self.start >= SPAN_MAX
+        let is_busy = rules.is_ordered && self.waiting.busy() >= rules.busy_limit;
+        is_busy || self.waiting.len() >= rules.waiting_limit || self.end() - self.start >= SPAN_MAX
     }
 
     /// The offsets from whose start keys are to be read, if an ordered window has fewer available records than `wanted`.
@@ -164,6 +155,19 @@ impl Window {
         let from = self.waiting.ranges(self.read_end).next().map_or(self.end(), |it| it.0.start);
         let end = if self.is_full(rules) { self.end() } else { self.end().max(rules.due_end) };
         (available < wanted && from < end).then_some(from..end)
+    }
+
+    /// The offsets from `from` on whose keys are not known yet.
+    pub fn unread(&self, from: i64) -> impl Iterator<Item = Range<i64>> + '_ {
+        self.waiting.ranges(from).map(|it| it.0).chain(Some(self.end()..i64::MAX))
+    }
+
+    /// The keys that an earlier leader has noted for the records at [`Window::next_unread`].
+    pub fn noted_keys(&self, from: i64, most: usize) -> Option<Keys> {
+        let parked = self.waiting.ranges(from).flat_map(|(offsets, _)| offsets).take(most);
+        let records =
+            Vec::from_iter(parked.map_while(|it| Some((it, self.notebook.loaded_key(it)?))));
+        Some(Keys { offsets: from..records.last()?.0 + 1, records })
     }
 
     /// Event: a read from [`Window::next_unread`] has found these keys.
@@ -180,8 +184,13 @@ impl Window {
                 self.runs.push_back(Run::new(offset..offset + 1, Finished, 0));
                 self.waiting.park(offset..offset + 1, 0);
             }
-            let is_open = self.waiting.count_of(offset).is_some();
-            if is_open && key.is_none_or(|key| self.waiting.chain(key, offset)) {
+            if self.waiting.count_of(offset).is_none() {
+                continue;
+            }
+            self.notebook.note_key(offset, key);
+            if key
+                .is_none_or(|key| self.waiting.chain((key, offset), offset < self.loaded_end, now))
+            {
                 self.schedule((offset, key), now, rules);
             }
         }
@@ -195,6 +204,20 @@ impl Window {
     pub fn share(&self, members: usize) -> i64 {
         let records = self.sum_of(|run| run.state == Available) as usize;
         records.div_ceil(2 * members.max(1) - 1) as i64
+    }
+
+    /// Whether other records wait behind one that this session holds.
+    pub fn has_followers(&self, session: u64) -> bool {
+        let is_held = |run: &&Run| run.lock.as_ref().is_some_and(|it| it.holder.session == session);
+        self.runs
+            .iter()
+            .filter(is_held)
+            .filter_map(|run| run.key)
+            .any(|it| self.waiting.has_line(it))
+    }
+
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     pub fn next_retry(&self) -> Option<Instant> {

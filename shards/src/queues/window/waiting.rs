@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::time::Duration;
 
 use rt::Instant;
 
@@ -19,6 +20,8 @@ pub(super) type Entry = (i64, Option<Key>);
 
 /// The memory of an entry in one of the trees, which are at least half full.
 const ENTRY_BYTES: usize = 48;
+/// A key whose first record stays for so long is stuck. Any other one is merely busy.
+pub(super) const STUCK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
@@ -28,11 +31,24 @@ pub(super) struct Waiting {
     parked: usize,
     /// The ordered records whose end is not stored. Only the first of each key can be delivered.
     chains: BTreeSet<(Key, i64)>,
+    /// The keys with more than one of them.
+    lines: BTreeMap<Key, Line>,
+    /// The sum over `lines`.
+    excused: usize,
     /// Those that have ended, each with the version of the window that says so, ascending.
     ended: VecDeque<(u64, Key, i64)>,
     timers: BTreeSet<(Instant, Entry)>,
     /// They wait only for room.
     ready: BTreeSet<Entry>,
+}
+
+/// The records behind the first one of a key. `excused <= length`
+#[derive(Debug)]
+struct Line {
+    length: usize,
+    /// How many of them have gathered while the key was stuck. They do not count as busy while it catches up.
+    excused: usize,
+    moved_at: Instant,
 }
 
 /// What waits in a queue.
@@ -56,13 +72,23 @@ impl Waiting {
         self.chains.len().max(self.timers.len() + self.ready.len())
     }
 
+    /// The records that wait neither for a retry nor because their key was stuck.
+    pub fn busy(&self) -> usize {
+        self.len().saturating_sub(self.excused + self.timers.len())
+    }
+
+    /// The offset after the last parked record, or 0.
+    pub fn end(&self) -> i64 {
+        self.ranges.last_key_value().map_or(0, |(_, (end, _))| *end)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     pub fn bytes(&self) -> usize {
         let entries = self.ranges.len() + self.chains.len() + self.timers.len() + self.ready.len();
-        entries * ENTRY_BYTES
+        (entries + self.lines.len()) * ENTRY_BYTES
     }
 
     /// The parked offsets from `from` on, ascending, with their delivery counts.
@@ -103,17 +129,48 @@ impl Waiting {
         (before - self.parked) as u64
     }
 
-    /// Puts a record behind those of its key. Returns whether it is the first.
-    pub fn chain(&mut self, key: Key, offset: i64) -> bool {
+    /// Puts a record behind those of its key. Returns whether it is the first. One that has waited
+    /// at an earlier leader counts as stuck.
+    pub fn chain(&mut self, (key, offset): (Key, i64), is_loaded: bool, now: Instant) -> bool {
         self.chains.insert((key, offset));
-        self.first_of(key) == Some(offset)
+        if self.first_of(key) == Some(offset) {
+            return true;
+        }
+        let line = self.lines.entry(key).or_insert(Line { length: 0, excused: 0, moved_at: now });
+        line.length += 1;
+        if is_loaded || line.is_stuck(now) {
+            self.excused += line.excuse();
+        }
+        false
     }
 
     /// Removes the first record of a key, and returns the next one.
-    pub fn unchain(&mut self, key: Key, offset: i64) -> Option<i64> {
+    pub fn unchain(&mut self, key: Key, offset: i64, now: Instant) -> Option<i64> {
         assert_eq!(self.first_of(key), Some(offset), "the records of a key end in order");
         self.chains.remove(&(key, offset));
+        self.lines.get_mut(&key)?.moved_at = now;
+        self.shorten_line(key);
         self.first_of(key)
+    }
+
+    fn shorten_line(&mut self, key: Key) {
+        let line = self.lines.get_mut(&key).expect("the key has more than one record");
+        let excused = line.excused.min(1);
+        (line.length, line.excused) = (line.length - 1, line.excused - excused);
+        self.excused -= excused;
+        if line.length == 0 {
+            self.lines.remove(&key);
+        }
+    }
+
+    pub fn has_line(&self, key: Key) -> bool {
+        self.lines.contains_key(&key)
+    }
+
+    /// Visits every key with more than one record.
+    pub fn excuse_stuck(&mut self, now: Instant) {
+        let stuck = self.lines.values_mut().filter(|line| line.is_stuck(now));
+        self.excused += stuck.map(Line::excuse).sum::<usize>();
     }
 
     fn first_of(&self, key: Key) -> Option<i64> {
@@ -157,7 +214,11 @@ impl Waiting {
         self.timers.retain(|(_, entry)| entry.0 >= log_start);
         // The first record of a key may be acquired, and its end starts the next one.
         let mut last = None;
-        self.chains.retain(|&(key, offset)| last.replace(key) != Some(key) || offset >= log_start);
+        let is_deleted = |it: &(Key, i64)| last.replace(it.0) == Some(it.0) && it.1 < log_start;
+        for (key, offset) in Vec::from_iter(self.chains.iter().copied().filter(is_deleted)) {
+            self.chains.remove(&(key, offset));
+            self.shorten_line(key);
+        }
     }
 
     pub fn next_timer(&self) -> Option<Instant> {
@@ -173,15 +234,11 @@ impl Waiting {
         self.ready.pop_first()
     }
 
-    /// Visits every ordered record.
+    /// Visits every key with more than one record.
     pub fn waits(&self) -> Waits {
         let mut waits = Waits { records: self.timers.len() as i64, ..Waits::default() };
-        let mut chains = self.chains.iter().peekable();
-        while let Some(&(key, first)) = chains.next() {
-            let behind = std::iter::from_fn(|| chains.next_if(|it| it.0 == key)).count() as i64;
-            if behind == 0 {
-                continue;
-            }
+        for (&key, line) in &self.lines {
+            let (first, behind) = (self.first_of(key).expect("it has a line"), line.length as i64);
             let older =
                 |it: Option<_>| Some(it.map_or((first, behind), |it| (first, behind).min(it)));
             waits.blocker = older(waits.blocker);
@@ -191,5 +248,45 @@ impl Waiting {
             }
         }
         waits
+    }
+
+    /// Checks the invariants, given the ordered records among the window's runs. Returns all
+    /// offsets that will get a turn, ascending.
+    pub fn check(&self, mut firsts: Vec<(Key, i64)>) -> Vec<i64> {
+        let parked = self.ranges.iter().map(|(start, (end, _))| (end - start) as usize);
+        assert_eq!(parked.sum::<usize>(), self.parked);
+        let scheduled = || self.timers.iter().map(|(_, entry)| entry).chain(&self.ready);
+        firsts.extend(scheduled().filter_map(|&(offset, key)| Some((key?, offset))));
+        firsts.extend(self.ended.iter().map(|&(_, key, offset)| (key, offset)));
+        firsts.sort();
+        let (chains, mut lines) = (Vec::from_iter(self.chains.iter().copied()), self.lines.iter());
+        let keys = || chains.chunk_by(|a, b| a.0 == b.0);
+        assert!(
+            keys().map(|it| it[0]).eq(firsts),
+            "just the first record of each key has its turn"
+        );
+        for records in keys().filter(|it| it.len() > 1) {
+            let (key, line) = lines.next().expect("the key has a line");
+            assert!((*key, line.length) == (records[0].0, records.len() - 1));
+            assert!(line.excused <= line.length);
+        }
+        assert!(lines.next().is_none());
+        assert_eq!(self.lines.values().map(|line| line.excused).sum::<usize>(), self.excused);
+        let behind = keys().flat_map(|it| &it[1..]).map(|it| it.1);
+        let mut all = Vec::from_iter(scheduled().map(|it| it.0).chain(behind));
+        all.sort_unstable();
+        assert!(all.is_sorted_by(|a, b| a < b), "no record has two turns");
+        all
+    }
+}
+
+impl Line {
+    fn is_stuck(&self, now: Instant) -> bool {
+        now >= self.moved_at + STUCK
+    }
+
+    /// Returns how many more records are excused.
+    fn excuse(&mut self) -> usize {
+        self.length - std::mem::replace(&mut self.excused, self.length)
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Worker {
     sessions: Vec<(Client, Vec<i32>)>,
     epoch: i32,
     pub max_records: i32,
+    /// Of all batches.
+    pub received_bytes: usize,
 }
 
 impl Worker {
@@ -43,7 +45,7 @@ impl Worker {
             sessions.push((client.connect(leader).await.ok().unwrap(), partitions));
         }
         let topic = client.call(1, &requests::metadata(&[TOPIC]), 12).await.topics[0].topic_id;
-        Worker { name, topic, sessions, epoch: 0, max_records: 500 }
+        Worker { name, topic, sessions, epoch: 0, max_records: 500, received_bytes: 0 }
     }
 
     pub async fn poll(&mut self, held: &[Place], verdict: i8) -> Vec<Place> {
@@ -62,6 +64,7 @@ impl Worker {
             let response = connection.call(&request, 2).await.unwrap();
             for it in response.responses.iter().flat_map(|topic| &topic.partitions) {
                 assert_eq!(it.acknowledge_error_code, 0);
+                self.received_bytes += it.records.as_ref().map_or(0, |it| it.len());
                 let offsets =
                     it.acquired_records.iter().flat_map(|it| it.first_offset..=it.last_offset);
                 records.extend(offsets.map(|offset| (it.partition_index, offset)));
@@ -69,6 +72,14 @@ impl Worker {
         }
         self.epoch += 1;
         records
+    }
+
+    pub async fn leave(self, client: &ClusterClient) {
+        let request = share::heartbeat(GROUP, &self.name, -1, TOPIC);
+        assert_eq!(
+            client.call(client.coordinator(1, GROUP).await, &request, 1).await.error_code,
+            0
+        );
     }
 
     pub async fn take(&mut self) -> Vec<Place> {

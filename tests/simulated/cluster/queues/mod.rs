@@ -5,6 +5,7 @@
 //! accepted or has a dead letter. A worker is never given an offset without a record. If the history's records have keys,
 //! the group orders them and lets them wait, which `turns.rs` checks.
 
+mod costs;
 mod jobs;
 mod turns;
 mod waits;

@@ -4,6 +4,7 @@ use net::builder::BatchBuilder;
 use net::compress::Codec;
 use requests::share::{ACCEPT, RELEASE};
 use rt::sim::CrashKind;
+use rt::Instant;
 
 use super::jobs::{cluster, Worker, SECOND, TOPIC};
 use super::{dead_letters, set, GROUP};
@@ -11,7 +12,7 @@ use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 
 /// With timestamps from 1970, which no delay may rely on.
-async fn produce(client: &ClusterClient, keys: impl IntoIterator<Item = u32>) {
+pub(super) async fn produce(client: &ClusterClient, keys: impl IntoIterator<Item = u32>) {
     let mut batch = BatchBuilder::new().codec(Codec::Lz4);
     keys.into_iter().for_each(|key| batch.push(1, Some(&key.to_be_bytes()), Some(b"job"), &[]));
     let leader = client.leaders(1, TOPIC).await[0];
@@ -34,7 +35,7 @@ async fn next(client: &ClusterClient, worker: &mut Worker) -> (Vec<i64>, u64) {
 }
 
 /// Its one partition is on node 3.
-fn queue(configs: &'static [(&str, &str)]) -> Cluster {
+pub(super) fn queue(configs: &'static [(&str, &str)]) -> Cluster {
     let cluster = cluster(1);
     cluster.ask(async move |client| {
         client.assign(1, TOPIC, 0, &[3]).await;
@@ -47,14 +48,17 @@ fn queue(configs: &'static [(&str, &str)]) -> Cluster {
     cluster
 }
 
-fn restart_leader(cluster: &Cluster) {
+/// Returns the time of the crash.
+pub(super) fn restart_leader(cluster: &Cluster) -> Instant {
+    let now = cluster.world.now();
     cluster.crash(3, CrashKind::PowerCut);
     cluster.restart(3);
     cluster.ask(async |client| client.shard.sleep(10 * SECOND).await);
+    now
 }
 
 #[test]
-fn a_back_off_doubles_up_to_its_limit_and_starts_anew_at_the_next_leader() {
+fn a_back_off_doubles_up_to_its_limit_and_continues_at_the_next_leader() {
     let cluster = queue(&[
         ("share.retry.backoff.ms", "2000"),
         ("share.retry.backoff.max.ms", "7000"),
@@ -71,12 +75,16 @@ fn a_back_off_doubles_up_to_its_limit_and_starts_anew_at_the_next_leader() {
         }
         // The lock expires.
         assert_eq!(next(&client, &mut worker).await, (vec![0], 15 + 7));
+        set(&client, "share.retry.backoff.max.ms", 32_000).await;
         worker.poll(&held, RELEASE).await;
+        client.shard.sleep(15 * SECOND).await;
     });
-    restart_leader(&cluster);
-    cluster.ask(async |client| {
+    let restarted = restart_leader(&cluster);
+    cluster.ask(async move |client| {
         let mut worker = Worker::join(&client).await;
-        assert_eq!(next(&client, &mut worker).await, (vec![0], 7));
+        assert_eq!(worker.take().await, [(0, 0)]);
+        let seconds = client.shard.now().saturating_since(restarted).as_secs();
+        assert!((17..25).contains(&seconds), "{seconds} s");
         worker.poll(&[(0, 0)], RELEASE).await;
         client.shard.sleep(SECOND).await;
         assert_eq!(dead_letters(&client, 1).await.ok(), Some([(0, 0)].into()));
@@ -125,27 +133,85 @@ fn nothing_waits_for_deleted_records_or_for_a_former_delay() {
 }
 
 #[test]
-fn a_window_grows_behind_a_stuck_key_but_not_behind_a_busy_one() {
+fn a_busy_key_lets_others_pass() {
     queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
-        produce(&client, (0..10_000).map(|it| it % 2 * it)).await;
+        produce(&client, (0..10_000).map(|_| 0).chain([1])).await;
         let mut worker = Worker::join(&client).await;
-        let (mut held, mut last) = (worker.take().await, 0);
-        for _ in 0..100 {
-            last = held.iter().map(|it| it.1).fold(last, i64::max);
-            held = worker.poll(&held, ACCEPT).await;
-        }
-        assert_eq!(last, 1999);
-        while last < 9999 {
-            held.retain(|it| it.1 % 2 == 1);
-            last = held.iter().map(|it| it.1).fold(last, i64::max);
-            held = worker.poll(&held, ACCEPT).await;
+        let (mut held, mut turns) = (worker.take().await, 0);
+        while !held.contains(&(0, 10_000)) {
+            (held, turns) = (worker.poll(&held, ACCEPT).await, turns + 1);
+            assert!(turns < 10);
         }
     });
 }
 
 #[test]
-fn a_delay_counts_from_the_arrival_and_survives_a_restart_with_the_brokers_timestamps() {
-    for (timestamps, rest) in [("CreateTime", 48..=48), ("LogAppendTime", 7..=11)] {
+fn restarts_that_are_more_frequent_than_the_delay_starve_no_record() {
+    let cluster = queue(&[("share.delivery.delay.ms", "60000")]);
+    let arrival = cluster.ask(async |client| {
+        Worker::join(&client).await.poll(&[], ACCEPT).await;
+        let now = client.shard.now();
+        produce(&client, [1]).await;
+        client.shard.sleep(3 * SECOND).await;
+        now
+    });
+    // No worker loads the queue in between.
+    for _ in 0..4 {
+        restart_leader(&cluster);
+        cluster.ask(async |client| client.shard.sleep(2 * SECOND).await);
+    }
+    cluster.ask(async move |client| {
+        assert_eq!(Worker::join(&client).await.take().await, [(0, 0)]);
+        let seconds = client.shard.now().saturating_since(arrival).as_secs();
+        assert!((60..90).contains(&seconds), "{seconds} s");
+    });
+}
+
+#[test]
+fn a_new_delay_holds_only_new_records() {
+    // After a minute without a fetch, the leader has no queue.
+    for idle_seconds in [0, 60] {
+        let cluster = queue(&[]);
+        cluster.ask(async move |client| {
+            Worker::join(&client).await.poll(&[], ACCEPT).await;
+            client.shard.sleep(idle_seconds * SECOND).await;
+            produce(&client, [1, 2]).await;
+            set(&client, "share.delivery.delay.ms", 3_600_000).await;
+            client.shard.sleep(SECOND / 10).await;
+            produce(&client, [3]).await;
+            client.shard.sleep(3 * SECOND).await;
+        });
+        restart_leader(&cluster);
+        cluster.ask(async |client| {
+            assert_eq!(next(&client, &mut Worker::join(&client).await).await, (vec![0, 1], 0));
+            assert_eq!(lag(&client).await, (3, 1));
+        });
+    }
+}
+
+#[test]
+fn a_reset_ends_what_is_shown_of_the_old_window() {
+    queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
+        produce(&client, [1, 1, 1]).await;
+        let mut worker = Worker::join(&client).await;
+        worker.take().await;
+        worker.leave(&client).await;
+        let (session, node) = (client.session().await, client.coordinator(1, GROUP).await as i32);
+        let is_shown = async || {
+            client.request(3, "GET", "/metrics").await.contains("chronik_share_blocking_offset{")
+        };
+        assert!(is_shown().await);
+        let offsets = [(TOPIC.to_owned(), [(0, 3)].into())].into();
+        admin::share_groups::reset(&session, node, GROUP, &offsets).await.unwrap();
+        assert!(!is_shown().await);
+        let details = admin::share_groups::details(&session, node, GROUP).await.unwrap();
+        assert!(details.values().all(|(it, waits)| it.start_offset == 3 && waits.is_none()));
+    });
+}
+
+#[test]
+fn a_delay_counts_from_the_arrival_and_survives_a_restart() {
+    for (timestamps, rest) in [("CreateTime", 8..=16), ("LogAppendTime", 7..=11)] {
         let cluster = queue(&[("share.delivery.delay.ms", "48000")]);
         cluster.ask(async move |client| {
             client.set(1, TOPIC, "message.timestamp.type", timestamps).await;

@@ -4,6 +4,8 @@ use uuid::Uuid;
 
 use super::Coordinators;
 use crate::consumer_groups::consumer_protocol::{PartitionId, Partitions};
+use crate::consumer_groups::share_protocol::changes::NamedChange;
+use crate::consumer_groups::share_protocol::notes::Notes;
 use crate::consumer_groups::share_protocol::{
     NamedWindow, ShareDescription, ShareHeartbeat, Window, WindowError,
 };
@@ -15,6 +17,15 @@ impl Coordinators {
         self.ready()
             .iter()
             .flat_map(|groups| groups.look(|it| Vec::from_iter(it.pending_dead_letters())))
+            .collect()
+    }
+
+    /// Those, and the partitions in which their records wait for a time.
+    #[doc(hidden)]
+    pub fn windows_with_work(&self) -> Vec<(String, PartitionId)> {
+        self.ready()
+            .iter()
+            .flat_map(|groups| groups.look(|it| Vec::from_iter(it.windows_with_work())))
             .collect()
     }
 
@@ -45,11 +56,20 @@ impl Coordinators {
         partition: i32,
         asked: NamedWindow,
     ) -> Result<Result<NamedWindow, WindowError>, GroupError> {
+        Ok(self.load_with_notes(partition, asked).await?.map(|(loaded, _)| loaded))
+    }
+
+    #[doc(hidden)]
+    pub async fn load_with_notes(
+        &self,
+        partition: i32,
+        asked: NamedWindow,
+    ) -> Result<Result<(NamedWindow, Notes), WindowError>, GroupError> {
         let groups = self.inner.led.wait_for(partition).await?;
         if groups.journal.is_behind() {
             return Err(GroupError::CoordinatorNotAvailable);
         }
-        groups.event(|it, now| it.load_window(now, asked)).await
+        groups.event(|it, now| it.load_with_notes(now, asked)).await
     }
 
     /// The outcome for each window, in order.
@@ -61,6 +81,19 @@ impl Coordinators {
         let groups = self.inner.led.wait_for(partition).await?;
         groups
             .event(|it, now| windows.into_iter().map(|new| it.store_window(now, new)).collect())
+            .await
+    }
+
+    /// The same for changes. The outcome is false if the state to which one applies was lost.
+    #[doc(hidden)]
+    pub async fn store_changes(
+        &self,
+        partition: i32,
+        changes: Vec<NamedChange>,
+    ) -> Result<Vec<Result<bool, WindowError>>, GroupError> {
+        let groups = self.inner.led.wait_for(partition).await?;
+        groups
+            .event(|it, now| changes.into_iter().map(|new| it.store_change(now, new)).collect())
             .await
     }
 

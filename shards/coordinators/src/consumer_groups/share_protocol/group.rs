@@ -1,4 +1,5 @@
-//! The state of a share group. What is stored changes only by [`Group::replay_share`]. Pure.
+//! The state of a share group. What is stored changes only by [`Group::replay_share`] and
+//! [`Group::replay_change`]. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -6,8 +7,10 @@ use std::rc::Rc;
 use rt::Instant;
 use uuid::Uuid;
 
+use super::change_records::ChangeRecord;
+use super::changes::StoredWindow;
 use super::records::ShareRecord;
-use super::{DescribedShareMember, FencedWindow, Run, ShareDescription, Subscription};
+use super::{DescribedShareMember, ShareDescription, Subscription};
 use crate::by_topic;
 use crate::consumer_groups::alarms::Alarm;
 use crate::consumer_groups::consumer_protocol::{Catalog, PartitionId, Partitions};
@@ -16,14 +19,18 @@ use crate::consumer_groups::group::Group;
 use crate::consumer_groups::memory::{ITEM_BYTES, MEMBER_BYTES};
 use crate::consumer_groups::types::GroupError;
 
-const WINDOW_BYTES: usize = 256;
+const WINDOW_BYTES: usize = 384;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
     /// Rises whenever the assignor runs.
     pub(super) epoch: i32,
     pub(super) members: BTreeMap<Rc<str>, ShareMember>,
-    pub(super) windows: BTreeMap<PartitionId, FencedWindow>,
+    pub(super) windows: BTreeMap<PartitionId, StoredWindow>,
+    /// How many keys of changes have no tombstone. They can outlast their window.
+    pub(super) change_keys: BTreeMap<PartitionId, u32>,
+    /// The windows in which records wait for a time.
+    pub(super) running: BTreeSet<PartitionId>,
     /// The windows whose dead letters are not all written.
     pub(super) with_letters: BTreeSet<PartitionId>,
     /// An estimate of the memory of `windows`.
@@ -48,8 +55,8 @@ pub(super) struct ShareMember {
 }
 
 /// With the name of the group, which each record repeats.
-pub(super) fn window_bytes(group: &str, runs: usize) -> usize {
-    WINDOW_BYTES + group.len() + runs * size_of::<Run>()
+pub(super) fn window_bytes(group: &str) -> usize {
+    WINDOW_BYTES + group.len()
 }
 
 impl Subscription {
@@ -76,18 +83,35 @@ impl Group {
             }
             ShareRecord::Member(id, None) => drop(group.members.remove(id.as_str())),
             ShareRecord::Window(partition, new) => {
-                let bytes = |it: &FencedWindow| window_bytes(&self.id, it.window.runs.len());
+                let bytes = |it: &StoredWindow| window_bytes(&self.id) + it.bytes();
+                let has_letters = new.as_ref().is_some_and(|it| it.window.has_dead_letters());
+                group.note_work(partition, has_letters, false);
+                let new = new.map(StoredWindow::new);
                 group.windows_bytes += new.as_ref().map_or(0, bytes);
-                match new.as_ref().is_some_and(|it| it.window.has_dead_letters()) {
-                    true => group.with_letters.insert(partition),
-                    false => group.with_letters.remove(&partition),
-                };
                 let old = match new {
                     Some(new) => group.windows.insert(partition, new),
                     None => group.windows.remove(&partition),
                 };
                 group.windows_bytes -= old.as_ref().map_or(0, bytes);
             }
+        }
+    }
+
+    /// The same for a change. Tombstones come in descending order.
+    fn replay_change(&mut self, ChangeRecord { partition, number, change }: ChangeRecord) {
+        if change.is_none() && self.share_group.is_none() {
+            return;
+        }
+        let group = self.share_group.get_or_insert_default();
+        let keys = group.change_keys.remove(&partition).unwrap_or(0);
+        let keys = if change.is_some() { keys.max(number + 1) } else { keys.min(number) };
+        group.change_keys.extend((keys > 0).then_some((partition, keys)));
+        let Some((change, window)) = change.zip(group.windows.get_mut(&partition)) else { return };
+        let (has_letters, before) = (change.has_dead_letters, window.bytes());
+        if window.apply(change) {
+            group.windows_bytes = group.windows_bytes + window.bytes() - before;
+            let is_running = window.is_running();
+            group.note_work(partition, has_letters, is_running);
         }
     }
 }
@@ -122,9 +146,18 @@ impl ShareGroup {
     /// For each partition that has a start offset, the committed offset that would give the same lag.
     pub fn progress(&self, catalog: &dyn Catalog) -> Vec<(String, Vec<(i32, i64)>)> {
         let windows = self.windows.iter();
-        let all =
-            windows.filter_map(|((id, number), it)| Some((*id, (*number, it.window.progress(0)?))));
+        let all = windows
+            .filter_map(|((id, number), it)| Some((*id, (*number, it.window().progress(0)?))));
         by_topic(all).into_iter().filter_map(|(id, it)| Some((catalog.name(id)?, it))).collect()
+    }
+
+    fn note_work(&mut self, partition: PartitionId, has_letters: bool, is_running: bool) {
+        for (set, has) in [(&mut self.with_letters, has_letters), (&mut self.running, is_running)] {
+            match has {
+                true => set.insert(partition),
+                false => set.remove(&partition),
+            };
+        }
     }
 
     pub(super) fn partitions_of(&self, topic: Uuid) -> impl Iterator<Item = PartitionId> + '_ {
@@ -142,11 +175,21 @@ impl Turn<'_> {
         self.encoded.push(record.encode_as(&self.group.id, self.catalog.may_pack_windows()));
         self.group.replay_share(record);
     }
+
+    pub(super) fn write_change(&mut self, record: ChangeRecord) {
+        self.encoded.push(record.encode(&self.group.id));
+        self.group.replay_change(record);
+    }
 }
 
 impl Coordinator {
     pub(crate) fn replay_share(&mut self, group: &str, record: ShareRecord) {
         self.group_or_new(group).replay_share(record);
+        self.drop_if_vacant(group);
+    }
+
+    pub(crate) fn replay_change(&mut self, group: &str, record: ChangeRecord) {
+        self.group_or_new(group).replay_change(record);
         self.drop_if_vacant(group);
     }
 

@@ -6,14 +6,21 @@
 //! No member owns a partition, so assignments are not stored: a new coordinator computes them again.
 
 mod assignor;
+#[doc(hidden)]
+pub mod change_records;
+#[doc(hidden)]
+pub mod changes;
 mod group;
 mod heartbeat;
+#[doc(hidden)]
+pub mod notes;
 pub mod records;
 #[cfg(test)]
 mod tests;
 mod windows;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 pub(super) use group::ShareGroup;
 
@@ -124,6 +131,26 @@ pub enum WindowError {
 impl Window {
     pub fn starting_at(start: i64) -> Window {
         Window { start: Some(start), runs: Vec::new() }
+    }
+
+    /// Each run with its offsets.
+    #[doc(hidden)]
+    pub fn ranges(&self) -> impl Iterator<Item = (Range<i64>, Run)> + '_ {
+        self.runs.iter().scan(self.start.unwrap_or(0), |end, run| {
+            *end += run.length;
+            Some((*end - run.length..*end, *run))
+        })
+    }
+
+    /// Appends a run, and joins it with an equal one.
+    #[doc(hidden)]
+    pub fn push(&mut self, run: Run) {
+        match self.runs.last_mut() {
+            Some(it) if (it.state, it.delivery_count) == (run.state, run.delivery_count) => {
+                it.length += run.length
+            }
+            _ => self.runs.push(run),
+        }
     }
 
     /// The offset at which a consumer group would have the same lag, if the log begins at `log_start`.

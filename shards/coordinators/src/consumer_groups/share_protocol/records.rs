@@ -8,7 +8,7 @@
 //! 1002, group, member id                           rack or null, client id, host, array of topics, session timeout i32
 //! ```
 //! The encoding is Kafka's, without compact lengths. The key types are far from Kafka's, whose tools skip them. One record
-//! has a whole window, so compaction needs no special rule and a repeated write is harmless.
+//! has the full state of a window. From format level 12 on, its changes may follow (`change_records.rs`).
 //!
 //! From format level 11 on, a long array of runs is packed. Its count is then negative, and each run is the varlong
 //! `length << 3 | has a delivery count << 2 | state`, followed by that count u8.
@@ -25,7 +25,7 @@ const WINDOW: i16 = 1000;
 const EPOCH: i16 = 1001;
 const MEMBER: i16 = 1002;
 /// A window with more runs is packed if the format level allows it.
-const SHORT_RUNS_MAX: usize = 64;
+pub(super) const SHORT_RUNS_MAX: usize = 64;
 /// Only the features of that level give a window more runs than these, so it is always packed.
 const PLAIN_RUNS_MAX: usize = 20_001;
 
@@ -103,19 +103,23 @@ impl NamedWindow {
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<NamedWindow>, RecordError> {
         let (mut reader, mut all) = (Reader::new(bytes), Vec::new());
         while !reader.is_at_end() {
-            let (group, partition) = (reader.string("group")?, read_partition(&mut reader)?);
-            all.push(NamedWindow { group, partition, fenced: read_window(&mut reader)? });
+            all.push(read_named_window(&mut reader)?);
         }
         Ok(all)
     }
 }
 
-fn write_partition(out: &mut Writer, (topic, number): PartitionId) {
+pub(super) fn read_named_window(reader: &mut Reader<'_>) -> Result<NamedWindow, RecordError> {
+    let (group, partition) = (reader.string("group")?, read_partition(reader)?);
+    Ok(NamedWindow { group, partition, fenced: read_window(reader)? })
+}
+
+pub(super) fn write_partition(out: &mut Writer, (topic, number): PartitionId) {
     out.raw(topic.as_bytes());
     out.i32(number);
 }
 
-fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionId, RecordError> {
+pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionId, RecordError> {
     Ok((Uuid::from_bytes(reader.raw("topic id")?), reader.i32("partition")?))
 }
 
@@ -126,42 +130,49 @@ fn write_window(out: &mut Writer, fenced: &FencedWindow, may_pack: bool) {
     let is_packed = window.runs.len() > if may_pack { SHORT_RUNS_MAX } else { PLAIN_RUNS_MAX };
     let count = i32::try_from(window.runs.len()).expect("a window is bounded");
     out.i32(if is_packed { -count } else { count });
-    for &Run { length, state, delivery_count } in &window.runs {
-        if !is_packed {
-            out.i64(length);
-            out.raw(&[state as u8, delivery_count]);
-            continue;
-        }
-        out.varlong((length as u64) << 3 | u64::from(delivery_count > 0) << 2 | state as u64);
-        if delivery_count > 0 {
-            out.raw(&[delivery_count]);
+    for run in &window.runs {
+        if is_packed {
+            write_packed_run(out, *run);
+        } else {
+            out.i64(run.length);
+            out.raw(&[run.state as u8, run.delivery_count]);
         }
     }
 }
 
+pub(super) fn write_packed_run(out: &mut Writer, Run { length, state, delivery_count }: Run) {
+    out.varlong((length as u64) << 3 | u64::from(delivery_count > 0) << 2 | state as u64);
+    if delivery_count > 0 {
+        out.raw(&[delivery_count]);
+    }
+}
+
 fn read_window(reader: &mut Reader<'_>) -> Result<FencedWindow, RecordError> {
-    use RecordState::{Available, Exhausted, Finished, Rejected};
     let mut number = |field| reader.raw(field).map(u64::from_be_bytes);
     let (term, token, serial) = (number("term")?, number("token")?, number("serial")?);
     let start = Some(reader.i64("start offset")?).filter(|start| *start >= 0);
     let (mut end, count, mut runs) = (start, reader.i32("runs")?, Vec::new());
     for _ in 0..count.unsigned_abs() {
-        let (length, [state, delivery_count]) = match count {
-            0.. => (reader.i64("length")?, reader.raw("state")?),
+        let run = match count {
+            0.. => run_of(reader.i64("length")?, reader.raw("state")?)?,
             _ => read_packed_run(reader)?,
         };
-        end = end.and_then(|end| end.checked_add(length)).filter(|_| length > 0);
-        let state = [Available, Finished, Rejected, Exhausted].get(usize::from(state)).copied();
-        let state = end.and(state).ok_or(RecordError::Malformed("run"))?;
-        runs.push(Run { length, state, delivery_count });
+        end = end.and_then(|end| end.checked_add(run.length)).filter(|_| run.length > 0);
+        runs.push(end.and(Some(run)).ok_or(RecordError::Malformed("run"))?);
     }
     Ok(FencedWindow { term, token, serial, window: Window { start, runs } })
 }
 
-fn read_packed_run(reader: &mut Reader<'_>) -> Result<(i64, [u8; 2]), RecordError> {
+pub(super) fn read_packed_run(reader: &mut Reader<'_>) -> Result<Run, RecordError> {
     let packed = reader.varlong("run")?;
     let [delivery_count] = if packed & 0b100 == 0 { [0] } else { reader.raw("delivery count")? };
-    Ok((packed >> 3, [packed as u8 & 0b11, delivery_count]))
+    run_of(packed >> 3, [packed as u8 & 0b11, delivery_count])
+}
+
+fn run_of(length: i64, [state, delivery_count]: [u8; 2]) -> Result<Run, RecordError> {
+    use RecordState::{Available, Exhausted, Finished, Rejected};
+    let state = [Available, Finished, Rejected, Exhausted].get(usize::from(state)).copied();
+    Ok(Run { length, state: state.ok_or(RecordError::Malformed("run"))?, delivery_count })
 }
 
 fn write_subscription(out: &mut Writer, member: &Subscription) {

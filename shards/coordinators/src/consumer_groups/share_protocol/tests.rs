@@ -9,24 +9,26 @@ use proptest::prelude::*;
 use rt::Instant;
 use uuid::Uuid;
 
-use super::records::ShareRecord;
+use super::changes::{Change, NamedChange};
+use super::notes::{Notes, Timer};
 use super::*;
 use crate::consumer_groups::consumer_protocol::{Catalog, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
 use crate::consumer_groups::tests::Topics;
 use crate::consumer_groups::types::{GroupError, Now};
+use crate::journal::RawRecord;
 
 struct World {
     coordinator: Coordinator,
     topics: Topics,
-    compacted: BTreeMap<Bytes, Option<Bytes>>,
+    log: Vec<RawRecord>,
     now: Now,
 }
 
 impl World {
     fn new() -> World {
         let (topics, now) = (Topics::default(), Now { mono: Instant::ZERO, wall_ms: 0 });
-        World { coordinator: coordinator(&topics, 0), topics, compacted: BTreeMap::new(), now }
+        World { coordinator: coordinator(&topics, 0), topics, log: Vec::new(), now }
     }
 
     fn beat(&mut self, member: &str, epoch: i32) -> Result<(i32, Option<Partitions>), GroupError> {
@@ -58,12 +60,46 @@ impl World {
         self.coordinator.windows("g").unwrap().first()?.1.start
     }
 
+    /// Finishes one of 10,000 offsets.
+    fn change(
+        &mut self,
+        loaded: &NamedWindow,
+        serial: u64,
+        offset: i64,
+        notes: Notes,
+    ) -> Result<bool, WindowError> {
+        let patches =
+            vec![(offset, Run { length: 1, state: RecordState::Finished, delivery_count: 0 })];
+        let (token, base) = (loaded.fenced.token, Some(serial - 1));
+        let change = Change {
+            token,
+            base,
+            serial,
+            offsets: 0..10_000,
+            patches,
+            has_dead_letters: false,
+            notes,
+        };
+        let named = NamedChange { group: "g".into(), partition: loaded.partition, change };
+        self.coordinator.store_change(self.now, named)
+    }
+
     fn fail_over(&mut self) {
-        self.compacted.extend(self.coordinator.take_encoded());
-        self.coordinator = coordinator(&self.topics, self.compacted.len() as u128 * 1000);
-        for (key, value) in self.compacted.iter().filter(|(_, value)| value.is_some()) {
-            let (group, record) = ShareRecord::decode(key, value.as_deref()).unwrap();
-            self.coordinator.replay_share(&group, record);
+        self.fail_over_after_compacting(usize::MAX);
+    }
+
+    /// Compaction has removed the replaced records among the first `count`, and all their tombstones.
+    fn fail_over_after_compacting(&mut self, count: usize) {
+        self.log.extend(self.coordinator.take_encoded());
+        let last =
+            BTreeMap::from_iter(self.log.iter().zip(0..).map(|((key, _), at)| (key.clone(), at)));
+        let mut places = 0..;
+        self.log.retain(|(key, value)| {
+            places.next().is_some_and(|at| at >= count || at == last[key] && value.is_some())
+        });
+        self.coordinator = coordinator(&self.topics, self.log.len() as u128 * 1000);
+        for (key, value) in &self.log {
+            self.coordinator.replay_encoded(key, value.as_deref()).unwrap();
         }
         self.coordinator.loaded(self.now);
     }
@@ -114,10 +150,67 @@ fn a_delayed_store_undoes_no_reset_and_no_deletion() {
     let loaded = world.load(1).unwrap();
     world.coordinator.delete_group(world.now, "g").unwrap();
     world.fail_over();
-    assert!(world.compacted.values().all(Option::is_none));
+    assert!(world.log.is_empty());
     assert_eq!(world.store(&loaded, 1, 30), Err(WindowError::Missing));
     world.beat("a", JOIN).unwrap();
     assert_eq!((world.store(&loaded, 1, 30), world.start()), (Err(WindowError::Fenced), None));
+}
+
+#[test]
+fn changes_cost_the_same_in_any_window_and_survive_compaction_until_the_group_is_deleted() {
+    let mut world = World::new();
+    world.beat("a", JOIN).unwrap();
+    let (loaded, mut bytes) = (world.load(1).unwrap(), Vec::new());
+    for serial in 1..=5000 {
+        assert_eq!(
+            world.change(&loaded, serial, 2 * serial as i64 - 1, Notes::default()),
+            Ok(true)
+        );
+        let records = world.coordinator.take_encoded();
+        bytes.push(
+            records.iter().map(|(key, it)| key.len() + it.as_ref().map_or(0, Bytes::len)).sum(),
+        );
+        world.log.extend(records);
+        if serial % 211 == 0 {
+            let before = world.coordinator.windows("g");
+            world.fail_over_after_compacting(world.log.len() * (serial as usize % 5) / 4);
+            assert_eq!(world.coordinator.windows("g"), before);
+        }
+    }
+    let [early, late] =
+        [&bytes[100..600], &bytes[4000..]].map(|it| it.iter().sum::<usize>() / it.len());
+    assert!(late < 130 && late < early * 5 / 4, "{early} and {late} bytes for each change");
+    assert_eq!(world.coordinator.windows("g").unwrap()[0].1.progress(0), Some(5000));
+    assert_eq!(world.change(&loaded, 5002, 0, Notes::default()), Ok(false), "one is missing");
+    assert_eq!(world.change(&loaded, 5000, 0, Notes::default()), Ok(true), "it is a repetition");
+    world.fail_over();
+    assert!((20..400).contains(&world.log.len()), "{}", world.log.len());
+    world.beat("a", LEAVE).unwrap();
+    world.coordinator.delete_group(world.now, "g").unwrap();
+    world.fail_over();
+    assert_eq!(world.log, []);
+}
+
+#[test]
+fn notes_reach_the_next_leader_for_the_open_records_that_its_log_has() {
+    let mut world = World::new();
+    world.beat("a", JOIN).unwrap();
+    let mut asked = world.load(1).unwrap();
+    let timer = |offsets| Timer { delivery_count: 0, offsets, since_ms: 40 };
+    let notes = |due_end, last, timers, keys| {
+        let (due_end, arrivals) = (Some(due_end), vec![(70, last)]);
+        Notes { clock_ms: 100, is_running: true, due_end, arrivals, timers, keys }
+    };
+    let sent =
+        notes(20, 90, vec![timer(1..2), timer(10..60)], vec![(0, 7), (1, 7), (2, 0), (50, 8)]);
+    assert_eq!(world.change(&asked, 1, 1, sent), Ok(true));
+    world.fail_over();
+    assert!(world.coordinator.windows_with_work().eq([("g".to_owned(), asked.partition)]));
+    asked.fenced = FencedWindow { term: 2, token: 0, serial: 1, window: Window::starting_at(50) };
+    let (loaded, found) = world.coordinator.load_with_notes(world.now, asked).unwrap();
+    assert_eq!(found, notes(20, 50, vec![timer(10..50)], vec![(0, 7), (2, 0)]));
+    assert_eq!([9, 10, 50].map(|offset| found.waited_ms(offset, 0)), [None, Some(60), None]);
+    assert_eq!(Notes::decode_with_window(&found.encode_with(&loaded)), Ok((loaded, found)));
 }
 
 #[test]
@@ -180,6 +273,12 @@ proptest! {
         for named in NamedWindow::decode_all(&bytes).unwrap_or_default() {
             named.fenced.window.progress(0);
             prop_assert_eq!(NamedWindow::decode_all(&named.encode()), Ok(vec![named]));
+        }
+        for named in NamedChange::decode_all(&[&[0; 38], &bytes[..]].concat()).unwrap_or_default() {
+            let mut window = changes::StoredWindow::default();
+            window.apply(Change { serial: 1, ..named.change.clone() });
+            window.to_full().0.window.progress(0);
+            prop_assert_eq!(NamedChange::decode_all(&named.encode()), Ok(vec![named]));
         }
     }
 }

@@ -5,7 +5,10 @@
 
 use uuid::Uuid;
 
+use super::change_records::ChangeRecord;
+use super::changes::{Change, NamedChange, StoredWindow};
 use super::group::{window_bytes, ShareGroup};
+use super::notes::Notes;
 use super::records::ShareRecord;
 use super::{FencedWindow, NamedWindow, Window, WindowError};
 use crate::consumer_groups::consumer_protocol::PartitionId;
@@ -28,6 +31,14 @@ impl Coordinator {
         let groups = self.groups.iter().filter_map(|(id, it)| Some((id, it.share_group.as_ref()?)));
         groups.flat_map(|(id, it)| {
             it.with_letters.iter().map(|partition| (id.to_string(), *partition))
+        })
+    }
+
+    /// Those, and the ones in which records wait for a time. Their leaders must load them.
+    pub(crate) fn windows_with_work(&self) -> impl Iterator<Item = (String, PartitionId)> + '_ {
+        let groups = self.groups.iter().filter_map(|(id, it)| Some((id, it.share_group.as_ref()?)));
+        groups.flat_map(|(id, it)| {
+            it.with_letters.union(&it.running).map(|partition| (id.to_string(), *partition))
         })
     }
 
@@ -54,42 +65,77 @@ impl Coordinator {
         now: Now,
         asked: NamedWindow,
     ) -> Result<NamedWindow, WindowError> {
-        let (stored, term) = (self.stored_window(&asked)?, asked.fenced.term);
+        self.load_with_notes(now, asked).map(|(loaded, _)| loaded)
+    }
+
+    pub(crate) fn load_with_notes(
+        &mut self,
+        now: Now,
+        asked: NamedWindow,
+    ) -> Result<(NamedWindow, Notes), WindowError> {
+        let (mut stored, mut notes) = self.stored_window(&asked.group, asked.partition)?.to_full();
+        let term = asked.fenced.term;
         if term < stored.term {
             return Err(WindowError::Fenced);
         }
-        let mut window = stored.window.clone();
         let is_of_leader = stored.serial > 0 || stored.token & KIND_MASK == LOADED;
         if let Some(end) = asked.fenced.window.start.filter(|_| is_of_leader && stored.term < term)
         {
             if asked.fenced.serial != stored.term {
-                return Ok(NamedWindow { fenced: stored.clone(), ..asked });
+                return Ok((NamedWindow { fenced: stored, ..asked }, Notes::default()));
             }
-            window.truncate(end);
+            stored.window.truncate(end);
+            notes.truncate(end);
+            notes.prune(&stored.window);
         }
         let token = self.new_token() << KIND_MASK.count_ones() | LOADED;
-        let fenced = FencedWindow { term, token, serial: 0, window };
-        let loaded = NamedWindow { fenced, ..asked };
-        self.write_window(now, loaded.clone());
-        Ok(loaded)
+        let fenced = FencedWindow { term, token, serial: 0, window: stored.window };
+        self.on_window(now, &asked.group, |turn| {
+            turn.write_window(asked.partition, fenced.clone(), notes.clone())
+        });
+        Ok((NamedWindow { fenced, ..asked }, notes))
     }
 
     /// A serial number that is not new only checks the token.
     pub fn store_window(&mut self, now: Now, new: NamedWindow) -> Result<(), WindowError> {
-        let stored = self.stored_window(&new)?;
-        if new.fenced.token != stored.token {
+        let NamedWindow { group, partition, fenced } = new;
+        let (_, token, serial) = self.stored_window(&group, partition)?.fences();
+        if fenced.token != token {
             return Err(WindowError::Fenced);
         }
-        if new.fenced.serial > stored.serial {
-            self.write_window(now, new);
+        if fenced.serial > serial {
+            self.on_window(now, &group, |it| it.write_window(partition, fenced, Notes::default()));
         }
         Ok(())
+    }
+
+    /// The same for a change. Returns false if the state to which it applies was lost.
+    pub(crate) fn store_change(&mut self, now: Now, new: NamedChange) -> Result<bool, WindowError> {
+        let NamedChange { group, partition, change } = new;
+        let stored = self.stored_window(&group, partition)?;
+        let (_, token, serial) = stored.fences();
+        if change.token != token {
+            return Err(WindowError::Fenced);
+        }
+        if change.serial <= serial || change.base.is_some_and(|base| base != serial) {
+            return Ok(change.serial <= serial);
+        }
+        if stored.has_room_for(&change) {
+            let record = ChangeRecord { partition, number: stored.changes, change: Some(change) };
+            self.on_window(now, &group, |turn| turn.write_change(record));
+        } else {
+            let mut changed = stored.clone();
+            assert!(changed.apply(change), "its token and its base were checked above");
+            let (fenced, notes) = changed.to_full();
+            self.on_window(now, &group, |turn| turn.write_window(partition, fenced, notes));
+        }
+        Ok(true)
     }
 
     /// All windows of a group, by topic id and partition.
     pub fn windows(&self, group: &str) -> Result<Vec<(PartitionId, Window)>, GroupError> {
         let windows = self.find_share_group(group)?.into_iter().flat_map(|it| &it.windows);
-        Ok(windows.map(|(partition, it)| (*partition, it.window.clone())).collect())
+        Ok(windows.map(|(partition, it)| (*partition, it.window().into_owned())).collect())
     }
 
     /// Replaces windows of a group without members, which is created if it is missing. Unknown partitions are skipped.
@@ -116,10 +162,10 @@ impl Coordinator {
         for CopiedOffset { offset: new, replaces_before_ms } in copies {
             let old =
                 known.zip(new.topic_id).and_then(|(it, id)| it.windows.get(&(id, new.partition)));
-            let is_taken = match old.filter(|old| old.window.start.is_some()) {
+            let is_taken = match old.and_then(|old| Some((old.fences().1, old.window().start?))) {
                 None => true,
-                Some(old) if old.token == COPIED => old.window.start != Some(new.offset),
-                Some(old) if replaces_before_ms > 0 => old.window.start < Some(new.offset),
+                Some((COPIED, start)) => start != new.offset,
+                Some((_, start)) if replaces_before_ms > 0 => start < new.offset,
                 Some(_) => {
                     is_unused = false;
                     false
@@ -150,7 +196,7 @@ impl Coordinator {
         self.check_dead_letters(group, |topic| windows.iter().any(|((id, _), _)| *id == topic))?;
         let new: usize =
             windows.iter().map(|(topic, _)| found.missing_windows(*topic).count()).sum();
-        self.check_room(group, new * window_bytes(group, 0))?;
+        self.check_room(group, new * window_bytes(group))?;
         let epoch = found.epoch;
         self.group_or_new(group);
         let mut turn = self.turn(group, now).expect("the group was created above");
@@ -158,9 +204,10 @@ impl Coordinator {
         for ((id, count), windows) in windows {
             let is_known = turn.share_group().partitions_of(id).next().is_some();
             for (number, window) in windows.into_iter().filter(|(it, _)| (0..count).contains(it)) {
-                let term = turn.share_group().windows.get(&(id, number)).map_or(0, |it| it.term);
+                let term =
+                    turn.share_group().windows.get(&(id, number)).map_or(0, |it| it.fences().0);
                 let fenced = FencedWindow { term, token, serial: 0, window };
-                turn.write_share(ShareRecord::Window((id, number), Some(fenced)));
+                turn.write_window((id, number), fenced, Notes::default());
             }
             if !is_known {
                 // They would otherwise count as partitions that were added later.
@@ -190,15 +237,18 @@ impl Coordinator {
         }
     }
 
-    fn stored_window(&self, named: &NamedWindow) -> Result<&FencedWindow, WindowError> {
-        let group = self.find_share_group(&named.group).ok().flatten();
-        group.and_then(|it| it.windows.get(&named.partition)).ok_or(WindowError::Missing)
+    fn stored_window(
+        &self,
+        group: &str,
+        partition: PartitionId,
+    ) -> Result<&StoredWindow, WindowError> {
+        let group = self.find_share_group(group).ok().flatten();
+        group.and_then(|it| it.windows.get(&partition)).ok_or(WindowError::Missing)
     }
 
-    fn write_window(&mut self, now: Now, NamedWindow { group, partition, fenced }: NamedWindow) {
-        let mut turn = self.turn(&group, now).expect("the group has the window");
-        turn.write_share(ShareRecord::Window(partition, Some(fenced)));
-        self.members_are_unchanged(&group);
+    fn on_window(&mut self, now: Now, group: &str, write: impl FnOnce(&mut Turn<'_>)) {
+        write(&mut self.turn(group, now).expect("the group has the window"));
+        self.members_are_unchanged(group);
     }
 
     /// Never 0, which is the token of a window that no leader has loaded.
@@ -228,13 +278,35 @@ impl Turn<'_> {
     pub(super) fn add_windows(&mut self, topic: (Uuid, i32), window: Window) {
         let fenced = FencedWindow { window, ..FencedWindow::default() };
         for partition in Vec::from_iter(self.share_group().missing_windows(topic)) {
-            self.write_share(ShareRecord::Window(partition, Some(fenced.clone())));
+            self.write_window(partition, fenced.clone(), Notes::default());
+        }
+    }
+
+    /// Writes a full state. The next changes reuse the keys of the last ones.
+    fn write_window(&mut self, partition: PartitionId, fenced: FencedWindow, notes: Notes) {
+        let used = self.share_group().windows.get(&partition).map_or(0, |it| it.changes);
+        let change = (!notes.is_empty()).then(|| Change::of_notes(&fenced, notes));
+        self.write_share(ShareRecord::Window(partition, Some(fenced)));
+        self.forget_changes(partition, used);
+        if change.is_some() {
+            self.write_change(ChangeRecord { partition, number: 0, change });
+        }
+    }
+
+    /// Follows the record that makes these changes obsolete, because a crash can cut an event short.
+    fn forget_changes(&mut self, partition: PartitionId, from: u32) {
+        let keys = self.share_group().change_keys.get(&partition).copied().unwrap_or(0);
+        for number in (from..keys).rev() {
+            self.write_change(ChangeRecord { partition, number, change: None });
         }
     }
 
     fn forget_windows(&mut self, topic: Uuid) -> bool {
         let partitions = Vec::from_iter(self.share_group().partitions_of(topic));
-        partitions.iter().for_each(|it| self.write_share(ShareRecord::Window(*it, None)));
+        for partition in &partitions {
+            self.write_share(ShareRecord::Window(*partition, None));
+            self.forget_changes(*partition, 0);
+        }
         !partitions.is_empty()
     }
 
@@ -254,6 +326,9 @@ impl Turn<'_> {
     pub(crate) fn dissolve_share_group(&mut self) {
         if self.group.share_group.is_some() {
             self.forget_windows_where(|_| true);
+            while let Some((&partition, _)) = self.share_group().change_keys.first_key_value() {
+                self.forget_changes(partition, 0);
+            }
             self.write_share(ShareRecord::Epoch(None));
         }
     }

@@ -48,6 +48,10 @@ impl Topics {
 
 /// Members of the consumer protocol read `t` and the topics that a test creates. Each has seven partitions.
 impl Catalog for Topics {
+    fn may_pack_windows(&self) -> bool {
+        true
+    }
+
     fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
         self.ids()(name).map(|id| (id, 7))
     }

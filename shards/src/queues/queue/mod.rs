@@ -4,6 +4,9 @@
 //! coordinator rejects its token, when ordering is switched, or when it is unused. Nothing is ever rolled back: changes
 //! that are not stored by then are lost with the queue, and none of them was confirmed to a client.
 
+mod loading;
+mod storing;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +14,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinators::consumer_groups::share_protocol::{self as stored, FencedWindow, NamedWindow};
 use net::allowances::Share;
 use net::ErrorCode;
 use rt::{AnyMutation, Instant, Notify, Semaphore};
@@ -19,10 +21,9 @@ use wal::{GroupId, Term};
 
 use super::settings::Settings;
 use super::window::{Acknowledgement, Holder, Verdict, Versions, Waits, Window};
-use super::{calls, dead_letters, delay, Queues};
-use crate::config::group_settings::{GroupSettings, OffsetReset};
-use crate::partition::{confirm_leader, epoch_of, PartitionRef};
-use crate::shard::replicas::time_search::search;
+use super::{dead_letters, delay, Queues};
+use crate::config::group_settings::GroupSettings;
+use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
 /// An acknowledgement that is not stored within this time gets REQUEST_TIMED_OUT. No record is delivered from then on,
@@ -43,7 +44,10 @@ pub(super) struct Queue {
     pub queues: Rc<Queues>,
     pub group: Arc<str>,
     pub partition: PartitionRef,
+    /// Unique on the shard.
+    pub id: u64,
     term: Term,
+    started_at: Instant,
     /// None until it is loaded.
     window: RefCell<Option<Window>>,
     /// Why it could not be loaded.
@@ -52,13 +56,19 @@ pub(super) struct Queue {
     token: Cell<u64>,
     /// Counts the changes of the window.
     serial: Cell<u64>,
+    /// The serial number of the last store, if the coordinator has confirmed it.
+    base: Cell<Option<u64>>,
+    /// When the clock was last stored, whether records waited for a time then, and whether there was a delay.
+    noted: Cell<(Instant, bool, bool)>,
     /// Counts changes and checks of the token. `stored <= version`; no record is delivered while `stored < required`.
     version: Cell<u64>,
     stored: Cell<u64>,
     required: Cell<u64>,
     /// When the last store has succeeded, or the first change after it was made.
     stored_at: Cell<Instant>,
+    /// The last fetch.
     used_at: Cell<Instant>,
+    wanted_at: Cell<Instant>,
     /// Notified when records may have become available, when a store has succeeded, and at the end.
     pub changed: Notify,
     /// Notified when the settings may have changed, and when a retry is due before all others.
@@ -67,14 +77,14 @@ pub(super) struct Queue {
     pub is_ordered: bool,
     /// The sessions that share the keys, with the time of their last fetch.
     members: RefCell<BTreeMap<u64, Instant>>,
-    /// The records below this offset have waited for the delay.
+    /// The records below this offset have waited for the delay, or arrived before there was one.
     due_end: Cell<i64>,
     /// Members that read at the same time would all get the same records from the disk.
     pub reading: Semaphore,
     /// The bytes for each offset in the last read; 0 before the first one.
     pub record_bytes: Cell<usize>,
     pub is_queued_for_store: Cell<bool>,
-    /// The size of the window in the last store.
+    /// The size of the last store.
     pub stored_bytes: Cell<usize>,
     /// With the version of the metadata from which they come.
     settings: Cell<Option<(u64, Settings)>>,
@@ -113,17 +123,22 @@ impl Queue {
             queues: queues.clone(),
             group: group.clone(),
             partition,
+            id: queues.started.replace(queues.started.get() + 1),
             term,
+            started_at: now,
             window: RefCell::default(),
             failure: Cell::default(),
             is_closed: Cell::default(),
             token: Cell::default(),
             serial: Cell::default(),
+            base: Cell::default(),
+            noted: Cell::new((now, false, false)),
             version: Cell::default(),
             stored: Cell::default(),
             required: Cell::default(),
             stored_at: Cell::new(now),
             used_at: Cell::new(now),
+            wanted_at: Cell::new(now),
             changed: Notify::new(),
             rescheduled: Notify::new(),
             is_ordered,
@@ -156,6 +171,7 @@ impl Queue {
     pub fn close(&self) {
         if !self.is_closed.replace(true) {
             self.queues.table.borrow_mut().remove(&(self.group.clone(), self.raft_group()));
+            self.queues.unpacked.forget(self.id, i64::MAX);
             self.changed.notify_all();
         }
     }
@@ -166,18 +182,31 @@ impl Queue {
     }
 
     pub fn settings(&self) -> Settings {
-        let version = self.broker.with_image(|image| image.version());
-        let known = self.settings.get().filter(|(of, _)| *of == version).map(|(_, it)| it);
-        let mut settings = known.unwrap_or_else(|| {
-            self.rescheduled.notify_all();
-            self.with_config(Settings::of)
-        });
-        self.settings.set(Some((version, settings)));
+        let (version, level) = self.broker.with_image(|it| (it.version(), it.format_level()));
+        let mut settings = match self.settings.get() {
+            Some((known, settings)) if known == version => settings,
+            before => {
+                let settings = self.with_config(|config| Settings::of(config, level));
+                if before.is_some_and(|(_, it)| it.reads_committed != settings.reads_committed) {
+                    self.queues.unpacked.forget(self.id, i64::MAX);
+                }
+                self.settings.set(Some((version, settings)));
+                self.rescheduled.notify_all();
+                settings
+            }
+        };
         settings.limit_to(&self.broker.allowances().groups);
-        if settings.delay_ms > 0 {
-            settings.rules.due_end = self.due_end.get();
+        match settings.delay_ms {
+            0 => self.due_end.set(self.partition.borrow().high_watermark()),
+            _ => settings.rules.due_end = self.due_end.get(),
         }
         settings
+    }
+
+    /// The group is about to get a delay, or its coordinator needs the queue. It stays open for a while.
+    pub fn note_wanted(&self) {
+        self.wanted_at.set(self.broker.shard().now());
+        self.settings();
     }
 
     pub fn note_due(&self, end: i64) {
@@ -210,13 +239,19 @@ impl Queue {
 
     /// The offset from which a fetch is to read; `None` if nothing may be delivered now.
     pub fn next_offset(self: &Rc<Self>) -> Result<Option<i64>, ErrorCode> {
-        let (now, log_start) = (self.broker.shard().now(), self.partition.borrow().log_start());
-        self.used_at.set(now);
+        let log_start = self.partition.borrow().log_start();
+        self.used_at.set(self.broker.shard().now());
         self.failure.get().map_or(Ok(()), Err)?;
         self.change(|window, _| window.follow_log_start(log_start));
-        let is_stuck = !self.is_stored() && now > self.stored_at.get() + STORE_LIMIT;
+        Ok(self.next_offset_from(0))
+    }
+
+    /// The same for a fetch that has got the records before `from`.
+    pub fn next_offset_from(&self, from: i64) -> Option<i64> {
+        let is_late = self.broker.shard().now() > self.stored_at.get() + STORE_LIMIT;
+        let is_stuck = !self.is_stored() && is_late;
         let may_deliver = self.is_open() && self.stored.get() >= self.required.get() && !is_stuck;
-        Ok(self.look(|it| it.next_offset(self.settings().rules)).flatten().filter(|_| may_deliver))
+        self.look(|it| it.next_offset(from, self.settings().rules))?.filter(|_| may_deliver)
     }
 
     /// See [`Window::next_isolated`].
@@ -240,6 +275,9 @@ impl Queue {
         let is_hasty = shard.is_mutated(AnyMutation::KeyFreedBeforeStore);
         let versions = Versions { stored: if is_hasty { next } else { self.stored.get() }, next };
         let has_refilled = window.settle(shard.now(), versions, settings.rules);
+        if shard.is_simulated() {
+            window.check(settings.rules);
+        }
         let (is_changed, tally) = window.take_changes();
         self.queues.counts.add(self, tally);
         self.memory.borrow_mut().set(kept_bytes(&self.group) + window.bytes());
@@ -286,74 +324,6 @@ impl Queue {
         self.change(|window, settings| window.release(holder.session, settings.rules));
     }
 
-    /// Delivers nothing until the coordinator has confirmed the token.
-    pub fn check(self: &Rc<Self>) {
-        if self.failure.get().is_some() {
-            self.close();
-        } else if self.window.borrow().is_some() {
-            self.store();
-            self.required.set(self.version.get());
-        }
-    }
-
-    pub fn version(&self) -> u64 {
-        self.version.get()
-    }
-
-    /// False if the queue has closed before this version was stored.
-    pub async fn stored(&self, version: u64) -> bool {
-        while self.stored.get() < version && !self.is_closed.get() {
-            self.changed.notified().await;
-        }
-        self.stored.get() >= version
-    }
-
-    pub async fn stored_in_time(&self, version: u64) -> Result<(), ErrorCode> {
-        let stored = self.broker.shard().timeout(STORE_LIMIT, self.stored(version)).await;
-        stored
-            .or(Err(ErrorCode::RequestTimedOut))?
-            .then_some(())
-            .ok_or(ErrorCode::NotLeaderOrFollower)
-    }
-
-    /// What the coordinator gets for a load or a store.
-    pub fn named_window(&self) -> NamedWindow {
-        let partition = self.partition.borrow();
-        let (identity, window) =
-            (partition.identity(), self.look(Window::stored).unwrap_or_default());
-        NamedWindow {
-            group: self.group.to_string(),
-            partition: (identity.topic_id.0, identity.partition),
-            fenced: FencedWindow {
-                term: self.term.0,
-                token: self.token.get(),
-                serial: self.serial.get(),
-                window,
-            },
-        }
-    }
-
-    pub fn note_stored(self: &Rc<Self>, version: u64) {
-        self.stored.update(|stored| stored.max(version));
-        self.stored_at.set(self.broker.shard().now());
-        if self.is_ordered {
-            self.change(|_, _| ());
-        }
-        self.changed.notify_all();
-    }
-
-    fn is_stored(&self) -> bool {
-        self.stored.get() == self.version.get()
-    }
-
-    fn store(self: &Rc<Self>) {
-        if self.is_stored() {
-            self.stored_at.set(self.broker.shard().now());
-        }
-        self.version.update(|version| version + 1);
-        self.queues.stores.add(self);
-    }
-
     async fn run(self: Rc<Self>) {
         let serving = async {
             match self.load().await {
@@ -371,94 +341,22 @@ impl Queue {
         self.close();
     }
 
-    async fn load(self: &Rc<Self>) -> Result<(), ErrorCode> {
-        let FencedWindow { token, mut window, .. } = self.load_surviving().await?;
-        let loaded = window.clone();
-        // A leader that was replaced without knowing it lacks records that the group may have seen.
-        let is_beyond = window.clone().truncate(self.partition.borrow().high_watermark());
-        if (is_beyond || window.start.is_none()) && !confirm_leader(&self.partition).await {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        let end = self.partition.borrow().high_watermark();
-        self.truncate(&mut window, end);
-        let start = match window.start {
-            Some(start) => start,
-            None => self.first_offset(end).await?,
-        };
-        self.token.set(token);
-        self.window.replace(Some(Window::new(start, &window.runs)));
-        self.change(|window, it| window.resume(self.broker.shard().now(), it.rules));
-        if (stored::Window { start: Some(start), ..window }) != loaded {
-            // Otherwise the next leader would choose a later start, and skip records.
-            self.serial.set(1);
-            self.check();
-        }
-        self.changed.notify_all();
-        Ok(())
-    }
-
-    /// A leader delivers only offsets below the end of its epoch. If its window goes further, an
-    /// unclean election has given those offsets to new records, so the coordinator forgets them.
-    async fn load_surviving(&self) -> Result<FencedWindow, ErrorCode> {
-        let mut asked = self.named_window();
-        asked.fenced.serial = self.term.0;
-        asked.fenced.window.start = Some(self.partition.borrow().log_end());
-        loop {
-            let mut stored = calls::load(&self.broker, asked.clone()).await?;
-            if stored.term == self.term.0 {
-                return Ok(stored);
-            }
-            self.is_open().then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
-            let (_, end) = self.partition.borrow().end_of_epoch(epoch_of(Term(stored.term)));
-            self.truncate(&mut stored.window, end);
-            asked.fenced.serial = stored.term;
-            asked.fenced.window.start = Some(end);
-        }
-    }
-
-    fn truncate(&self, window: &mut stored::Window, end: i64) {
-        if window.truncate(end) {
-            let identity = self.partition.borrow().identity().clone();
-            tracing::warn!(
-                group = &*self.group,
-                topic = &*identity.topic,
-                partition = identity.partition,
-                "the share group was beyond the end of the log, and continues at offset {end}"
-            );
-        }
-    }
-
-    async fn first_offset(&self, end: i64) -> Result<i64, ErrorCode> {
-        match self.with_config(|config| config.offset_reset()) {
-            OffsetReset::Earliest => Ok(self.partition.borrow().log_start()),
-            OffsetReset::Latest => Ok(end),
-            OffsetReset::ByDuration(ms) => {
-                let time = self.broker.shard().wall_ms().saturating_sub(ms).max(0);
-                Ok(search(&self.partition, time, end).await?.map_or(end, |hit| hit.offset.0))
-            }
-        }
-    }
-
     /// Returns when the queue is closed or unused.
     async fn keep_time(self: &Rc<Self>) {
         let shard = self.broker.shard();
         while self.is_open() {
             let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
             let has_letters = self.look(|it| it.dead_letters().next().is_some()) == Some(true);
-            // The next queue would start the waits anew, so a worker that runs briefly would get nothing.
+            // Waits run only in a queue, so a worker that runs briefly would get nothing.
             let (settings, has_records) = (self.settings(), self.look(Window::runs) > Some(0));
             let is_timed =
                 settings.delay_ms > 0 || has_records && !settings.rules.backoff.is_zero();
             let is_calm = self.is_stored() && expiry.is_none() && !has_letters && !is_timed;
-            if is_calm && now > self.used_at.get() + IDLE {
+            if is_calm && now > self.used_at.get().max(self.wanted_at.get()) + IDLE {
                 return;
             }
-            if self.is_stored()
-                && self.window.borrow().is_some()
-                && now > self.stored_at.get() + IDLE
-            {
-                self.store();
-            }
+            self.store_if_due(settings, now);
+            self.queues.unpacked.forget(self.id, self.look(Window::start).unwrap_or(0));
             self.members.borrow_mut().retain(|_, seen| *seen + settings.lock_duration > now);
             let times = [expiry, self.look(Window::next_retry).flatten()];
             let next = times.into_iter().flatten().fold(now + TICK, Instant::min);
