@@ -151,20 +151,22 @@ class Response(io.BytesIO):
 class Worker:
     """A share session for partition 0 of `jobs`. Unlike a client library, it never backs off."""
 
-    def __init__(self, port: int, group: str = "workers", member: str = "only") -> None:
-        self.names = text(group) + text(member)
+    def __init__(self, port: int, group: str = "workers", member: str = "only", is_exact: bool = True) -> None:
+        self.names, self.is_exact, self.received_bytes = text(group) + text(member), is_exact, 0
         self.socket, self.epoch = socket.create_connection(("127.0.0.1", port), timeout=10), 0
         self.file = self.socket.makefile("rb")
         self.topic = self.call(3, 12, b"\2" + bytes(16) + text("jobs") + bytes(4)).read().partition(text("jobs"))[2][:16]
 
     def call(self, key: int, version: int, body: bytes) -> Response:
         self.socket.sendall(struct.pack(">ihhihb", len(body) + 11, key, version, 0, 0, 0) + body)
-        return Response(self.file.read(int.from_bytes(self.file.read(4), "big"))[5:])
+        size = int.from_bytes(self.file.read(4), "big")
+        self.received_bytes += 4 + size
+        return Response(self.file.read(size)[5:])
 
-    def fetch(self, accepted: list[int]) -> list[int]:
-        """Accepts each offset as a range of its own, and returns the next 100. An error raises ConnectionError."""
+    def fetch(self, accepted: list[int], most: int = 100) -> list[int]:
+        """Accepts each offset as a range of its own, and returns the next ones. An error raises ConnectionError."""
         ranges = varint(len(accepted) + 1) + b"".join(struct.pack(">qqbbb", offset, offset, 2, 1, 0) for offset in accepted)
-        head = self.names + struct.pack(">6ibb", self.epoch, 20, 1, 1 << 20, 100, 100, 1, 0)
+        head = self.names + struct.pack(">6ibb", self.epoch, 20, 1, 1 << 20, most, 100, self.is_exact, 0)
         response = self.call(78, 2, head + b"\2" + self.topic + b"\2" + bytes(4) + ranges + b"\0\0\1\0")
         self.epoch += 1
         codes, offsets = [response.number(6)], list[int]()

@@ -39,6 +39,8 @@ CHRONIK_WAL_BUDGET_BYTES=128MiB briefly --built "$tools" --server "$binary" --wo
     --no-kafka --rounds 1 --scale 0.02 production production-16k production-one-node
 briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
 briefly links.py "$binary" promotion
+briefly ordering.py "$binary" turns
+briefly ordering.py "$binary" backlog
 briefly paired.py fetch "$binary" "$binary" --loadgen "$loadgen" --rounds 2 --seconds 1
 briefly paired_secured.py "$binary" "$binary" --strict --rounds 2 --requests 1000
 briefly queues.py "$binary" failover
