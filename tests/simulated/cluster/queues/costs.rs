@@ -68,7 +68,7 @@ fn a_turn_sends_and_reads_one_record() {
 
 #[test]
 fn an_acknowledgement_stores_as_much_behind_any_backlog() {
-    let [few, many] = [100, 3000].map(|waiting: u32| {
+    let [few, many] = [400, 3000].map(|waiting: u32| {
         queue(FAILING).ask(async move |client| {
             produce(&client, (0..2 * waiting).map(|it| it % 2 * it)).await;
             let mut worker = Worker::join(&client).await;
@@ -76,7 +76,8 @@ fn an_acknowledgement_stores_as_much_behind_any_backlog() {
             set(&client, "share.retry.backoff.ms", 0).await;
             let mut held = worker.take().await;
             let before = total(&client, &["chronik_wal_body_bytes_total"]).await;
-            for _ in 0..90 {
+            // These are enough to share the cost of a full state.
+            for _ in 0..390 {
                 held = worker.poll(&held, ACCEPT).await;
                 assert_eq!(held.len(), 1);
             }

@@ -169,8 +169,8 @@ fn restarts_that_are_more_frequent_than_the_delay_starve_no_record() {
 
 #[test]
 fn a_new_delay_holds_only_new_records() {
-    // After a minute without a fetch, the leader has no queue.
-    for idle_seconds in [0, 60] {
+    // After 30 seconds without a fetch, the leader has no queue.
+    for idle_seconds in [0, 40] {
         let cluster = queue(&[]);
         cluster.ask(async move |client| {
             Worker::join(&client).await.poll(&[], ACCEPT).await;

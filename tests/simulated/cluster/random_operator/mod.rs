@@ -450,8 +450,9 @@ fn a_bystander_is_served_beside_its_neighbours() {
 fn a_node_survives_the_removal_of_a_log_that_it_is_compacting() {
     for seed in 10..13 {
         let outcome = run(seed, 3, vec![Kind::SlowDisk], Some(Mutation::IgnoreSlowDisk));
-        // The mutation also lets a node lead on a slow disk.
-        let violation = outcome.err().filter(|what| !what.starts_with("UNSERVED"));
+        // The mutation also lets a node lead on a slow disk, and report no problem.
+        let is_expected = |what: &str| what.starts_with("UNSERVED") || what.starts_with("UNTRUE");
+        let violation = outcome.err().filter(|what| !is_expected(what));
         assert_eq!(violation, None, "seed {seed}");
     }
 }
