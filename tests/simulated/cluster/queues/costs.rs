@@ -34,6 +34,12 @@ async fn read_bytes(client: &ClusterClient) -> f64 {
     total(client, &["chronik_read_cache_bytes_total", "chronik_read_disk_bytes_total"]).await
 }
 
+/// The simulated WAL is so small that it relocates the topic's records again and again.
+async fn written_bytes(client: &ClusterClient) -> f64 {
+    let relocated = total(client, &["chronik_wal_relocated_bytes_total"]).await;
+    total(client, &["chronik_wal_body_bytes_total"]).await - relocated
+}
+
 /// Releases offset 0, and accepts this many other records.
 async fn pass_the_first(worker: &mut Worker, mut count: usize) {
     let first = worker.take().await;
@@ -75,13 +81,13 @@ fn an_acknowledgement_stores_as_much_behind_any_backlog() {
             pass_the_first(&mut worker, waiting as usize).await;
             set(&client, "share.retry.backoff.ms", 0).await;
             let mut held = worker.take().await;
-            let before = total(&client, &["chronik_wal_body_bytes_total"]).await;
+            let before = written_bytes(&client).await;
             // These are enough to share the cost of a full state.
             for _ in 0..390 {
                 held = worker.poll(&held, ACCEPT).await;
                 assert_eq!(held.len(), 1);
             }
-            total(&client, &["chronik_wal_body_bytes_total"]).await - before
+            written_bytes(&client).await - before
         })
     });
     assert!(few > 0.0 && many < 1.5 * few, "{few} and {many} bytes");
