@@ -15,6 +15,8 @@ pub mod decompress;
 pub mod legacy;
 mod one_shot;
 pub mod record_scan;
+#[doc(hidden)]
+pub mod record_stream;
 pub mod record_summary;
 pub mod records;
 pub mod rewrite;
