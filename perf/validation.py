@@ -66,11 +66,13 @@ def usual(schema_type: str) -> Load:
 
 
 def expensive(schema_type: str, size_bytes: int) -> Load:
-    """A record that takes all the work that it may have. A longer one gets more of it before it moves to the idle thread."""
+    """A record that takes all the work that it may have. A longer one gets more of it."""
     if schema_type == "AVRO":
         return Load(schema_type, '{"type": "array", "items": "null"}', varint(1 << 62).ljust(size_bytes, b"\0"))
-    levels = {str(it): {"allOf": [{"$ref": f"#/definitions/{it + 1}"}] * 2} for it in range(24)}
-    return Load(schema_type, json.dumps({"$ref": "#/definitions/0", "definitions": levels | {"24": {}}}), b"1".ljust(size_bytes))
+    levels = {str(it): {"allOf": [{"$ref": f"#/definitions/{it + 1}"}] * 2} for it in range(30)}
+    # The last keyword keeps the validator from remembering its verdicts.
+    schema = {"$schema": "https://json-schema.org/schema", "$ref": "#/definitions/0", "definitions": levels | {"30": {"minItems": 1}}, "unevaluatedItems": False}
+    return Load(schema_type, json.dumps(schema), b"[1]".ljust(size_bytes))
 
 
 def request(topic: str, payload: bytes, count: int) -> bytes:

@@ -77,7 +77,13 @@ fn check(schema: Schema, record: &[u8]) {
     let violation = |payload| {
         let record = Framed { id: SchemaId::Id(1), payload, indexes: None };
         checker.record_name(&record);
-        let checked = checker.check(&record, &mut Budget::new(1 << 20));
+        let (mut budget, mut workspace) = (Budget::new(1 << 20), schemas::Workspace::default());
+        let checked = loop {
+            if let std::task::Poll::Ready(it) = checker.check(&record, &mut budget, &mut workspace)
+            {
+                break it;
+            }
+        };
         checked.err().filter(|it| !matches!(it, DataError::TooLarge(_)))
     };
     violation(record);

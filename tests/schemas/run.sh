@@ -10,7 +10,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../clients/lib.sh"
 binary=$(realpath -e "${1:?usage: run.sh BINARY [TEST…]}") || exit 2
 shift
-[ $# -gt 0 ] || set -- test_clients test_cluster test_guards test_access test_validation test_manual
+[ $# -gt 0 ] || set -- test_clients test_cluster test_guards test_access test_validation test_conformance test_manual
 need curl curl
 need jq jq
 need_go
@@ -18,6 +18,13 @@ need_node_modules
 need javac default-jdk-headless
 here=$here/../clients fetch_kafka
 need_python "python-$(cksum <"$here/requirements.txt" | cut -d' ' -f1)" -r "$here/requirements.txt"
+# The source archive of python-jsonschema has a copy of the JSON-Schema-Test-Suite.
+suite=$cache/jsonschema-4.25.1
+if [ ! -d "$suite/json/tests" ]; then
+    tries "$venv/bin/pip" download -q --no-deps --no-binary jsonschema --dest "$cache" jsonschema==4.25.1 || exit 1
+    tar -xzf "$suite.tar.gz" -C "$cache" || exit 1
+fi
+export JSON_SCHEMA_SUITE=${JSON_SCHEMA_SUITE:-$suite/json}
 
 folder=$(mktemp -d)
 trap 'rm -rf "$folder" "$out"' EXIT

@@ -42,6 +42,16 @@ class Access(Case):
                     topic = f"shop-{kind}"
                     self.assertEqual(client.read(application, topic, kind, client.write(application, topic, kind, order("a"))), order("a"))
 
+    def test_a_writer_cannot_widen_a_read_only_subject(self) -> None:
+        login = self.user("writer", "--operation write --topic guarded")
+        strict, empty = ({"schemaType": "JSON", "schema": it} for it in ('{"type":"object"}', "{}"))
+        number = self.node.register("guarded-value", strict)
+        self.node.call("PUT", "/mode/guarded-value", {"mode": "READONLY"})
+        self.assertEqual(self.node.register("guarded-value", strict, login), number)
+        self.refuses(42205, self.node, "POST", "/subjects/guarded-value/versions", empty, login=login)
+        self.refuses(40301, self.node, "PUT", "/mode/guarded-value", {"mode": "READWRITE"}, login=login)
+        self.refuses(40301, self.node, "DELETE", "/mode/guarded-value", login=login)
+
     def test_plain_http_gets_no_schemas(self) -> None:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.node.port + 2, timeout=60)) as connection:
             connection.request("GET", "/schemas/types")

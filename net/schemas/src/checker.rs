@@ -1,20 +1,17 @@
 //! Checks records against a schema without converting them, for a broker that validates its input.
 //!
 //! Avro and Protobuf records are walked in place, with a table that has only what determines the
-//! bytes. A valid record costs no allocation, except for Protobuf's required fields. With a small
-//! [`Budget`], such a check may therefore run on a shard. JSON needs a tree, and so a plain thread.
+//! bytes. A valid record costs no allocation, except for Protobuf's required fields. JSON records
+//! reuse the buffers of a [`Workspace`]. With a small [`Budget`], a check may therefore run on a shard.
+
+use std::task::{ready, Poll};
 
 use crate::error::shorten;
 use crate::json::Json;
-use crate::json_schema::JsonSchema;
-use crate::limits::{check_record, Steps};
-use crate::walk::{Budget, Walked};
+use crate::json_schema::{Rules, Workspace};
+use crate::walk::Budget;
 use crate::{avro, protobuf, Body, DataError, Framed, Schema};
 
-/// A step of JSON's validation takes as long as this many steps of a walk.
-pub(crate) const JSON_STEP: usize = 16;
-/// Building the two trees of a JSON record.
-const JSON_BYTE_STEPS: usize = 2;
 /// Checking that text is UTF-8 takes one step for this many bytes.
 const STEP_BYTES: usize = 32;
 /// Building an error, besides its path.
@@ -30,7 +27,7 @@ pub struct Checker {
 
 enum Form {
     Avro(avro::Layout),
-    Json(Box<JsonSchema>),
+    Json(Rules),
     Protobuf(protobuf::Layout),
 }
 
@@ -44,8 +41,8 @@ impl Checker {
             Body::Json(json) => {
                 let root = Json::parse(&schema.text).ok();
                 let title = root.as_ref().and_then(|it| it.get("title")?.as_str());
-                let size_bytes = json.size_bytes() + title.map_or(0, str::len);
-                (title.map(str::to_owned), size_bytes, Form::Json(json))
+                let size_bytes = json.rules.size_bytes + title.map_or(0, str::len);
+                (title.map(str::to_owned), size_bytes, Form::Json(json.rules))
             }
             Body::Protobuf(protobuf) => {
                 let layout = protobuf::Layout::new(&protobuf);
@@ -60,8 +57,8 @@ impl Checker {
         self.size_bytes
     }
 
-    /// Whether [`Checker::check`] must not run on a shard, whatever its budget.
-    pub fn needs_thread(&self) -> bool {
+    /// Such a check takes about a step for each byte, which is ten times as much as the others.
+    pub fn is_json(&self) -> bool {
         matches!(self.form, Form::Json(_))
     }
 
@@ -75,28 +72,25 @@ impl Checker {
     }
 
     /// Whether the record is one value of the schema. If the budget is spent afterwards, the result
-    /// says nothing about the record.
+    /// says nothing about the record. A long check of JSON pauses, and continues when it is called
+    /// with the same arguments.
     #[inline]
-    pub fn check(&self, record: &Framed<'_>, budget: &mut Budget) -> Result<(), DataError> {
-        let checked = budget.spend(record.payload.len() / STEP_BYTES);
-        let checked = checked.and_then(|()| match &self.form {
-            Form::Avro(layout) => layout.check(record.payload, budget),
-            Form::Json(schema) => check_json(schema, record.payload, budget),
-            Form::Protobuf(layout) => layout.check(record, budget),
-        });
-        checked.map_err(|error| reported(*error, budget))
+    pub fn check(
+        &self,
+        record: &Framed<'_>,
+        budget: &mut Budget,
+        workspace: &mut Workspace,
+    ) -> Poll<Result<(), DataError>> {
+        let (payload, steps) = (record.payload, record.payload.len() / STEP_BYTES);
+        let checked = match &self.form {
+            Form::Avro(layout) => budget.spend(steps).and_then(|()| layout.check(payload, budget)),
+            Form::Json(rules) => ready!(rules.poll(payload, budget, workspace)),
+            Form::Protobuf(layout) => {
+                budget.spend(steps).and_then(|()| layout.check(record, budget))
+            }
+        };
+        Poll::Ready(checked.map_err(|error| reported(*error, budget)))
     }
-}
-
-fn check_json(schema: &JsonSchema, payload: &[u8], budget: &mut Budget) -> Walked {
-    check_record(payload).map_err(DataError::from)?;
-    budget.spend(payload.len() * JSON_BYTE_STEPS)?;
-    let json = Json::parse_record(str::from_utf8(payload).map_err(DataError::invalid)?)?;
-    let mut steps = Steps::leaving(budget.left() / JSON_STEP);
-    let before = steps.spent();
-    let validated = schema.validate_within(&json, &mut steps);
-    budget.spend((steps.spent() - before).saturating_mul(JSON_STEP))?;
-    Ok(validated?)
 }
 
 /// Each level of a path has copied the levels below it, so a long one is expensive.

@@ -160,7 +160,7 @@ impl Json {
         }
     }
 
-    /// The same tree for boon. A number beyond the range of `f64` becomes the nearest one within.
+    /// The same tree in serde. A number beyond the range of `f64` becomes the nearest one within.
     pub(crate) fn to_serde(&self) -> serde_json::Value {
         match &self.value {
             Value::Null => serde_json::Value::Null,

@@ -28,6 +28,8 @@ pub use checker::Checker;
 pub use error::{DataError, SchemaError};
 use json::Json;
 use json_schema::JsonSchema;
+#[doc(hidden)]
+pub use json_schema::Workspace;
 pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
 use output::Output;
 use protobuf::Protobuf;
@@ -240,7 +242,10 @@ impl Schema {
         let json = Json::parse_record(json)?;
         match &self.body {
             Body::Avro(avro) => avro.encode(&json),
-            Body::Json(schema) => schema.validate(&json).map(|()| json.compact(false).into_bytes()),
+            Body::Json(schema) => {
+                let record = json.compact(false).into_bytes();
+                schema.rules.validate(&record).map(|()| record)
+            }
             Body::Protobuf(protobuf) => protobuf.encode(&json, message),
         }
     }

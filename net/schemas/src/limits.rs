@@ -65,16 +65,6 @@ pub(crate) fn check_record(record: &[u8]) -> Result<(), Exceeded> {
 pub(crate) struct Steps(usize);
 
 impl Steps {
-    /// A counter that allows at most this many further steps.
-    pub(crate) fn leaving(steps: usize) -> Steps {
-        Steps(STEPS_MAX.saturating_sub(steps))
-    }
-
-    /// The work that exceeds the limit is never done, so it counts as one step.
-    pub(crate) fn spent(&self) -> usize {
-        self.0.min(STEPS_MAX + 1)
-    }
-
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Exceeded> {
         self.0 = self.0.saturating_add(steps);
         at_most(self.0, STEPS_MAX, "steps of work")

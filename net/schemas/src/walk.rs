@@ -1,4 +1,4 @@
-//! What the walks through Avro and Protobuf records share: their budget, and reading bytes.
+//! What the walks through records share: their budget, and reading bytes.
 //!
 //! Errors are boxed and built out of line, so that a valid record passes only small results around.
 
@@ -12,32 +12,49 @@ use crate::DataError;
 pub(crate) type Walked<T = ()> = Result<T, Box<DataError>>;
 
 /// The steps between two yields.
-pub(crate) const SLICE_STEPS: usize = 1 << 16;
+const SLICE_STEPS: usize = 1 << 15;
+/// The validation of a JSON record pauses after about this many steps.
+pub(crate) const PAUSE_STEPS: usize = 1 << 15;
+/// The limit for one record. Usual ones take at most a few steps for each byte.
+const RECORD_STEPS: usize = 64_000_000;
+const RECORD_BYTE_STEPS: usize = 256;
 
-/// The work that checks may still do. A step stands for one value of an Avro or Protobuf record.
+/// The work that checks may still do. A step takes a few nanoseconds, as one value of an Avro or
+/// Protobuf record does.
 #[derive(Debug)]
 pub struct Budget {
     /// `None` once it has been exceeded.
     left: Option<usize>,
-    yields: bool,
+    /// The thread yields when fewer steps are left.
+    yield_at: usize,
 }
 
 impl Budget {
+    #[inline]
     pub fn new(steps: usize) -> Budget {
-        Budget { left: Some(steps), yields: false }
+        Budget { left: Some(steps), yield_at: 0 }
     }
 
-    /// For a plain thread, which then yields its CPU several times in a millisecond. In a cgroup, even
-    /// an idle thread would keep the kernel's workers from completing writes until the next tick.
-    pub fn yielding(steps: usize) -> Budget {
-        Budget { yields: true, ..Budget::new(steps) }
+    /// All that one key or value of this size may take.
+    #[inline]
+    pub fn of_record(size_bytes: usize) -> Budget {
+        Budget::new(RECORD_STEPS + RECORD_BYTE_STEPS * size_bytes)
     }
 
+    /// For a plain thread, which then yields its CPU several times in a millisecond. Otherwise it
+    /// would keep the kernel's workers from completing writes until the next tick.
+    #[inline]
+    pub fn yielding(self) -> Budget {
+        Budget { yield_at: self.left().saturating_sub(SLICE_STEPS), ..self }
+    }
+
+    #[inline]
     pub fn left(&self) -> usize {
         self.left.unwrap_or(0)
     }
 
     /// Whether something has needed more steps than were left.
+    #[inline]
     pub fn is_spent(&self) -> bool {
         self.left.is_none()
     }
@@ -45,7 +62,8 @@ impl Budget {
     /// Returns whether the steps were left.
     #[inline]
     pub fn take(&mut self, steps: usize) -> bool {
-        if self.yields && steps > self.left() % SLICE_STEPS {
+        if self.left() < self.yield_at {
+            self.yield_at = self.left().saturating_sub(SLICE_STEPS);
             std::thread::yield_now();
         }
         self.left = self.left.and_then(|left| left.checked_sub(steps));

@@ -9,7 +9,7 @@ use crate::log::follower::Shared;
 use crate::names::{self, Visible};
 use crate::routes::by_id;
 use crate::state::Clue;
-use crate::stored::{Bundle, Digest};
+use crate::stored::{Bundle, Meaning};
 
 /// One decoder parses no more schemas than this, and no more of their text.
 const SCHEMAS_MAX: usize = 256;
@@ -19,8 +19,8 @@ const PARSED_MAX_BYTES: usize = 8 << 20;
 pub struct Decoder {
     state: Shared,
     visible: Visible,
-    /// By context, in which references are resolved, and GUID.
-    parsed: BTreeMap<(String, Digest), Result<Schema, String>>,
+    /// By context, in which references are resolved, and meaning.
+    parsed: BTreeMap<(String, Meaning), Result<Schema, String>>,
     parsed_bytes: usize,
 }
 
@@ -55,7 +55,7 @@ impl Decoder {
             Err(error) => return Some(Decoded { schema_id: named, json: Err(error.message) }),
         };
         let (schema_id, key) =
-            (Some(version.id), (names::split(subject).0.to_owned(), version.schema.guid));
+            (Some(version.id), (names::split(subject).0.to_owned(), version.schema.meaning()));
         let bundle =
             (!self.parsed.contains_key(&key)).then(|| state.bundle(subject, &version.schema));
         drop(state);

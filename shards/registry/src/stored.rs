@@ -14,6 +14,9 @@ use crate::error::{Code, Result};
 
 /// A GUID or a fingerprint.
 pub(crate) type Digest = [u8; 16];
+/// Equal for schemas that read records alike. A GUID does not cover the format, nor the rules of
+/// older releases for message indexes and bytes.
+pub(crate) type Meaning = (Digest, Option<Format>, [bool; 2]);
 
 #[derive(Default)]
 pub(crate) struct Stored {
@@ -106,6 +109,10 @@ impl Stored {
     pub fn pinned_text(&self) -> Option<Box<str>> {
         let text = (&*self.format == "PROTOBUF").then(|| self.text.replace("\r\n", "\n"))?;
         schemas::pin_message_indexes(&text).map(Into::into)
+    }
+
+    pub fn meaning(&self) -> Meaning {
+        (self.guid, Format::named(&self.format), [self.is_pinned(), self.fingerprint.is_some()])
     }
 
     pub fn is_pinned(&self) -> bool {

@@ -59,6 +59,7 @@ impl Feature for Monitoring {
             usage::USAGE, Meta => respond(&body, async |()| Some(usage::of_node(&broker).await)).await;
             holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
             violations::VIOLATIONS, Meta => respond(&body, async |topic: String| Some(violations::of_node(&broker, &topic))).await;
+            violations::TOTALS, Meta => respond(&body, async |topic: String| Some(violations::totals_of_node(&broker, &topic))).await;
             groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
             hardware::TEST, Meta => respond(&body, async |test| Some(hardware::run(&broker, test).await)).await;
             hardware::DISCARD, Any => Some(Bytes::new());

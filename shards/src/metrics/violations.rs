@@ -1,13 +1,15 @@
 //! Counts the records that violate their topic's schema rules or could not be checked, by topic and client.
 //!
-//! The shards of a node share one table, which a valid batch never touches. Clients choose their names,
+//! The shards of a node share one table, of which a valid batch touches only a counter. Clients choose their names,
 //! so it shortens them and has a limited number of rows. It sums the other clients of each topic.
 //!
 //! ```text
 //! call 67  request: a topic's name; response: the Violators of the node, as JSON
+//! call 69  request: a topic's name; response: its Totals on the node, as JSON
 //! ```
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -20,8 +22,9 @@ use crate::shard::nodes::json_calls::{ask_all, silence};
 use crate::shard::validators::{Findings, ValidatedTopic};
 use crate::shard::Broker;
 
-/// The kind of the call.
+/// The kinds of the calls.
 pub(super) const VIOLATIONS: u16 = 67;
+pub(super) const TOTALS: u16 = 69;
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The clients with a row of their own, for one topic and for all.
 const TOPIC_CLIENTS_MAX: usize = 20;
@@ -39,6 +42,14 @@ pub struct Violations {
     pub clients: Vec<Violator>,
     /// Sentences about what is missing.
     pub notes: Vec<String>,
+}
+
+/// The records of a topic whose check has ended, in any way, and those of them without a verdict.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Totals {
+    records: AtomicU64,
+    unchecked: AtomicU64,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -75,6 +86,7 @@ struct Table {
     topics: BTreeMap<TopicId, BTreeMap<Names, Violator>>,
     /// Of all topics together.
     rows: usize,
+    totals: BTreeMap<TopicId, Arc<Totals>>,
 }
 
 impl Table {
@@ -95,6 +107,8 @@ impl Table {
             rows.retain(|_, row| now_ms - row.last_ms < KEPT_MS);
             is_validated(*topic) && !rows.is_empty()
         });
+        // Another shard may know a new topic first.
+        self.totals.retain(|topic, it| is_validated(*topic) || Arc::strong_count(it) > 1);
         self.rows = self.topics.values().map(BTreeMap::len).sum();
     }
 }
@@ -117,6 +131,14 @@ pub(crate) fn note(
     batch: &Batch,
     judged: &Result<Findings, String>,
 ) {
+    let totals = topic.totals.get_or_init(|| {
+        with_table(broker, |table| {
+            // Without scrapes, the rows of deleted topics would otherwise stay.
+            prune(broker, table);
+            table.totals.entry(topic.id).or_default().clone()
+        })
+    });
+    totals.records.fetch_add(batch.header.record_count as u64, Relaxed);
     let (invalid, unchecked, reason) = match judged {
         Ok(Findings { count, unchecked, named }) => match named.first() {
             Some((_, reason)) => (*count, *unchecked, reason),
@@ -125,11 +147,8 @@ pub(crate) fn note(
         Err(why) => (0, batch.header.record_count as u64, why),
     };
     let (names, now_ms) = (client.names(), broker.shard().wall_ms());
+    totals.unchecked.fetch_add(unchecked, Relaxed);
     with_table(broker, |table| {
-        // Without scrapes, the rows of deleted topics would otherwise stay.
-        if !table.topics.contains_key(&topic.id) {
-            prune(broker, table);
-        }
         let row = table.row(topic.id, names);
         row.invalid_records += invalid;
         row.unchecked_records += unchecked;
@@ -156,6 +175,23 @@ pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
     Violations { clients, notes }
 }
 
+/// The records of the topic that all nodes were to check, and the unchecked ones. Any shard.
+#[doc(hidden)]
+pub async fn totals_of_cluster(broker: &Broker, topic: &str) -> (u64, u64) {
+    let all = ask_all::<Totals>(broker, TOTALS, &topic, PATIENCE).await;
+    all.into_iter().filter_map(|(_, totals)| totals).fold((0, 0), |sums, it| {
+        (sums.0 + it.records.into_inner(), sums.1 + it.unchecked.into_inner())
+    })
+}
+
+pub(super) fn totals_of_node(broker: &Broker, topic: &str) -> Totals {
+    let id = broker.image().topic(topic).map(|it| it.id);
+    let totals = with_table(broker, |table| table.totals.get(&id?).cloned()).unwrap_or_default();
+    let [records, unchecked] =
+        [&totals.records, &totals.unchecked].map(|it| it.load(Relaxed).into());
+    Totals { records, unchecked }
+}
+
 pub(super) fn of_node(broker: &Broker, topic: &str) -> Vec<Violator> {
     let id = broker.image().topic(topic).map(|it| it.id);
     with_table(broker, |table| {
@@ -166,10 +202,17 @@ pub(super) fn of_node(broker: &Broker, topic: &str) -> Vec<Violator> {
 }
 
 pub(super) fn add_samples(broker: &Broker, samples: &mut Samples) {
-    let topics = with_table(broker, |table| {
+    let (topics, totals) = with_table(broker, |table| {
         prune(broker, table);
-        table.topics.clone()
+        (table.topics.clone(), table.totals.clone())
     });
+    for (topic, totals) in totals {
+        let Some(topic) = broker.validators().of(topic) else { continue };
+        let help = "Produced records that were to be checked against their schema.";
+        let (labels, records) =
+            (Labels::of(&[("topic", &topic.name)]), totals.records.load(Relaxed));
+        samples.counter("chronik_schema_records_total", help, &labels, records);
+    }
     for (topic, rows) in topics {
         let Some(topic) = broker.validators().of(topic) else { continue };
         for row in rows.values() {

@@ -29,7 +29,7 @@
 //! call 64       what the balancer is doing (`balancer/mod.rs`)
 //! call 65       whether a node has the strict profile (`profiles.rs`)
 //! call 66       which users hold state on a node (`metrics/holdings.rs`)
-//! call 67       which clients violate a topic's schema rules (`metrics/violations.rs`)
+//! call 67, 69   which clients violate a topic's schema rules (`metrics/violations.rs`)
 //! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now

@@ -16,17 +16,18 @@ use rt::Semaphore;
 
 use super::Broker;
 use crate::config::schema_rules::SchemaRules;
+use crate::metrics::violations::Totals;
 
 /// The memory of the batches that a shard has stored in the counting mode, and has yet to check. It
-/// holds several of the largest usual batches. More would only make the counts later.
-const DETACHED_MAX_BYTES: u64 = 8 << 20;
+/// holds the whole default buffer of a Java producer. More would only make the counts later.
+const DETACHED_MAX_BYTES: u64 = 32 << 20;
 
 pub trait Validator {
     /// Takes less than a millisecond. Returns the findings unless they need [`Validator::judge`],
     /// and its work, as the bytes that could be decompressed in that time.
     fn judge_at_once(&self, batch: &Batch) -> (Option<Findings>, u64);
 
-    /// May wait for threads and for the registry. An error says why the batch cannot be checked now.
+    /// May wait for threads and for the registry. Dropping it ends the check. An error says why the batch cannot be checked now.
     fn judge<'a>(
         &'a self,
         broker: &'a Broker,
@@ -60,6 +61,7 @@ pub(crate) struct ValidatedTopic {
     pub id: TopicId,
     pub name: Arc<str>,
     pub rules: SchemaRules,
+    pub totals: OnceCell<Arc<Totals>>,
     validator: OnceCell<Option<Box<dyn Validator>>>,
 }
 
@@ -86,6 +88,14 @@ impl Default for Validators {
     }
 }
 
+impl Broker {
+    /// The name of any topic that validates its records.
+    #[doc(hidden)]
+    pub fn validated_topic(&self) -> Option<Arc<str>> {
+        self.validators().topics.borrow().values().next().map(|it| it.name.clone())
+    }
+}
+
 impl Validators {
     pub fn of(&self, topic: TopicId) -> Option<Rc<ValidatedTopic>> {
         self.topics.borrow().get(&topic).cloned()
@@ -96,7 +106,13 @@ impl Validators {
         let Some(rules) = SchemaRules::of(&topic.configs) else { return self.remove(topic.id) };
         if self.of(topic.id).is_none_or(|known| known.rules != rules) {
             let (id, name) = (topic.id, topic.name.clone());
-            let new = ValidatedTopic { id, name, rules, validator: OnceCell::new() };
+            let new = ValidatedTopic {
+                id,
+                name,
+                rules,
+                totals: OnceCell::new(),
+                validator: OnceCell::new(),
+            };
             self.topics.borrow_mut().insert(id, Rc::new(new));
         }
     }

@@ -2,13 +2,16 @@
 //!
 //! A queue replaces recursion, so references may form chains and cycles. Keywords that the file's
 //! draft does not have are ignored, as are those beside a `$ref` before draft 2019-09.
-//! `$recursiveRef` and `$dynamicRef` are resolved like `$ref`.
+//! `$recursiveRef` and `$dynamicRef` are resolved like `$ref`, and their other targets are noted for
+//! validation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use boon::Draft::{self, V2019_09, V2020_12, V4, V6, V7};
 use serde_json::json;
+use url::Url;
 
+use super::draft::Draft::{self, V2019_09, V2020_12, V4, V6, V7};
 use super::form::{grouped_keywords, kinds};
 use super::pattern::Patterns;
 use super::resources::{Place, Resources};
@@ -17,11 +20,11 @@ use crate::json::{Json, Value};
 use crate::limits::{at_most, check_depth, Steps};
 use crate::SchemaError;
 
-/// The most subschemas and references together. boon's compiler takes quadratic time in them.
+/// The most subschemas and references together.
 const LINKS_MAX: usize = 7500;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Shape {
+enum Shape {
     Assertion,
     /// An assertion that is a list of strings, or one string.
     Strings,
@@ -50,7 +53,7 @@ const KEYWORDS: &[(Draft, Shape, &[&str])] = &[
 ];
 
 /// Looks a keyword of `draft` up.
-pub(super) fn keyword(name: &str, draft: Draft) -> Option<(&'static str, Shape)> {
+fn keyword(name: &str, draft: Draft) -> Option<(&'static str, Shape)> {
     let mut known = KEYWORDS.iter().filter(|(since, ..)| *since <= draft);
     known.find_map(|(_, shape, names)| Some((*names.iter().find(|it| **it == name)?, *shape)))
 }
@@ -63,6 +66,16 @@ pub(super) struct Graph<'a> {
     pub(super) patterns: Patterns,
     /// For each node, its source and its depth below the root or a reference.
     pub(super) places: Vec<(Place<'a>, usize)>,
+    /// For each node, the number of its resource.
+    pub(super) resources: Vec<usize>,
+    /// The nodes with a dynamic reference that has several targets: those, each with its resource.
+    /// `None` if one is invalid.
+    pub(super) dynamic: BTreeMap<usize, Option<Vec<(usize, usize)>>>,
+    /// The nodes that refer to a metaschema, which is not here.
+    pub(super) unchecked: BTreeSet<usize>,
+    follows_anchors: bool,
+    /// The numbers of the resources.
+    numbers: BTreeMap<Rc<Url>, usize>,
     /// The nodes by the address of their JSON.
     known: BTreeMap<*const Json, usize>,
     links: usize,
@@ -70,7 +83,8 @@ pub(super) struct Graph<'a> {
 }
 
 impl<'a> Graph<'a> {
-    pub(super) fn build(resources: &Resources<'a>) -> Built<Graph<'a>> {
+    /// Without `follows_anchors`, it lacks the subschemas that only a dynamic reference reaches.
+    pub(super) fn build(resources: &Resources<'a>, follows_anchors: bool) -> Built<Graph<'a>> {
         let nothing = Node {
             children: [("not", [(String::new(), ANYTHING)].into())].into(),
             ..Node::default()
@@ -80,6 +94,11 @@ impl<'a> Graph<'a> {
             nodes: vec![Node::default(), nothing],
             patterns: Patterns::default(),
             places: vec![(resources.root.clone(), 0); 2],
+            resources: vec![usize::MAX; 2],
+            dynamic: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
+            follows_anchors,
+            numbers: BTreeMap::new(),
             known: BTreeMap::new(),
             links: 0,
             steps: Steps::default(),
@@ -104,9 +123,16 @@ impl<'a> Graph<'a> {
         }
         let id = *self.known.entry(place.json).or_insert(self.places.len());
         if id == self.places.len() {
+            let resource = self.resource(&place);
+            self.resources.push(resource);
             self.places.push((place, depth));
         }
         Ok(id)
+    }
+
+    fn resource(&mut self, place: &Place<'a>) -> usize {
+        let next = self.numbers.len();
+        *self.numbers.entry(place.base.clone()).or_insert(next)
     }
 }
 
@@ -129,6 +155,9 @@ impl<'a> Builder<'a, '_> {
         {
             if let Some(reference) = json.get(name).filter(|_| since <= draft) {
                 let target = self.target(resources, reference)?;
+                if name != "$ref" {
+                    self.note_other_targets(resources, reference, target)?;
+                }
                 self.node.children.entry("allOf").or_default().insert(name.to_string(), target);
             }
         }
@@ -190,7 +219,7 @@ impl<'a> Builder<'a, '_> {
             }
             (Shape::Assertion | Shape::Strings, _) => {
                 if let ("pattern", Some(pattern)) = (name, value.as_str()) {
-                    self.graph.patterns.add(pattern, false, &self.place.inner(value))?;
+                    self.graph.patterns.add(pattern, &self.place.inner(value))?;
                 }
                 self.node.assertions.insert(name.to_string(), value.to_serde());
                 Ok(())
@@ -229,7 +258,7 @@ impl<'a> Builder<'a, '_> {
     fn child(&mut self, keyword: &'static str, key: &str, json: &'a Json) -> Built<()> {
         let place = self.place.inner(json);
         if keyword == "patternProperties" {
-            self.graph.patterns.add(key, true, &place)?;
+            self.graph.patterns.add(key, &place)?;
         }
         let id = self.graph.enqueue(place, self.depth + 1)?;
         self.node.children.entry(keyword).or_default().insert(key.to_string(), id);
@@ -242,11 +271,32 @@ impl<'a> Builder<'a, '_> {
         match resources.resolve(&self.place, reference) {
             Some(target) => self.graph.enqueue(target, 1),
             // A value that is itself a schema is not validated.
-            None if is_in_metaschema(reference) => Ok(ANYTHING),
+            None if is_in_metaschema(reference) => {
+                self.graph.unchecked.insert(self.graph.nodes.len());
+                Ok(ANYTHING)
+            }
             None => Err(self.place.inner(json).invalid(format_args!(
                 "the $ref {reference:?} is unknown: define it, or add a reference with this name"
             ))),
         }
+    }
+
+    /// A reference is dynamic only if it names the dynamic anchor of its target.
+    fn note_other_targets(
+        &mut self,
+        resources: &Resources<'a>,
+        json: &Json,
+        id: usize,
+    ) -> Built<()> {
+        let name = json.as_str().and_then(|it| it.split_once('#')).map(|it| it.1);
+        let anchor = self.graph.places[id].0.dynamic_anchor().filter(|it| Some(*it) == name);
+        let places = anchor.and_then(|it| resources.dynamic.get(it)).filter(|it| it.len() > 1);
+        let (Some(places), graph) = (places, &mut *self.graph) else { return Ok(()) };
+        let follows = graph.follows_anchors;
+        let target = |it: &Place<'a>| Ok((graph.resource(it), graph.enqueue(it.clone(), 1)?));
+        let targets = follows.then(|| places.iter().map(target).collect::<Built<_>>());
+        graph.dynamic.insert(graph.nodes.len(), targets.transpose()?);
+        Ok(())
     }
 
     /// Drops repetitions, which Confluent's registry accepts and the metaschema does not.

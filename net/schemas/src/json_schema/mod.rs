@@ -1,18 +1,17 @@
 //! JSON Schema, drafts 4 to 2020-12, as a graph of subschemas. The default is draft 7.
 //!
 //! [`graph`] resolves every `$ref` within the given files and translates older drafts to 2020-12.
-//! boon gets that graph as one flat document, checks it against the metaschema, and validates
-//! records with it. So boon never sees a client's URL, and the bound on validation works on exactly
-//! what boon executes.
+//! [`validation`] checks records with it, and the other files compare two graphs.
 
 mod compatibility;
+mod draft;
 mod form;
 mod graph;
 mod inclusion;
 mod keywords;
 mod pattern;
 mod resources;
-mod validate;
+mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +19,10 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use crate::json::{self, Json};
-use crate::limits::{Exceeded, Steps};
 use crate::{Format, Import, SchemaError};
 use pattern::Patterns;
+pub(crate) use validation::Rules;
+pub use validation::Workspace;
 
 /// The nodes of the schemas `true` and `false`.
 const ANYTHING: usize = 0;
@@ -36,7 +36,7 @@ pub(crate) struct JsonSchema {
     nodes: Vec<Node>,
     root: usize,
     patterns: Patterns,
-    compiled: validate::Compiled,
+    pub(crate) rules: Rules,
 }
 
 /// A subschema without its annotations. A `$ref` is a member of `allOf`.
@@ -72,8 +72,15 @@ impl JsonSchema {
         let imported = imports.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         let files = imports.iter().map(|import| import.name).zip(&imported);
         let resources = resources::Resources::new(json, files)?;
-        let graph = graph::Graph::build(&resources)?;
-        let compiled = validate::compile(&graph)?;
+        let build = |follows_anchors| {
+            let graph = graph::Graph::build(&resources, follows_anchors)?;
+            Rules::new(&graph).map(|rules| (graph, rules))
+        };
+        // Stored schemas may have flaws that only a dynamic reference reaches.
+        let (graph, rules) = match build(true) {
+            Err(_) if !resources.dynamic.is_empty() => build(false)?,
+            built => built?,
+        };
         let mut identity = json.clone();
         identity.replace_numbers(|it| json::Value::Number(scientific(it).unwrap_or(it.into())));
         let fingerprint = crate::fingerprint(Format::Json, &identity.compact(true));
@@ -83,28 +90,8 @@ impl JsonSchema {
             root: graph.root,
             nodes: graph.nodes,
             patterns: graph.patterns,
-            compiled,
+            rules,
         })
-    }
-
-    /// An estimate of its memory. A unit of weight stands for 128 bytes of text, which the node and
-    /// boon each keep as a tree.
-    pub(crate) fn size_bytes(&self) -> usize {
-        self.nodes.iter().map(|it| 2048 * (1 + it.weight)).sum::<usize>()
-            + self.patterns.size_bytes()
-    }
-
-    /// The subschemas of `node` that boon may apply to the property `name`.
-    fn property(&self, node: &Node, name: &str, steps: &mut Steps) -> Result<Vec<usize>, Exceeded> {
-        let mut ids = Vec::from_iter(node.named("properties", name));
-        let mut is_additional = ids.is_empty();
-        for (pattern, id) in node.each("patternProperties") {
-            let matches = self.patterns.matches(pattern, name, steps)?;
-            is_additional &= matches == Some(false);
-            ids.extend((matches == Some(true)).then_some(id));
-        }
-        ids.extend(node.child("additionalProperties").filter(|_| is_additional));
-        Ok(ids)
     }
 }
 

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use boon::Draft;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
+use super::draft::Draft;
 use crate::json::{Json, Value};
 use crate::limits::{at_most, check_name, NAME_MAX_BYTES};
 use crate::SchemaError;
@@ -27,13 +27,16 @@ pub(super) struct Place<'a> {
     pub(super) draft: Draft,
     /// The name of the import, or `None` in the root.
     file: Option<&'a str>,
-    base: Rc<Url>,
+    /// The URL of the resource that it belongs to.
+    pub(super) base: Rc<Url>,
+    /// The same, if its own `$id` is ignored.
+    outer_base: Rc<Url>,
 }
 
 impl<'a> Place<'a> {
     /// A value within this one.
     pub(super) fn inner(&self, json: &'a Json) -> Place<'a> {
-        let mut place = Place { json, ..self.clone() };
+        let mut place = Place { json, outer_base: self.base.clone(), ..self.clone() };
         if let Some(url) = place.id().and_then(|id| self.join(id.split('#').next()?)) {
             place.base = Rc::new(url);
         }
@@ -43,6 +46,14 @@ impl<'a> Place<'a> {
     pub(super) fn invalid(&self, reason: impl std::fmt::Display) -> SchemaError {
         let error = self.json.invalid(reason);
         self.file.map_or(error.clone(), |name| error.in_import(name))
+    }
+
+    /// The name is empty for a `$recursiveAnchor`.
+    pub(super) fn dynamic_anchor(&self) -> Option<&'a str> {
+        match self.json.get("$recursiveAnchor").map(|it| &it.value) {
+            Some(Value::Bool(true)) => Some(""),
+            _ => self.json.get("$dynamicAnchor")?.as_str(),
+        }
     }
 
     fn id(&self) -> Option<&'a str> {
@@ -63,6 +74,8 @@ pub(super) struct Resources<'a> {
     by_name: BTreeMap<&'a str, Place<'a>>,
     /// The URL of an anchor has a fragment.
     by_url: BTreeMap<String, Place<'a>>,
+    /// The places with a dynamic anchor, by its name.
+    pub(super) dynamic: BTreeMap<&'a str, Vec<Place<'a>>>,
     ids: usize,
 }
 
@@ -72,7 +85,8 @@ impl<'a> Resources<'a> {
         imports: impl Iterator<Item = (&'a str, &'a Json)>,
     ) -> Result<Resources<'a>, SchemaError> {
         let base = Rc::new(Url::parse(BASE).expect("the constant is a URL"));
-        let outside = Place { json, draft: draft(json), file: None, base };
+        let outside =
+            Place { json, draft: draft(json), file: None, outer_base: base.clone(), base };
         let root = outside.inner(json);
         let dialect = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut resources = Resources {
@@ -80,6 +94,7 @@ impl<'a> Resources<'a> {
             root: root.clone(),
             by_name: BTreeMap::new(),
             by_url: BTreeMap::new(),
+            dynamic: BTreeMap::new(),
             ids: 0,
         };
         resources.add(root.base.as_str(), &root);
@@ -87,7 +102,13 @@ impl<'a> Resources<'a> {
         for (name, json) in imports {
             let name = name.trim_end_matches('#');
             let base = root.join(name).or(outside.join(name)).map_or(outside.base.clone(), Rc::new);
-            let file = Place { json, draft: draft(json), file: Some(name), base: base.clone() };
+            let file = Place {
+                json,
+                draft: draft(json),
+                file: Some(name),
+                base: base.clone(),
+                ..outside.clone()
+            };
             let file = file.inner(json);
             resources.add(base.as_str(), &file);
             resources.scan(&file)?;
@@ -101,7 +122,11 @@ impl<'a> Resources<'a> {
         let fragment = percent_decode_str(fragment).decode_utf8().ok()?;
         let url =
             if address.is_empty() { Some(Url::clone(&from.base)) } else { from.join(address) };
-        let by_url = url.and_then(|url| self.by_url.get(url.as_str()));
+        // Before draft 2019-09, an `$id` beside the reference should not count, but some rely on it.
+        let is_old = from.draft < Draft::V2019_09 && !address.is_empty();
+        let outer = Place { base: from.outer_base.clone(), ..from.clone() };
+        let mut urls = [is_old.then(|| outer.join(address)).flatten(), url].into_iter().flatten();
+        let by_url = urls.find_map(|url| self.by_url.get(url.as_str()));
         // Generators give subschemas an `$id`, and still mean the file by `#`.
         let by_name = match address {
             "" => from.file.map_or(Some(&self.root), |name| self.by_name.get(name)),
@@ -137,6 +162,9 @@ impl<'a> Resources<'a> {
         let old_anchor = place.id().and_then(|id| Some(id.split_once('#')?.1));
         for anchor in anchors.into_iter().chain([old_anchor]).flatten() {
             self.add(&format!("{}#{anchor}", place.base), place);
+        }
+        if let Some(name) = place.dynamic_anchor() {
+            self.dynamic.entry(name).or_default().push(place.clone());
         }
         if place.id().is_some() {
             self.add(place.base.as_str(), place);

@@ -1,7 +1,9 @@
 //! The checks of records in place: their reasons, their limits, and their agreement with the decoders.
 
+use std::task::Poll;
+
 use fastrand::Rng;
-use schemas::{Budget, Checker, DataError, Format, Framed, Schema, SchemaId};
+use schemas::{Budget, Checker, DataError, Format, Framed, Schema, SchemaId, Workspace};
 
 use crate::{parse, proto3, record};
 
@@ -9,13 +11,29 @@ fn framed(payload: &[u8]) -> Framed<'_> {
     Framed { id: SchemaId::Id(1), payload, indexes: None }
 }
 
-fn checker(format: Format, text: &str) -> Checker {
+pub(crate) fn checker(format: Format, text: &str) -> Checker {
     Checker::new(parse(format, text))
 }
 
+/// The result, and the number of pauses.
+pub(crate) fn check(
+    checker: &Checker,
+    payload: &[u8],
+    budget: &mut Budget,
+) -> (Result<(), DataError>, usize) {
+    let mut workspace = Workspace::default();
+    let mut polls =
+        (0..).map(|pauses| (checker.check(&framed(payload), budget, &mut workspace), pauses));
+    polls
+        .find_map(
+            |(polled, pauses)| if let Poll::Ready(it) = polled { Some((it, pauses)) } else { None },
+        )
+        .unwrap()
+}
+
 /// Empty for a valid record.
-fn reason(checker: &Checker, payload: &[u8]) -> String {
-    let checked = checker.check(&framed(payload), &mut Budget::new(1 << 20));
+pub(crate) fn reason(checker: &Checker, payload: &[u8]) -> String {
+    let (checked, _) = check(checker, payload, &mut Budget::new(1 << 20));
     checked.err().map(|it| it.to_string()).unwrap_or_default()
 }
 
@@ -110,7 +128,7 @@ fn an_invalid_protobuf_record_names_its_field() {
 #[test]
 fn a_json_record_is_validated() {
     let checker = checker(Format::Json, r#"{"title":"T","properties":{"n":{"minimum":1}}}"#);
-    assert!(checker.needs_thread() && checker.record_name(&framed(b"")) == Some("T"));
+    assert!(checker.is_json() && checker.record_name(&framed(b"")) == Some("T"));
     assert_eq!(reason(&checker, br#"{"n":1}"#), "");
     assert!(reason(&checker, br#"{"n":0}"#).starts_with("/n: "));
     for wrong in [&b"{"[..], b"\"\xff\"", br#"{"n":0,"n":1}"#] {
@@ -132,14 +150,16 @@ fn nesting_and_work_are_bounded() {
         format!(r##""{n}":{{"allOf":[{{"$ref":"#/d/{0}"}},{{"$ref":"#/d/{0}"}}]}}"##, n + 1)
     });
     let doubling = Vec::from_iter(doubling).join(",");
-    let doubling = format!(r##"{{"$ref":"#/d/0","d":{{{doubling},"24":{{}}}}}}"##);
+    let doubling = format!(
+        r##"{{"$schema":"https://json-schema.org/schema","unevaluatedItems":false,"$ref":"#/d/0","d":{{{doubling},"24":{{"minItems":1}}}}}}"##
+    );
     let endless: [(_, &str, &[u8]); 2] = [
         (Format::Avro, r#"{"type":"array","items":"null"}"#, b"\xfe\xff\xff\xff\xff\xff\x7f\0"),
-        (Format::Json, &doubling, b"1"),
+        (Format::Json, &doubling, b"[1]"),
     ];
     for (format, text, payload) in endless {
         let mut budget = Budget::new(100_000);
-        assert!(checker(format, text).check(&framed(payload), &mut budget).is_err());
+        assert!(check(&checker(format, text), payload, &mut budget).0.is_err());
         assert!(budget.is_spent(), "{text}");
     }
 }

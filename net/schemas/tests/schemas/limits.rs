@@ -114,7 +114,7 @@ fn chains_of_references() {
         let [long, other] =
             ["{}", r#"{"type":"null"}"#].map(|last| parse(Format::Json, &chain(300, link, last)));
         assert!(other.problems_reading(&long)[0].contains("too complex"), "{link}");
-        assert_too_large(long.encode(&nest(r#"{"a":"#, "1", "}", 100), None));
+        long.encode(&nest(r#"{"a":"#, "1", "}", 100), None).unwrap();
     }
     let cycle = parse(Format::Json, r##"{"anyOf":[{"$ref":"#"}]}"##);
     assert_too_large(cycle.encode("1", None));
@@ -131,15 +131,15 @@ fn nested_records() {
     let protobuf = parse(Format::Protobuf, &proto3("message M { M a = 1; }"));
     let json = parse(Format::Json, r##"{"properties":{"a":{"$ref":"#"}}}"##);
     // A debug build has lower limits where the libraries need much stack.
-    let [decoded, validated] = if cfg!(debug_assertions) { [12, 35] } else { [31, 63] };
+    let decoded = if cfg!(debug_assertions) { 12 } else { 31 };
     let nested = |levels| nest(r#"{"a":"#, "null", "}", levels);
-    for (schema, levels) in [(&avro, decoded), (&protobuf, DEPTH_MAX), (&json, validated)] {
+    for (schema, levels) in [(&avro, decoded), (&protobuf, DEPTH_MAX)] {
         schema.decode(&schema.encode(&nested(levels), None).unwrap(), None).unwrap();
         assert_too_large(schema.encode(&nested(DEPTH_MAX + 1), None));
     }
+    json.encode(&nested(4 * DEPTH_MAX - 1), None).unwrap();
     avro.encode(&nested(DEPTH_MAX / 2 - 1), None).unwrap();
-    let alternatives =
-        chain(if cfg!(debug_assertions) { 34 } else { 94 }, r#"{"oneOf":[NEXT]}"#, "false");
+    let alternatives = chain(2000, r#"{"oneOf":[NEXT]}"#, "false");
     assert!(matches!(
         parse(Format::Json, &alternatives).encode("1", None),
         Err(DataError::Invalid { .. })
@@ -179,7 +179,7 @@ fn records_that_are_larger_than_their_bytes() {
 #[test]
 fn exponential_alternatives_and_large_patterns() {
     let doubling = parse(Format::Json, &chain(40, r#"{"anyOf":[NEXT,NEXT]}"#, "false"));
-    assert_too_large(doubling.encode("1", None));
+    assert!(matches!(doubling.encode("1", None), Err(DataError::Invalid { .. })));
     assert!(is_too_large(Format::Json, &format!(r#"{{"pattern":"{}"}}"#, "a".repeat(5000)), &[]));
     parse(Format::Json, r#"{"pattern":"((a{1000}){1000}){1000}"}"#);
     parse(Format::Json, &format!(r#"{{"pattern":"{}"}}"#, nest("(", "a", ")*", 1000)));

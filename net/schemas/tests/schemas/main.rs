@@ -7,6 +7,7 @@ mod checks;
 mod errors;
 mod identity;
 mod java;
+mod json_validation;
 mod limits;
 mod protobuf;
 mod random_avro;

@@ -11,7 +11,7 @@ use schemas::{Checker, SchemaId};
 use crate::log::follower::{Progress, Shared};
 use crate::names::{self, DEFAULT_CONTEXT};
 use crate::state::{Clue, Found, State};
-use crate::stored::{Bundle, Digest};
+use crate::stored::{Bundle, Meaning};
 
 /// For the parsed schemas of a node. A usual Avro or Protobuf schema counts the minimum.
 const PARSED_MAX_BYTES: usize = 64 << 20;
@@ -73,13 +73,15 @@ pub(super) fn find<'a>(state: &'a State, id: SchemaId, subject: Option<&str>) ->
 }
 
 /// A reference can come to mean another schema, so the GUIDs of the imports count too.
-fn key(bundle: &Bundle) -> Vec<Digest> {
-    bundle.files().map(|it| it.guid).collect()
+fn key(bundle: &Bundle) -> Key {
+    bundle.files().map(|it| it.meaning()).collect()
 }
+
+type Key = Vec<Meaning>;
 
 #[derive(Default)]
 struct Cache {
-    entries: BTreeMap<Vec<Digest>, Entry>,
+    entries: BTreeMap<Key, Entry>,
     /// The sum of the entries' sizes. It exceeds the limit only with a single entry.
     size_bytes: usize,
     insertions: usize,
@@ -94,7 +96,7 @@ struct Entry {
 impl Cache {
     /// Evicts by the product of size and age. So huge schemas displace each other before they displace
     /// the small ones of other topics, and those that nobody uses still leave in the end.
-    fn insert(&mut self, key: Vec<Digest>, parsed: Parsed, size_bytes: usize) {
+    fn insert(&mut self, key: Key, parsed: Parsed, size_bytes: usize) {
         self.remove(&key);
         self.insertions += 1;
         while self.size_bytes + size_bytes > PARSED_MAX_BYTES {
@@ -108,7 +110,7 @@ impl Cache {
         self.entries.insert(key, Entry { parsed, size_bytes, inserted_at: self.insertions });
     }
 
-    fn remove(&mut self, key: &[Digest]) {
+    fn remove(&mut self, key: &[Meaning]) {
         self.size_bytes -= self.entries.remove(key).map_or(0, |it| it.size_bytes);
     }
 }
@@ -122,10 +124,10 @@ mod tests {
         let mut cache = Cache::default();
         for number in 0..100 {
             let size_bytes = if number < 10 { ENTRY_BYTES } else { PARSED_MAX_BYTES / 3 };
-            cache.insert(vec![[number; 16]], Err(String::new()), size_bytes);
+            cache.insert(vec![([number; 16], None, [false; 2])], Err(String::new()), size_bytes);
             assert!(cache.size_bytes <= PARSED_MAX_BYTES);
         }
-        let kept = Vec::from_iter(cache.entries.keys().map(|it| it[0][0]));
+        let kept = Vec::from_iter(cache.entries.keys().map(|it| it[0].0[0]));
         assert_eq!(kept, Vec::from_iter((0..10).chain([98, 99])));
         assert_eq!(cache.size_bytes, cache.entries.values().map(|it| it.size_bytes).sum::<usize>());
     }

@@ -1,8 +1,8 @@
 //! Judges produced batches by the schemas that their records name.
 //!
-//! A batch is tried in up to three places, each with a higher limit of work: on its shard, on a plain
-//! thread, and on one thread of the node that gets only idle CPU time. A topic has one batch on a thread
-//! for each shard, so an expensive one delays only itself and other expensive ones.
+//! A batch is tried in up to three places, each with higher limits: on its shard, on that shard's plain
+//! threads, and on one thread of the node. On threads, the checks take turns of about 2 ms, so a large
+//! batch hardly delays a small one. A check ends when nobody waits for it.
 //!
 //! An id counts as unknown only if this node has read all that was registered before the request
 //! arrived (`keeper.rs`). Known schemas need no other node.
@@ -10,12 +10,14 @@
 mod catalog;
 pub(crate) mod keeper;
 mod scan;
+mod subjects;
 
 use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
 
 use net::batch::Batch;
 use rt::Semaphore;
@@ -25,24 +27,59 @@ use shards::{Broker, META_SHARD};
 
 use crate::Registry;
 use catalog::Catalog;
-use scan::{Memo, Place, Scan, Stop};
+use scan::{Place, Scan, Stop, STEP_BYTES};
+use subjects::Memo;
 
-/// Decompressing this many bytes takes about as long as a step.
-const STEP_BYTES: u64 = 8;
+/// The slices of work in one turn.
+const TURN_SLICES: usize = 16;
 
 /// What the topics of one shard share.
 pub(crate) struct Validation {
     catalog: Catalog,
-    /// There are two, so that one topic cannot take all.
-    threads: Semaphore,
+    threads: Threads,
     /// Only that of shard 0 is used.
-    idle_thread: Semaphore,
+    node_thread: Threads,
 }
 
 impl Validation {
     pub fn new(shard: &rt::Shard) -> Validation {
-        let [threads, idle_thread] = [2, 1].map(Semaphore::new);
-        Validation { catalog: Catalog::of(shard), threads, idle_thread }
+        let [threads, node_thread] = [(8, 2), (3, 1)].map(|(begun, running)| Threads {
+            begun: Semaphore::new(begun),
+            running: Semaphore::new(running),
+        });
+        Validation { catalog: Catalog::of(shard), threads, node_thread }
+    }
+}
+
+struct Threads {
+    /// The checks that have begun, and hold memory.
+    begun: Semaphore,
+    running: Semaphore,
+}
+
+type Check = Pin<Box<dyn Future<Output = Scanned> + Send>>;
+
+impl Threads {
+    /// `None` if there is no thread, or once the caller has gone.
+    async fn run(&self, broker: &Broker, mut check: Check, caller: &Weak<()>) -> Option<Scanned> {
+        let _begun = self.begun.acquire(1).await;
+        loop {
+            let _running = self.running.acquire(1).await;
+            caller.upgrade()?;
+            let turn = move || {
+                for _ in 0..TURN_SLICES {
+                    match check.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                        Poll::Ready(scanned) => return Ok(scanned),
+                        Poll::Pending => std::thread::yield_now(),
+                    }
+                }
+                Err(check)
+            };
+            match broker.shard().blocking(turn).await.ok()? {
+                Ok(scanned) => return Some(scanned),
+                Err(rest) => check = rest,
+            }
+        }
     }
 }
 
@@ -69,40 +106,34 @@ impl TopicValidator {
         confirmation: Confirmation,
     ) -> Result<Scanned, String> {
         let turn = self.turn.acquire(1).await;
-        let (catalog, topic) = (self.shared.catalog.clone(), self.topic.clone());
-        let (rules, batch) = (self.rules, batch.clone());
-        let job = move |place| {
-            let scan = Scan { catalog: &catalog, topic: &topic, rules, place, confirmation };
-            scan.run(&batch, &mut Memo::default()).0
-        };
+        let [first, last] = [Place::Thread, Place::NodeThread].map(|place| -> Check {
+            let (catalog, topic) = (self.shared.catalog.clone(), self.topic.clone());
+            let (rules, batch) = (self.rules, batch.clone());
+            Box::pin(async move {
+                let scan = Scan { catalog: &catalog, topic: &topic, rules, place, confirmation };
+                scan.in_slices(&batch).await
+            })
+        });
         let (own, shared, (sender, receiver)) =
             (broker.clone(), self.shared.clone(), rt::oneshot());
-        // A thread goes on if its client disconnects, so a task of its own holds the permits.
+        let waiting = Arc::new(());
+        let caller = Arc::downgrade(&waiting);
+        // A thread finishes its turn if the client disconnects, so a task of its own holds the permits.
         let running = async move {
-            let _ = sender.send(run(&own, &shared, job).await);
+            let mut scanned = shared.threads.run(&own, first, &caller).await;
+            if matches!(scanned, Some(Err(Stop::Limit))) {
+                let run = |broker: Broker| async move {
+                    let validation = broker.feature::<Registry>()?.validation.clone();
+                    validation.node_thread.run(&broker, last, &caller).await
+                };
+                scanned = own.call(META_SHARD, run).await;
+            }
+            let _ = sender.send(scanned);
             drop(turn);
         };
         broker.shard().spawn(running).detach();
         receiver.await.ok().flatten().ok_or_else(|| "no thread is available".to_owned())
     }
-}
-
-async fn run(
-    broker: &Broker,
-    shared: &Validation,
-    job: impl Fn(Place) -> Scanned + Clone + Send + 'static,
-) -> Option<Scanned> {
-    let (thread, first) = (shared.threads.acquire(1).await, job.clone());
-    let scanned = broker.shard().blocking(move || first(Place::Thread)).await.ok()?;
-    drop(thread);
-    if !matches!(scanned, Err(Stop::Limit)) {
-        return Some(scanned);
-    }
-    let last = |broker: Broker| async move {
-        let _thread = broker.feature::<Registry>()?.validation.idle_thread.acquire(1).await;
-        broker.shard().when_idle(move || job(Place::IdleThread)).await.ok()
-    };
-    broker.call(META_SHARD, last).await
 }
 
 impl Validator for TopicValidator {
@@ -114,8 +145,8 @@ impl Validator for TopicValidator {
             place: Place::Shard,
             confirmation: Confirmation::NotAsked,
         };
-        let (scanned, steps) = scan.run(batch, &mut self.memo.borrow_mut());
-        (scanned.ok(), steps as u64 * STEP_BYTES)
+        let (findings, steps) = scan.at_once(batch, &mut self.memo.borrow_mut());
+        (findings, (steps * STEP_BYTES) as u64)
     }
 
     fn judge<'a>(
@@ -133,7 +164,7 @@ impl Validator for TopicValidator {
                         continue;
                     }
                     Err(Stop::Unknown) => "its schema is unknown, and the registry is unavailable",
-                    Err(Stop::Limit) => "it names too many schemas that have yet to be parsed",
+                    Err(Stop::Limit) => unreachable!("the node's thread has no limit for a batch"),
                 };
                 return Err(why.to_owned());
             }

@@ -1,77 +1,47 @@
 //! One attempt to check all records of a batch, within the limits of the place where it runs.
 //!
-//! Nearly all records name the schema of the record before them. Those cost one comparison, besides the
-//! check of their contents. Synchronous; on a shard or a plain thread.
+//! The records are read as a stream. On a thread, the attempt is a future that pauses after each slice
+//! of work, and waits for nothing else. Only the last place rejects a record for its cost, and never
+//! for that of its batch.
 
-use std::sync::{Arc, Weak};
+use std::future::{poll_fn, Future};
+use std::pin::pin;
+use std::task::{ready, Context, Poll, Waker};
 
+use net::batch::record_stream::RecordStream;
 use net::batch::Batch;
 use net::compress::{Codec, CompressError};
-use net::decompress::decompressed_max_bytes;
-use net::records::{DecompressedRecords, Record, RecordError};
-use schemas::{unframe, Budget, Checker, Framed, SchemaId};
-use shards::config::schema_rules::{SchemaRules, SubjectName};
+use net::decompress::{decompressed_max_bytes, SCANNED_MAX_BYTES};
+use net::records::{DecompressedRecords, Record, RecordError, Records};
+use schemas::{unframe, Budget, Framed, Workspace};
+use shards::config::schema_rules::SchemaRules;
 use shards::shard::validators::{Confirmation, Findings};
 
-use super::catalog::{find, Catalog};
-use crate::stored::Bundle;
+use super::catalog::Catalog;
+use super::subjects::{named, Accepted, Memo, Subjects};
 
-const PARTS: [&str; 2] = ["key", "value"];
+pub(super) const PARTS: [&str; 2] = ["key", "value"];
 const HEADERS: [&[u8]; 2] = [b"__key_schema_id", b"__value_schema_id"];
 const NO_ID: &str = "there is no schema id. Use a serializer that writes Confluent's wire format.";
 /// The invalid records of a batch that get a reason.
 const NAMED_MAX: usize = 100;
-/// The schemas that a topic remembers on each shard. They are searched linearly.
-const MEMO_MAX: usize = 64;
-/// Searching the registry's state, or one import there.
-const LOOKUP_STEPS: usize = 128;
-/// What parsing counts besides a schema's text, since even a short one can compile large patterns.
-const PARSE_BYTES: usize = 16 << 10;
+/// An attempt pauses after this many steps, which take about 0.1 ms.
+pub(super) const SLICE_STEPS: usize = 1 << 15;
+/// Decompressing this many bytes takes about as long as a step.
+pub(super) const STEP_BYTES: usize = 8;
+/// Building the reason for an invalid record.
+const REASON_STEPS: usize = 32;
+/// The largest record in a compressed batch, unless other work may decompress more of that batch.
+const RECORD_MAX_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
+    /// It never pauses, and takes less than a millisecond.
     Shard,
+    /// Its limits bound the memory of a paused attempt, and the work that cannot pause.
     Thread,
-    /// The last one. A batch that needs more work than it allows is invalid.
-    IdleThread,
-}
-
-impl Place {
-    /// Usual records take a tenth of a step for each byte in Avro and Protobuf, and about ten in JSON.
-    /// Patterns, or a `oneOf` of forty objects, add about 10,000 for each record. The maxima keep a
-    /// shard's turn short, a thread's below a second, and the idle thread's to seconds.
-    fn steps(self, size_bytes: usize, records: usize) -> usize {
-        let (base, per_byte, per_record, max) = match self {
-            Place::Shard => (4 << 10, 2, 0, 128 << 10),
-            Place::Thread => (32 << 10, 32, 16 << 10, 128 << 20),
-            Place::IdleThread => (16 << 20, 32, 64 << 10, 2 << 30),
-        };
-        (base + size_bytes * per_byte + records * per_record).min(max)
-    }
-
-    /// A batch keeps the schemas that it has parsed, so that they cannot displace each other.
-    fn kept_max_bytes(self) -> usize {
-        match self {
-            Place::IdleThread => 128 << 20,
-            _ => 16 << 20,
-        }
-    }
-
-    fn decompressed_max_bytes(self, batch: &Batch) -> usize {
-        match self {
-            Place::Shard => 256 << 10,
-            _ => decompressed_max_bytes(batch),
-        }
-    }
-
-    /// The idle thread can parse the largest schema. What it has parsed helps the batch's retry.
-    fn parsed_max_bytes(self) -> usize {
-        match self {
-            Place::Shard => 0,
-            Place::Thread => 128 << 10,
-            Place::IdleThread => schemas::TOTAL_MAX_BYTES + PARSE_BYTES,
-        }
-    }
+    /// It has only the limits of a single record.
+    NodeThread,
 }
 
 /// Why an attempt has no result.
@@ -83,9 +53,11 @@ pub(super) enum Stop {
     Limit,
 }
 
-enum Failure {
+pub(super) enum Failure {
     Stop(Stop),
     Violation(String),
+    /// A key or value exceeds the limit of work.
+    TooExpensive,
 }
 
 impl From<Stop> for Failure {
@@ -94,30 +66,7 @@ impl From<Stop> for Failure {
     }
 }
 
-/// The schemas that a topic has accepted for its keys and its values, since the state last changed.
-#[derive(Default)]
-pub(super) struct Memo {
-    changes: u64,
-    /// The cache decides how long a parsed schema lives.
-    parts: [Vec<Accepted<Weak<Checker>>>; 2],
-}
-
-struct Accepted<C> {
-    id: SchemaId,
-    /// None if the id alone decides.
-    checker: Option<C>,
-    /// The record's name, if the subject depends on it.
-    name: Option<Arc<str>>,
-}
-
-impl Accepted<Arc<Checker>> {
-    #[inline(always)]
-    fn covers(&self, record: &Framed<'_>) -> bool {
-        let has_name = |name| self.checker.as_ref().and_then(|it| it.record_name(record)) == name;
-        self.id == record.id && (self.name.is_none() || has_name(self.name.as_deref()))
-    }
-}
-
+#[derive(Clone, Copy)]
 pub(super) struct Scan<'a> {
     pub catalog: &'a Catalog,
     pub topic: &'a str,
@@ -126,245 +75,235 @@ pub(super) struct Scan<'a> {
     pub confirmation: Confirmation,
 }
 
-impl Scan<'_> {
-    /// Also returns the steps that it has taken.
-    pub fn run(&self, batch: &Batch, memo: &mut Memo) -> (Result<Findings, Stop>, usize) {
-        let changes = self.catalog.progress.changes();
-        if memo.changes != changes {
-            *memo = Memo { changes, ..Memo::default() };
-        }
-        let limit_bytes = self.place.decompressed_max_bytes(batch);
+impl<'a> Scan<'a> {
+    /// For a shard. Also returns the steps that it has taken.
+    pub fn at_once(self, batch: &Batch, memo: &'a mut Memo) -> (Option<Findings>, usize) {
+        const DECOMPRESSED_MAX_BYTES: usize = 256 << 10;
         let is_compressed = batch.header.codec() != Some(Codec::None);
-        if is_compressed && batch.bytes.len() > limit_bytes {
-            return (Err(Stop::Limit), 0);
+        if is_compressed && batch.bytes.len() > DECOMPRESSED_MAX_BYTES {
+            return (None, 0);
         }
-        let count = batch.header.record_count.max(1) as usize;
-        let records = match DecompressedRecords::new(batch, limit_bytes) {
-            Ok(records) => records,
-            Err(error) => return (self.unreadable(error, count), limit_bytes / 8),
+        let Ok(records) = DecompressedRecords::new(batch, DECOMPRESSED_MAX_BYTES) else {
+            return (None, DECOMPRESSED_MAX_BYTES / STEP_BYTES);
         };
-        // A header may claim more records than the batch has room for.
-        let steps = self.place.steps(records.size_bytes(), count.min(records.size_bytes() / 7));
-        let mut pass = Pass {
-            scan: self,
-            memo,
-            last: [None, None],
-            budget: if self.place == Place::Shard { Budget::new } else { Budget::yielding }(steps),
-            parsed_bytes: 0,
-            kept: Vec::new(),
-        };
-        let scanned = pass.records(&records, count);
-        let decompression_steps = usize::from(is_compressed) * records.size_bytes() / 8;
-        (scanned, decompression_steps + steps - pass.budget.left())
+        let size_bytes = records.size_bytes();
+        let mut pass = Pass::new(self, memo, ((4 << 10) + 8 * size_bytes).min(128 << 10));
+        // The counting mode takes no more of a producer's time than the way to a thread would.
+        pass.leaves_json = size_bytes > if self.rules.only_counts { 4 << 10 } else { 64 << 10 };
+        let polled =
+            pin!(pass.records(records.iter())).poll(&mut Context::from_waker(Waker::noop()));
+        let steps = pass.subjects.steps + usize::from(is_compressed) * size_bytes / STEP_BYTES;
+        (matches!(polled, Poll::Ready(Ok(true))).then_some(pass.findings), steps)
     }
 
-    fn unreadable(&self, error: RecordError, count: usize) -> Result<Findings, Stop> {
-        let reason = match error {
-            _ if self.place == Place::Shard => return Err(Stop::Limit),
-            RecordError::Compress(CompressError::TooLarge { limit_bytes }) => {
-                format!("the batch decompresses to over {limit_bytes} bytes. Send smaller batches.")
-            }
-            _ => format!("the records of the batch cannot be read: {error}"),
+    /// For a thread.
+    pub async fn in_slices(self, batch: &Batch) -> Result<Findings, Stop> {
+        let mut memo = Memo::default();
+        let (steps_max, limits) = match self.place {
+            Place::NodeThread => (
+                usize::MAX,
+                (SCANNED_MAX_BYTES, RECORD_MAX_BYTES.max(decompressed_max_bytes(batch))),
+            ),
+            _ => (128 << 20, (16 << 20, 2 << 20)),
         };
-        Ok(Findings { count: 1, unchecked: count as u64 - 1, named: vec![(0, reason)] })
-    }
-
-    /// This node does not find something that the record needs.
-    fn missing(&self, reason: impl FnOnce() -> String) -> Failure {
-        match self.confirmation == Confirmation::Given(self.catalog.progress.copy()) {
-            true => Failure::Violation(reason()),
-            false => Failure::Stop(Stop::Unknown),
-        }
+        let mut pass = Pass::new(self, &mut memo, steps_max);
+        pass.stream(batch, limits).await?;
+        let Pass { mut findings, checked, .. } = pass;
+        findings.unchecked =
+            (i64::from(batch.header.record_count) - i64::from(checked)).max(0) as u64;
+        Ok(findings)
     }
 }
 
 struct Pass<'a> {
-    scan: &'a Scan<'a>,
-    memo: &'a mut Memo,
+    /// It also counts the steps.
+    subjects: Subjects<'a>,
+    steps_max: usize,
+    /// The steps after which it pauses.
+    pause_at: usize,
+    /// Whether the contents of JSON records are too much for this place.
+    leaves_json: bool,
     /// The schemas of the previous key and the previous value.
-    last: [Option<Accepted<Arc<Checker>>>; 2],
-    budget: Budget,
-    parsed_bytes: usize,
-    /// What it has parsed.
-    kept: Vec<Arc<Checker>>,
+    last: [Option<Accepted>; 2],
+    workspace: Workspace,
+    /// What is left for the key or value whose check has paused.
+    paused: Option<Budget>,
+    /// The records that have a verdict.
+    checked: i32,
+    findings: Findings,
 }
 
-impl Pass<'_> {
-    fn records(&mut self, records: &DecompressedRecords, count: usize) -> Result<Findings, Stop> {
-        let mut findings = Findings::default();
-        for (place, record) in (0..).zip(records) {
-            let record = match record {
-                Ok(record) => record,
-                Err(error) => return self.scan.unreadable(error, count),
-            };
-            let checked = match self.part(0, record.key, &record) {
-                Ok(()) => self.part(1, record.value, &record).map_err(|it| (1, it)),
-                Err(failure) => Err((0, failure)),
-            };
-            let reason = match (self.budget.take(2), checked) {
-                (true, Ok(())) => continue,
-                (true, Err((_, Failure::Stop(stop)))) => return Err(stop),
-                (true, Err((part, Failure::Violation(why)))) => format!("{}: {why}", PARTS[part]),
-                (false, _) if self.scan.place != Place::IdleThread => return Err(Stop::Limit),
-                (false, _) => "checking the batch up to this record takes too much work. Send \
-                               smaller batches or records, or simplify the schema."
-                    .to_owned(),
-            };
-            findings.count += 1;
-            findings.named.extend((findings.named.len() < NAMED_MAX).then_some((place, reason)));
-            if self.budget.is_spent() {
-                findings.unchecked = (count as u64).saturating_sub(place as u64 + 1);
-                break;
-            }
-            self.budget.take(LOOKUP_STEPS / 4);
+impl<'a> Pass<'a> {
+    fn new(scan: Scan<'a>, memo: &'a mut Memo, steps_max: usize) -> Pass<'a> {
+        Pass {
+            subjects: Subjects::new(scan, memo),
+            steps_max,
+            pause_at: if scan.place == Place::Shard { usize::MAX } else { SLICE_STEPS },
+            leaves_json: false,
+            last: [None, None],
+            workspace: Workspace::default(),
+            paused: None,
+            checked: 0,
+            findings: Findings::default(),
         }
-        Ok(findings)
     }
 
+    /// The limits are for all records together, and for each one.
+    async fn stream(&mut self, batch: &Batch, limits: (usize, usize)) -> Result<(), Stop> {
+        let mut stream = match RecordStream::new(batch, limits.0, limits.1) {
+            Ok(stream) => stream,
+            Err(error) => return self.unreadable(error),
+        };
+        loop {
+            let has_more = match stream.next_chunk() {
+                Ok(Some(records)) => self.records(records).await?,
+                Ok(None) => false,
+                Err(error) => return self.unreadable(error),
+            };
+            if !has_more {
+                return Ok(());
+            }
+            self.subjects.steps += RecordStream::PIECE_BYTES / STEP_BYTES;
+            self.pause().await;
+        }
+    }
+
+    /// Returns whether the records after these are to be checked.
+    async fn records(&mut self, records: Records<'_>) -> Result<bool, Stop> {
+        for record in records {
+            let record = match record {
+                Ok(record) => record,
+                Err(error) => return self.unreadable(error).map(|()| false),
+            };
+            let mut part = 0;
+            let checked = loop {
+                match self.part(part, &record) {
+                    Poll::Pending => self.pause().await,
+                    Poll::Ready(Ok(())) if part == 0 => part = 1,
+                    Poll::Ready(checked) => break checked,
+                }
+            };
+            match checked {
+                Ok(()) => self.checked += 1,
+                Err(Failure::Stop(stop)) => return Err(stop),
+                Err(Failure::Violation(why)) => self.note(format_args!("{}: {why}", PARTS[part])),
+                Err(Failure::TooExpensive) => {
+                    let why = "checking it takes too much work. Simplify the record or its schema.";
+                    self.note(format_args!("{}: {why}", PARTS[part]));
+                    return Ok(false);
+                }
+            }
+            self.subjects.steps += 2;
+            if self.subjects.steps > self.steps_max {
+                return Err(Stop::Limit);
+            }
+            if self.subjects.steps >= self.pause_at {
+                self.pause().await;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Is pending once for each slice that has passed, so long work takes as many turns as short work.
+    async fn pause(&mut self) {
+        let has_caught_up = |_: &mut Context<'_>| match self.subjects.steps >= self.pause_at {
+            true => {
+                self.pause_at += SLICE_STEPS;
+                Poll::Pending
+            }
+            false => Poll::Ready(()),
+        };
+        poll_fn(has_caught_up).await
+    }
+
+    /// The next record is invalid.
+    #[cold]
+    fn note(&mut self, reason: std::fmt::Arguments<'_>) {
+        let Findings { count, named, .. } = &mut self.findings;
+        named.extend((named.len() < NAMED_MAX).then(|| (self.checked, reason.to_string())));
+        *count += 1;
+        self.checked += 1;
+        self.subjects.steps += REASON_STEPS;
+    }
+
+    fn unreadable(&mut self, error: RecordError) -> Result<(), Stop> {
+        match (self.subjects.scan.place, error) {
+            (Place::NodeThread, RecordError::Compress(CompressError::TooLarge { limit_bytes })) => {
+                self.note(format_args!("it decompresses to over {limit_bytes} bytes. Send less."));
+            }
+            (Place::Shard, _) | (_, RecordError::Compress(CompressError::TooLarge { .. })) => {
+                return Err(Stop::Limit);
+            }
+            _ => self.note(format_args!("the records of the batch cannot be read: {error}")),
+        }
+        Ok(())
+    }
+
+    /// After `Pending`, it must be called with the same arguments.
     #[inline(always)]
-    fn part(&mut self, part: usize, data: Option<&[u8]>, record: &Record) -> Result<(), Failure> {
-        let rules = &self.scan.rules;
-        let (Some(strategy), Some(data)) = (rules.strategies[part], data) else { return Ok(()) };
+    fn part(&mut self, part: usize, record: &Record) -> Poll<Result<(), Failure>> {
+        let rules = self.subjects.scan.rules;
+        let data = if part == 0 { record.key } else { record.value };
+        let (Some(strategy), Some(data)) = (rules.strategies[part], data) else {
+            return Poll::Ready(Ok(()));
+        };
         let mut header = None;
         for found in record.headers() {
-            self.budget.take(1);
+            self.subjects.steps += 1;
             let found = found.map_err(|_| violation("the record's headers are malformed"))?;
-            // Some consumers take the first of them, and others the last.
-            if found.key == HEADERS[part] && *header.get_or_insert(found.value) != found.value {
-                return Err(violation(
-                    "the record has headers with different schema ids. Send one.",
-                ));
+            // Kafka Streams forwards the header of its input, and the serializer appends its own.
+            if found.key == HEADERS[part] {
+                let earlier = header.replace(found.value).flatten();
+                if let Some(earlier) = earlier.filter(|_| self.paused.is_none()) {
+                    let id = unframe(data, Some(earlier)).ok_or_else(|| violation(NO_ID))?.id;
+                    self.subjects.require_registered(id)?;
+                }
             }
         }
         let framed = unframe(data, header.flatten()).ok_or_else(|| violation(NO_ID))?;
         if !self.last[part].as_ref().is_some_and(|it| it.covers(&framed)) {
-            self.last[part] = Some(self.accept(part, strategy, &framed)?);
+            self.last[part] = Some(self.subjects.accept(part, strategy, &framed)?);
         }
+        match rules.checks_contents {
+            true => self.contents(part, &framed),
+            false => Poll::Ready(Ok(())),
+        }
+    }
+
+    #[inline(always)]
+    fn contents(&mut self, part: usize, record: &Framed<'_>) -> Poll<Result<(), Failure>> {
         let checker = self.last[part].as_ref().and_then(|it| it.checker.as_ref());
-        let Some(checker) = checker.filter(|_| rules.checks_contents) else { return Ok(()) };
-        if checker.needs_thread() && self.scan.place == Place::Shard {
-            return Err(Stop::Limit.into());
+        let checker = checker.expect("a schema is parsed if contents are checked");
+        if self.leaves_json && checker.is_json() {
+            return Poll::Ready(Err(Stop::Limit.into()));
         }
-        checker.check(&framed, &mut self.budget).map_err(|error| {
-            Failure::Violation(format!("{} does not match: {error}", named(framed.id)))
-        })
-    }
-
-    /// Decides whether the topic allows this schema.
-    #[inline(never)]
-    fn accept(
-        &mut self,
-        part: usize,
-        strategy: SubjectName,
-        record: &Framed<'_>,
-    ) -> Result<Accepted<Arc<Checker>>, Failure> {
-        self.budget.take(4 + self.memo.parts[part].len() / 4);
-        let remembered = self.memo.parts[part].iter().filter(|it| it.id == record.id);
-        let mut alive = remembered.filter_map(|Accepted { id, checker, name }| {
-            let checker = checker.as_ref().map_or(Some(None), |it| it.upgrade().map(Some))?;
-            Some(Accepted { id: *id, checker, name: name.clone() })
+        let (place, size_bytes) = (self.subjects.scan.place, record.payload.len());
+        let mut budget = self.paused.take().unwrap_or_else(|| match place {
+            Place::Shard => Budget::new(self.steps_max.saturating_sub(self.subjects.steps)),
+            Place::Thread => Budget::new((1 << 20) + 16 * size_bytes).yielding(),
+            Place::NodeThread => Budget::of_record(size_bytes).yielding(),
         });
-        if let Some(accepted) = alive.find(|it| it.covers(record)) {
-            return Ok(accepted);
+        let (before, polled) =
+            (budget.left(), checker.check(record, &mut budget, &mut self.workspace));
+        self.subjects.steps += before - budget.left();
+        if budget.is_spent() {
+            let is_last = place == Place::NodeThread;
+            return Poll::Ready(Err(if is_last {
+                Failure::TooExpensive
+            } else {
+                Stop::Limit.into()
+            }));
         }
-        let Accepted { id, checker, name } = self.look_up(part, strategy, record)?;
-        let memo = &mut self.memo.parts[part];
-        if memo.len() == MEMO_MAX {
-            memo.remove(0);
+        if polled.is_pending() {
+            self.paused = Some(budget);
         }
-        memo.push(Accepted {
-            id,
-            checker: checker.as_ref().map(Arc::downgrade),
-            name: name.clone(),
-        });
-        Ok(Accepted { id, checker, name })
-    }
-
-    /// A reason never has the record's name, because the producer may lack the right to read it.
-    fn look_up(
-        &mut self,
-        part: usize,
-        strategy: SubjectName,
-        record: &Framed<'_>,
-    ) -> Result<Accepted<Arc<Checker>>, Failure> {
-        let (topic, rules, id) = (self.scan.topic, self.scan.rules, record.id);
-        if strategy == SubjectName::Topic {
-            let subject = format!("{topic}-{}", PARTS[part]);
-            let wanted = format!("the subject {subject}");
-            let bundle = self.version(id, (Some(&subject), &wanted), rules.checks_contents)?;
-            let checker = bundle.map(|it| self.checker(id, &it)).transpose()?;
-            return Ok(Accepted { id, checker, name: None });
-        }
-        let bundle = self.version(id, (None, "any subject"), true)?.expect("it was asked for");
-        let checker = self.checker(id, &bundle)?;
-        let name = checker.record_name(record).ok_or_else(|| {
-            let reason = "gives this record no name, which the topic's subject name strategy needs";
-            Failure::Violation(format!("{} {reason}", named(id)))
-        })?;
-        // A JSON schema's title can be as long as the schema.
-        self.budget.take(name.len() / 8);
-        let prefix = if strategy == SubjectName::Record { "" } else { &format!("{topic}-") };
-        let wanted = format!("the subject {prefix}NAME, where NAME is the record's full name");
-        self.version(id, (Some(&format!("{prefix}{name}")), &wanted), false)?;
-        Ok(Accepted { id, name: Some(name.into()), checker: Some(checker) })
-    }
-
-    /// Fails unless the subject has a version with this id. `wanted` describes the subject.
-    fn version(
-        &mut self,
-        id: SchemaId,
-        (subject, wanted): (Option<&str>, &str),
-        needs_bundle: bool,
-    ) -> Result<Option<Bundle>, Failure> {
-        let scan = self.scan;
-        self.budget.take(LOOKUP_STEPS);
-        let state = scan.catalog.state(scan.place != Place::Shard).ok_or(Stop::Limit)?;
-        let Some((subject, _, version)) = find(&state, id, subject) else {
-            return Err(scan.missing(|| format!("{} is not registered in {wanted}", named(id))));
-        };
-        let bundle = needs_bundle.then(|| state.bundle(subject, &version.schema)).transpose();
-        let files = bundle.as_ref().map_or(schemas::FILES_MAX, |it| {
-            it.iter().flat_map(Bundle::files).map(|it| it.references.len()).sum()
-        });
-        self.budget.take(LOOKUP_STEPS * files);
-        bundle.map_err(|error| scan.missing(|| unusable(id, &error.message)))
-    }
-
-    fn checker(&mut self, id: SchemaId, bundle: &Bundle) -> Result<Arc<Checker>, Failure> {
-        let Scan { catalog, place, .. } = *self.scan;
-        let parsed = match catalog.cached(bundle, place != Place::Shard) {
-            Some(parsed) => parsed,
-            None => {
-                let text_bytes: usize = bundle.files().map(|it| it.text.len()).sum();
-                self.parsed_bytes += PARSE_BYTES + text_bytes.min(schemas::TOTAL_MAX_BYTES);
-                if self.parsed_bytes > place.parsed_max_bytes() {
-                    return Err(Stop::Limit.into());
-                }
-                let kept_bytes: usize = self.kept.iter().map(|it| it.size_bytes()).sum();
-                if kept_bytes > place.kept_max_bytes() {
-                    // A retry would fare no better.
-                    self.budget.take(usize::MAX);
-                    return Err(Stop::Limit.into());
-                }
-                catalog.parse(bundle).inspect(|it| self.kept.push(it.clone()))
-            }
-        };
-        parsed.map_err(|why| Failure::Violation(unusable(id, &why)))
+        Poll::Ready(ready!(polled).map_err(|error| {
+            Failure::Violation(format!("{} does not match: {error}", named(record.id)))
+        }))
     }
 }
 
 #[cold]
 fn violation(reason: &str) -> Failure {
     Failure::Violation(reason.to_owned())
-}
-
-fn unusable(id: SchemaId, why: &str) -> String {
-    format!("{} cannot be used: {why}", named(id))
-}
-
-fn named(id: SchemaId) -> String {
-    match id {
-        SchemaId::Id(id) => format!("schema {id}"),
-        SchemaId::Guid(guid) => format!("schema {}", uuid::Uuid::from_bytes(guid)),
-    }
 }

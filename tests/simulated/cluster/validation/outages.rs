@@ -51,6 +51,24 @@ fn the_retry_of_a_stored_batch_succeeds_under_stricter_rules() {
     });
 }
 
+/// An unknown id needs a read of `_schemas`, which waits for the pause after the previous one.
+#[test]
+fn nothing_of_a_request_is_stored_if_it_times_out_during_its_checks() {
+    three(5, 3).ask(async |client| {
+        let leader = client.create_with("t", 3, &[VALUES]).await;
+        let known = framed(client.register(leader, "t-value", &avro("V")).await.unwrap(), b"");
+        let unknown = framed(99, b"");
+        assert_eq!(client.offer(leader, "t", batch_of(&[&known])).await.error_code, 0);
+        client.offer(leader, "t", batch_of(&[&unknown])).await;
+        let batches = [&known, &unknown].map(|it| (0, batch_of(&[it]).build().unwrap().bytes));
+        let response = client.call(leader, &requests::produce_each("t", batches, 2), 9).await;
+        let results = &response.responses[0].partition_responses;
+        assert!(results.iter().all(|it| it.error_code == NOT_ENOUGH_REPLICAS), "{results:?}");
+        client.shard.sleep(Duration::from_secs(1)).await;
+        assert_eq!(client.end(leader, "t", 0).await, (0, 1));
+    });
+}
+
 /// A read of `_schemas` is followed by a pause of 20 ms, so the time shows how many there were.
 #[test]
 fn unknown_ids_share_their_reads_of_the_registry() {
@@ -110,6 +128,7 @@ fn without_the_registry_known_schemas_pass_and_others_are_retried_or_counted() {
             client.shows(1, "/metrics", &series("invalid", topic, 2)).await;
             client.shows(1, "/metrics", &series("unchecked", topic, 2)).await;
         }
+        client.shows(1, "/metrics", "chronik_schema_records_total{topic=\"trial\"} 4\n").await;
         let start = client.shard.now();
         assert_eq!(code("t", &unknown).await, NOT_ENOUGH_REPLICAS);
         assert!(client.shard.now().saturating_since(start) < Duration::from_millis(500));

@@ -98,9 +98,16 @@ fn an_id_must_be_registered_in_the_subject_of_its_part() {
             assert_eq!(topic.reasons(batch).await.is_empty(), is_valid, "{header:?}");
         }
         let valid = framed(id, b"");
-        let headers = [&key, &valid].map(|it| ("__value_schema_id", Some(&**it)));
-        let batch = BatchBuilder::new().record_with_headers(0, None, Some(b"plain"), &headers);
-        assert!(topic.reasons(batch).await.contains("different schema ids"));
+        let unknown = framed(99, b"");
+        for (ids, expected) in [
+            ([&key, &valid], ""),
+            ([&valid, &key], "0 value: schema 1 is not registered in the subject t-value"),
+            ([&unknown, &valid], "0 value: schema 99 is not registered in any subject, but an earlier header names it"),
+        ] {
+            let headers = ids.map(|it| ("__value_schema_id", Some(&**it)));
+            let batch = BatchBuilder::new().record_with_headers(0, None, Some(b"plain"), &headers);
+            assert_eq!(topic.reasons(batch).await, expected);
+        }
     });
 }
 
@@ -203,8 +210,47 @@ fn an_expensive_record_passes_within_the_limits_and_is_rejected_beyond_them() {
         assert_eq!(topic.reason(&framed(id, &[0x80, 0x80, 0x80, 1, 0])).await, "");
         let endless = framed(id, &[&[0x80; 9][..], &[1, 0]].concat());
         assert!(topic.reason(&endless).await.contains("takes too much work"));
-        let bomb = batch_of(&[&framed(id, &vec![0; 33 << 20])]).codec(Codec::Zstd);
-        assert!(topic.reasons(bomb).await.contains("Send smaller batches"));
+        let huge = batch_of(&[&framed(id, &[0]), &framed(id, &vec![0; 65 << 20])]);
+        let reason = topic.reasons(huge.codec(Codec::Zstd)).await;
+        assert!(reason.starts_with("1 it decompresses to over 67108864 bytes"), "{reason}");
+    });
+}
+
+#[test]
+fn no_record_is_rejected_for_the_size_of_its_batch() {
+    three(7, REGISTRY).ask(async |client| {
+        let topic = Topic::new(&client, "t", &[VALUES]).await;
+        let value = framed(topic.register("t-value", &avro("V")).await, &[0; 1000]);
+        let mut values = vec![&*value; 70_000];
+        assert_eq!(topic.reasons(batch_of(&values).codec(Codec::Zstd)).await, "");
+        values.push(b"plain");
+        let reason = topic.reasons(batch_of(&values).codec(Codec::Zstd)).await;
+        assert!(reason.starts_with("70000 value: there is no schema id"), "{reason}");
+    });
+}
+
+#[test]
+fn the_same_text_has_a_checker_for_each_type() {
+    three(8, REGISTRY).ask(async |client| {
+        for (format, value) in [("AVRO", &b"\x02a"[..]), ("JSON", br#""a""#)] {
+            let topic = Topic::new(&client, format, &[VALUES, CONTENTS]).await;
+            let schema = typed(format, r#"{"type":"string","title":"T"}"#);
+            let id = topic.register(&format!("{format}-value"), &schema).await;
+            assert_eq!(topic.reason(&framed(id, value)).await, "");
+        }
+    });
+}
+
+#[test]
+fn a_validated_topic_without_any_schemas_is_a_health_problem() {
+    three(9, REGISTRY).ask(async |client| {
+        let topic = Topic::new(&client, "t", &[VALUES]).await;
+        client
+            .shows(2, "/health", "the topic t validates its records, but _schemas does not")
+            .await;
+        topic.register("t-value", &avro("V")).await;
+        client.shard.sleep(10 * FOLLOWING).await;
+        assert!(!client.request(2, "GET", "/health").await.contains("_schemas"));
     });
 }
 
@@ -213,7 +259,7 @@ fn ordinary_patterns_pass_in_a_large_batch() {
     three(6, REGISTRY).ask(async |client| {
         let topic = Topic::new(&client, "t", &[VALUES, CONTENTS]).await;
         let schema = typed("JSON", json!({ "type": "string", "pattern": "^.{1,255}$" }));
-        let value = format!("{:?}", "a".repeat(30));
+        let value = format!("{:?}", "a".repeat(200));
         let value = framed(topic.register("t-value", &schema).await, value.as_bytes());
         assert_eq!(topic.reasons(batch_of(&[&*value; 10_000]).codec(Codec::Lz4)).await, "");
     });

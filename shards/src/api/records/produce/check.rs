@@ -12,9 +12,10 @@ use net::batch::BatchHeader;
 use net::produce::TOPIC_IDS_SINCE;
 use net::retry_order::Sent;
 use net::{ConnectionContext, ErrorCode, Request};
+use rt::Instant;
 use wal::GroupId;
 
-use super::schemas::SchemaCheck;
+use super::schemas::{timed_out, SchemaCheck};
 use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
@@ -141,15 +142,19 @@ impl Checks {
         header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 
-    /// Completes the deferred results, in order.
+    /// Completes the deferred results, in order. If the request times out while it waits for a schema's
+    /// check, nothing of it is stored.
     pub async fn run_deferred(
         &self,
         broker: &Broker,
-        (client_id, body): (&str, &ProduceRequest),
+        (client_id, body, read_at): (&str, &ProduceRequest, Instant),
         results: &mut [Checked],
     ) {
         let (mut effort, mut confirmation) = (self.effort.clone(), Confirmation::NotAsked);
-        for ((_, data), result) in batches(body).zip(results) {
+        // With these, no client waits for the response, or it has set no limit.
+        let has_timeout = body.acks != 0 && body.timeout_ms > 0;
+        let (deadline, mut is_late) = (has_timeout.then(|| read_at + super::timeout(body)), false);
+        for ((_, data), result) in batches(body).zip(&mut *results) {
             let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
             let produced = self.produced(name, config, data);
             let mut verdict = Ok(());
@@ -160,9 +165,17 @@ impl Checks {
             if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
                 let client = self.client(client_id);
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
-                verdict = check.run(&stored.batch, &mut confirmation).await;
+                verdict = check.run(&stored.batch, &mut confirmation, deadline).await;
+                let has_passed = |deadline| broker.shard().now() >= deadline;
+                is_late |= !topic.rules.only_counts && deadline.is_some_and(has_passed);
             }
             *result = self.validated(broker, *group, *terms, data, (validated, verdict));
+        }
+        for result in results.iter_mut().filter(|_| is_late) {
+            if let Checked::For(_, PartitionRequest::Append(append)) = result {
+                append.sent.iter().for_each(Sent::refused);
+                *result = Checked::Refused(timed_out());
+            }
         }
     }
 

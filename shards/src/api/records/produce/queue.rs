@@ -140,7 +140,7 @@ impl Queue {
         let (queue, broker, body) = (self.clone(), broker.clone(), body.clone());
         let client_id = request.client_id.clone().unwrap_or_default();
         Some(Box::pin(async move {
-            checks.run_deferred(&broker, (&client_id, &body), &mut checked).await;
+            checks.run_deferred(&broker, (&client_id, &body, now), &mut checked).await;
             let at = broker.shard().now();
             let pending = Pending { at, until: at + super::timeout(&body), ..pending };
             queue.0.borrow_mut().send(pending, &body, checked, now);

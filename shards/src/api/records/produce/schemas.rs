@@ -2,13 +2,15 @@
 //!
 //! This precedes the batch's way to its partition, so a refusal changes no sequence state. A batch that
 //! cannot be checked gets a retriable error. The counting mode refuses nothing and waits for nothing:
-//! it checks a copy of such a batch later. Runs on the shard of the connection.
+//! it checks a copy of such a batch later. A check ends with its request's timeout. Runs on the shard of the connection.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net::batch::Batch;
 use net::ErrorCode;
+use rt::Instant;
 
 use crate::metrics::violations::{self, Client};
 use crate::partition::validation::{Effort, Refused};
@@ -17,6 +19,9 @@ use crate::shard::Broker;
 
 /// What a detached check takes besides its batch.
 const TASK_BYTES: u64 = 4096;
+/// How long it may wait and run.
+const DETACHED_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMED_OUT: &str = "its check has not ended in time";
 
 /// The check of one batch.
 pub(super) struct SchemaCheck<'a> {
@@ -34,19 +39,25 @@ impl SchemaCheck<'_> {
         let (findings, cost_bytes) = judged.unwrap_or_default();
         broker.validation_workers().count(cost_bytes);
         match findings {
-            Some(Findings { count: 0, .. }) => Some(Ok(())),
             Some(findings) => Some(self.conclude(batch, Ok(findings))),
             None if topic.rules.only_counts => Some(self.detach(batch)),
             None => None,
         }
     }
 
-    pub async fn run(&self, batch: &Batch, confirmation: &mut Confirmation) -> Result<(), Refused> {
-        self.broker.validation_workers().pace(self.broker.shard(), 0).await;
-        match self.at_once(batch) {
-            Some(result) => result,
-            None => self.conclude(batch, judge(self.broker, self.topic, batch, confirmation).await),
+    pub async fn run(
+        &self,
+        batch: &Batch,
+        confirmation: &mut Confirmation,
+        deadline: Option<Instant>,
+    ) -> Result<(), Refused> {
+        let SchemaCheck { broker, topic, .. } = *self;
+        broker.validation_workers().pace(broker.shard(), 0).await;
+        if let Some(result) = self.at_once(batch) {
+            return result;
         }
+        let timeout = deadline.map(|it| it.saturating_since(broker.shard().now()));
+        self.conclude(batch, judge(broker, topic, batch, confirmation, timeout).await)
     }
 
     fn detach(&self, batch: &Batch) -> Result<(), Refused> {
@@ -59,7 +70,9 @@ impl SchemaCheck<'_> {
         let (broker, topic) = (self.broker.clone(), self.topic.clone());
         let (user, id) = self.client.names();
         let counting = async move {
-            let judged = judge(&broker, &topic, &batch, &mut Confirmation::NotAsked).await;
+            let judged =
+                judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, Some(DETACHED_TIMEOUT))
+                    .await;
             violations::note(&broker, &topic, Client { user: &user, id: &id }, &batch, &judged);
             drop(memory);
         };
@@ -82,12 +95,19 @@ impl SchemaCheck<'_> {
                 let refused = Refused { hides_log_start: false, record_errors: named, ..refused };
                 Err(self.effort.shortened(refused))
             }
-            Err(why) => {
-                let message = format!("the batch cannot be validated now; send it again: {why}");
-                Err(Refused::with_message(ErrorCode::NotEnoughReplicas, message))
-            }
+            Err(why) => Err(retriable(&why)),
         }
     }
+}
+
+/// For the other batches of a request that has timed out. Its client sends all of them again.
+pub(super) fn timed_out() -> Refused {
+    retriable("the checks of its request have not ended in time")
+}
+
+fn retriable(why: &str) -> Refused {
+    let message = format!("the batch cannot be validated now; send it again: {why}");
+    Refused::with_message(ErrorCode::NotEnoughReplicas, message)
 }
 
 async fn judge(
@@ -95,7 +115,12 @@ async fn judge(
     topic: &ValidatedTopic,
     batch: &Batch,
     confirmation: &mut Confirmation,
+    timeout: Option<Duration>,
 ) -> Result<Findings, String> {
     let validator = topic.validator(broker).ok_or("this build has no schema registry")?;
-    validator.judge(broker, batch, confirmation).await
+    let judging = validator.judge(broker, batch, confirmation);
+    match timeout {
+        Some(timeout) => broker.shard().timeout(timeout, judging).await.map_err(|_| TIMED_OUT)?,
+        None => judging.await,
+    }
 }
