@@ -784,8 +784,10 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Violations:
       type: object
-      required: [mode, clients, notes]
+      required: [mode, records, unchecked_share, clients, notes]
       properties:
+        records: {type: integer, description: The records of all clients that the nodes were to check since they started.}
+        unchecked_share: {type: number, description: 'The share of them without a verdict, from 0 to 1. The counts of invalid records leave these out.'}
         mode: {type: string, enum: ['off', enforce, count], description: Whether the topic validates its records.}
         clients: {type: array, items: {$ref: '#/components/schemas/Violator'}, description: The one with the most invalid records comes first.}
         notes: {type: array, items: {type: string}, description: Sentences about the nodes that have not responded.}

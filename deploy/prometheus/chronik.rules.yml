@@ -523,6 +523,19 @@ groups:
           summary: "A share group on {{ $labels.instance }} has skipped records that no worker has finished."
           action: The log of {{ $labels.instance }} names the group. Give it a dead-letter topic, more workers or a longer retention.
 
+      # A series begins with its first violation, which is no increase.
+      - alert: ChronikSchemaViolations
+        expr: |
+          sum by (job, topic) (
+            increase(chronik_schema_invalid_records_total[15m]) > 0
+            or (chronik_schema_invalid_records_total > 0 unless chronik_schema_invalid_records_total offset 15m)
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "Producers send records that violate the schemas of the topic {{ $labels.topic }}."
+          action: The console's tab Violations names the clients and their reasons. Rejected records are not retried.
+
       - alert: ChronikConsumersNotMonitored
         expr: chronik_consumer_lag_omitted_series > 0
         for: 1h

@@ -156,6 +156,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareKeyStuck, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikSchemaViolations, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkLags, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkPaused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
@@ -936,6 +937,22 @@ tests:
             exp_annotations:
               summary: 'The record at offset 12345678 of orders-0 holds up its key in the group accounts.'
               action: 'Check the worker that holds the record. It may renew the lock without making progress.'
+
+  - name: a producer violates a schema once, and again much later
+    interval: 1m
+    input_series:
+      - {series: 'chronik_schema_invalid_records_total{job="chronik",instance="node1:9092",topic="orders",user="shop",client_id="a"}', values: '_x4 1x30 2x10'}
+      - {series: 'chronik_schema_invalid_records_total{job="chronik",instance="node1:9092",topic="unchecked",user="shop",client_id="a"}', values: '_x4 0x40'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ChronikSchemaViolations
+        exp_alerts: &violations
+          - exp_labels: {job: chronik, topic: orders, severity: warning}
+            exp_annotations:
+              summary: 'Producers send records that violate the schemas of the topic orders.'
+              action: "The console's tab Violations names the clients and their reasons. Rejected records are not retried."
+      - {eval_time: 30m, alertname: ChronikSchemaViolations, exp_alerts: []}
+      - {eval_time: 40m, alertname: ChronikSchemaViolations, exp_alerts: *violations}
 
   - name: a share group loses one record, and the copy of another
     interval: 1m

@@ -128,8 +128,9 @@ pub async fn partitions(call: Call) -> Result<Reply> {
 pub async fn violations(call: Call) -> Result<Reply> {
     let topic = call.topic(ApiKey::Metadata, &call.name)?;
     let may_read = call.has(Operation::Read, Resource::Topic, &call.name);
-    let Violations { clients, notes } =
-        violations::of_cluster(&call.console.broker, &call.name).await;
+    let (broker, name) = (&call.console.broker, &call.name);
+    let Violations { clients, notes } = violations::of_cluster(broker, name).await;
+    let (records, unchecked) = violations::totals_of_cluster(broker, name).await;
     let clients = clients.into_iter().map(|it| {
         json!({
             "user": it.user,
@@ -145,5 +146,11 @@ pub async fn violations(call: Call) -> Result<Reply> {
         Some(_) => "enforce",
         None => "off",
     };
-    Ok(Reply::json(&json!({ "mode": mode, "clients": Value::from_iter(clients), "notes": notes })))
+    Ok(Reply::json(&json!({
+        "mode": mode,
+        "records": records,
+        "unchecked_share": unchecked as f64 / records.max(1) as f64,
+        "clients": Value::from_iter(clients),
+        "notes": notes,
+    })))
 }

@@ -116,6 +116,8 @@ fn a_write_is_validated_and_only_readers_see_the_reasons_of_violations() {
     let violator = |pointer| column(&api.get("/topics/v/violations")["clients"], pointer);
     assert_eq!([violator("/user"), violator("/invalid_records")], [[json!("alice")], [json!(1)]]);
     assert_eq!(violator("/last_reason"), [Value::Null]);
+    let all = api.get("/topics/v/violations");
+    assert!(all["records"].as_u64() >= Some(1) && all["unchecked_share"] == 0.0, "{all}");
     registry.run("acl create --principal alice --operation read --topic v");
     assert_eq!(violator("/last_reason"), [reason]);
     assert_eq!(api.get("/topics/v/partitions")["items"][0]["end_offset"], 2);

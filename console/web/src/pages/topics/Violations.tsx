@@ -1,16 +1,19 @@
 // The clients whose records do not match the topic's schemas.
 import { useResource } from "../../api/resource";
 import type { Violator } from "../../api/types";
-import { ago, count, UNKNOWN } from "../../lib/format";
+import { ago, count, percent, UNKNOWN } from "../../lib/format";
 import { Card } from "../../ui/layout";
 import { Empty, Loaded } from "../../ui/states";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
 
-const COLUMNS: Column<Violator>[] = [
+const share = (value: number) => (value > 0 && value < 0.01 ? "under 1%" : percent(value));
+
+const columns = (unchecked: number): Column<Violator>[] => [
   { title: "Client id", kind: "name", cell: (row) => <Text of={row.client_id} /> },
   { title: "User", kind: "name", cell: (row) => <Text of={row.user} /> },
   { title: "Invalid records", kind: "number", cell: (row) => count(row.invalid_records) },
+  { title: "Unchecked in the topic", kind: "number", cell: () => share(unchecked) },
   { title: "Unchecked records", kind: "number", cell: (row) => count(row.unchecked_records) },
   { title: "Last seen", kind: "number", cell: (row) => ago(row.last_ms) },
   { title: "Last reason", kind: "long", cell: (row) => <Text of={row.last_reason ?? UNKNOWN} /> },
@@ -27,7 +30,7 @@ export function Violations({ name }: { name: string }) {
   return (
     <Card title={TITLES[resource.data?.mode ?? "off"]}>
       <Loaded resource={resource} what="the violations">
-        {({ mode, clients }) =>
+        {({ mode, clients, unchecked_share }) =>
           mode === "off" ? (
             <Empty title="This topic does not validate its records">
               Set confluent.value.schema.validation to true. With schema.validation.mode=count,
@@ -38,7 +41,7 @@ export function Violations({ name }: { name: string }) {
           ) : (
             <Table
               label="violations"
-              columns={COLUMNS}
+              columns={columns(unchecked_share)}
               rows={clients}
               rowKey={(row) => JSON.stringify([row.user, row.client_id])}
             />
