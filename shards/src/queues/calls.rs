@@ -244,10 +244,9 @@ async fn respond_to_open_all(broker: &Broker, question: &[u8]) -> Option<Bytes> 
     let (partition, group) = addressed(broker, question)?;
     let (number, group) =
         (partition.borrow().identity().partition, std::str::from_utf8(group).ok()?);
-    let windows = broker.coordinators().windows(number, group.to_owned()).await.unwrap_or_default();
-    let started = windows.into_iter().filter(|(_, window)| window.start.is_some());
-    open(broker, &Vec::from_iter(started.map(|(partition, _)| (group.to_owned(), partition))))
-        .await;
+    let started = broker.coordinators().started_windows(number, group.to_owned()).await;
+    let started = started.into_iter().flatten().map(|partition| (group.to_owned(), partition));
+    open(broker, &Vec::from_iter(started)).await;
     Some(Bytes::new())
 }
 

@@ -67,6 +67,7 @@ pub(super) fn copy(
 
 async fn unpack(queue: &Queue, batch: &Batch) -> Option<Rc<Unpacked>> {
     let (offsets, own) = (batch.header.base_offset..batch.header.next_offset(), batch.clone());
+    let reads_committed = queue.settings().reads_committed;
     let open = queue.look(|it| it.open_in(offsets.clone()))?;
     let work = move || {
         let mut open = open.into_iter().peekable();
@@ -81,7 +82,7 @@ async fn unpack(queue: &Queue, batch: &Batch) -> Option<Rc<Unpacked>> {
     };
     let (unpacked, broker) = (unpacked.map(Rc::new), &queue.broker);
     let part = broker.options().cache_bytes / u64::from(broker.shard().count()) / 8;
-    if queue.is_open() {
+    if queue.is_open() && queue.settings().reads_committed == reads_committed {
         let limit_bytes = part.clamp(CACHE_MIN_BYTES, CACHE_MAX_BYTES) as usize;
         queue.queues.unpacked.insert(queue.id, offsets, unpacked.clone(), limit_bytes);
     }

@@ -37,7 +37,8 @@ impl Queue {
         notes.prune(&window);
         self.token.set(token);
         self.due_end.update(|due| due.max(notes.due_end.unwrap_or(0)));
-        self.noted.set((now, notes.is_running, notes.due_end.is_some()));
+        // The stored delay is unknown, so the first tick stores again.
+        self.noted.set((now, notes.is_running, notes.due_end.map_or(0, |_| -1)));
         self.base.set((window == loaded).then_some(0));
         self.window.replace(Some(Window::new(start, &window.runs)));
         self.change(|window, it| window.resume(notes, now, it.rules));

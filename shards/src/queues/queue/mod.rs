@@ -37,6 +37,8 @@ const TICK: Duration = Duration::from_secs(1);
 const FAILURE_KEPT: Duration = Duration::from_millis(250);
 /// An ordered queue looks for this many more free keys than it has members, so that responses are not short.
 const SPARE_KEYS: usize = 100;
+/// The unpacked batches of a compacted topic are dropped this often, so that removed records leave too.
+const UNPACKED_KEPT: Duration = Duration::from_secs(5);
 const QUEUE_BYTES: usize = 4096;
 
 pub(super) struct Queue {
@@ -58,8 +60,8 @@ pub(super) struct Queue {
     serial: Cell<u64>,
     /// The serial number of the last store, if the coordinator has confirmed it.
     base: Cell<Option<u64>>,
-    /// When the clock was last stored, whether records waited for a time then, and whether there was a delay.
-    noted: Cell<(Instant, bool, bool)>,
+    /// When the clock was last stored, whether records waited for a time then, and the delay.
+    noted: Cell<(Instant, bool, i64)>,
     /// Counts changes and checks of the token. `stored <= version`; no record is delivered while `stored < required`.
     version: Cell<u64>,
     stored: Cell<u64>,
@@ -132,7 +134,7 @@ impl Queue {
             token: Cell::default(),
             serial: Cell::default(),
             base: Cell::default(),
-            noted: Cell::new((now, false, false)),
+            noted: Cell::new((now, false, 0)),
             version: Cell::default(),
             stored: Cell::default(),
             required: Cell::default(),
@@ -343,7 +345,7 @@ impl Queue {
 
     /// Returns when the queue is closed or unused.
     async fn keep_time(self: &Rc<Self>) {
-        let shard = self.broker.shard();
+        let (shard, mut dropped_at) = (self.broker.shard(), self.started_at);
         while self.is_open() {
             let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
             let has_letters = self.look(|it| it.dead_letters().next().is_some()) == Some(true);
@@ -357,6 +359,11 @@ impl Queue {
             }
             self.store_if_due(settings, now);
             self.queues.unpacked.forget(self.id, self.look(Window::start).unwrap_or(0));
+            if self.partition.borrow().config().cleanup.compact && now > dropped_at + UNPACKED_KEPT
+            {
+                self.queues.unpacked.forget(self.id, i64::MAX);
+                dropped_at = now;
+            }
             self.members.borrow_mut().retain(|_, seen| *seen + settings.lock_duration > now);
             let times = [expiry, self.look(Window::next_retry).flatten()];
             let next = times.into_iter().flatten().fold(now + TICK, Instant::min);

@@ -82,17 +82,17 @@ impl Queue {
             self.window.borrow_mut().iter_mut().for_each(Window::forget_change);
             return (self.named_window().encode_as(level >= POLICY_LEVEL), self.serial.get());
         }
-        let (is_running, has_delay) = self.timing(self.settings());
+        let (is_running, delay_ms) = self.timing(self.settings());
         let taken = self.window.borrow_mut().as_mut().map(|it| it.take_change(base, now));
         let mut change = taken.expect("only a loaded queue stores");
         change.notes.is_running = is_running;
-        change.notes.due_end = has_delay.then(|| self.due_end.get());
+        change.notes.due_end = (delay_ms > 0).then(|| self.due_end.get());
         if change.notes.bytes() > 0 || self.is_clock_due(now) {
             self.serial.update(|serial| serial + 1);
         }
         let (token, serial) = (self.token.get(), self.serial.get());
         if base != Some(serial) {
-            self.noted.set((now, is_running, has_delay));
+            self.noted.set((now, is_running, delay_ms));
         }
         let partition = self.partition.borrow();
         let named = NamedChange {
@@ -130,19 +130,22 @@ impl Queue {
         }
     }
 
-    /// Whether records wait for a time, and whether the group has a delay.
-    fn timing(&self, settings: Settings) -> (bool, bool) {
+    /// Whether records wait for a time, and the delay. Each change of that is stored.
+    fn timing(&self, settings: Settings) -> (bool, i64) {
         let is_delayed = settings.rules.due_end < self.partition.borrow().high_watermark();
-        (is_delayed || self.look(Window::next_retry).flatten().is_some(), settings.delay_ms > 0)
+        let (longest, now) = (settings.rules.longest_backoff(), self.broker.shard().now());
+        let has_retry =
+            |it: &Window| it.next_retry().is_some() || it.notebook.has_loaded_wait(longest, now);
+        (is_delayed || self.look(has_retry) == Some(true), settings.delay_ms)
     }
 
     fn is_clock_due(&self, now: Instant) -> bool {
-        let (settings, (noted_at, is_running, has_delay)) = (self.settings(), self.noted.get());
+        let (settings, (noted_at, is_running, delay_ms)) = (self.settings(), self.noted.get());
         let waits = [settings.rules.backoff, Duration::from_millis(settings.delay_ms as u64)];
         let age = now.saturating_since(self.started_at);
         let shortest = waits.into_iter().filter(|it| !it.is_zero()).fold(age, Duration::min);
         let is_old = is_running && now >= noted_at + (shortest / CLOCK_DIVISOR).clamp(TICK, IDLE);
-        settings.has_notes && (is_old || self.timing(settings) != (is_running, has_delay))
+        settings.has_notes && (is_old || self.timing(settings) != (is_running, delay_ms))
     }
 
     pub(super) fn is_stored(&self) -> bool {

@@ -63,7 +63,7 @@ impl Rules {
         self.is_ordered || !self.backoff.is_zero()
     }
 
-    fn longest_backoff(self) -> Duration {
+    pub fn longest_backoff(self) -> Duration {
         self.wait_after(self.delivery_limit.saturating_sub(1))
     }
 

@@ -19,6 +19,8 @@ pub struct Notebook {
     loaded_at: Instant,
     /// Its timers and keys are dropped once all loaded records are scheduled.
     loaded: Notes,
+    /// The last time in its timers.
+    last_release_ms: Option<i64>,
     /// Those that are not due yet.
     arrivals: Vec<(i64, i64)>,
     /// Those of the last store, which may have failed.
@@ -29,7 +31,8 @@ pub struct Notebook {
 impl Notebook {
     pub fn new(mut loaded: Notes, now: Instant) -> Notebook {
         let arrivals = std::mem::take(&mut loaded.arrivals);
-        Notebook { loaded_at: now, loaded, arrivals, ..Notebook::default() }
+        let last_release_ms = loaded.timers.iter().map(|it| it.since_ms).max();
+        Notebook { loaded_at: now, loaded, last_release_ms, arrivals, ..Notebook::default() }
     }
 
     /// The records below `offsets.start` are due, and those below its end have arrived.
@@ -78,7 +81,12 @@ impl Notebook {
     }
 
     pub(super) fn forget_loaded(&mut self) {
-        (self.loaded.timers, self.loaded.keys) = Default::default();
+        (self.loaded.timers, self.loaded.keys, self.last_release_ms) = Default::default();
+    }
+
+    /// Whether a loaded record may still wait for its retry. An ordered one has no timer until a fetch.
+    pub fn has_loaded_wait(&self, longest: Duration, now: Instant) -> bool {
+        self.last_release_ms.is_some_and(|it| self.clock_ms(now) - it < longest.as_millis() as i64)
     }
 
     pub(super) fn forget_unsent(&mut self) {

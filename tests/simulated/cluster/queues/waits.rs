@@ -190,6 +190,40 @@ fn a_new_delay_holds_only_new_records() {
 }
 
 #[test]
+fn a_longer_delay_spares_the_backlog_after_a_restart() {
+    let cluster = queue(&[("share.delivery.delay.ms", "50")]);
+    cluster.ask(async |client| {
+        Worker::join(&client).await.poll(&[], ACCEPT).await;
+        client.shard.sleep(2 * SECOND).await;
+        produce(&client, [1, 2]).await;
+        client.shard.sleep(2 * SECOND).await;
+        set(&client, "share.delivery.delay.ms", 3_600_000).await;
+        client.shard.sleep(3 * SECOND).await;
+    });
+    restart_leader(&cluster);
+    cluster.ask(async |client| {
+        assert_eq!(next(&client, &mut Worker::join(&client).await).await, (vec![0, 1], 0));
+    });
+}
+
+#[test]
+fn an_ordered_retry_waits_through_restarts_without_a_worker() {
+    let cluster =
+        queue(&[("share.retry.backoff.ms", "30000"), ("share.key.ordering.enable", "true")]);
+    cluster.ask(async |client| {
+        produce(&client, [1]).await;
+        let mut worker = Worker::join(&client).await;
+        let held = worker.take().await;
+        worker.poll(&held, RELEASE).await;
+    });
+    // A crash loses the seconds since the time was last stored.
+    (0..7).for_each(|_| _ = restart_leader(&cluster));
+    cluster.ask(async |client| {
+        assert_eq!(next(&client, &mut Worker::join(&client).await).await, (vec![0], 0));
+    });
+}
+
+#[test]
 fn a_reset_ends_what_is_shown_of_the_old_window() {
     queue(&[("share.key.ordering.enable", "true")]).ask(async |client| {
         produce(&client, [1, 1, 1]).await;

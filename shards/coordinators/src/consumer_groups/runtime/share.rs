@@ -109,6 +109,15 @@ impl Coordinators {
         groups.event(|it, _| it.windows(&group)).await?
     }
 
+    #[doc(hidden)]
+    pub async fn started_windows(
+        &self,
+        partition: i32,
+        group: String,
+    ) -> Result<Vec<PartitionId>, GroupError> {
+        self.inner.led.wait_for(partition).await?.event(|it, _| it.started_windows(&group)).await
+    }
+
     pub async fn reset_windows(
         &self,
         partition: i32,

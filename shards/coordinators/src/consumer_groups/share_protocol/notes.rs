@@ -80,6 +80,10 @@ impl Notes {
         self.timers.sort_by_key(|it| (it.delivery_count, it.offsets.start));
         self.keys.sort();
         self.keys.dedup();
+        // After a truncation, an offset can have had two records.
+        let twice = self.keys.windows(2).filter(|it| it[0].0 == it[1].0).map(|it| it[0].0);
+        let twice = BTreeSet::from_iter(twice);
+        self.keys.retain(|it| !twice.contains(&it.0));
         let mut different = BTreeSet::new();
         self.keys.retain(|&(offset, key)| {
             counts_in(offset..offset + 1).next().is_some()

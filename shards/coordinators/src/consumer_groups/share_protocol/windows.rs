@@ -138,6 +138,15 @@ impl Coordinator {
         Ok(windows.map(|(partition, it)| (*partition, it.window().into_owned())).collect())
     }
 
+    /// The partitions in which the group has a start offset of its own. A load would end a link's copy.
+    pub(crate) fn started_windows(&self, group: &str) -> Vec<PartitionId> {
+        let windows =
+            self.find_share_group(group).ok().flatten().into_iter().flat_map(|it| &it.windows);
+        let started =
+            windows.filter(|(_, it)| it.fences().1 != COPIED && it.window().start.is_some());
+        started.map(|(partition, _)| *partition).collect()
+    }
+
     /// Replaces windows of a group without members, which is created if it is missing. Unknown partitions are skipped.
     pub fn reset_windows(
         &mut self,
