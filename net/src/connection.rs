@@ -530,11 +530,13 @@ impl Connection {
         let Some(start @ (Start::Queued | Start::After(_))) = start else {
             return self.call(request).await;
         };
+        let mut is_awaited = false;
         if let RequestKind::Produce(body) = request.body {
+            is_awaited = body.acks != 0;
             self.spare.set(produce::emptied(body));
         }
         if let Start::After(rest) = start {
-            rest.await;
+            self.await_checks(rest, is_awaited).await;
         }
         State::Queued
     }

@@ -165,12 +165,18 @@ impl RetryOrder {
         });
     }
 
+    /// Event: the broker has read nothing for a while, so a retry may be waiting.
+    pub(crate) fn broker_was_slow(&self) {
+        self.if_open(|all| all.values_mut().for_each(|it| it.since = None));
+    }
+
     /// Event: the client has closed the connection.
     pub(crate) fn client_has_left(&self) {
         self.is_abandoned.store(true, Relaxed);
     }
 
-    pub(crate) fn is_abandoned(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_abandoned(&self) -> bool {
         self.is_abandoned.load(Relaxed)
     }
 

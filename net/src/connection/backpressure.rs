@@ -26,8 +26,25 @@ const SLOW_RESPONSE: Duration = Duration::from_secs(1);
 #[doc(hidden)]
 pub const PRODUCE_LINGERS_AFTER: Duration = Duration::from_millis(3500);
 const LINGER_CHECK: Duration = Duration::from_millis(250);
+/// After this time in the checks of a Produce request, the connection watches for its client to leave.
+const SLOW_CHECKS: Duration = Duration::from_millis(100);
 
 impl Connection {
+    /// A client that leaves sends its batches again, so the checks of a Produce request must learn of that.
+    pub(super) async fn await_checks(&self, mut checks: crate::LocalFuture<()>, is_awaited: bool) {
+        if self.shard.timeout(SLOW_CHECKS, &mut checks).await.is_ok() {
+            return;
+        }
+        let closed = Box::pin(self.stream.socket().closed());
+        if let Either::Right(()) = rt::either(&mut checks, closed).await {
+            if is_awaited {
+                self.note_hang_up();
+            }
+            checks.await;
+        }
+        self.context.retry_order().broker_was_slow();
+    }
+
     /// Waits until the next frame has begun to arrive, and may be read.
     pub(super) async fn await_frame(&self, frames: &mut FrameReader) -> Result<(), Ended> {
         let is_muted = || {

@@ -9,7 +9,7 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Labels, Samples};
 use crate::shard::nodes::json_calls::{ask_all, silence};
-use crate::shard::validators::{Findings, ValidatedTopic};
+use crate::shard::validators::{Findings, Totals, ValidatedTopic};
 use crate::shard::Broker;
 
 /// The kinds of the calls.
@@ -42,14 +42,6 @@ pub struct Violations {
     pub clients: Vec<Violator>,
     /// Sentences about what is missing.
     pub notes: Vec<String>,
-}
-
-/// The records of a topic whose check has ended, in any way, and those of them without a verdict.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Totals {
-    records: AtomicU64,
-    unchecked: AtomicU64,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

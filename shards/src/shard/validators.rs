@@ -8,15 +8,16 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::atomic::AtomicU64;
 use std::sync::Arc;
 
 use metadata::{Topic, TopicId};
 use net::batch::Batch;
 use rt::Semaphore;
+use serde::{Deserialize, Serialize};
 
 use super::Broker;
 use crate::config::schema_rules::SchemaRules;
-use crate::metrics::violations::Totals;
 
 /// The memory of the batches that a shard has stored in the counting mode, and has yet to check. It
 /// holds the whole default buffer of a Java producer. More would only make the counts later.
@@ -55,6 +56,14 @@ pub enum Confirmation {
     Failed,
     /// It holds for the copy of the registry that has this number.
     Given(u64),
+}
+
+/// The records of a topic whose check has ended, in any way, and those of them without a verdict.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Totals {
+    pub records: AtomicU64,
+    pub unchecked: AtomicU64,
 }
 
 pub(crate) struct ValidatedTopic {

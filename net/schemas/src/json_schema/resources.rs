@@ -25,6 +25,8 @@ const DATA: [&str; 4] = ["const", "default", "enum", "examples"];
 pub(super) struct Place<'a> {
     pub(super) json: &'a Json,
     pub(super) draft: Draft,
+    /// Otherwise its file has the default.
+    pub(super) names_draft: bool,
     /// The name of the import, or `None` in the root.
     file: Option<&'a str>,
     /// The URL of the resource that it belongs to.
@@ -85,8 +87,14 @@ impl<'a> Resources<'a> {
         imports: impl Iterator<Item = (&'a str, &'a Json)>,
     ) -> Result<Resources<'a>, SchemaError> {
         let base = Rc::new(Url::parse(BASE).expect("the constant is a URL"));
-        let outside =
-            Place { json, draft: draft(json), file: None, outer_base: base.clone(), base };
+        let outside = Place {
+            json,
+            draft: draft(json).unwrap_or(Draft::V7),
+            names_draft: draft(json).is_some(),
+            file: None,
+            outer_base: base.clone(),
+            base,
+        };
         let root = outside.inner(json);
         let dialect = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut resources = Resources {
@@ -104,7 +112,8 @@ impl<'a> Resources<'a> {
             let base = root.join(name).or(outside.join(name)).map_or(outside.base.clone(), Rc::new);
             let file = Place {
                 json,
-                draft: draft(json),
+                draft: draft(json).unwrap_or(Draft::V7),
+                names_draft: draft(json).is_some(),
                 file: Some(name),
                 base: base.clone(),
                 ..outside.clone()
@@ -183,6 +192,6 @@ impl<'a> Resources<'a> {
     }
 }
 
-fn draft(file: &Json) -> Draft {
-    file.get("$schema").and_then(Json::as_str).and_then(Draft::from_url).unwrap_or(Draft::V7)
+fn draft(file: &Json) -> Option<Draft> {
+    file.get("$schema").and_then(Json::as_str).and_then(Draft::from_url)
 }

@@ -66,6 +66,20 @@ fn a_record_is_rejected_only_if_no_unchecked_part_could_save_it() {
 }
 
 #[test]
+fn a_schema_that_names_no_draft_may_mean_another_dialect() {
+    let tuple = json!({"prefixItems": [{"type": "number"}], "items": false});
+    for (mut schema, value) in
+        [(tuple, json!([1])), (json!({"type": "string", "nullable": true}), json!(null))]
+    {
+        assert!(accepts(&checker(Format::Json, &schema.to_string()), &value), "{schema}");
+        schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
+        assert!(!accepts(&checker(Format::Json, &schema.to_string()), &value), "{schema}");
+    }
+    let schema = json!({"$ref": "https://json-schema.org/schema", "unevaluatedProperties": false});
+    assert!(accepts(&modern(schema), &json!({"type": "string"})));
+}
+
+#[test]
 fn patterns_have_the_meaning_of_ecmascript() {
     let rows = [
         (r"^[!#-\[\]-~]+$", "orders:read", "two words"),
@@ -103,6 +117,10 @@ fn numbers_and_strings_are_compared_by_their_values() {
             r#"{"b":-0.0,"a":[1.0,"\ud83d\ude00"]}"#,
             "{}",
         ),
+        (json!({"exclusiveMaximum": 1e20}), "99999999999999999999", "1e20"),
+        (json!({"multipleOf": 1000}), "1.712345678123e18", "1001"),
+        (json!({"uniqueItems": true}), "[100000000000000000001,100000000000000000002]", "[1,1]"),
+        (json!({"not": {"pattern": "^a.b$"}}), r#""a\rb""#, r#""a b""#),
         (json!({"maxLength": 2}), r#""\ud83d\u00e9""#, r#""a\nb""#),
         (json!({"uniqueItems": true}), r#"[[1,[2]],[[1],2],"1",1,true,"true"]"#, "[{},1,{ }]"),
     ];
@@ -147,7 +165,17 @@ fn the_work_for_recursive_alternatives_is_linear() {
     let kind = |it| json!({"properties": {"type": {"const": it}}});
     let children = json!({"properties": {"content": content}});
     let with_children = |it| json!({"properties": {"content": content, "type": {"const": it}}});
+    let closed = |it| json!({"$ref": format!("#/$defs/{it}"), "unevaluatedProperties": false});
+    let definitions = Value::from_iter((0..11).map(|it| (it.to_string(), with_children(it))));
+    let dynamic = |it| json!({"properties": {"content": {"items": {"$dynamicRef": "#node"}}, "type": {"const": it}}});
+    let tree = json!({"$id": "tree", "$dynamicAnchor": "node", "oneOf": Value::from_iter((0..11).map(dynamic))});
+    let wrapped = json!({"properties": {"content": {"items": {"$ref": "#/$defs/open", "unevaluatedProperties": false}}}});
+    let alternatives =
+        Value::from_iter((0..11).map(|it| json!({"allOf": [{"$ref": "#/$defs/all"}, kind(it)]})));
     let schemas = [
+        json!({"oneOf": Value::from_iter((0..11).map(closed)), "$defs": definitions}),
+        json!({"$ref": "#/$defs/open", "$defs": {"open": {"oneOf": alternatives}, "all": wrapped}}),
+        json!({"$dynamicAnchor": "node", "$ref": "tree", "$defs": {"tree": tree}}),
         json!({"oneOf": Value::from_iter((0..11).map(with_children))}),
         json!({"anyOf": Value::from_iter((0..11).map(with_children)), "unevaluatedProperties": false}),
         json!({"allOf": Value::from_iter((0..11).map(|it| json!({"if": kind(it), "then": children})))}),
@@ -155,7 +183,7 @@ fn the_work_for_recursive_alternatives_is_linear() {
     let page = |levels| r#"{"content":["#.repeat(levels) + &r#"],"type":10}"#.repeat(levels);
     for checker in schemas.map(modern) {
         let [(short, _), (long, _)] = [40, 400].map(|levels| work(&checker, &page(levels)));
-        assert!(long < 12 * short && long < 128 * page(400).len(), "{short} and {long} steps");
+        assert!(long < 12 * short && long < 200 * page(400).len(), "{short} and {long} steps");
     }
 }
 

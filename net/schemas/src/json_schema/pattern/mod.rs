@@ -45,8 +45,9 @@ impl Patterns {
         self.charge(USE_BYTES * (1 + classes) + 100 * pattern.len())?;
         let automaton = self.compile(pattern, place)?;
         self.charge(automaton.as_ref().map_or(0, NFA::memory_usage))?;
+        let has_dot = pattern.replace("\\\\", "").replace("\\.", "").contains('.');
         let compiled =
-            automaton.map(|it| Arc::new(Pattern { text: pattern.into(), automaton: it }));
+            automaton.map(|it| Arc::new(Pattern { text: pattern.into(), automaton: it, has_dot }));
         self.compiled.insert(pattern.to_string(), compiled);
         Ok(())
     }

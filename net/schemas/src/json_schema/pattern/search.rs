@@ -10,6 +10,7 @@ pub(in crate::json_schema) struct Pattern {
     /// As the schema has it.
     pub text: String,
     pub(super) automaton: NFA,
+    pub(super) has_dot: bool,
 }
 
 /// The progress of one search, and buffers for the next.
@@ -65,6 +66,13 @@ impl Pattern {
         };
         search.reset();
         (Some(found), steps)
+    }
+
+    /// Whether a match may rest on a dot that takes a line break other than `\n`. It does in Python,
+    /// but not in ECMAScript and Java.
+    pub fn is_in_doubt(&self, text: &[u8]) -> bool {
+        let has_separator = || text.windows(3).any(|it| matches!(it, [0xe2, 0x80, 0xa8 | 0xa9]));
+        self.has_dot && (text.contains(&b'\r') || (!text.is_ascii() && has_separator()))
     }
 
     /// Follows the present states through the next byte. Returns whether one is a match.

@@ -92,6 +92,13 @@ impl<'a> Document<'a> {
         Number::parse(self.bytes(value))
     }
 
+    /// Whether it is a number with more digits than are kept.
+    pub fn is_rounded(self, value: u32) -> bool {
+        let Token { kind, is_plain, len, .. } = self.token(value);
+        let is_exact = || is_plain && matches!(self.number(value), Number::Integer(_));
+        kind == Kind::Number && len > 17 && !is_exact()
+    }
+
     /// The items of an array, or the keys of an object.
     pub fn children(self, container: u32) -> impl Iterator<Item = u32> + 'a {
         let Token { kind, len, .. } = self.token(container);

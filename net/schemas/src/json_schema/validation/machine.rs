@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use indexmap::IndexSet;
+
 use super::document::{Document, Kind, STEP_BYTES};
 use super::rules::{Check, Names, Rules, INTEGER};
 use crate::json_schema::pattern::Search;
@@ -15,6 +17,7 @@ use crate::walk::{Budget, Walked, PAUSE_STEPS};
 use crate::DataError;
 
 const FRAMES_MAX: usize = 20_000;
+const SCOPES_MAX: usize = 2000;
 const MARKS_MAX: usize = 16_000_000;
 /// A verdict is remembered if it took this many steps. All are forgotten when there are too many.
 const REMEMBERED_MIN_STEPS: usize = 512;
@@ -47,7 +50,11 @@ pub(super) struct State {
     returned: Option<Verdict>,
     /// The evaluated items and keys, each as twice its token, plus one if that is uncertain.
     marks: Vec<u32>,
-    remembered: BTreeMap<(u32, u32), Verdict>,
+    /// By value, rule and scope.
+    remembered: BTreeMap<(u32, u32, u32), Verdict>,
+    /// The resources with dynamic anchors on the way to a frame, outermost first. Scope 0 has none,
+    /// and is not here.
+    scopes: IndexSet<Vec<usize>>,
     search: Search,
     /// The last value whose identity was needed.
     identity: Option<(u32, u128)>,
@@ -58,8 +65,13 @@ impl State {
         self.frames.clear();
         self.marks.clear();
         self.remembered.clear();
+        self.scopes.clear();
         self.search.reset();
         (self.returned, self.identity) = (None, None);
+    }
+
+    fn resources(&self, scope: u32) -> &[usize] {
+        scope.checked_sub(1).map_or(&[], |it| &self.scopes[it as usize])
     }
 }
 
@@ -67,6 +79,7 @@ impl State {
 struct Frame {
     rule: u32,
     value: u32,
+    scope: u32,
     check: u32,
     is_unknown: bool,
     /// Whether its caller needs its marks, and whether anything does.
@@ -117,7 +130,7 @@ impl Machine<'_> {
         let pause_at = self.budget.left().saturating_sub(PAUSE_STEPS);
         let mut frame = match self.state.frames.pop() {
             Some(paused) => paused,
-            None => match self.enter(self.rules.root, 0, false) {
+            None => match self.enter(self.rules.root, 0, (0, false)) {
                 Ok(frame) => frame,
                 Err(verdict) => return Ok(Some(verdict)),
             },
@@ -152,12 +165,17 @@ impl Machine<'_> {
             }
             Step::Call(rule, value) => {
                 frame.call_mark = self.state.marks.len() as u32;
-                match self.enter(rule, value, frame.keeps_marks && value == frame.value) {
+                match self.enter(
+                    rule,
+                    value,
+                    (frame.scope, frame.keeps_marks && value == frame.value),
+                ) {
                     Ok(callee) => self.state.frames.push(std::mem::replace(frame, callee)),
                     Err(verdict) => self.state.returned = Some(verdict),
                 }
                 at_most(self.state.frames.len(), FRAMES_MAX, "levels of subschemas")
                     .and_then(|()| at_most(self.state.marks.len(), MARKS_MAX, "evaluated values"))
+                    .and_then(|()| at_most(self.state.scopes.len(), SCOPES_MAX, "dynamic scopes"))
                     .map_err(DataError::from)?;
             }
         }
@@ -165,7 +183,12 @@ impl Machine<'_> {
     }
 
     /// Fails with the verdict if that needs no frame.
-    fn enter(&mut self, id: usize, value: u32, passes_marks: bool) -> Result<Frame, Verdict> {
+    fn enter(
+        &mut self,
+        id: usize,
+        value: u32,
+        (mut scope, passes_marks): (u32, bool),
+    ) -> Result<Frame, Verdict> {
         let (rule, token, id) = (&self.rules.list[id], self.document.token(value), id as u32);
         let mut is_integer = || {
             token.is_plain || {
@@ -181,14 +204,23 @@ impl Machine<'_> {
         if rule.checks.is_empty() {
             return Err(Verdict::Valid);
         }
+        if let Some(resource) = rule.resource {
+            let outer = self.state.resources(scope);
+            self.budget.take(4 + outer.len());
+            if !outer.contains(&resource) {
+                let inner = [outer, &[resource]].concat();
+                scope = self.state.scopes.insert_full(inner).0 as u32 + 1;
+            }
+        }
         if rule.is_shared && !passes_marks && !self.state.remembered.is_empty() {
             self.budget.take(4 * CHECK_STEPS);
-            self.state.remembered.get(&(value, id)).map_or(Ok(()), |it| Err(*it))?;
+            self.state.remembered.get(&(value, id, scope)).map_or(Ok(()), |it| Err(*it))?;
         }
         let is_container = matches!(token.kind, Kind::Array | Kind::Object);
         Ok(Frame {
             rule: id,
             value,
+            scope,
             passes_marks,
             keeps_marks: passes_marks || (rule.has_unevaluated && is_container),
             first_mark: self.state.marks.len() as u32,
@@ -203,12 +235,12 @@ impl Machine<'_> {
             marks.truncate(frame.first_mark as usize);
         }
         let was_expensive = frame.steps_left - self.budget.left() >= REMEMBERED_MIN_STEPS;
-        let may_return = self.rules.list[frame.rule as usize].is_shared && !self.rules.is_dynamic;
+        let may_return = self.rules.list[frame.rule as usize].is_shared;
         if was_expensive && may_return {
             if remembered.len() == REMEMBERED_MAX {
                 remembered.clear();
             }
-            remembered.insert((frame.value, frame.rule), verdict);
+            remembered.insert((frame.value, frame.rule, frame.scope), verdict);
         }
     }
 
@@ -248,7 +280,14 @@ impl Machine<'_> {
                 let text = self.document.bytes(value);
                 let (found, steps) = pattern.search(text, &mut self.state.search, PAUSE_STEPS);
                 self.budget.spend(steps)?;
-                return Ok(found.map_or(Step::Again, |it| frame.conclude(Some(it))));
+                let Some(found) = found else { return Ok(Step::Again) };
+                self.budget.spend(usize::from(found) * text.len() / STEP_BYTES)?;
+                return Ok(frame.conclude((!found || !pattern.is_in_doubt(text)).then_some(found)));
+            }
+            Check::Unknown if frame.keeps_marks => {
+                self.budget.spend(self.document.token(value).len as usize)?;
+                self.state.marks.extend(self.document.children(value).map(|it| 2 * it + 1));
+                return Ok(Step::Done(Verdict::Unknown));
             }
             _ => return Ok(frame.conclude(self.assertion(check, value)?)),
         };
@@ -271,8 +310,7 @@ impl Machine<'_> {
             Check::Bound(bound, side, is_exclusive) => {
                 self.budget.spend(4 + len)?;
                 let order = document.number(value).compare(*bound);
-                // A double has lost digits of so long a number.
-                if order.is_eq() && *is_exclusive && !token.is_plain && len > 17 {
+                if order.is_eq() && *is_exclusive && document.is_rounded(value) {
                     return Ok(None);
                 }
                 order != *side && !(order.is_eq() && *is_exclusive)
@@ -293,7 +331,11 @@ impl Machine<'_> {
                     document.children(value).map(|it| document.identity(it, self.budget));
                 let mut identities = identities.collect::<Walked<Vec<_>>>()?;
                 identities.sort_unstable();
-                identities.windows(2).all(|it| it[0] != it[1])
+                let is_unique = identities.windows(2).all(|it| it[0] != it[1]);
+                if !is_unique && (value..token.end).any(|it| document.is_rounded(it)) {
+                    return Ok(None);
+                }
+                is_unique
             }
             Check::Required(names) => {
                 let mut missing = names.iter().len();
@@ -424,9 +466,8 @@ impl Machine<'_> {
 
     /// The target in the outermost resource on the way here that has one.
     fn dynamic(&mut self, frame: &Frame, targets: &[(usize, usize)]) -> Walked<Option<usize>> {
-        self.budget.spend((self.state.frames.len() + 1) * targets.len())?;
-        let way = self.state.frames.iter().chain([frame]);
-        let mut resources = way.map(|it| self.rules.list[it.rule as usize].resource);
+        let mut resources = self.state.resources(frame.scope).iter().copied();
+        self.budget.spend(resources.len() * targets.len())?;
         Ok(resources.find_map(|resource| Some(targets.iter().find(|it| it.0 == resource)?.1)))
     }
 

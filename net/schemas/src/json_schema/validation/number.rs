@@ -25,7 +25,9 @@ impl Number {
         }
         let double = text.parse().unwrap_or(0.0_f64).clamp(f64::MIN, f64::MAX);
         match double.fract() == 0.0 && double.abs() < INTEGER_BOUND as f64 {
-            true => Number::Integer(double as i128),
+            true if double.abs() < 1e15 => Number::Integer(double as i128),
+            // The shortest digits are those that the writer has meant.
+            true => Number::Integer(double.to_string().parse().expect("it has no fraction")),
             false => Number::Double(double),
         }
     }

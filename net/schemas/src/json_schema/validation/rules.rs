@@ -4,6 +4,7 @@
 //! counts, as Confluent's registry does. Rules have the positions of their nodes; further ones follow.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -30,8 +31,6 @@ const ALIASES_MAX: usize = 16;
 pub(crate) struct Rules {
     pub(super) list: Vec<Rule>,
     pub(super) root: usize,
-    /// Whether a verdict can depend on the way to its rule.
-    pub(super) is_dynamic: bool,
     /// An estimate of its memory.
     pub(crate) size_bytes: usize,
 }
@@ -43,9 +42,11 @@ pub(super) struct Rule {
     pub checks: Vec<(u8, Check)>,
     /// Whether a check needs to know which items or properties the others have evaluated.
     pub has_unevaluated: bool,
-    /// Whether several places refer to it, so that it may meet a value again.
+    /// Whether its verdicts are remembered: several places refer to it, or the rules that it
+    /// applies cannot be skipped, because it needs to know what they evaluate.
     pub is_shared: bool,
-    pub resource: usize,
+    /// Only if a dynamic reference has a target there.
+    pub resource: Option<usize>,
 }
 
 pub(super) enum Check {
@@ -125,13 +126,19 @@ impl Rules {
                 place.invalid(format_args!("{keyword:?} is invalid: it must be {expected}"))
             })?);
         }
-        list.iter_mut().zip(builder.uses).for_each(|(rule, uses)| rule.is_shared = uses > 1);
+        let targets = graph.dynamic.values().flatten().flatten();
+        let anchored = BTreeSet::from_iter(targets.clone().map(|it| it.0));
+        targets.for_each(|it| builder.uses[it.1] += 2);
+        for ((rule, uses), resource) in list.iter_mut().zip(builder.uses).zip(&graph.resources) {
+            rule.is_shared = uses > 1 || rule.has_unevaluated;
+            rule.resource = anchored.get(resource).copied();
+        }
         list.extend(builder.further);
         // A unit of weight stands for 128 bytes of text, or as many as 64 listed values.
         let weight: usize = graph.nodes.iter().map(|it| it.weight.saturating_sub(1)).sum();
         let checks: usize = list.iter().map(|it| it.checks.len()).sum();
         let size_bytes = 128 * (list.len() + checks) + 1024 * weight + graph.patterns.size_bytes();
-        Ok(Rules { list, root, is_dynamic: !graph.dynamic.is_empty(), size_bytes })
+        Ok(Rules { list, root, size_bytes })
     }
 }
 
@@ -148,8 +155,14 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn rule(&mut self, id: usize) -> Built<Rule> {
         let (graph, node) = (self.graph, &self.graph.nodes[id]);
-        let mut rule =
-            Rule { types: types(node)?, resource: graph.resources[id], ..Rule::default() };
+        let mut rule = Rule { types: types(node)?, ..Rule::default() };
+        let place = &graph.places[id].0;
+        let is_nullable = place.json.get("nullable").is_some_and(|it| it.compact(false) == "true");
+        // OpenAPI 3.0 names no draft.
+        if is_nullable && !place.names_draft && rule.types & Kind::Null.bit() == 0 {
+            rule.types |= Kind::Null.bit();
+            rule.checks.push((Kind::Null.bit(), Check::Unknown));
+        }
         list_values(node, &mut rule)?;
         bound_numbers(node, &mut rule)?;
         for (kind, [min, max]) in [
@@ -163,7 +176,7 @@ impl Builder<'_> {
         if let Some(pattern) = typed(node, "pattern", Value::as_str, "a string")? {
             rule.checks.push((Kind::String.bit(), self.pattern(pattern)));
         }
-        let has = |keyword| graph.places[id].0.json.get(keyword).is_some();
+        let has = |keyword| place.json.get(keyword).is_some();
         let has_format = typed(node, "format", Value::as_str, "a string")?.is_some();
         if has_format || has("contentEncoding") || has("contentMediaType") {
             rule.checks.push((Kind::String.bit() | Kind::Number.bit(), Check::Unknown));
@@ -219,9 +232,15 @@ impl Builder<'_> {
         let is_unique = typed(node, "uniqueItems", Value::as_bool, "a boolean")? == Some(true);
         let mut checks = Vec::from_iter(is_unique.then_some(Check::Unique));
         let (first, rest) = (self.listed(node, "prefixItems"), self.child(node, "items"));
-        checks.extend((!first.is_empty() || rest.is_some()).then_some(Check::Items(first, rest)));
+        let place = &self.graph.places[id].0;
+        // Pydantic and OpenAPI 3.1 mean draft 2020-12 without naming it. There, `items` skips the prefix.
+        match !place.names_draft && place.json.get("prefixItems").is_some() {
+            true => checks.push(Check::Unknown),
+            false => checks
+                .extend((!first.is_empty() || rest.is_some()).then_some(Check::Items(first, rest))),
+        }
         let matches = counts(node, ["minContains", "maxContains"], 1)?;
-        let evaluates = self.graph.places[id].0.draft >= Draft::V2020_12;
+        let evaluates = place.draft >= Draft::V2020_12;
         checks
             .extend(self.child(node, "contains").map(|it| Check::Contains(it, matches, evaluates)));
         Ok(checks)

@@ -15,7 +15,7 @@ use net::{ConnectionContext, ErrorCode, Request};
 use rt::Instant;
 use wal::GroupId;
 
-use super::schemas::{timed_out, SchemaCheck};
+use super::schemas::{timed_out, Patience, SchemaCheck, TIMEOUT};
 use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::authorization::Caller;
 use crate::api::records::validate::Produced;
@@ -142,7 +142,7 @@ impl Checks {
         header.iter().for_each(|it| producers.holders().note_producer(it.producer_id, holder));
     }
 
-    /// Completes the deferred results, in order. If the request times out while it waits for a schema's
+    /// Completes the deferred results, in order. If the request times out or its client leaves while it waits for a schema's
     /// check, nothing of it is stored.
     pub async fn run_deferred(
         &self,
@@ -151,9 +151,10 @@ impl Checks {
         results: &mut [Checked],
     ) {
         let (mut effort, mut confirmation) = (self.effort.clone(), Confirmation::NotAsked);
-        // With these, no client waits for the response, or it has set no limit.
-        let has_timeout = body.acks != 0 && body.timeout_ms > 0;
-        let (deadline, mut is_late) = (has_timeout.then(|| read_at + super::timeout(body)), false);
+        let context = (body.acks != 0).then_some(&*self.context);
+        let timeout = Some(super::timeout(body)).filter(|it| body.acks != 0 && !it.is_zero());
+        let (patience, mut is_late) =
+            (Patience { deadline: read_at + timeout.unwrap_or(TIMEOUT), context }, false);
         for ((_, data), result) in batches(body).zip(&mut *results) {
             let Checked::Deferred(group, terms, name, config, schemas) = result else { continue };
             let produced = self.produced(name, config, data);
@@ -165,9 +166,8 @@ impl Checks {
             if let (Some(topic), Ok(stored)) = (&*schemas, &validated) {
                 let client = self.client(client_id);
                 let check = SchemaCheck { broker, topic, client, effort: &effort };
-                verdict = check.run(&stored.batch, &mut confirmation, deadline).await;
-                let has_passed = |deadline| broker.shard().now() >= deadline;
-                is_late |= !topic.rules.only_counts && deadline.is_some_and(has_passed);
+                verdict = check.run(&stored.batch, &mut confirmation, patience).await;
+                is_late |= !topic.rules.only_counts && patience.has_ended(broker);
             }
             *result = self.validated(broker, *group, *terms, data, (validated, verdict));
         }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::batch::Batch;
-use net::ErrorCode;
-use rt::Instant;
+use net::{ConnectionContext, ErrorCode};
+use rt::{Either, Instant};
 
 use crate::metrics::violations::{self, Client};
 use crate::partition::validation::{Effort, Refused};
@@ -19,9 +19,26 @@ use crate::shard::Broker;
 
 /// What a detached check takes besides its batch.
 const TASK_BYTES: u64 = 4096;
-/// How long it may wait and run.
-const DETACHED_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a check may wait and run if no request sets a limit.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a long check looks whether its client has left.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const TIMED_OUT: &str = "its check has not ended in time";
+
+/// For how long anybody waits for a check.
+#[derive(Clone, Copy)]
+pub(super) struct Patience<'a> {
+    pub deadline: Instant,
+    /// It ends early if this client leaves.
+    pub context: Option<&'a ConnectionContext>,
+}
+
+impl Patience<'_> {
+    pub fn has_ended(self, broker: &Broker) -> bool {
+        broker.shard().now() >= self.deadline
+            || self.context.is_some_and(|it| it.retry_order().is_abandoned())
+    }
+}
 
 /// The check of one batch.
 pub(super) struct SchemaCheck<'a> {
@@ -49,15 +66,14 @@ impl SchemaCheck<'_> {
         &self,
         batch: &Batch,
         confirmation: &mut Confirmation,
-        deadline: Option<Instant>,
+        patience: Patience<'_>,
     ) -> Result<(), Refused> {
         let SchemaCheck { broker, topic, .. } = *self;
         broker.validation_workers().pace(broker.shard(), 0).await;
         if let Some(result) = self.at_once(batch) {
             return result;
         }
-        let timeout = deadline.map(|it| it.saturating_since(broker.shard().now()));
-        self.conclude(batch, judge(broker, topic, batch, confirmation, timeout).await)
+        self.conclude(batch, judge(broker, topic, batch, confirmation, patience).await)
     }
 
     fn detach(&self, batch: &Batch) -> Result<(), Refused> {
@@ -70,9 +86,9 @@ impl SchemaCheck<'_> {
         let (broker, topic) = (self.broker.clone(), self.topic.clone());
         let (user, id) = self.client.names();
         let counting = async move {
+            let patience = Patience { deadline: broker.shard().now() + TIMEOUT, context: None };
             let judged =
-                judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, Some(DETACHED_TIMEOUT))
-                    .await;
+                judge(&broker, &topic, &batch, &mut Confirmation::NotAsked, patience).await;
             violations::note(&broker, &topic, Client { user: &user, id: &id }, &batch, &judged);
             drop(memory);
         };
@@ -115,12 +131,19 @@ async fn judge(
     topic: &ValidatedTopic,
     batch: &Batch,
     confirmation: &mut Confirmation,
-    timeout: Option<Duration>,
+    patience: Patience<'_>,
 ) -> Result<Findings, String> {
     let validator = topic.validator(broker).ok_or("this build has no schema registry")?;
-    let judging = validator.judge(broker, batch, confirmation);
-    match timeout {
-        Some(timeout) => broker.shard().timeout(timeout, judging).await.map_err(|_| TIMED_OUT)?,
-        None => judging.await,
+    let ended = async {
+        while !patience.has_ended(broker) {
+            broker
+                .shard()
+                .sleep_until(patience.deadline.min(broker.shard().now() + WATCH_INTERVAL))
+                .await;
+        }
+    };
+    match rt::either(validator.judge(broker, batch, confirmation), ended).await {
+        Either::Left(judged) => judged,
+        Either::Right(()) => Err(TIMED_OUT.to_owned()),
     }
 }
