@@ -73,6 +73,15 @@ paths:
           description: Their rates over the last 10 to 20 seconds.
           content: {application/json: {schema: {$ref: '#/components/schemas/ClientLoads'}}}
         default: {$ref: '#/components/responses/Error'}
+  /cluster/client-metrics:
+    get:
+      operationId: clientMetrics
+      summary: Sums up the metrics that clients push, for at most 200 users and client ids. Needs Describe on the cluster.
+      responses:
+        '200':
+          description: The values of their last pushes.
+          content: {application/json: {schema: {$ref: '#/components/schemas/ClientReports'}}}
+        default: {$ref: '#/components/responses/Error'}
   /nodes/{name}/stop:
     get:
       operationId: checkStop
@@ -782,6 +791,24 @@ components:
         settings: {type: [array, 'null'], items: {$ref: '#/components/schemas/Setting'}, description: Null if the caller may not see them.}
         operations: {type: array, items: {type: string}, description: 'What the caller may do with it, of Read, Write, Alter, AlterConfigs and Delete.'}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
+    ClientReports:
+      type: object
+      required: [clients, notes]
+      properties:
+        clients: {type: array, items: {$ref: '#/components/schemas/ClientReport'}, description: The one with the most failed and retried records comes first.}
+        notes: {type: array, items: {type: string}, description: Sentences about the nodes that have not responded.}
+    ClientReport:
+      type: object
+      description: A value is null if no instance of the client reports it.
+      required: [user, client_id, instances, failed_records, retried_records, buffer_used, poll_interval_max_ms]
+      properties:
+        user: {type: string}
+        client_id: {type: string}
+        instances: {type: integer}
+        failed_records: {type: [number, 'null'], description: Since each instance has started.}
+        retried_records: {type: [number, 'null']}
+        buffer_used: {type: [number, 'null'], description: 'The fullest buffer of a producer, from 0 to 1.'}
+        poll_interval_max_ms: {type: [number, 'null']}
     Violations:
       type: object
       required: [mode, records, unchecked_share, clients, notes]

@@ -175,7 +175,7 @@ const BANNED: &[(&str, &str)] = &[
 const EXCEPTIONS: &[(&str, &str)] = &[
     // A long check yields its CPU, which changes no result and starts no thread.
     ("net/schemas/src/walk.rs", "std::thread"),
-    ("net/schemas/src/json_schema/validate.rs", "std::thread"),
+    ("shards/registry/src/validation/mod.rs", "std::thread"),
     // The empty message that a getter of an absent field refers to: a constant in all but type.
     ("raft/proto/src/accessors.rs", "OnceLock"),
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
@@ -183,6 +183,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("security/src/tls/p521.rs", "OnceLock"),
     // The audit log belongs to the process, as the text log does. No result depends on it.
     ("net/src/audit.rs", "OnceLock"),
+    // So do its log levels and its settings. A simulation installs none.
+    ("shards/src/shard/process.rs", "OnceLock"),
     // Memory that is used again. No result depends on it.
     ("net/src/batch/one_shot.rs", "thread_local!"),
     ("raft/src/spares.rs", "thread_local!"),

@@ -536,6 +536,45 @@ groups:
           summary: "Producers send records that violate the schemas of the topic {{ $labels.topic }}."
           action: The console's tab Violations names the clients and their reasons. Rejected records are not retried.
 
+      # The next four need a subscription to client metrics, and a scrape of /metrics/clients.
+      - alert: ChronikProducerFails
+        expr: |
+          sum by (job, user, client_id) (increase(kafka_client_producer_record_error_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The client {{ $labels.client_id }} of {{ $labels.user }} has given up records."
+          action: Read the producer's log. These records are lost unless the application sends them again.
+
+      - alert: ChronikProducerRetries
+        expr: |
+          sum by (job, user, client_id) (rate(kafka_client_producer_record_retry_total[5m])) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The client {{ $labels.client_id }} of {{ $labels.user }} keeps sending records again."
+          action: Check the health of the cluster, and the errors in the producer's log.
+
+      - alert: ChronikProducerBufferFull
+        expr: |
+          min by (job, user, client_id) (kafka_client_producer_buffer_available_bytes / kafka_client_producer_buffer_total_bytes) < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The client {{ $labels.client_id }} of {{ $labels.user }} has a nearly full buffer."
+          action: Check its quota and the latency of requests, or raise buffer.memory.
+
+      - alert: ChronikConsumerPollsLate
+        expr: |
+          max by (job, user, client_id) (kafka_client_consumer_time_between_poll_max) > 240000
+        labels:
+          severity: warning
+        annotations:
+          summary: "The client {{ $labels.client_id }} of {{ $labels.user }} has taken more than four minutes between two polls."
+          action: Lower max.poll.records, or raise max.poll.interval.ms, after which it leaves its group.
+
       - alert: ChronikConsumersNotMonitored
         expr: chronik_consumer_lag_omitted_series > 0
         for: 1h

@@ -41,3 +41,9 @@ scrape_configs:
   #     - {target_label: instance, replacement: chronik}
   #   static_configs:
   #     - targets: [node1.example.com:9404, node2.example.com:9404, node3.example.com:9404]
+
+  # # The metrics that clients push, once there is a subscription.
+  # - job_name: kafka-clients
+  #   metrics_path: /metrics/clients
+  #   static_configs:
+  #     - targets: [node1.example.com:9404, node2.example.com:9404, node3.example.com:9404]

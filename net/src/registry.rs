@@ -120,6 +120,8 @@ pub static APIS: &[Api] = &[
     row(ApiKey::ListTransactions, 0, 2, 0),
     row(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
     row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
+    row(ApiKey::GetTelemetrySubscriptions, 0, 0, 0),
+    row(ApiKey::PushTelemetry, 0, 0, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
     row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),

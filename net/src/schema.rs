@@ -216,6 +216,8 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::ConsumerGroupHeartbeat, &[string(), string(), fixed(4), string(), string(), fixed(4),
         strings(), string().from(1), string(), array(&[fixed(16), fixed_array(4)])]),
     (ApiKey::ConsumerGroupDescribe, &[strings(), fixed(1)]),
+    (ApiKey::GetTelemetrySubscriptions, &[fixed(16)]),
+    (ApiKey::PushTelemetry, &[fixed(16), fixed(4), fixed(1), fixed(1), bytes()]),
     (ApiKey::ListConfigResources, &[fixed_array(1).from(1)]),
     (ApiKey::DescribeTopicPartitions, &[array(&[string()]), fixed(4), maybe(&[string(),
         fixed(4)])]),

@@ -83,8 +83,11 @@ fn note(key: ApiKey) -> &'static str {
              it. The partition count of `__consumer_offsets` cannot be changed."
         }
         K::DescribeConfigs => {
-            "Broker logger resources have no configurations. Resources are deduplicated in the \
-             response."
+            "Loggers are the targets of `log_filter`. Resources are deduplicated in the response."
+        }
+        K::GetTelemetrySubscriptions => "Sums are requested as cumulative. It is never throttled.",
+        K::PushTelemetry => {
+            "A push may come after half of its interval. The last one only ends the client's series."
         }
         K::DescribeGroups | K::DescribeProducers => {
             "Entries that the request repeats are deduplicated in the response."

@@ -280,6 +280,8 @@ fn plain(key: ApiKey) -> Option<RequestKind> {
         SaslHandshake: SaslHandshakeRequest,
         SaslAuthenticate: SaslAuthenticateRequest,
         DescribeCluster: DescribeClusterRequest,
+        GetTelemetrySubscriptions: GetTelemetrySubscriptionsRequest,
+        PushTelemetry: PushTelemetryRequest,
         ListConfigResources: ListConfigResourcesRequest,
         DescribeAcls: DescribeAclsRequest,
         CreateAcls: CreateAclsRequest,

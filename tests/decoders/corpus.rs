@@ -58,6 +58,8 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     let expiry = Expiry { leader_ms: 1_700_000_000_000, up_to: Index(7) };
     seeds.push(("control", "expiry", Control::Expiry(expiry).encode()));
     seeds.push(("subscription", "two-topics", subscription()));
+    let metrics = [("a.total", &[("user", "x\"\n")][..], 2.0), ("b", &[], 0.5)];
+    seeds.push(("telemetry", "two-sums", requests::telemetry::metrics(&metrics)));
     seeds.extend(folder());
     seeds.push(("segment", "closed", segment()));
     seeds.push(("replay", "a-leader-of-one", replay()));

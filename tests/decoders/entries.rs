@@ -54,6 +54,7 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("producers", producers),
     ("control", control),
     ("subscription", subscription),
+    ("telemetry", telemetry),
     ("object", object),
     ("point", point),
     ("folder", worlds::folder),
@@ -280,6 +281,20 @@ pub fn control(bytes: &[u8]) {
 pub fn subscription(bytes: &[u8]) {
     if let Ok(topics) = subscription::topics(bytes) {
         assert!(topics.iter().map(String::len).sum::<usize>() <= bytes.len());
+    }
+}
+
+/// The metrics that a client pushes. Each series stays one line with the clients' prefix.
+pub fn telemetry(bytes: &[u8]) {
+    use shards::metrics::telemetry::otlp::{decode, PREFIX, SERIES_MAX};
+    let series = decode(bytes, |_| true).unwrap_or_default().series;
+    assert!(series.len() <= SERIES_MAX);
+    for (name, labels, value) in series {
+        assert!(
+            name.starts_with(PREFIX)
+                && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
+        );
+        assert!(value.is_finite() && !labels.contains('\n') && !labels.starts_with("user="));
     }
 }
 

@@ -157,6 +157,10 @@ tests:
       - {eval_time: 2h, alertname: ChronikShareKeyStuck, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikSchemaViolations, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikProducerFails, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikProducerRetries, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikProducerBufferFull, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikConsumerPollsLate, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkLags, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkPaused, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
@@ -953,6 +957,48 @@ tests:
               action: "The console's tab Violations names the clients and their reasons. Rejected records are not retried."
       - {eval_time: 30m, alertname: ChronikSchemaViolations, exp_alerts: []}
       - {eval_time: 40m, alertname: ChronikSchemaViolations, exp_alerts: *violations}
+
+  - name: a client reports trouble
+    interval: 1m
+    input_series:
+      - {series: 'kafka_client_producer_record_error_total{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '0x10 5x20'}
+      - {series: 'kafka_client_producer_record_retry_total{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '0+600x30'}
+      - {series: 'kafka_client_producer_buffer_available_bytes{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '5x30'}
+      - {series: 'kafka_client_consumer_time_between_poll_max{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '1000x10 250000x20'}
+      - {series: 'kafka_client_producer_buffer_total_bytes{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '100x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ChronikProducerFails, exp_alerts: []}
+      - eval_time: 15m
+        alertname: ChronikProducerFails
+        exp_alerts:
+          - exp_labels: {job: kafka-clients, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "The client cart of shop has given up records."
+              action: "Read the producer's log. These records are lost unless the application sends them again."
+      - {eval_time: 10m, alertname: ChronikProducerRetries, exp_alerts: []}
+      - eval_time: 25m
+        alertname: ChronikProducerRetries
+        exp_alerts:
+          - exp_labels: {job: kafka-clients, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "The client cart of shop keeps sending records again."
+              action: "Check the health of the cluster, and the errors in the producer's log."
+      - {eval_time: 3m, alertname: ChronikProducerBufferFull, exp_alerts: []}
+      - eval_time: 10m
+        alertname: ChronikProducerBufferFull
+        exp_alerts:
+          - exp_labels: {job: kafka-clients, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "The client cart of shop has a nearly full buffer."
+              action: "Check its quota and the latency of requests, or raise buffer.memory."
+      - {eval_time: 5m, alertname: ChronikConsumerPollsLate, exp_alerts: []}
+      - eval_time: 15m
+        alertname: ChronikConsumerPollsLate
+        exp_alerts:
+          - exp_labels: {job: kafka-clients, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "The client cart of shop has taken more than four minutes between two polls."
+              action: "Lower max.poll.records, or raise max.poll.interval.ms, after which it leaves its group."
 
   - name: a share group loses one record, and the copy of another
     interval: 1m

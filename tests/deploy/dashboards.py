@@ -35,7 +35,8 @@ def expect(condition, where, what):
 
 
 def dashboards():
-    files = sorted((ROOT / "deploy/grafana").glob("*.json"))
+    # tests/clients/telemetry.sh checks the one whose series come from clients.
+    files = sorted(it for it in (ROOT / "deploy/grafana").glob("*.json") if it.name != "clients.json")
     assert len(files) == 3, files
     return [(file.name, json.loads(file.read_text())) for file in files]
 

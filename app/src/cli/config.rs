@@ -109,7 +109,7 @@ fn convert(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn settings_json(resolved: &Resolved, all: bool) -> Vec<serde_json::Value> {
+pub(super) fn settings_json(resolved: &Resolved, all: bool) -> Vec<serde_json::Value> {
     let shown = resolved.values.iter().filter(|(_, _, origin)| all || *origin != Origin::Default);
     let setting = |(name, value, origin): &(&str, Option<Value>, Origin)| json!({"name": name, "value": value.as_ref().map(value_json), "source": origin.to_string()});
     let overrides = resolved.overrides.iter();

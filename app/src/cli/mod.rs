@@ -6,6 +6,7 @@
 mod access;
 mod backup;
 mod bench;
+mod bug_report;
 mod certs;
 mod client;
 mod cluster;
@@ -69,6 +70,7 @@ const COMMANDS: &[&[Entry]] = &[
         (certs::command, certs::run),
         (inspect::command, inspect::run),
         (doctor::command, doctor::run),
+        (bug_report::command, bug_report::run),
         (repair::command, repair::run),
     ],
     shell::COMMANDS,

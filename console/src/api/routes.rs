@@ -67,6 +67,7 @@ routes! {
     GET "/cluster" "" cluster::describe;
     GET "/cluster/traffic" "" cluster::traffic;
     GET "/cluster/clients" "" cluster::clients;
+    GET "/cluster/client-metrics" "" cluster::client_metrics;
     GET "/nodes/{name}/stop" "" cluster::stops::check;
     PUT "/nodes/{name}/maintenance" "" cluster::stops::begin_maintenance;
     DELETE "/nodes/{name}/maintenance" "" cluster::stops::end_maintenance;

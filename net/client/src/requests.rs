@@ -42,6 +42,7 @@ sent! {
     DescribeConfigs DescribeConfigsRequest 3..=4;
     IncrementalAlterConfigs IncrementalAlterConfigsRequest 0..=1;
     DescribeCluster DescribeClusterRequest 0..=2;
+    ListConfigResources ListConfigResourcesRequest 1..=1;
     DescribeLogDirs DescribeLogDirsRequest 2..=4;
     AlterPartitionReassignments AlterPartitionReassignmentsRequest 0..=0;
     ListPartitionReassignments ListPartitionReassignmentsRequest 0..=0;

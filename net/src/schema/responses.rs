@@ -128,6 +128,8 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
         strings(), string(), structure(&[array(&[fixed(16), string(), fixed_array(4)])]),
         structure(&[array(&[fixed(16), string(), fixed_array(4)])]), fixed(1).from(1)]),
         fixed(4)])]),
+    (ApiKey::GetTelemetrySubscriptions, &[fixed(26), fixed_array(1), fixed(9), strings()]),
+    (ApiKey::PushTelemetry, &[fixed(6)]),
     (ApiKey::ListConfigResources, &[fixed(6), array(&[string(), fixed(1).from(1)])]),
     (ApiKey::DescribeTopicPartitions, &[fixed(4), array(&[fixed(2), string(), fixed(17),
         array(&[fixed(14), fixed_array(4), fixed_array(4), fixed_array(4), fixed_array(4),

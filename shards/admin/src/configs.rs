@@ -13,7 +13,9 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 
 use crate::amounts::MINUTE_MS;
 use crate::only;
@@ -63,7 +65,22 @@ pub async fn describe<C: Cluster>(
     scope: Scope<'_>,
     with_documentation: bool,
 ) -> Result<Settings, C::Error> {
-    let (kind, name, broker) = scope.resource();
+    let what = match scope {
+        Scope::Topic(_) => format!("options of {scope}"),
+        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} cannot be read"),
+    };
+    describe_resource(cluster, scope.resource(), &what, with_documentation).await
+}
+
+/// The resource is Kafka's number for its type, its name, and the broker that must be asked. An error
+/// begins with `what`.
+#[doc(hidden)]
+pub async fn describe_resource<C: Cluster>(
+    cluster: &C,
+    (kind, name, broker): (i8, String, Option<i32>),
+    what: &str,
+    with_documentation: bool,
+) -> Result<Settings, C::Error> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(&name))
@@ -72,12 +89,8 @@ pub async fn describe<C: Cluster>(
         .with_resources(vec![resource])
         .with_include_synonyms(true)
         .with_include_documentation(with_documentation);
-    let what = match scope {
-        Scope::Topic(_) => format!("options of {scope}"),
-        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} cannot be read"),
-    };
-    let result = only(&what, cluster.request(broker, request).await?.results)?;
-    checked(&what, result.error_code, result.error_message.as_ref())?;
+    let result = only(what, cluster.request(broker, request).await?.results)?;
+    checked(what, result.error_code, result.error_message.as_ref())?;
     Ok(result.configs.iter().map(|it| (it.name.to_string(), Setting::of(it))).collect())
 }
 
@@ -88,13 +101,41 @@ pub async fn alter<C: Cluster>(
     changes: &Changes,
     only_checks: bool,
 ) -> Result<(), C::Error> {
+    let what = match scope {
+        Scope::Topic(_) => format!("{scope} was not changed"),
+        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} were not changed"),
+    };
+    alter_resource(cluster, scope.resource(), &what, changes, only_checks).await
+}
+
+/// The names of all resources of a type. See [`describe_resource`].
+#[doc(hidden)]
+pub async fn list_resources<C: Cluster>(
+    cluster: &C,
+    kind: i8,
+    what: &str,
+) -> Result<Vec<String>, C::Error> {
+    let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind]);
+    let response = cluster.request(None, request).await?;
+    checked(what, response.error_code, None)?;
+    Ok(response.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
+}
+
+/// See [`describe_resource`].
+#[doc(hidden)]
+pub async fn alter_resource<C: Cluster>(
+    cluster: &C,
+    (kind, name, broker): (i8, String, Option<i32>),
+    what: &str,
+    changes: &Changes,
+    only_checks: bool,
+) -> Result<(), C::Error> {
     let config = |(name, value): &(String, Option<String>)| {
         AlterableConfig::default()
             .with_name(text(name))
             .with_config_operation(if value.is_some() { SET } else { DELETE })
             .with_value(value.as_deref().map(text))
     };
-    let (kind, name, broker) = scope.resource();
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(&name))
@@ -102,12 +143,8 @@ pub async fn alter<C: Cluster>(
     let request = IncrementalAlterConfigsRequest::default()
         .with_resources(vec![resource])
         .with_validate_only(only_checks);
-    let what = match scope {
-        Scope::Topic(_) => format!("{scope} was not changed"),
-        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} were not changed"),
-    };
-    let result = only(&what, cluster.request(broker, request).await?.responses)?;
-    Ok(checked(&what, result.error_code, result.error_message.as_ref())?)
+    let result = only(what, cluster.request(broker, request).await?.responses)?;
+    Ok(checked(what, result.error_code, result.error_message.as_ref())?)
 }
 
 impl Scope<'_> {

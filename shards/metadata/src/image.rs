@@ -328,6 +328,13 @@ impl Image {
         self.configs.iter()
     }
 
+    /// The subscriptions to client metrics, by name.
+    #[doc(hidden)]
+    pub fn client_metrics(&self) -> impl Iterator<Item = &Arc<Configs>> {
+        let rest = self.configs.range(ConfigResource::ClientMetrics(String::new())..);
+        rest.filter(|it| matches!(it.0, ConfigResource::ClientMetrics(_))).map(|it| it.1)
+    }
+
     /// Version of the image that last changed the configuration of a broker or of all of them.
     /// Together with [`Topic::configs_version`] it shows a partition whether its configuration has
     /// changed.

@@ -16,10 +16,20 @@ pub(super) fn answer(broker: Broker, request: Request, body: RequestKind) -> Loc
         if tokens::is_served(request.api_key) && request.context.is_authenticated() {
             return tokens::handle(broker, request, body).await;
         }
-        if let RequestKind::AlterReplicaLogDirs(body) = &body {
-            return Answer::Message(
-                cluster::alter_replica_log_dirs::handle(&broker, body).await.into(),
-            );
+        let response = match &body {
+            RequestKind::AlterReplicaLogDirs(body) => {
+                Some(cluster::alter_replica_log_dirs::handle(&broker, body).await.into())
+            }
+            RequestKind::GetTelemetrySubscriptions(body) => {
+                Some(cluster::telemetry::subscriptions(&broker, &request, body).await.into())
+            }
+            RequestKind::PushTelemetry(body) => {
+                Some(cluster::telemetry::push(&broker, &request, body).await.into())
+            }
+            _ => None,
+        };
+        if let Some(response) = response {
+            return Answer::Message(response);
         }
         match answer_of_administration(&broker, &request.context, request.version, body).await {
             Ok(response) => Answer::Message(response),

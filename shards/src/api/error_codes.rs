@@ -48,6 +48,7 @@ fn of_the_whole(response: &ResponseKind) -> Option<i16> {
         R::DescribeCluster(r) => r.error_code,
         R::UnregisterBroker(r) => r.error_code,
         R::ListTransactions(r) => r.error_code,
+        R::PushTelemetry(r) => r.error_code,
         R::ListConfigResources(r) => r.error_code,
         R::SaslHandshake(r) => r.error_code,
         R::SaslAuthenticate(r) => r.error_code,

@@ -1,16 +1,18 @@
-//! Subscriptions to client metrics (KIP-714) can be set and are validated, stored and described.
+//! The configurations of a subscription to client metrics (KIP-714). `metrics/telemetry` applies them.
 //!
-//! They have no effect yet: clients send no metrics, because the telemetry APIs are not advertised
-//! (nor are they by Kafka without a plug-in). Pure functions, any shard.
+//! Pure functions, any shard.
 
 use metadata::Configs;
+use regex_automata::meta::Regex;
+use regex_automata::util::syntax;
 
 use super::definition::{elements, Definition, Effect, Rule, Type};
 use super::error::ConfigError;
 use super::layers::{Source, Synonym};
 use super::topic::Described;
 
-const EFFECT: Effect = Effect::None("client telemetry (KIP-714) is not supported");
+pub(crate) const INTERVAL_DEFAULT_MS: i32 = 300_000;
+const PATTERN_MAX_BYTES: usize = 64 << 10;
 
 /// By name.
 static KEYS: [Definition; 3] = [
@@ -19,7 +21,7 @@ static KEYS: [Definition; 3] = [
         kind: Type::Int,
         default: Some("300000"),
         rule: Rule::Any,
-        effect: EFFECT,
+        effect: Effect::Full,
         documentation: "The interval at which clients push metrics, from 100 ms to 1 hour.",
     },
     Definition {
@@ -27,7 +29,7 @@ static KEYS: [Definition; 3] = [
         kind: Type::List,
         default: Some(""),
         rule: Rule::Any,
-        effect: EFFECT,
+        effect: Effect::Full,
         documentation:
             "The clients that the subscription applies to, as a list of 'field=pattern' selectors.",
     },
@@ -36,7 +38,7 @@ static KEYS: [Definition; 3] = [
         kind: Type::List,
         default: Some(""),
         rule: Rule::Any,
-        effect: EFFECT,
+        effect: Effect::Full,
         documentation: "The name prefixes of the client metrics to subscribe to.",
     },
 ];
@@ -78,17 +80,26 @@ fn check(name: &str, value: &str) -> Result<(), ConfigError> {
             Ok(ms) if !(100..=3_600_000).contains(&ms) => Err(ConfigError::MetricsInterval(ms)),
             _ => Ok(()),
         },
-        "match" => {
-            let known = |element: &&str| {
-                element.split_once('=').is_some_and(|(field, _)| FIELDS.contains(&field.trim()))
-            };
-            match elements(value).into_iter().find(|element| !known(element)) {
-                Some(element) => Err(ConfigError::MetricsMatch(element.to_owned())),
-                None => Ok(()),
-            }
-        }
+        "match" => selectors(value).map(drop),
         _ => Ok(()),
     }
+}
+
+/// The value of `match`: positions in [`FIELDS`], each with a pattern for the whole field.
+pub(crate) fn selectors(value: &str) -> Result<Vec<(usize, Regex)>, ConfigError> {
+    let selector = |element: &str| {
+        let (field, pattern) = element.split_once('=')?;
+        let mut builder = Regex::builder();
+        builder
+            .configure(Regex::config().nfa_size_limit(Some(PATTERN_MAX_BYTES)).utf8_empty(false));
+        builder.syntax(syntax::Config::new().unicode(false).utf8(false));
+        // Alone, an unbalanced pattern cannot leave the group.
+        builder.build(pattern.trim()).ok()?;
+        let whole = builder.build(&format!("^(?:{})$", pattern.trim()));
+        Some((FIELDS.iter().position(|it| *it == field.trim())?, whole.ok()?))
+    };
+    let wrong = |element: &str| ConfigError::MetricsMatch(element.to_owned());
+    elements(value).into_iter().map(|it| selector(it).ok_or_else(|| wrong(it))).collect()
 }
 
 /// Describes every key of a subscription. A default has no synonyms here, as in Kafka.

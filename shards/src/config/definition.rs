@@ -197,7 +197,7 @@ pub(super) fn address_limits(text: &str) -> Result<BTreeMap<IpAddr, u32>, String
 }
 
 /// The elements of a list value; the empty text is the empty list.
-pub(super) fn elements(text: &str) -> Vec<&str> {
+pub(crate) fn elements(text: &str) -> Vec<&str> {
     let text = text.trim();
     if text.is_empty() {
         return Vec::new();

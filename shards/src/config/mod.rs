@@ -17,7 +17,7 @@ mod bucket;
 pub mod client_metrics;
 mod console_url;
 pub mod dead_nodes;
-mod definition;
+pub(crate) mod definition;
 mod derived;
 mod error;
 mod file_option;

@@ -189,6 +189,14 @@ impl net::Service for Answers {
             Err(refusal) => return Box::pin(std::future::ready(refusal)),
         };
         let answering: LocalFuture<_> = match Order::parse(&request) {
+            None if request.method == "POST" && request.path == "/admin/report" => {
+                let (shard, node) = (self.shard.clone(), self.options.settings.node().0);
+                let why = format!("Node {node} knows only its own process: {}", self.reason.text());
+                Box::pin(async move {
+                    let own = crate::metrics::report::of_process(&shard, node).await;
+                    http::json(200, &json!({ "nodes": [own], "missing": [why] }))
+                })
+            }
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
             Some(Ok(order)) => {

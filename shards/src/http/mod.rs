@@ -41,7 +41,7 @@ use net::{HttpAnswer, HttpRequest, LocalFuture};
 use crate::cluster::balancer;
 use crate::config::Options;
 use crate::metrics::scrape::{self, Detail};
-use crate::metrics::{clients, holdings, usage};
+use crate::metrics::{clients, holdings, report, telemetry, usage};
 use crate::shard::feature::{Access, Endpoint};
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
@@ -91,6 +91,7 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     GET "/metrics" Monitor => metrics_text(scrape::scrape(&broker).await);
     GET "/metrics/topics" Monitor => metrics_text(scrape::in_detail(&broker, Detail::Topics).await);
     GET "/metrics/kafka-exporter" Monitor => exporter::scrape(&broker, &request).await;
+    GET "/metrics/clients" Monitor => metrics_text(telemetry::scrape(&broker).await);
     GET "/health" Probe => health::health(&broker).await;
     GET "/health/live" Probe => HttpAnswer::text(200, "live\n");
     GET "/health/ready" Probe => health::ready(&broker).await;
@@ -113,6 +114,7 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     POST "/admin/transfer-leader" Change => leader_requests::transfer(&broker, &request).await;
     POST "/admin/rebalance" Change => rebalance::rebalance(&broker, &request).await;
     POST "/admin/hardware-test" Change => hardware_test::run(&broker, &request).await;
+    POST "/admin/report" Change => bug_report(&broker, &request).await;
     POST "/admin/recover-partition" Change => recovery::recover(&broker, &request).await;
     GET "/security/profile" ReadSecurity => security::profile(&broker).await;
     POST "/security/profile" ChangeSecurity => security::set_profile(&broker, &request).await.unwrap_or_else(identity);
@@ -158,6 +160,14 @@ fn not_found() -> HttpAnswer {
     let text =
         "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n";
     HttpAnswer::text(404, text)
+}
+
+async fn bug_report(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    let (nodes, mut missing) = report::of_cluster(broker).await;
+    let status = cluster_status::status(broker, request.host.as_deref());
+    let status = broker.shard().timeout(std::time::Duration::from_secs(10), status).await.ok();
+    missing.extend(status.is_none().then(|| "The status of the cluster.".to_owned()));
+    json(200, &serde_json::json!({ "status": status, "nodes": nodes, "missing": missing }))
 }
 
 /// Shard 0 takes the orders.

@@ -15,7 +15,10 @@ mod lags;
 pub(crate) mod monitoring;
 pub(crate) mod node;
 pub(crate) mod partitions;
+pub(crate) mod report;
 pub(crate) mod scrape;
+#[doc(hidden)]
+pub mod telemetry;
 #[doc(hidden)]
 pub mod usage;
 #[doc(hidden)]

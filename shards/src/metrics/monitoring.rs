@@ -7,7 +7,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rt::Semaphore;
 
-use super::{clients, groups, hardware, holdings, lags, usage, violations, Samples};
+use super::{
+    clients, groups, hardware, holdings, lags, report, telemetry, usage, violations, Samples,
+};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls::respond;
 use crate::shard::{positions, Broker, META_SHARD};
@@ -18,6 +20,8 @@ pub(crate) struct Monitoring {
     /// A scrape of the whole cluster needs much memory, so one runs at a time.
     pub(crate) cluster_scrape: Semaphore,
     pub(super) hardware_test: Semaphore,
+    pub report: Semaphore,
+    pub telemetry: telemetry::Telemetry,
 }
 
 impl Monitoring {
@@ -27,6 +31,8 @@ impl Monitoring {
             lags: lags::Lags::default(),
             cluster_scrape: Semaphore::new(1),
             hardware_test: Semaphore::new(1),
+            report: Semaphore::new(1),
+            telemetry: telemetry::Telemetry::new(),
         }));
     }
 
@@ -49,6 +55,7 @@ impl Feature for Monitoring {
     fn metrics(&self, broker: &Broker, samples: &mut Samples) {
         if broker.shard().id() == META_SHARD {
             violations::add_samples(broker, samples);
+            telemetry::add_samples(broker, samples);
         }
     }
 
@@ -60,6 +67,12 @@ impl Feature for Monitoring {
             holdings::HOLDINGS, Meta => respond(&body, async |()| Some(holdings::of_node(&broker))).await;
             violations::VIOLATIONS, Meta => respond(&body, async |topic: String| Some(violations::of_node(&broker, &topic))).await;
             violations::TOTALS, Meta => respond(&body, async |topic: String| Some(violations::totals_of_node(&broker, &topic))).await;
+            telemetry::MOVED, Meta => respond(&body, async |(user, id): (String, [u8; 16])| {
+                telemetry::forget(&broker, &user, uuid::Uuid::from_bytes(id));
+                Some(())
+            }).await;
+            telemetry::SUMMARIES, Meta => respond(&body, async |()| telemetry::of_node(&broker).await).await;
+            report::REPORT, Meta => respond(&body, async |()| Some(report::of_node(&broker).await)).await;
             groups::GROUPS, Meta => respond(&body, async |page| groups::read(&broker, page).await).await;
             hardware::TEST, Meta => respond(&body, async |test| Some(hardware::run(&broker, test).await)).await;
             hardware::DISCARD, Any => Some(Bytes::new());
@@ -69,6 +82,7 @@ impl Feature for Monitoring {
     fn distrusted_calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
             hardware::TEST, Meta => respond(&body, async |_: hardware::Test| Some(hardware::refusal(&broker))).await;
+            report::REPORT, Meta => respond(&body, async |()| Some(report::refusal(&broker))).await;
         }
     }
 }

@@ -31,6 +31,8 @@
 //! call 66       which users hold state on a node (`metrics/holdings.rs`)
 //! call 67, 69   which clients violate a topic's schema rules (`metrics/violations.rs`)
 //! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
+//! call 70, 0x8015  for the metrics of clients (`metrics/telemetry/mod.rs`)
+//! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)

@@ -23,6 +23,8 @@ pub mod nodes;
 pub mod pace;
 #[doc(hidden)]
 pub mod positions;
+#[doc(hidden)]
+pub mod process;
 pub(crate) mod replicas;
 pub mod router;
 pub mod samples;

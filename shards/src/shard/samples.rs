@@ -136,6 +136,10 @@ impl Labels {
         Labels::default()
     }
 
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Names and values, in the order in which they are written.
     pub fn of(labels: &[(&str, &str)]) -> Labels {
         let mut text = String::new();

@@ -6,6 +6,7 @@
 
 pub mod share;
 pub mod streams;
+pub mod telemetry;
 
 use bytes::Bytes;
 pub use client::text;

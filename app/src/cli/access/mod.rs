@@ -4,6 +4,7 @@
 
 pub(super) mod acl;
 mod broker;
+mod client_metrics;
 mod node_tls;
 mod quota;
 mod security;
@@ -25,6 +26,7 @@ pub const COMMANDS: &[Entry] = &[
     (security::command, security::run),
     (quota::command, quota::run),
     (broker::command, broker::run),
+    (client_metrics::command, client_metrics::run),
 ];
 
 /// A command that talks to a broker, and whose subcommands do the work.

@@ -264,7 +264,7 @@ pub async fn of_any(
 }
 
 /// Beside an admin port with TLS, a bare address is a listener, which would log a failed handshake.
-fn may_serve_http(place: &str) -> bool {
+pub fn may_serve_http(place: &str) -> bool {
     let has_tls = credentials::of_process().tls.is_some() && bootstrap().contains("https://");
     !place.is_empty() && (place.contains("://") || !has_tls)
 }

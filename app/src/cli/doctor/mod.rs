@@ -53,23 +53,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if matches.get_flag("stoppable") {
         return ready::stoppable(matches);
     }
-    let Resolved { config, warnings, sizing, .. } = options::resolve(&options::sources(matches))?;
-    for warning in &warnings {
+    let resolved = options::resolve(&options::sources(matches))?;
+    let warnings = &resolved.warnings;
+    for warning in warnings {
         note(&format!("warning: {warning}"));
     }
-    let backend = Backend::choose(config.io_backend);
-    let shards = rt::uring::Options { shards: config.shards, ..Default::default() }.shard_count();
-    let mut checks = vec![machine::kernel(), io_uring(&backend), machine::locked_memory()];
-    checks.extend(preflight(rt::preflight::limits_and_cpus()));
-    let text = format!("{} ({})", shards, sizing.shards.text);
-    checks.extend([fit("shards", Fit { text, ..sizing.shards }), fit("memory", sizing.memory)]);
-    checks.extend(machine::checks());
-    checks.extend(sockets::checks(&config.replication.timings));
-    let longest = net::registry::FRAME_MAX_BYTES;
-    checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
-    let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
-    checks.extend(folder(&config, backend.ok().filter(|_| can_run).map(|it| it.kind())));
-    checks.extend(security::checks(&config));
+    let checks = checks(&resolved, true);
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
     let json = json!({
         "checks": checks.iter().map(Check::json).collect::<Value>(),
@@ -84,6 +73,34 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let message = format!("{checks} failed: the broker cannot start here, or accepts no records");
     Err(Failure::new(Exit::Machine, message))
+}
+
+/// For a bug report. A running node does not measure its disks, which would delay its writes.
+pub fn findings(resolved: &Resolved, measures_disks: bool) -> Value {
+    checks(resolved, measures_disks).iter().map(Check::json).collect()
+}
+
+fn checks(Resolved { config, sizing, .. }: &Resolved, measures_disks: bool) -> Vec<Check> {
+    let backend = Backend::choose(config.io_backend);
+    let shards = rt::uring::Options { shards: config.shards, ..Default::default() }.shard_count();
+    let mut checks = vec![machine::kernel(), io_uring(&backend), machine::locked_memory()];
+    checks.extend(preflight(rt::preflight::limits_and_cpus()));
+    let text = format!("{} ({})", shards, sizing.shards.text);
+    checks.extend([
+        fit("shards", Fit { text, ..sizing.shards.clone() }),
+        fit("memory", sizing.memory.clone()),
+    ]);
+    checks.extend(machine::checks());
+    checks.extend(sockets::checks(&config.replication.timings));
+    let longest = net::registry::FRAME_MAX_BYTES;
+    checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
+    let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
+    match measures_disks {
+        true => checks.extend(folder(config, backend.ok().filter(|_| can_run).map(|it| it.kind()))),
+        false => checks.extend(config.data_dirs().map(machine::file_system)),
+    }
+    checks.extend(security::checks(config));
+    checks
 }
 
 /// The table, followed by the changes that are needed.

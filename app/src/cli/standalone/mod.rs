@@ -3,6 +3,7 @@
 mod attempt;
 mod force;
 mod port;
+mod process;
 mod run;
 mod screen;
 mod signals;

@@ -59,10 +59,11 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 16..=8192;
 
 /// Runs a broker until it is told to stop.
 pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Result<(), Failure> {
+    let reported = resolved.clone();
     let Resolved { mut config, file, warnings, sizing, applies_all_of_kafka, .. } = resolved;
     offline_dirs::check_restart(&config)?;
     signals.defer();
-    let logging = Logging::start(&config.log_filter)?;
+    let logging = start_logging(reported)?;
     if let Some(file) = &file {
         tracing::info!("configuration read from {}", file.display());
     }
@@ -126,6 +127,13 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
                 .map_err(|failure| causes::explain(failure, attempt.config.data_dirs()))?,
         }
     }
+}
+
+fn start_logging(resolved: Resolved) -> Result<Logging, Failure> {
+    let logging = Logging::start(&resolved.config.log_filter)?;
+    let process = super::process::Process { logging: logging.clone(), resolved };
+    shards::shard::process::install(Box::new(process));
+    Ok(logging)
 }
 
 fn force_bootstrap(config: &Config, audit: Option<&AuditLog>) -> Result<(), Failure> {

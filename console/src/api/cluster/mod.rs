@@ -126,6 +126,11 @@ pub async fn traffic(call: Call) -> Result<Reply> {
     Ok(Reply::clone(&*chart.await))
 }
 
+pub async fn client_metrics(call: Call) -> Result<Reply> {
+    call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
+    Ok(Reply::json(&shards::metrics::telemetry::of_cluster(&call.console.broker).await))
+}
+
 pub async fn clients(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     let heaviest = call.console.observed.clients.or_else(call.console.shard(), SHARED_FOR, async {

@@ -45,6 +45,8 @@ pub(super) const SUBSTITUTES: [Substitute; 3] = [
 pub(super) fn needs(api: Api) -> Option<&'static [(Operation, Resource)]> {
     Some(match api {
         Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate | Api::DescribeCluster => &[],
+        // A client pushes only its own metrics.
+        Api::GetTelemetrySubscriptions | Api::PushTelemetry => &[],
         // Their handlers decide by the owner of each token.
         Api::CreateDelegationToken | Api::RenewDelegationToken | Api::ExpireDelegationToken
         | Api::DescribeDelegationToken => &[],

@@ -5,5 +5,6 @@ pub mod api_versions;
 pub mod describe_cluster;
 pub mod describe_log_dirs;
 pub mod describe_quorum;
+pub(super) mod telemetry;
 pub mod unregister_broker;
 pub mod update_features;

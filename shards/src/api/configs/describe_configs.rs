@@ -1,7 +1,7 @@
 //! DescribeConfigs (key 32), versions 1 to 4. KIP-133, KIP-226 (synonyms), KIP-569 (types and
 //! documentation), KIP-714 and KIP-1043 (client metrics, groups).
 //!
-//! Departures: entries are sorted by name; a resource that is named twice has one answer; broker loggers have no configurations here.
+//! Departures: entries are sorted by name; a resource that is named twice has one answer.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,13 @@ pub(in crate::api) async fn in_steps<A: Admin>(
     let results = asked.map(|resource| {
         others += usize::from(resource.resource_type != resource_type::TOPIC);
         let described = match entries < ENTRIES_MAX && others <= OTHERS_MAX {
-            true => describe(admin, &image, resource),
+            true if resource.resource_type == resource_type::BROKER_LOGGER => {
+                let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+                super::loggers::describe(admin, &resource.resource_name, keys)
+            }
+            true => {
+                describe(admin, &image, resource).map(|it| shown(version, request, resource, it))
+            }
             false => {
                 Err(Refusal::new(ErrorCode::InvalidRequest, "Ask for fewer resources at a time."))
             }
@@ -72,7 +78,6 @@ pub(in crate::api) async fn in_steps<A: Admin>(
             .with_error_message(Some(StrBytes::new()));
         match described {
             Ok(configs) => {
-                let configs = shown(version, request, resource, configs);
                 entries += configs.iter().map(weight).sum::<usize>();
                 result.with_configs(configs)
             }
@@ -115,10 +120,6 @@ fn describe<A: Admin>(
         resource_type::BROKER => {
             check_broker(admin, name, "Broker", " or empty string,")?;
             Ok(broker::describe(&view))
-        }
-        resource_type::BROKER_LOGGER => {
-            check_broker(admin, name, "Broker", "")?;
-            invalid("Log levels of this broker are set by RUST_LOG and not through the protocol.")
         }
         resource_type::CLIENT_METRICS if name.is_empty() => {
             invalid("Client metrics subscription name must not be empty")

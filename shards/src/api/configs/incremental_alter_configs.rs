@@ -1,8 +1,8 @@
 //! IncrementalAlterConfigs (key 44), versions 0 and 1. KIP-339.
 //!
 //! Also contains what it shares with AlterConfigs: the translation of a request into changes of
-//! `__meta`. Departures: an unknown broker key is refused (Kafka keeps it and shows a secret); log
-//! levels cannot be altered; an unknown operation is 42 and not -1.
+//! `__meta`. Departures: an unknown broker key is refused (Kafka keeps it and shows a secret);
+//! an unknown operation is 42 and not -1.
 
 use std::collections::BTreeMap;
 
@@ -91,16 +91,23 @@ pub(super) async fn alter_all<A: Admin>(
             let message = "Each resource must appear at most once.";
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
-        altered(admin, &image, asked)
+        Ok(())
     };
-    let mut planned: Vec<Result<AlteredResource, Refusal>> = resources.iter().map(check).collect();
+    let is_logger = |asked: &&Asked| asked.kind == resource_type::BROKER_LOGGER;
+    let stored = resources.iter().filter(|it| !is_logger(it));
+    let mut planned =
+        Vec::from_iter(stored.map(|it| check(it).and_then(|()| altered(admin, &image, it))));
     if !validate_only {
         let delayed = planned.iter().flatten().filter_map(|it| delayed_group(admin, &image, it));
         rt::join_all(delayed.map(|group| admin.note_backlog(group))).await;
         let command = |resources| Command::AlterConfigs { resources };
         items::submit(admin, planned.iter_mut(), SUBMIT_TIMEOUT, command).await;
     }
-    planned.into_iter().map(|result| result.map(|_| ())).collect()
+    let mut planned = planned.into_iter();
+    Vec::from_iter(resources.iter().map(|asked| match is_logger(&asked) {
+        true => check(asked).and_then(|()| super::loggers::alter(admin, asked, validate_only)),
+        false => planned.next().expect("each of the others was planned").map(drop),
+    }))
 }
 
 /// The group, if the change gives it a delay that it does not have yet.
@@ -199,10 +206,6 @@ fn resource<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<ConfigR
         resource_type::BROKER => {
             check_broker(admin, name, "Node", ",")?;
             Ok(ConfigResource::Broker(admin.settings().node()))
-        }
-        resource_type::BROKER_LOGGER => {
-            check_broker(admin, name, "Node", ",")?;
-            invalid("Log levels of this broker are set by RUST_LOG and not through the protocol.")
         }
         resource_type::CLIENT_METRICS if name.is_empty() => {
             invalid("Subscription name can't be empty")

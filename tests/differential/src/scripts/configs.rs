@@ -16,10 +16,10 @@ use crate::pair::Pair;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const LOGGER: i8 = 8;
-const METRICS: i8 = 16;
+pub(super) const METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-const SET: i8 = 0;
+pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
@@ -161,7 +161,7 @@ fn brokers_described(pair: &mut Pair) {
     }
 }
 
-fn changing(
+pub(super) fn changing(
     kind: i8,
     name: &str,
     ops: &[(&str, i8, Option<&str>)],

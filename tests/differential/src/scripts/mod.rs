@@ -11,6 +11,7 @@ mod members;
 mod metadata;
 mod offsets;
 mod produce;
+mod telemetry;
 mod topics;
 mod versions;
 
@@ -45,6 +46,7 @@ pub const ALL: &[(&str, Script)] = &[
     ("members", members::script),
     ("configs", configs::script),
     ("admin", admin::script),
+    ("telemetry", telemetry::script),
     ("transactions", |pair| {
         run(pair, "transactions", include_str!("../../cases/transactions.txt"))
     }),

@@ -67,7 +67,8 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         // `filters.rs` and `tokens.rs` test the answers of lists and of tokens.
         K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate | K::DescribeCluster
         | K::ListGroups | K::ListTransactions | K::CreateDelegationToken | K::RenewDelegationToken
-        | K::ExpireDelegationToken | K::DescribeDelegationToken => &[&[]],
+        | K::ExpireDelegationToken | K::DescribeDelegationToken | K::GetTelemetrySubscriptions
+        | K::PushTelemetry => &[&[]],
         _ => panic!("{api:?} is served: add what it needs here and in authorization/table.rs"),
     }
 }

@@ -16,8 +16,8 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Asks every node that runs, or the only one that is wanted.
-    pub async fn describe(session: &Session, only: Option<i32>) -> Result<Nodes, Failure> {
+    /// Every node that runs, or the only one that is wanted.
+    pub async fn ids(session: &Session, only: Option<i32>) -> Result<Vec<i32>, Failure> {
         let brokers = session.metadata(Some(&[]), false).await?.brokers;
         let mut ids = Vec::from_iter(brokers.iter().map(|broker| broker.node_id.0));
         ids.sort_unstable();
@@ -28,8 +28,12 @@ impl Nodes {
             )
             .hint(format!("these nodes do: {}", list(ids))));
         }
+        Ok(only.map_or(ids, |id| vec![id]))
+    }
+
+    pub async fn describe(session: &Session, only: Option<i32>) -> Result<Nodes, Failure> {
         let mut nodes = Nodes { settings: BTreeMap::new(), failures: BTreeMap::new() };
-        for id in only.map_or(ids, |id| vec![id]) {
+        for id in Nodes::ids(session, only).await? {
             match describe(session, Some(id)).await {
                 Ok(settings) => drop(nodes.settings.insert(id, settings)),
                 Err(failure) => drop(nodes.failures.insert(id, failure)),

@@ -5,6 +5,7 @@
 
 mod change;
 mod described;
+mod log_level;
 mod names;
 mod risks;
 
@@ -64,7 +65,9 @@ pub fn command() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands([list, set, unset]);
-    family("broker", "Show and change the settings of running brokers").subcommand(config)
+    let levels = log_level::command(node("Only this node [default: all]"));
+    family("broker", "Show and change the settings of running brokers")
+        .subcommands([config, levels])
 }
 
 fn node_id(text: &str) -> Result<i32, &'static str> {
@@ -73,7 +76,10 @@ fn node_id(text: &str) -> Result<i32, &'static str> {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let config = matches.subcommand_matches("config").expect("the only subcommand");
+    if let Some(matches) = matches.subcommand_matches("log-level") {
+        return log_level::run(matches);
+    }
+    let config = matches.subcommand_matches("config").expect("the other subcommand");
     let (verb, matches) = config.subcommand().expect("a subcommand is required");
     let own = matches.clone();
     let change = match verb {

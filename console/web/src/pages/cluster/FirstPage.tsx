@@ -7,6 +7,7 @@ import { PageHeader } from "../../ui/layout";
 import { Loaded, Notice } from "../../ui/states";
 import { Backup } from "./Backup";
 import { Balancer } from "./Balancer";
+import { ClientReports } from "./ClientReports";
 import { Clients } from "./Clients";
 import { Health } from "./Health";
 import { Moves } from "./Moves";
@@ -47,6 +48,7 @@ function ClusterPage() {
       <Traffic shownNotes={cluster?.notes} />
       <Rankings shownNotes={cluster?.notes} />
       <Clients />
+      <ClientReports />
       {cluster && cluster.balancer.state !== "off" && <Balancer {...cluster.balancer} />}
       {cluster && cluster.moves.partitions > 0 && <Moves moves={cluster.moves} />}
       {cluster && <Backup backup={cluster.backup} />}

@@ -2,46 +2,115 @@
 //! changed while the broker runs. Messages of crates that use `log` (glommio) appear in the same
 //! output.
 
+mod levels;
+pub mod recent;
+
 use std::io::IsTerminal;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
+use std::time::{Duration, Instant};
 
 use tracing::field::Field;
+use tracing::{Level, Metadata};
 use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, reload, EnvFilter, Registry};
 
 use crate::failure::{Exit, Failure};
+use levels::Levels;
 
 /// Controls the filter of the running log.
 #[derive(Clone)]
 pub struct Logging {
     filter: reload::Handle<EnvFilter, Registry>,
+    /// With a signal for the thread that ends changes.
+    levels: Arc<(Mutex<Levels>, Condvar)>,
 }
 
 impl Logging {
     /// Starts logging. Call this once, before any shard exists.
     pub fn start(filter: &str) -> Result<Logging, Failure> {
+        let mut levels = Levels::default();
+        levels.configured = filter.to_owned();
         let (filter, handle) = reload::Layer::new(parse(filter)?);
         let lines =
-            fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+            fmt::layer().with_writer(|| recent::Writer).with_ansi(std::io::stderr().is_terminal());
         let lines = lines.fmt_fields(fmt::format::debug_fn(write_field).delimited(" "));
         // `try_init` also installs the bridge from `log`.
         tracing_subscriber::registry()
             .with(filter)
+            .with(filter_fn(is_harmless))
             .with(lines)
             .try_init()
             .unwrap_or_else(|error| unreachable!("logging is started once: {error}"));
-        Ok(Logging { filter: handle })
+        Ok(Logging { filter: handle, levels: Arc::new((levels.into(), Condvar::new())) })
     }
 
-    /// Changes the filter. An invalid filter leaves the old one in use.
+    /// Changes the configured filter. An invalid filter leaves the old one in use.
     pub fn reload(&self, filter: &str) -> Result<(), Failure> {
-        let parsed = parse(filter)?;
+        check(filter)?;
+        let mut levels = self.locked();
+        levels.configured = filter.to_owned();
+        self.apply(&levels)
+    }
+
+    pub fn levels(&self) -> Vec<(String, &'static str)> {
+        self.locked().all()
+    }
+
+    /// Makes all changes or none.
+    pub fn change(
+        &self,
+        changes: &[(&str, Option<&str>)],
+        only_checks: bool,
+    ) -> Result<(), String> {
+        static TIMER: Once = Once::new();
+        let mut levels = self.locked();
+        let mut changed = levels.clone();
+        changes.iter().try_for_each(|(name, it)| changed.change(name, *it, Instant::now()))?;
+        if !only_checks {
+            self.apply(&changed).map_err(|failure| failure.message)?;
+            *levels = changed;
+            let (own, thread) =
+                (self.clone(), std::thread::Builder::new().name("log-levels".into()));
+            TIMER.call_once(|| {
+                let failure = thread.spawn(move || own.end_changes()).err();
+                failure.iter().for_each(|it| tracing::warn!("changed log levels cannot end: {it}"));
+            });
+            self.levels.1.notify_one();
+        }
+        Ok(())
+    }
+
+    fn end_changes(&self) {
+        let mut levels = self.locked();
+        loop {
+            if levels.expire(Instant::now()) && self.apply(&levels).is_ok() {
+                tracing::info!("a changed log level has ended; the filter is {}", levels.filter());
+            }
+            let left = levels.next_end().map(|it| it.saturating_duration_since(Instant::now()));
+            let woken = self.levels.1.wait_timeout(levels, left.unwrap_or(Duration::MAX));
+            levels = woken.unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+
+    fn apply(&self, levels: &Levels) -> Result<(), Failure> {
         self.filter
-            .reload(parsed)
+            .reload(parse(&levels.filter())?)
             .map_err(|error| Failure::new(Exit::Failed, format!("log filter: {error}")))
     }
+
+    fn locked(&self) -> MutexGuard<'_, Levels> {
+        self.levels.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Below `info`, the libraries for HTTP and TLS can print headers, keys and payloads.
+fn is_harmless(event: &Metadata<'_>) -> bool {
+    let known = ["chronik", "audit", "foca", "glommio", "hickory"];
+    *event.level() <= Level::INFO || known.iter().any(|it| event.target().starts_with(it))
 }
 
 /// Any field may contain the text of a client, so each one stays on its line.
@@ -76,8 +145,8 @@ const LEVELS: [(&str, &str); 6] = [
 
 /// How the targets begin of which the broker logs something.
 const TARGETS: &str = "chronik_backup chronik_bootstrap chronik_cloud chronik_coordinators chronik_dns chronik_founding \
-    chronik_gossip chronik_log chronik_metadata chronik_migration chronik_net chronik_raft chronik_registries \
-    chronik_replication chronik_rt chronik_security chronik_server chronik_shards chronik_wal audit foca glommio h2 \
+    chronik_console chronik_gossip chronik_links chronik_log chronik_metadata chronik_migration chronik_net chronik_raft chronik_registries \
+    chronik_registry chronik_replication chronik_rt chronik_security chronik_server chronik_shards chronik_wal audit foca glommio h2 \
     hickory_net hickory_proto hickory_resolver hyper_util object_store raft reqwest rustls";
 
 /// The filter with each level under our name for it.

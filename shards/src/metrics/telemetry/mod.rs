@@ -1,0 +1,148 @@
+//! The metrics that clients push (KIP-714), until a scrape reads them. On shard 0.
+//!
+//! A client that no subscription matches leaves nothing here. Sums are cumulative, so a client's series
+//! continue at whichever node it pushes to. That node tells the others to forget the instance.
+//!
+//! ```text
+//! call 70      request: a user and an instance, whose series now are on the calling node
+//! call 0x8015  response: the Summaries of the node, as JSON
+//! ```
+
+mod export;
+pub mod otlp;
+mod subscriptions;
+mod table;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::compress::{Codec, CompressError};
+use net::ErrorCode;
+use rt::{Instant, Semaphore};
+use uuid::Uuid;
+
+use super::monitoring::Monitoring;
+use crate::shard::nodes::json_calls;
+use crate::shard::Broker;
+pub(crate) use export::scrape;
+pub(super) use export::{add_samples, of_node};
+pub use export::{of_cluster, Summaries, Summary};
+use subscriptions::Subscriptions;
+pub(crate) use subscriptions::Wanted;
+use table::Table;
+
+pub(super) const MOVED: u16 = 70;
+pub(super) const SUMMARIES: u16 = 0x8015;
+/// For one push, before and after decompression.
+pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// A push delays the later responses of its connection, so it waits no longer for its turn.
+const PATIENCE: Duration = Duration::from_millis(200);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Telemetry {
+    subscriptions: RefCell<Subscriptions>,
+    table: RefCell<Table>,
+    expired_at: Cell<Instant>,
+    decoder: Semaphore,
+}
+
+/// The sender of a request.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub user: String,
+    pub instance: Uuid,
+    /// What selectors can match. The first is the client id.
+    pub fields: [String; 6],
+}
+
+pub(crate) struct Push {
+    pub subscription_id: i32,
+    pub is_last: bool,
+    pub codec: Codec,
+    pub metrics: Bytes,
+}
+
+impl Telemetry {
+    pub(super) fn new() -> Telemetry {
+        let (subscriptions, table, expired_at) = Default::default();
+        Telemetry { subscriptions, table, expired_at, decoder: Semaphore::new(1) }
+    }
+}
+
+pub(crate) fn wanted(broker: &Broker, client: &Client) -> Wanted {
+    let monitoring = Monitoring::of(broker);
+    let mut subscriptions = monitoring.telemetry.subscriptions.borrow_mut();
+    subscriptions.follow(&broker.image());
+    subscriptions.wanted_of(&client.fields)
+}
+
+pub(crate) async fn push(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCode> {
+    let pushed = take(broker, client, push).await;
+    with_table(broker, |table| table.refused += u64::from(pushed.is_err()));
+    pushed
+}
+
+async fn take(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCode> {
+    let (shard, wanted, key) =
+        (broker.shard(), wanted(broker, &client), (&*client.user, client.instance));
+    if push.is_last {
+        forget(broker, key.0, key.1);
+        return Ok(());
+    }
+    if wanted.id() != push.subscription_id || wanted.prefixes.is_empty() {
+        forget(broker, key.0, key.1);
+        return Err(ErrorCode::UnknownSubscriptionId);
+    }
+    if !with_table(broker, |table| table.admits(key, shard.now())) {
+        return Err(ErrorCode::ThrottlingQuotaExceeded);
+    }
+    let (monitoring, interval) =
+        (Monitoring::of(broker), Duration::from_millis(wanted.interval_ms as u64));
+    let turn = shard.timeout(PATIENCE, monitoring.telemetry.decoder.acquire(1)).await;
+    let _turn = turn.map_err(|_| ErrorCode::ThrottlingQuotaExceeded)?;
+    let decode =
+        move || match net::decompress::decompress(push.codec, &push.metrics, PUSH_MAX_BYTES) {
+            Ok(message) => {
+                let decoded = otlp::decode(&message, |name| wanted.has(name));
+                (message.len(), decoded.map_err(|_| ErrorCode::InvalidRecord))
+            }
+            Err(CompressError::TooLarge { .. }) => {
+                (PUSH_MAX_BYTES, Err(ErrorCode::TelemetryTooLarge))
+            }
+            Err(_) => (PUSH_MAX_BYTES, Err(ErrorCode::InvalidRecord)),
+        };
+    let (bytes, pushed) =
+        shard.blocking(decode).await.or(Err(ErrorCode::ThrottlingQuotaExceeded))?;
+    with_table(broker, |table| table.charge(key.0, bytes, shard.now()));
+    let (pushed, terms) = (pushed?, (client.fields[0].clone(), interval));
+    if with_table(broker, |table| table.put(key, terms, pushed, shard.now())) {
+        shard.spawn(announce(broker.clone(), client)).detach();
+    }
+    Ok(())
+}
+
+/// A node that misses this keeps the series until they expire.
+async fn announce(broker: Broker, client: Client) {
+    let moved = (client.user, client.instance.into_bytes());
+    let others = Vec::from_iter(broker.image().brokers().map(|it| it.id));
+    let others = others.into_iter().filter(|it| *it != broker.node_id());
+    rt::join_all(others.map(|it| json_calls::ask::<()>(&broker, it, MOVED, &moved, CALL_TIMEOUT)))
+        .await;
+}
+
+pub(super) fn forget(broker: &Broker, user: &str, instance: Uuid) {
+    with_table(broker, |table| table.remove(user, instance));
+}
+
+fn with_table<T>(broker: &Broker, work: impl FnOnce(&mut Table) -> T) -> T {
+    let (monitoring, now) = (Monitoring::of(broker), broker.shard().now());
+    let Telemetry { table, expired_at, .. } = &monitoring.telemetry;
+    let mut table = table.borrow_mut();
+    if now >= expired_at.get() + EXPIRY_INTERVAL {
+        expired_at.set(now);
+        table.expire(now);
+    }
+    work(&mut table)
+}
