@@ -36,10 +36,17 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::DescribeShareGroupOffsets, super::responses::SHARE_GROUP_OFFSETS),
 ];
 
+/// The place of the length of the metrics in a PushTelemetry request.
+const PUSHED_METRICS_AT: usize = 22;
+
 /// Removes a request from `body`, which [`super::check`] must have accepted.
 pub fn decode_request(api: &Api, version: i16, body: &mut Bytes) -> Result<RequestKind, Malformed> {
     if version > api.codec_max {
         *body = translate(request(api.key).ok_or(Malformed)?, body, version, api.codec_max)?;
+    }
+    // If no metric matches, librdkafka before 2.10 pushes null, which the codec refuses.
+    if api.key == ApiKey::PushTelemetry && body.get(PUSHED_METRICS_AT) == Some(&0) {
+        *body = [&body[..PUSHED_METRICS_AT], &[1], &body[PUSHED_METRICS_AT + 1..]].concat().into();
     }
     RequestKind::decode(api.key, body, version.min(api.codec_max)).map_err(|_| Malformed)
 }

@@ -2,6 +2,7 @@
 //!
 //! Departures: sums are cumulative. Asking for subscriptions is never throttled, because it leaves no
 //! state. A push may come after half of its interval, and the last one only ends the client's series.
+//! Only gzip is offered: Java's `poll` throws if another codec cannot unpack its native library.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -15,8 +16,6 @@ use uuid::Uuid;
 use crate::metrics::telemetry::{self, Client, Push, PUSH_MAX_BYTES};
 use crate::shard::{Broker, META_SHARD};
 
-/// In Kafka's order of preference.
-const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 /// Each series repeats the client id.
 const CLIENT_ID_MAX_CHARS: usize = 200;
 
@@ -36,7 +35,7 @@ pub(in crate::api) async fn subscriptions(
     GetTelemetrySubscriptionsResponse::default()
         .with_client_instance_id(instance)
         .with_subscription_id(wanted.id())
-        .with_accepted_compression_types(CODECS.map(|it| it as i8).into())
+        .with_accepted_compression_types(vec![Codec::Gzip as i8])
         .with_push_interval_ms(wanted.interval_ms)
         .with_telemetry_max_bytes(PUSH_MAX_BYTES as i32)
         .with_requested_metrics(wanted.prefixes.into_iter().map(StrBytes::from_string).collect())

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::otlp::PREFIX;
 use super::table::Instance;
@@ -49,12 +48,9 @@ pub(crate) async fn scrape(broker: &Broker) -> String {
     broker.call(META_SHARD, of_node).await
 }
 
-fn print(instances: &[(String, Uuid, Instance)]) -> String {
+fn print(instances: &[(String, Instance)]) -> String {
     let mut families = BTreeMap::<&str, String>::new();
-    for (user, id, Instance { client_id, series, .. }) in instances {
-        let id = data_encoding::BASE64URL_NOPAD.encode(id.as_bytes());
-        let owner =
-            Labels::of(&[("user", user), ("client_id", client_id), ("client_instance_id", &id)]);
+    for (_, Instance { owner, series, .. }) in instances {
         for (name, labels, value) in series.iter() {
             let (owner, comma) = (owner.as_str(), if labels.is_empty() { "" } else { "," });
             let _ = writeln!(
@@ -89,13 +85,13 @@ pub(in crate::metrics) fn add_samples(broker: &Broker, samples: &mut Samples) {
     samples.counter("chronik_telemetry_refused_pushes_total", help, &Labels::none(), refused);
 }
 
-fn instances(broker: &Broker) -> Vec<(String, Uuid, Instance)> {
+fn instances(broker: &Broker) -> Vec<(String, Instance)> {
     with_table(broker, |table| {
-        table.instances().map(|(user, id, it)| (user.to_owned(), id, it.clone())).collect()
+        table.instances().map(|(user, it)| (user.to_owned(), it.clone())).collect()
     })
 }
 
-fn summary((user, _, instance): (String, Uuid, Instance)) -> Summary {
+fn summary((user, instance): (String, Instance)) -> Summary {
     let value = |name: &str| {
         let mut own = instance.series.iter().take_while(|it| it.1.is_empty());
         own.find(|it| it.0.strip_prefix(PREFIX) == Some(name)).map(|it| it.2.clamp(0.0, 1e15))

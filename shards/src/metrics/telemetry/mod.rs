@@ -39,6 +39,7 @@ pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A push delays the later responses of its connection, so it waits no longer for its turn.
 const PATIENCE: Duration = Duration::from_millis(200);
+const DECODE_TIMEOUT: Duration = Duration::from_secs(1);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Telemetry {
@@ -113,8 +114,10 @@ async fn take(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCo
             }
             Err(_) => (PUSH_MAX_BYTES, Err(ErrorCode::InvalidRecord)),
         };
+    // Calls to a hanging disk can occupy all threads.
+    let decoded = shard.timeout(DECODE_TIMEOUT, shard.blocking(decode)).await;
     let (bytes, pushed) =
-        shard.blocking(decode).await.or(Err(ErrorCode::ThrottlingQuotaExceeded))?;
+        decoded.ok().and_then(Result::ok).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
     with_table(broker, |table| table.charge(key.0, bytes, shard.now()));
     let (pushed, terms) = (pushed?, (client.fields[0].clone(), interval));
     if with_table(broker, |table| table.put(key, terms, pushed, shard.now())) {

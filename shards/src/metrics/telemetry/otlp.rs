@@ -35,6 +35,8 @@ pub fn decode(message: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Pushed
     let (mut all, mut dropped) = (BTreeMap::new(), 0);
     let mut add = |name: &str, point: &[u8]| {
         match read_point(point)?.filter(|_| name.len() <= NAME_MAX_BYTES) {
+            // Java reports NaN until it has measured something.
+            Some((_, value)) if !value.is_finite() => {}
             Some((labels, value)) => _ = all.insert((labels.len(), name.to_owned(), labels), value),
             None => dropped += 1,
         }
@@ -80,13 +82,13 @@ fn read_metric(
     each(points, 1, |point| add(&name, point))
 }
 
-/// `None` if it has no finite value, or exceeds a limit.
+/// `None` if it exceeds a limit.
 fn read_point(mut point: &[u8]) -> Result<Option<(String, f64)>, Malformed> {
-    let (mut labels, mut value, mut size_bytes) = (BTreeMap::new(), None, 0);
+    let (mut labels, mut value, mut size_bytes) = (BTreeMap::new(), f64::NAN, 0);
     while !point.is_empty() {
         match field(&mut point)? {
-            (4, Field::Number(bits)) => value = Some(f64::from_bits(bits)),
-            (6, Field::Number(bits)) => value = Some(bits as i64 as f64),
+            (4, Field::Number(bits)) => value = f64::from_bits(bits),
+            (6, Field::Number(bits)) => value = bits as i64 as f64,
             (7, Field::Bytes(pair)) => {
                 size_bytes += 4 + pair.len();
                 if size_bytes > LABELS_MAX_BYTES {
@@ -101,7 +103,7 @@ fn read_point(mut point: &[u8]) -> Result<Option<(String, f64)>, Malformed> {
     // Prometheus takes an empty label for a missing one.
     let labels = labels.iter().filter(|it| !it.1.is_empty()).map(|(name, it)| (&**name, &**it));
     let labels = Labels::of(&Vec::from_iter(labels)).as_str().to_owned();
-    Ok(value.filter(|it| it.is_finite()).map(|value| (labels, value)))
+    Ok((labels.len() <= LABELS_MAX_BYTES).then_some((labels, value)))
 }
 
 fn read_attribute(pair: &[u8]) -> Result<(String, String), Malformed> {

@@ -10,6 +10,9 @@ use regex_automata::meta::Regex;
 use crate::config::client_metrics::{selectors, INTERVAL_DEFAULT_MS};
 use crate::config::definition::elements;
 
+/// Its place among the fields of a client.
+const SOFTWARE_VERSION: usize = 3;
+
 /// The subscriptions of one version of the metadata, with their patterns compiled.
 #[derive(Default)]
 pub(super) struct Subscriptions(Vec<Subscription>);
@@ -54,6 +57,10 @@ impl Subscriptions {
         }
         if prefixes.iter().any(|it| it == "*") {
             prefixes = vec!["*".to_owned()];
+        }
+        // librdkafka 2.5.0 aborts its application if no metric matches.
+        if prefixes != ["*"] && fields[SOFTWARE_VERSION].split('-').any(|it| it == "2.5.0") {
+            prefixes.clear();
         }
         prefixes.sort();
         prefixes.dedup();

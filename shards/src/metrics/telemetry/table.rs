@@ -10,11 +10,15 @@ use rt::Instant;
 use uuid::Uuid;
 
 use super::otlp::Pushed;
+use crate::metrics::Labels;
 
-const USER_SERIES_MAX: usize = 50_000;
-const NODE_SERIES_MAX: usize = 200_000;
+/// For the series as they are exported, so that these also limit a scrape.
+const USER_MAX_BYTES: usize = 8 << 20;
+const NODE_MAX_BYTES: usize = 32 << 20;
 /// What an instance counts besides its series.
-const INSTANCE_SERIES: usize = 5;
+const INSTANCE_BYTES: usize = 1024;
+/// The punctuation and the value of a series.
+const SERIES_BYTES: usize = 28;
 /// A user may push 4 MiB in a second, after decompression, and save that for ten seconds.
 const TIME_PER_BYTE: Duration = Duration::from_nanos(240);
 const SAVED_MAX: Duration = Duration::from_secs(10);
@@ -27,7 +31,7 @@ const KEPT_MIN: Duration = Duration::from_secs(30);
 pub(super) struct Table {
     users: BTreeMap<String, User>,
     /// Of all users together.
-    series: usize,
+    size_bytes: usize,
     /// The series that have exceeded a limit, and the pushes that were refused.
     pub dropped: u64,
     pub refused: u64,
@@ -36,7 +40,7 @@ pub(super) struct Table {
 #[derive(Default)]
 struct User {
     instances: BTreeMap<Uuid, Instance>,
-    series: usize,
+    size_bytes: usize,
     /// When its pushes so far are paid for.
     paid_at: Instant,
 }
@@ -44,6 +48,9 @@ struct User {
 #[derive(Clone)]
 pub(super) struct Instance {
     pub client_id: String,
+    /// The labels that each of its series gets.
+    pub owner: Labels,
+    size_bytes: usize,
     pub series: Arc<[(String, String, f64)]>,
     pushed_at: Instant,
     interval: Duration,
@@ -77,17 +84,24 @@ impl Table {
     ) -> bool {
         let is_new = !self.remove(name, id);
         let user = self.users.entry(name.to_owned()).or_default();
-        let room = (USER_SERIES_MAX - user.series).min(NODE_SERIES_MAX - self.series);
-        let kept = series.len().min(room.saturating_sub(INSTANCE_SERIES));
-        self.dropped += dropped + (series.len() - kept) as u64;
-        if room < INSTANCE_SERIES {
+        let room = (USER_MAX_BYTES - user.size_bytes).min(NODE_MAX_BYTES - self.size_bytes);
+        let text = data_encoding::BASE64URL_NOPAD.encode(id.as_bytes());
+        let owner =
+            Labels::of(&[("user", name), ("client_id", &client_id), ("client_instance_id", &text)]);
+        let (mut size_bytes, count) = (INSTANCE_BYTES + owner.as_str().len(), series.len());
+        series.retain(|(name, labels, _)| {
+            let more = SERIES_BYTES + name.len() + owner.as_str().len() + labels.len();
+            (size_bytes + more <= room).then(|| size_bytes += more).is_some()
+        });
+        self.dropped += dropped + (count - series.len()) as u64;
+        if size_bytes > room {
             return false;
         }
-        series.truncate(kept);
-        user.series += INSTANCE_SERIES + kept;
-        self.series += INSTANCE_SERIES + kept;
-        let series = series.into();
-        user.instances.insert(id, Instance { client_id, series, pushed_at: now, interval });
+        user.size_bytes += size_bytes;
+        self.size_bytes += size_bytes;
+        let (series, pushed_at) = (series.into(), now);
+        user.instances
+            .insert(id, Instance { client_id, owner, size_bytes, series, pushed_at, interval });
         is_new
     }
 
@@ -95,24 +109,24 @@ impl Table {
     pub fn remove(&mut self, user: &str, id: Uuid) -> bool {
         let Some(user) = self.users.get_mut(user) else { return false };
         let Some(instance) = user.instances.remove(&id) else { return false };
-        user.series -= INSTANCE_SERIES + instance.series.len();
-        self.series -= INSTANCE_SERIES + instance.series.len();
+        user.size_bytes -= instance.size_bytes;
+        self.size_bytes -= instance.size_bytes;
         true
     }
 
     pub fn expire(&mut self, now: Instant) {
         for user in self.users.values_mut() {
             user.instances.retain(|_, it| now < it.pushed_at + KEPT_MIN.max(3 * it.interval));
-            user.series = user.instances.values().map(|it| INSTANCE_SERIES + it.series.len()).sum();
+            user.size_bytes = user.instances.values().map(|it| it.size_bytes).sum();
         }
         self.users.retain(|_, user| !user.instances.is_empty() || user.paid_at > now);
-        self.series = self.users.values().map(|it| it.series).sum();
+        self.size_bytes = self.users.values().map(|it| it.size_bytes).sum();
     }
 
     /// Each with its user.
-    pub fn instances(&self) -> impl Iterator<Item = (&str, Uuid, &Instance)> {
+    pub fn instances(&self) -> impl Iterator<Item = (&str, &Instance)> {
         let users = self.users.iter();
-        users.flat_map(|(name, user)| user.instances.iter().map(move |(id, it)| (&**name, *id, it)))
+        users.flat_map(|(name, user)| user.instances.values().map(move |it| (&**name, it)))
     }
 }
 
@@ -131,10 +145,11 @@ mod tests {
     fn one_user_cannot_take_the_series_or_the_rate_of_another() {
         let (mut table, start) = (Table::default(), Instant::ZERO);
         (0..100).for_each(|id| _ = put(&mut table, "greedy", id, 2000));
-        assert_eq!(table.series, USER_SERIES_MAX);
-        assert!(table.dropped > 150_000 && put(&mut table, "modest", 0, 10));
-        assert_eq!(table.series, USER_SERIES_MAX + 15);
-        assert!(!put(&mut table, "modest", 0, 20) && table.series == USER_SERIES_MAX + 25);
+        assert!((USER_MAX_BYTES - 2000..=USER_MAX_BYTES).contains(&table.size_bytes));
+        assert!(table.dropped > 100_000 && put(&mut table, "modest", 0, 10));
+        let before = table.size_bytes;
+        assert!(!put(&mut table, "modest", 0, 10) && table.size_bytes == before);
+        assert_eq!(table.instances().last().unwrap().1.series.len(), 10);
 
         let new = Uuid::from_u128(500);
         assert!(!table.admits(("modest", Uuid::nil()), start + SECOND / 4));
@@ -144,8 +159,8 @@ mod tests {
         assert!(table.admits(("greedy", new), start + SECOND));
 
         table.expire(start + 29 * SECOND);
-        assert_eq!(table.series, USER_SERIES_MAX + 25);
+        assert_eq!(table.size_bytes, before);
         table.expire(start + 31 * SECOND);
-        assert!(table.series == 0 && table.users.is_empty());
+        assert!(table.size_bytes == 0 && table.users.is_empty());
     }
 }
