@@ -19,6 +19,8 @@ pub struct Levels {
     pub configured: String,
     /// The position in [`ORDER`], and when it ends.
     changed: BTreeMap<String, (usize, Option<Instant>)>,
+    /// The changes without an end, to which a logger returns.
+    lasting: BTreeMap<String, usize>,
 }
 
 impl Levels {
@@ -53,6 +55,7 @@ impl Levels {
         }
         let Some(value) = value else {
             self.changed.remove(name);
+            self.lasting.remove(name);
             return Ok(());
         };
         let (word, ms) = value.split_once(" for ").map_or((value, None), |it| (it.0, Some(it.1)));
@@ -67,6 +70,7 @@ impl Levels {
             return Err("Only log_filter can make the audit log quieter.".to_owned());
         }
         self.changed.insert(name.to_owned(), (level, end));
+        self.lasting.extend(end.is_none().then(|| (name.to_owned(), level)));
         match self.changed.len() <= CHANGED_MAX {
             true => Ok(()),
             false => Err(format!("At most {CHANGED_MAX} loggers can have a changed level.")),
@@ -77,7 +81,11 @@ impl Levels {
     pub fn expire(&mut self, now: Instant) -> bool {
         let before = self.changed.len();
         self.changed.retain(|_, (_, end)| end.is_none_or(|it| it > now));
-        self.changed.len() < before
+        let has_ended = self.changed.len() < before;
+        for (name, level) in &self.lasting {
+            self.changed.entry(name.clone()).or_insert((*level, None));
+        }
+        has_ended
     }
 
     pub fn next_end(&self) -> Option<Instant> {
@@ -148,7 +156,9 @@ mod tests {
         for (name, value) in wrong {
             assert!(levels.change(name, Some(value), now).is_err(), "{name}");
         }
+        levels.change("root", Some("trace for 1000"), now).unwrap();
         assert!(!levels.expire(now) && levels.expire(levels.next_end().unwrap()));
+        assert_eq!(ORDER[levels.of("root")], "ERROR");
         levels.change("root", None, now).unwrap();
         assert_eq!(levels.filter(), levels.configured);
     }

@@ -88,7 +88,11 @@ impl Logging {
         let mut levels = self.locked();
         loop {
             if levels.expire(Instant::now()) && self.apply(&levels).is_ok() {
-                tracing::info!("a changed log level has ended; the filter is {}", levels.filter());
+                // Standard error can block, and shard 0 needs the levels.
+                let filter = levels.filter();
+                drop(levels);
+                tracing::info!("a changed log level has ended; the filter is {filter}");
+                levels = self.locked();
             }
             let left = levels.next_end().map(|it| it.saturating_duration_since(Instant::now()));
             let woken = self.levels.1.wait_timeout(levels, left.unwrap_or(Duration::MAX));

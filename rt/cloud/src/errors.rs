@@ -52,5 +52,12 @@ fn said(error: &Error, whole: &str) -> String {
         _ if whole.contains(&cause) => whole.to_owned(),
         _ => format!("{cause} ({whole})"),
     };
+    let text = text.split("://").map(without_login).collect::<Vec<_>>().join("://");
     text.chars().take(TEXT_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
+
+/// The URL of an endpoint can have a password before its host.
+fn without_login(after_scheme: &str) -> &str {
+    let authority = after_scheme.split(['/', ' ']).next().unwrap_or_default();
+    &after_scheme[authority.rfind('@').map_or(0, |at| at + 1)..]
 }

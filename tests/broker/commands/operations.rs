@@ -49,6 +49,8 @@ fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
         ("org.apache.kafka.producer.record.error.total", &[], 3.0),
         ("org.apache} 1\nchronik_up", &posing, 1.0),
         ("unwanted", &[], 1.0),
+        ("org.apache.unmeasured", &[], f64::NAN),
+        ("org.apache.escaped", &[("a", &"\x01".repeat(300))], 1.0),
     ]);
     assert_eq!(push(1, &vec![0; 2 << 20], |_| ()), 118);
     assert_eq!(push(1, &[0xff], |_| ()), 87);
@@ -56,6 +58,8 @@ fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
     assert_eq!([push(1, &message, |_| ()), push(1, &message, |_| ())], [0, 89]);
     let text = series(1);
     let [odd, failed] = Vec::from_iter(text.lines())[..] else { panic!("{text}") };
+    let own = http::get(cluster.port(1), "/metrics").body;
+    assert!(own.contains("\nchronik_telemetry_dropped_series_total 1\n"));
     assert!(failed.starts_with("kafka_client_producer_record_error_total{user=\"ANONYMOUS\","));
     assert!(odd.starts_with("kafka_client_org_apache__1_chronik_up{user=\"ANONYMOUS\","));
     assert!(odd.ends_with(r#"a_b="x\"}\nchronik_up 1",attribute_user="admin"} 1.0"#), "{odd}");
@@ -125,7 +129,7 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     let password = subject.file("new", b"planted-password-of-a-user");
     subject.run(&["broker", "log-level", "trace"]);
     subject.run(&["user", "create", "zelda", "--password-file", password.to_str().unwrap()]);
-    subject.run(&["topic", "create", "payroll", "merger-plans"]);
+    subject.run(&["topic", "create", "payroll", "merger-plans", "__takeover", "4711"]);
     assert!(subject.feed(&["produce", "payroll"], b"planted-record\n").status.success());
     subject.run(&["consume", "payroll", "--group", "quietfolk", "--from-beginning", "--until-end"]);
     subject.run(&["topic", "delete", "merger-plans", "--yes"]);
@@ -148,7 +152,16 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     for secret in ["planted", PASSWORD, private] {
         assert!(!plain.contains(secret) && !subject.broker.log().contains(secret), "{secret}");
     }
-    for name in ["payroll", "merger", "zelda", "quietfolk", "127.0.0.1", "localhost"] {
+    for name in [
+        "payroll",
+        "merger",
+        "takeover",
+        r#"topic=\"4711"#,
+        "zelda",
+        "quietfolk",
+        "127.0.0.1",
+        "localhost",
+    ] {
         assert!(plain.contains(name) && !hidden.contains(name), "{name}");
     }
     assert!(hidden.contains("chronik_wal_bytes_total{shard=") && hidden.contains("CreateTopics"));
@@ -157,9 +170,17 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     let (file, data) = (folder.path().join("local"), subject.broker.data_dir());
     let mut command = chronik();
     command.args(["bug-report", "local", "--data-dir"]).arg(data).arg("--file").arg(&file);
+    let log = folder.path().join("log");
+    let line =
+        "\u{feff}WARN http://u:planted@node/planted?planted and https://node/planted \"orders\"";
+    std::fs::write(&log, Vec::from_iter(line.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    command.args(["--anonymize", "--log-file"]).arg(log);
     printed(output(command.env("CHRONIK_INITIAL_PASSWORD", "planted-initial-password")));
     let (text, fields) = read(&file);
-    assert!(!text.contains("planted") && text.contains("--log-file"));
+    assert!(
+        !text.contains("planted") && text.contains(r#""WARN http://node and https://node \"name"#),
+        "{text}"
+    );
     assert!(
         ["files", "doctor", "settings"].iter().all(|it| !fields["nodes"][0][it].is_null()),
         "{text}"

@@ -37,7 +37,9 @@ pub fn command() -> Command {
                 .help("How often clients push, from 100ms to 1h"),
         )
         .arg(repeated("match").value_name("FIELD=REGEX").help(
-            "Only clients that match, such as client_id=shop-.*; can be repeated [default: all]",
+            "Only clients that match, such as client_id=shop-.*; can be repeated. The other fields are \
+             client_instance_id, client_software_name, client_software_version, client_source_address and \
+             client_source_port. A pattern cannot have a comma [default: all]",
         ));
     family("client-metrics", "Manage the subscriptions to the metrics of clients").subcommands([
         Command::new("list").about("List the subscriptions"),

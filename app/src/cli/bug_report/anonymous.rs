@@ -2,16 +2,27 @@
 //!
 //! A log line can name what no longer exists, so a list of names would not do. Instead a word stays
 //! only if it is a number, or if this program has it among its own texts and the report does not show
-//! it as a name. The same word always gets the same replacement.
+//! it as a name, and no log line quotes it. The same word always gets the same replacement.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
 use serde_json::Value;
+use shards::metadata::is_internal;
 
 /// Their values are names, in metrics, log lines and objects.
-const LABELS: [&str; 8] =
-    ["topic", "group", "user", "principal", "client_id", "host", "link", "transactional_id"];
+const LABELS: [&str; 9] = [
+    "topic",
+    "group",
+    "user",
+    "principal",
+    "client_id",
+    "host",
+    "link",
+    "rack",
+    "transactional_id",
+];
+const LEVELS: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 /// A shorter word could be part of the program's texts by chance.
 const PART_MIN_BYTES: usize = 6;
 
@@ -29,22 +40,25 @@ pub fn replace(report: &mut Value, names: &[String]) -> std::io::Result<()> {
     names.extend(unknown.iter().filter(|it| it.parse::<IpAddr>().is_ok()).cloned());
     remove_own_words(&mut unknown)?;
     // Some names of metrics are put together at run time.
-    let is_own = |word: &str| word.starts_with("chronik_") || word.starts_with("__");
+    let is_own = |word: &str| word.starts_with("chronik_") || LEVELS.contains(&word);
     unknown.retain(|it| !is_own(it) && !is_number(it));
-    names.retain(|it| !it.starts_with("__") && it != "User");
+    names.retain(|it| !is_internal(it) && !["__meta", "User"].contains(&&**it));
     let mut numbers = BTreeMap::new();
     each_text(report, "", &mut |key, text| {
-        if key == "name" && !names.contains(text) {
-            return;
-        }
         let mut replaced = String::new();
         for (piece, is_word) in pieces(text) {
             // A partition is the name of its topic with a number.
             let topic = piece.rsplit_once('-').filter(|it| names.contains(it.0) && is_number(it.1));
             let name = topic.filter(|_| !names.contains(piece)).map_or(piece, |it| it.0);
-            let is_label = text[piece.as_ptr() as usize - text.as_ptr() as usize + piece.len()..]
-                .starts_with("=\"");
-            let is_name = names.contains(name) && !(is_number(name) && key == "samples");
+            let (before, rest) = text.split_at(piece.as_ptr() as usize - text.as_ptr() as usize);
+            let rest = &rest[piece.len()..];
+            let is_label = rest.starts_with("=\"");
+            // Most numbers in a sample are no names.
+            let label = before.strip_suffix("=\"").unwrap_or_default();
+            let is_named = LABELS.iter().any(|it| label.ends_with(it));
+            let is_name =
+                names.contains(name) && (is_named || !is_number(name) || key != "samples");
+            let is_name = is_name || key == "log" && is_quoted(before, piece, rest);
             if is_word && !is_label && (is_name || unknown.contains(name)) {
                 let next = numbers.len() + 1;
                 let number = numbers.entry(name.to_owned()).or_insert(next);
@@ -81,8 +95,20 @@ fn remove_own_words(unknown: &mut BTreeSet<String>) -> std::io::Result<()> {
     Ok(())
 }
 
+/// A log line has names in quotes. The keys and the action of a JSON audit line are the program's own.
+fn is_quoted(before: &str, word: &str, after: &str) -> bool {
+    let is_inside = before.replace("\\\"", "").matches(['"', '`']).count() % 2 == 1;
+    let is_action = before.ends_with("\"action\":\"") && after.starts_with('"');
+    let is_key = before.ends_with('"') && after.starts_with("\":") && before.contains("{\"");
+    is_inside
+        && !is_action
+        && !is_key
+        && word != "User"
+        && (!is_number(word) || !before.ends_with(':'))
+}
+
 /// `key` is that of the nearest object around the text.
-fn each_text(value: &mut Value, key: &str, see: &mut impl FnMut(&str, &mut String)) {
+pub(super) fn each_text(value: &mut Value, key: &str, see: &mut impl FnMut(&str, &mut String)) {
     match value {
         Value::String(text) => see(key, text),
         Value::Array(items) => items.iter_mut().for_each(|it| each_text(it, key, see)),

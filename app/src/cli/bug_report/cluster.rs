@@ -34,7 +34,7 @@ pub(super) fn collect() -> Result<Report, Failure> {
             let failure = failures.pop().map(|it| it.1);
             let failure =
                 failure.unwrap_or_else(|| Failure::new(Exit::Failed, "no node has responded"));
-            return Err(failure.detail("on a node that does not start, run `bug-report local`"));
+            return Err(failure.detail("a node that waits for its quorum accepts only the admin token; `bug-report local` needs no running node"));
         }
         let failed = failures.iter().map(|(address, it)| format!("{address}: {}", it.message));
         let late = is_late.then(|| "Some addresses were not asked in time.".to_owned());

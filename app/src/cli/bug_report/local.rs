@@ -5,15 +5,14 @@
 use std::collections::VecDeque;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 use serde_json::{json, Value};
 
-use super::{Node, Report};
+use super::{in_time, Node, Report};
 use crate::cli::{doctor, options};
-use crate::input::path;
+use crate::input::{path, text};
 use crate::logging::recent::{LINES_MAX, LINE_MAX_BYTES};
 
 const FILES_MAX: usize = 2000;
@@ -31,12 +30,14 @@ pub fn command(common: impl IntoIterator<Item = Arg>) -> Command {
 
 pub(super) fn collect(matches: &ArgMatches) -> Report {
     let (mut node, mut missing) = (json!({ "version": super::version() }), Vec::new());
+    let mut node_id = None;
     match options::resolve(&options::sources(matches)) {
         Ok(resolved) => {
             node = super::of_settings(&resolved);
+            node_id = Some(resolved.config.node_id).filter(|_| !resolved.config.lacks_node_id);
             let directories = Vec::from_iter(resolved.config.data_dirs().map(Path::to_owned));
-            let files = in_time(move || files(directories));
-            let findings = in_time(move || doctor::findings(&resolved, true));
+            let files = in_time(TIMEOUT, move || files(directories));
+            let findings = in_time(TIMEOUT, move || doctor::findings(&resolved, true));
             for (name, part) in [("files", files), ("doctor", findings)] {
                 missing.extend(
                     part.is_none().then(|| format!("The part {name}: a disk does not respond.")),
@@ -47,20 +48,18 @@ pub(super) fn collect(matches: &ArgMatches) -> Report {
         // The error may quote a line with a secret.
         Err(_) => missing.push("The settings are invalid: `config check` says why.".to_owned()),
     }
-    match matches.get_one::<PathBuf>("log-file").map(|it| last_lines(it)) {
-        Some(Ok(lines)) => node["log"] = lines,
-        Some(Err(error)) => missing.push(format!("The log: {error}.")),
+    match matches.get_one::<PathBuf>("log-file").map(|it| (it.display(), last_lines(it))) {
+        Some((_, Ok(lines))) => node["log"] = lines,
+        Some((file, Err(error))) => missing.push(format!("The log {file}: {error}.")),
         None => {
             missing.push("The log: save it in a file, and name that with --log-file.".to_owned())
         }
     }
-    Report { nodes: vec![Node { parts: node, ..Node::default() }], missing, ..Report::default() }
-}
-
-fn in_time(part: impl FnOnce() -> Value + Send + 'static) -> Option<Value> {
-    let (sender, receiver) = mpsc::channel();
-    std::thread::Builder::new().spawn(move || sender.send(part())).ok()?;
-    receiver.recv_timeout(TIMEOUT).ok()
+    Report {
+        nodes: vec![Node { node_id, parts: node, ..Node::default() }],
+        missing,
+        ..Report::default()
+    }
 }
 
 /// The upper levels come first.
@@ -87,12 +86,17 @@ fn files(directories: Vec<PathBuf>) -> Value {
 fn last_lines(path: &Path) -> std::io::Result<Value> {
     let (mut file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
     let size_max = (LINES_MAX * LINE_MAX_BYTES) as u64;
-    let skipped = file.metadata()?.len().saturating_sub(size_max);
+    // The first bytes tell the encoding, and an even number of others keeps that of UTF-16.
+    let skipped = file.metadata()?.len().saturating_sub(size_max) & !3;
+    (&file).take(4).read_to_end(&mut bytes)?;
     if skipped > 0 {
-        file.seek(SeekFrom::Start(skipped))?;
+        file.seek(SeekFrom::Start(skipped + 4))?;
     }
     file.take(size_max).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let lines = Vec::from_iter(text.trim_start_matches('\u{feff}').lines());
+    let text = text::decode(&bytes, |_| char::REPLACEMENT_CHARACTER);
+    if bytes.starts_with(b"\x1f\x8b") || text.matches('\0').count() > text.len() / 4 {
+        return Err(std::io::Error::other("it is no text; decompress it, or save it as UTF-8"));
+    }
+    let lines = Vec::from_iter(text.lines().skip((skipped > 0).into()));
     Ok(json!(lines[lines.len().saturating_sub(LINES_MAX)..]))
 }

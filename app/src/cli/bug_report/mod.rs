@@ -9,7 +9,8 @@ mod local;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::sync::mpsc;
+use std::time::{Duration, SystemTime};
 
 use clap::{Arg, ArgMatches, Command};
 use serde::{Deserialize, Serialize};
@@ -74,6 +75,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let names = Vec::from_iter(report.nodes.iter().flat_map(|it| &it.names).cloned());
     let nodes = report.nodes.len();
     let mut report = json!(Report { time_s: now, ..report });
+    anonymous::each_text(&mut report, "", &mut |_, text| shorten_urls(text));
     if matches.get_flag("anonymize") {
         let failed =
             |error| Failure::new(Exit::Failed, format!("names cannot be replaced: {error}"));
@@ -98,12 +100,6 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 /// The part of a node's report that follows from its settings.
 pub fn of_settings(resolved: &Resolved) -> Value {
     let settings = super::config::settings_json(resolved, true);
-    let settings = Value::from_iter(settings.into_iter().map(|mut it| {
-        if let Some(text) = it["value"].as_str() {
-            it["value"] = without_logins(text).into();
-        }
-        it
-    }));
     json!({ "version": version(), "settings": settings, "warnings": resolved.warnings })
 }
 
@@ -111,9 +107,23 @@ fn version() -> Value {
     json!({ "release": env!("CARGO_PKG_VERSION"), "format_level_max": FORMAT_LEVEL })
 }
 
-/// A URL can have a password before its host, and a signature in its query.
-fn without_logins(text: &str) -> String {
-    let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
-    let rest = rest.rsplit('@').next().unwrap_or_default();
-    format!("{scheme}://{}", rest.split('?').next().unwrap_or_default())
+/// `None` if it takes longer. Its thread then stays behind.
+pub fn in_time(timeout: Duration, part: impl FnOnce() -> Value + Send + 'static) -> Option<Value> {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::Builder::new().spawn(move || sender.send(part())).ok()?;
+    receiver.recv_timeout(timeout).ok()
+}
+
+/// Only the host of each URL stays. The other parts can be a password, a token of etcd or a signature.
+fn shorten_urls(text: &mut String) {
+    let mut parts = text.split("://");
+    let mut shortened = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let end = part.find(|it: char| it.is_whitespace() || it == '"').unwrap_or(part.len());
+        let after_login = part[..end].rsplit('@').next().unwrap_or_default();
+        let is_http = shortened.ends_with("http") || shortened.ends_with("https");
+        let host = after_login.split(|it| it == '?' || is_http && it == '/').next();
+        shortened += &format!("://{}{}", host.unwrap_or_default(), &part[end..]);
+    }
+    *text = shortened;
 }

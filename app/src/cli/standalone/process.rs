@@ -1,15 +1,21 @@
 //! What the broker may ask of this process: its log levels, and its part of a bug report.
 
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde_json::{json, Value};
 
 use crate::cli::{bug_report, doctor};
 use crate::config::Resolved;
 use crate::logging::{recent, Logging};
 
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub struct Process {
     pub logging: Logging,
     /// As at the start.
-    pub resolved: Resolved,
+    pub resolved: Arc<Resolved>,
 }
 
 impl shards::shard::process::Process for Process {
@@ -27,7 +33,19 @@ impl shards::shard::process::Process for Process {
 
     fn report(&self) -> Value {
         let mut report = bug_report::of_settings(&self.resolved);
-        report["doctor"] = doctor::findings(&self.resolved, false);
+        // A hanging disk keeps the thread, so there is only one.
+        static IS_EXAMINING: AtomicBool = AtomicBool::new(false);
+        let resolved = self.resolved.clone();
+        let examine = move || {
+            let findings = doctor::findings(&resolved, false);
+            IS_EXAMINING.store(false, SeqCst);
+            findings
+        };
+        let is_free = !IS_EXAMINING.swap(true, SeqCst);
+        match is_free.then(|| bug_report::in_time(DOCTOR_TIMEOUT, examine)).flatten() {
+            Some(findings) => report["doctor"] = findings,
+            None => report["missing"] = json!(["The findings of doctor: a disk does not respond."]),
+        }
         report["log_levels"] = Value::from_iter(self.logging.levels());
         report["log"] = json!(recent::lines());
         report

@@ -131,7 +131,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
 
 fn start_logging(resolved: Resolved) -> Result<Logging, Failure> {
     let logging = Logging::start(&resolved.config.log_filter)?;
-    let process = super::process::Process { logging: logging.clone(), resolved };
+    let process = super::process::Process { logging: logging.clone(), resolved: resolved.into() };
     shards::shard::process::install(Box::new(process));
     Ok(logging)
 }

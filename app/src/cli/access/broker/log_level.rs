@@ -18,7 +18,7 @@ use crate::failure::Failure;
 const BROKER_LOGGER: i8 = 8;
 
 pub fn command(node: Arg) -> Command {
-    let levels = Arg::new("set").value_name("[LOGGER=]LEVEL").num_args(1..);
+    let levels = Arg::new("set").value_name("[LOGGER=]LEVEL").num_args(1..).value_delimiter(',');
     let reset = Arg::new("reset").long("reset").value_name("LOGGER").action(ArgAction::Append);
     let duration = Arg::new("for").long("for").value_name("DURATION").requires("set");
     Command::new("log-level")
