@@ -36,6 +36,7 @@ type Script = fn(&mut Pair);
 pub const ALL: &[(&str, Script)] = &[
     ("versions", versions::script),
     ("connections", connections::script),
+    ("telemetry", telemetry::script),
     ("metadata", metadata::script),
     ("topics", topics::script),
     ("produce", produce::script),
@@ -46,7 +47,6 @@ pub const ALL: &[(&str, Script)] = &[
     ("members", members::script),
     ("configs", configs::script),
     ("admin", admin::script),
-    ("telemetry", telemetry::script),
     ("transactions", |pair| {
         run(pair, "transactions", include_str!("../../cases/transactions.txt"))
     }),
