@@ -38,6 +38,7 @@ RECIPES = {
         "performance#The consumer tool": 1,
         "performance#Latency": 1,
         "performance#A capped volume": 1,
+        "performance#Fast volumes": 1,
         "performance#Three replicas": 1,
         "performance#Many partitions": 1,
         "performance#The production workload": 1,

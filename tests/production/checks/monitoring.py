@@ -4,6 +4,7 @@ import json
 import re
 import time
 
+from confluent_kafka import Producer
 from harness import Process, contains, equal, now_ms, wait_until
 
 from checks import check
@@ -34,6 +35,39 @@ def prometheus(cluster):
     with Process(command, shell.directory / "prometheus.log", cwd=shell.directory):
         query = "curl 127.0.0.1:9090/api/v1/query?query=chronik_topics"
         wait_until("all nodes are scraped", lambda: len(json.loads(shell.run(query))["data"]["result"]) == 3, AssertionError)
+
+
+@check("monitoring#What clients report", mixed=False)
+def client_metrics(cluster, recipe):
+    app = cluster.shell("app")
+    contains(app.run("chronik-server client-metrics set own", code=None), "AUTHORIZATION_FAILED")
+    recipe.step({"30s": "1s"})
+    producer = Producer(cluster.client("app") | {"client.id": "shop"})
+
+    def series():
+        producer.poll(0.5)
+        return "".join(cluster.run(f"curl {node.metrics_port()}/metrics/clients") for node in cluster.running())
+
+    wait_until("the client has pushed", lambda: '{user="app",client_id="shop",' in series())
+    recipe.step()
+    contains(str(cluster.get("/api/v1/cluster/client-metrics")), "shop")
+    cluster.ask("client-metrics delete everybody")
+    wait_until("its series have ended", lambda: not series())
+
+
+@check("monitoring#The log", "monitoring#Bug reports", mixed=False)
+def log_levels_and_report(cluster, levels, report):
+    app = cluster.shell("app")
+    contains(app.run("chronik-server broker log-level debug", code=None), "AUTHORIZATION_FAILED")
+    contains(levels.step(), "DEBUG")
+    app.run("chronik-server bug-report cluster", code=None)
+    equal(list(app.directory.glob("chronik-report-*")), [], "the reports of a user without rights")
+    contains(report.step(), "the reports of 3 nodes")
+    text = next(report.shell.directory.glob("chronik-report-*.json")).read_text()
+    equal(json.loads(text)["missing"], [], "what the report lacks")
+    hidden = [*cluster.passwords.values(), cluster.run("cat certs/admin-token").strip(), *cluster.kinds, "node1", "10.0.0.", "kafka-backup"]
+    equal([it for it in hidden if it in text], [], "secrets and names in the report")
+    contains(levels.step(), "INFO")
 
 
 @check(mixed=False)
