@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use client::fetch::{self, Responses};
 use client::metadata::{grouped, Metadata};
-use client::{checked, Error, BACKOFF, OUTAGE_LIMIT};
+use client::{checked, Cluster, Error, Session, BACKOFF, OUTAGE_LIMIT};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use lines::output::Fetched;
 
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 pub struct Fetcher {
     pub metadata: Rc<Metadata>,
     records: fetch::Fetcher,
-    /// Whether a request for offsets waits for leaders. A command that has just started fails instead.
+    /// Whether a request for offsets waits through an outage. A command that has just started waits only for a change of leader.
     is_patient: bool,
 }
 
@@ -33,11 +33,11 @@ impl Fetcher {
     /// The offset of each partition at a timestamp (-1 where no record is that young), or at one end of its log.
     pub async fn offsets(&self, partitions: &[Partition], time: i64) -> Result<Offsets, Error> {
         let shard = self.metadata.shard();
-        let deadline = shard.now() + OUTAGE_LIMIT;
+        let deadline = shard.now()
+            + if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
         loop {
             match self.ask_offsets(partitions, time).await {
-                Err(error) if error.is_transient() && self.is_patient && shard.now() < deadline => {
-                }
+                Err(error) if error.is_transient() && shard.now() < deadline => {}
                 result => return result,
             }
             shard.sleep(BACKOFF).await;

@@ -6,6 +6,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::ClientConfig;
 
 use super::{read, run, sorted, words, write, Running};
+use crate::cluster::growing::command;
+use crate::cluster::Cluster;
 use crate::commands::{on_both, Subject};
 use crate::support::{eventually, PATIENCE};
 
@@ -76,4 +78,21 @@ fn the_last_records_are_counted_past_markers_and_aborted_transactions() {
             expected
         );
     }
+}
+
+#[test]
+fn reading_starts_while_leaders_move() {
+    let cluster = Cluster::start();
+    cluster.create_topic("t", 12);
+    cluster.wait_until_in_sync("t");
+    let port = cluster.port(1);
+    let transfer = |to| command(port, &format!("cluster transfer-leader --topic t --to {to}")).0;
+    std::thread::scope(|scope| {
+        let mover = scope.spawn(|| (0..30).filter(|round| transfer(round % 3 + 1)).count());
+        while !mover.is_finished() {
+            let (is_done, said) = command(port, "consume t --from-beginning --until-end");
+            assert!(is_done, "{said}");
+        }
+        assert!(mover.join().unwrap() > 0);
+    });
 }
