@@ -149,3 +149,18 @@ fn check(flags: &ArgMatches) -> std::io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_simulated_host_pays_for_its_batches_with_its_core_and_its_disk() {
+        let load = Load { partitions: 32, ..SMALL };
+        let host = Host { shards: 1, disks: 1, partitions_per_shard: 1 };
+        let outcome = simulated::run(host, load, 20_000);
+        let use_of_core = outcome.cpu.time.as_secs_f64() / outcome.time.as_secs_f64();
+        assert!((0.3..1.01).contains(&use_of_core), "{use_of_core}");
+        assert!(outcome.written_bytes >= outcome.batches * load.batch().len() as u64);
+    }
+}
