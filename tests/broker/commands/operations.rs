@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
+use kafka_protocol::messages::{ApiKey, GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use net::compress::{compress, Codec};
 use requests::telemetry::metrics;
 use serde_json::{json, Value};
@@ -75,6 +75,11 @@ fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
         [1.0, 3.0]
     );
     assert_eq!((push(2, &message, |it| it.terminating = true), series(2)), (0, String::new()));
+    // Older versions of librdkafka push null if no metric matches.
+    let (id, subscription) = (given.client_instance_id, given.subscription_id.to_be_bytes());
+    let null = [id.as_bytes(), &subscription[..], &[0; 4]].concat();
+    let response = Wire::connect(cluster.port(3)).call_with(ApiKey::PushTelemetry, 0, &null);
+    assert_eq!(response.unwrap()[4..6], [0, 0]);
     run_on(&cluster.address(2), "client-metrics delete all");
     assert_eq!(push(2, &message, |_| ()), 117);
 }
@@ -173,6 +178,8 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     let log = folder.path().join("log");
     let line =
         "\u{feff}WARN http://u:planted@node/planted?planted and https://node/planted \"orders\"";
+    // The limit of a line is in the middle of this password.
+    let line = format!("{line}\n{}http://u:planted-password@node", "7 ".repeat(491));
     std::fs::write(&log, Vec::from_iter(line.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
     command.args(["--anonymize", "--log-file"]).arg(log);
     printed(output(command.env("CHRONIK_INITIAL_PASSWORD", "planted-initial-password")));
@@ -181,6 +188,7 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
         !text.contains("planted") && text.contains(r#""WARN http://node and https://node \"name"#),
         "{text}"
     );
+    assert_eq!(fields["nodes"][0]["log"][1], "7 ".repeat(491).trim_end());
     assert!(
         ["files", "doctor", "settings"].iter().all(|it| !fields["nodes"][0][it].is_null()),
         "{text}"

@@ -97,6 +97,14 @@ fn last_lines(path: &Path) -> std::io::Result<Value> {
     if bytes.starts_with(b"\x1f\x8b") || text.matches('\0').count() > text.len() / 4 {
         return Err(std::io::Error::other("it is no text; decompress it, or save it as UTF-8"));
     }
-    let lines = Vec::from_iter(text.lines().skip((skipped > 0).into()));
+    let lines = Vec::from_iter(text.lines().skip((skipped > 0).into()).map(shortened));
     Ok(json!(lines[lines.len().saturating_sub(LINES_MAX)..]))
+}
+
+/// It ends between two words, since the password in half of a URL could not be told from a host.
+fn shortened(line: &str) -> &str {
+    if line.len() <= LINE_MAX_BYTES {
+        return line;
+    }
+    &line[..line.as_bytes()[..LINE_MAX_BYTES].iter().rposition(|it| *it == b' ').unwrap_or(0)]
 }
