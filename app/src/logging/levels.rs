@@ -10,7 +10,7 @@ use super::{level, TARGETS};
 const ROOT: &str = "root";
 const AUDIT: &str = "audit";
 /// From quiet to verbose. Kafka writes them in upper case.
-const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+pub const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 const CHANGED_MAX: usize = 100;
 const NAME_MAX_BYTES: usize = 200;
 

@@ -2,7 +2,7 @@
 //! changed while the broker runs. Messages of crates that use `log` (glommio) appear in the same
 //! output.
 
-mod levels;
+pub(crate) mod levels;
 pub mod recent;
 
 use std::io::IsTerminal;

@@ -10,6 +10,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use serde_json::Value;
 use shards::metadata::is_internal;
 
+use crate::logging::levels::ORDER;
+
 /// Their values are names, in metrics, log lines and objects.
 const LABELS: [&str; 9] = [
     "topic",
@@ -22,7 +24,6 @@ const LABELS: [&str; 9] = [
     "rack",
     "transactional_id",
 ];
-const LEVELS: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 /// A shorter word could be part of the program's texts by chance.
 const PART_MIN_BYTES: usize = 6;
 
@@ -40,7 +41,7 @@ pub fn replace(report: &mut Value, names: &[String]) -> std::io::Result<()> {
     names.extend(unknown.iter().filter(|it| it.parse::<IpAddr>().is_ok()).cloned());
     remove_own_words(&mut unknown)?;
     // Some names of metrics are put together at run time.
-    let is_own = |word: &str| word.starts_with("chronik_") || LEVELS.contains(&word);
+    let is_own = |word: &str| word.starts_with("chronik_") || ORDER.contains(&word);
     unknown.retain(|it| !is_own(it) && !is_number(it));
     names.retain(|it| !is_internal(it) && !["__meta", "User"].contains(&&**it));
     let mut numbers = BTreeMap::new();

@@ -10,7 +10,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::mpsc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 use serde::{Deserialize, Serialize};
@@ -23,12 +23,12 @@ use super::report::Format;
 use super::topic::flags::switch;
 use crate::config::Resolved;
 use crate::failure::{Exit, Failure};
-use crate::input::path;
+use crate::input::{moment, path};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Report {
-    time_s: u64,
+    time_s: i64,
     /// Sentences about what could not be collected.
     missing: Vec<String>,
     status: Option<Value>,
@@ -65,7 +65,7 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (source, matches) = matches.subcommand().expect("a subcommand is required");
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let now = moment::now_ms() / 1000;
     let report = if source == "cluster" { cluster::collect()? } else { local::collect(matches) };
     let of_nodes = report.nodes.iter().flat_map(|node| {
         let id = node.node_id.map(|it| format!("Node {it}: ")).unwrap_or_default();
