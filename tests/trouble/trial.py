@@ -27,6 +27,8 @@ from troubles import TROUBLES, Scene
 MEMORY = {"ample": "512MiB", "scarce": "16MiB"}
 # The applications run for so long before and after the trouble. Each producer sends at least once meanwhile.
 CALM_SECONDS = 7
+# After three lookups that find no leader, Sarama fails all records of the partition for so long without asking a broker.
+CIRCUIT_BREAKER_SECONDS = 10
 # The request timeout of Java and librdkafka. A wait that reaches it makes clients send again.
 WAIT_MAX_SECONDS = 30
 
@@ -88,7 +90,7 @@ def observe(plan: Plan, scene: Scene, producers: Producers) -> Result:
         wait_until("the consumers receive records", lambda: all(reader.received_at for reader in readers.values()))
         time.sleep(CALM_SECONDS)
         trouble.cause(scene)
-        time.sleep(CALM_SECONDS)
+        time.sleep(CALM_SECONDS + (CIRCUIT_BREAKER_SECONDS if plan.pause_seconds else 0))
         waits = {topic: reader.wait_seconds() for topic, reader in readers.items()}
     producers.prove_working()
     cells = {topic: producers.count(topic) for topic in TOPICS}
