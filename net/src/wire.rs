@@ -305,7 +305,9 @@ impl Writer<'_> {
         if !self.flexible {
             return;
         }
-        let (diverging, leader) = (partition.diverging_epoch, partition.current_leader);
+        // Earlier versions lack the leader's address, and kafka-python fails if it does not know that.
+        let leader = partition.current_leader.filter(|_| version >= 16);
+        let diverging = partition.diverging_epoch;
         self.tags(usize::from(diverging.is_some()) + usize::from(leader.is_some()));
         if let Some(EpochEnd { epoch, end_offset }) = diverging {
             self.head.put_slice(&[0, 4 + 8 + 1]);

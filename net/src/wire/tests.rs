@@ -150,7 +150,7 @@ fn codec_fetch(answer: &FetchAnswer, version: i16) -> FetchResponse {
                 data.diverging_epoch.epoch = epoch;
                 data.diverging_epoch.end_offset = end_offset;
             }
-            if let Some(Leader { id, epoch }) = p.current_leader {
+            if let (Some(Leader { id, epoch }), 16..) = (p.current_leader, version) {
                 data.current_leader.leader_id = BrokerId(id);
                 data.current_leader.leader_epoch = epoch;
             }

@@ -134,6 +134,8 @@ impl Admin for Broker {
         replicas
             .iter()
             .map(|replica| replica.node)
+            // The response must have the address of every leader that it names.
+            .filter(|node| self.is_listed(*node))
             .find(|node| *node != self.node_id() && nodes.may_serve(&image, *node))
     }
 

@@ -203,6 +203,8 @@ fn a_fetch_with_an_old_epoch_is_told_the_leader() {
             let hint = (told.current_leader.leader_id, told.current_leader.leader_epoch);
             assert_eq!((told.error_code, hint), (FENCED_LEADER_EPOCH, (leader, epoch)));
             assert_eq!(response.node_endpoints[0].node_id, leader);
+            let without_addresses = client.call(node, &request, 15).await;
+            assert_eq!(without_addresses.responses[0].partitions[0].current_leader.leader_id.0, -1);
         }
     });
 }
