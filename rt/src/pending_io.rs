@@ -108,6 +108,12 @@ impl PendingIo {
         self.has_stuck(directory, |_| Access::Read)
     }
 
+    /// Whether an operation has been in flight for so long that it must have queued at its device.
+    pub(crate) fn has_queued(&self) -> bool {
+        let samples = self.0.samples.get();
+        self.0.operations.borrow().iter().any(|it| it.since_sample + QUEUED_SAMPLES <= samples)
+    }
+
     /// Resolves when an operation is in flight, or has been since this call.
     pub async fn activity(&self) {
         let begun = self.0.begun.notified();
@@ -229,13 +235,13 @@ mod tests {
         let disk = io.on(1);
         let [a, b, c] = ["a", "b", "c"].map(|name| Rc::new(PathBuf::from(name)));
         let (_removal, first) = (disk.begin_removal(&c), disk.begin(&a, Write));
-        assert_eq!(io.sample(), Some((a.clone(), 0)));
+        assert_eq!((io.sample(), io.has_queued()), (Some((a.clone(), 0)), false));
         let second = disk.begin(&b, Read);
-        assert_eq!(io.sample(), Some((a, 1)));
+        assert_eq!((io.sample(), io.has_queued()), (Some((a, 1)), true));
         drop(first);
         assert_eq!(io.sample(), Some((b, 1)));
         drop(second);
-        assert_eq!(io.sample(), Some((c, 0)));
+        assert_eq!((io.sample(), io.has_queued()), (Some((c, 0)), false));
     }
 
     #[test]

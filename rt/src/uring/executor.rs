@@ -135,6 +135,7 @@ fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
         seed = clock::now().as_nanos().to_le_bytes();
     }
     spec.node.remotes.lock().unwrap_or_else(|p| p.into_inner()).push(Arc::clone(&remote));
+    let pending_io = ring.pending_io.clone();
     let host = Host::new(Arc::clone(&spec.node), ring);
     Rc::new(Core {
         id: ShardId(spec.id),
@@ -144,7 +145,7 @@ fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
         rng: RefCell::new(fastrand::Rng::with_seed(u64::from_le_bytes(seed))),
         common: Arc::clone(&spec.common),
         backend: Backend::Uring(host),
-        pending_io: crate::PendingIo::default(),
+        pending_io,
         long_polls: Default::default(),
         devices: Default::default(),
         ended: Cell::new(false),

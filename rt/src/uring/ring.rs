@@ -66,6 +66,7 @@ pub(crate) struct Ring {
     busy: Cell<u64>,
     /// The disk of the shard's WAL, once it has one.
     pub(super) wal_device: Cell<Option<u64>>,
+    pub(super) pending_io: crate::PendingIo,
     /// All shards that this ring has woken so far.
     bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
     /// Indexes into `bells`.
@@ -99,6 +100,7 @@ impl Ring {
             ops: RefCell::default(),
             busy: Cell::new(0),
             wal_device: Cell::new(None),
+            pending_io: crate::PendingIo::default(),
             bells: RefCell::default(),
             unsubmitted_wakes: RefCell::default(),
             unsubmitted_sends: RefCell::default(),
@@ -276,8 +278,9 @@ impl Ring {
         let mut entry = op.entry();
         // The kernel begins a read or write on the calling thread, and ext4 may wait there for its
         // journal, to update the file's times. So those of other disks begin on a kernel worker. The
-        // WAL's disk is spared that thread switch: while it hangs, the shard can commit nothing anyway.
-        if op.device().zip(self.wal_device.get()).is_some_and(|(device, wal)| device != wal) {
+        // WAL's disk is spared that thread switch until it is slow: a blocked shard would seem dead.
+        let may_block = |(device, wal)| device != wal || self.pending_io.has_queued();
+        if op.device().zip(self.wal_device.get()).is_some_and(may_block) {
             entry = entry.flags(squeue::Flags::ASYNC);
         }
         let key = self.ops.borrow_mut().insert(op);
