@@ -14,6 +14,11 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=${1:?usage: pipelines.sh BINARY [PART…]}
 shift
 [ $# -gt 0 ] || set -- flink fenced iceberg
+# Each part has its own cluster, since the ids that `flink` and `fenced` may keep can together fill the limit.
+if [ $# -gt 1 ]; then
+    "$0" "$binary" "$1" && exec "$0" "$binary" "${@:2}"
+    exit
+fi
 need kcat kcat
 need curl curl
 need javac default-jdk-headless
