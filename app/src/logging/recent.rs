@@ -18,7 +18,7 @@ impl Write for Writer {
         if lines.len() == LINES_MAX {
             lines.pop_front();
         }
-        lines.push_back(line[..line.len().min(LINE_MAX_BYTES)].into());
+        lines.push_back(line[..kept_bytes(line)].into());
         drop(lines);
         io::stderr().write_all(line).map(|()| line.len())
     }
@@ -26,6 +26,14 @@ impl Write for Writer {
     fn flush(&mut self) -> io::Result<()> {
         io::stderr().flush()
     }
+}
+
+/// A long line ends between two words, since the password in half of a URL could not be told from a host.
+pub fn kept_bytes(line: &[u8]) -> usize {
+    if line.len() <= LINE_MAX_BYTES {
+        return line.len();
+    }
+    line[..LINE_MAX_BYTES].iter().rposition(|it| *it == b' ').unwrap_or(0)
 }
 
 /// Without the colours of a terminal.
@@ -38,4 +46,16 @@ pub fn lines() -> Vec<String> {
         parts.fold(first, |all, it| all + it.split_once('m').map_or("", |it| it.1))
     };
     lines.iter().map(|it| plain(it)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_line_does_not_end_within_a_url() {
+        let words = "a".repeat(LINE_MAX_BYTES - 20);
+        Writer.write_all(format!("{words} https://user:password@host/\n").as_bytes()).unwrap();
+        assert!(lines().contains(&words));
+    }
 }

@@ -13,7 +13,7 @@ use serde_json::{json, Value};
 use super::{in_time, Node, Report};
 use crate::cli::{doctor, options};
 use crate::input::{path, text};
-use crate::logging::recent::{LINES_MAX, LINE_MAX_BYTES};
+use crate::logging::recent::{kept_bytes, LINES_MAX, LINE_MAX_BYTES};
 
 const FILES_MAX: usize = 2000;
 /// For each part. A disk may hang.
@@ -97,14 +97,7 @@ fn last_lines(path: &Path) -> std::io::Result<Value> {
     if bytes.starts_with(b"\x1f\x8b") || text.matches('\0').count() > text.len() / 4 {
         return Err(std::io::Error::other("it is no text; decompress it, or save it as UTF-8"));
     }
-    let lines = Vec::from_iter(text.lines().skip((skipped > 0).into()).map(shortened));
+    let lines = text.lines().skip((skipped > 0).into());
+    let lines = Vec::from_iter(lines.map(|it| &it[..kept_bytes(it.as_bytes())]));
     Ok(json!(lines[lines.len().saturating_sub(LINES_MAX)..]))
-}
-
-/// It ends between two words, since the password in half of a URL could not be told from a host.
-fn shortened(line: &str) -> &str {
-    if line.len() <= LINE_MAX_BYTES {
-        return line;
-    }
-    &line[..line.as_bytes()[..LINE_MAX_BYTES].iter().rposition(|it| *it == b' ').unwrap_or(0)]
 }
