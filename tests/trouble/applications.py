@@ -39,6 +39,8 @@ class Client:
     timeout_seconds: int = 30
     # Several producers take turns within the period, so that a trouble meets them in different states.
     instances: int = 1
+    # After three lookups that find no leader, Sarama fails all records of the partition for so long without asking a broker.
+    circuit_breaker_seconds: int = 0
 
 
 CLIENTS = {
@@ -51,7 +53,7 @@ CLIENTS = {
     "rdkafka-acks0": Client("librdkafka", 0.2),
     "rdkafka-txn": Client("librdkafka", 1, is_idempotent=True),
     "franz-go": Client("franz-go", 0.5, is_idempotent=True, timeout_seconds=10),
-    "sarama": Client("sarama", 0.5, timeout_seconds=10),
+    "sarama": Client("sarama", 0.5, timeout_seconds=10, circuit_breaker_seconds=10),
 }
 
 
@@ -152,11 +154,12 @@ class Producers:
 
         wait_until("each record is acknowledged or has failed", have_ended)
 
-    def prove_working(self) -> None:
+    def prove_working(self, is_after_pause: bool = False) -> None:
         """Has each producer deliver a record to both topics. Its wait does not count, because it may have to connect."""
         self.await_results()
         known = set(self.records)
-        for name, client in CLIENTS.items():
+        for name, client in sorted(CLIENTS.items(), key=lambda item: item[1].circuit_breaker_seconds):
+            time.sleep(client.circuit_breaker_seconds if is_after_pause else 0)
             for instance in range(client.instances):
                 self.produce(name, instance)
         self.await_results()

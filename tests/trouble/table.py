@@ -7,6 +7,7 @@ It fails if a run breaks one of these rules:
 - Any other client has no lost, doubled, reordered or failed record while memory is ample, the leaders stay the same, and no disk
   delays a request for as long as its timeout. Java may still reorder records after a rejection for min.insync.replicas.
 - Unless a disk is paused or saturated, no producer or consumer waits for 30 seconds.
+- No leader changes because the disk of a follower pauses.
 - Every producer works again after the trouble.
 """
 

@@ -27,8 +27,6 @@ from troubles import TROUBLES, Scene
 MEMORY = {"ample": "512MiB", "scarce": "16MiB"}
 # The applications run for so long before and after the trouble. Each producer sends at least once meanwhile.
 CALM_SECONDS = 7
-# After three lookups that find no leader, Sarama fails all records of the partition for so long without asking a broker.
-CIRCUIT_BREAKER_SECONDS = 10
 # The request timeout of Java and librdkafka. A wait that reaches it makes clients send again.
 WAIT_MAX_SECONDS = 30
 
@@ -90,9 +88,9 @@ def observe(plan: Plan, scene: Scene, producers: Producers) -> Result:
         wait_until("the consumers receive records", lambda: all(reader.received_at for reader in readers.values()))
         time.sleep(CALM_SECONDS)
         trouble.cause(scene)
-        time.sleep(CALM_SECONDS + (CIRCUIT_BREAKER_SECONDS if plan.pause_seconds else 0))
+        time.sleep(CALM_SECONDS)
         waits = {topic: reader.wait_seconds() for topic, reader in readers.items()}
-    producers.prove_working()
+    producers.prove_working(is_after_pause=plan.pause_seconds > 0)
     cells = {topic: producers.count(topic) for topic in TOPICS}
     leaders_stayed = before == [leadership(topic) for topic in TOPICS]
     return Result(plan, cells, waits, leaders_stayed, metric("chronik_request_memory_waits_total") > 0, refusals(), scene.violations)
@@ -123,6 +121,8 @@ def judge(result: Result) -> list[str]:
     needs_every_replica = len(TROUBLES[plan.trouble].troubled) < len(IDS)
     if needs_every_replica and result.consumer_wait_seconds[TROUBLED] < plan.pause_seconds / 2:
         violations.append("the pause did not stop the troubled topic")
+    if TROUBLES[plan.trouble].keeps_leaders and not result.leaders_stayed:
+        violations.append("a leader has changed")
     if plan.memory == "ample" and result.memory_ran_out:
         violations.append("the ample memory ran out")
     return violations
