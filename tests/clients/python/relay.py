@@ -43,8 +43,13 @@ def produce_with_librdkafka():
 
 
 def consume_with_kafka_python():
-    for message in kafka.KafkaConsumer(*topics, bootstrap_servers=brokers.split(","), group_id=group):
-        say(f"received {message.value.decode()}")
+    """Version 3.0 raises the error of a refused connection if it was waiting for metadata, and can go on afterwards."""
+    consumer = kafka.KafkaConsumer(*topics, bootstrap_servers=brokers.split(","), group_id=group)
+    while True:
+        try:
+            say(f"received {next(consumer).value.decode()}")
+        except kafka.errors.KafkaConnectionError as error:
+            say(f"the consumer goes on after {error!r}")
 
 
 def produce_with_kafka_python():
