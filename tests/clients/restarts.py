@@ -115,6 +115,8 @@ def create_topics(admin, topics):
 
 def check_admin(admin):
     """A long-lived admin client of librdkafka must work while a node is down."""
+    # On Kafka too, it waits for the controller that it has cached, until a call refreshes its metadata (docs/stopping.md).
+    admin.list_topics(timeout=60)
     wait_until("the admin client sees two nodes", lambda: len(admin.describe_cluster().result().nodes) == len(IDS) - 1)
     groups = admin.list_consumer_groups().result()
     assert groups.valid and not groups.errors, groups.errors
