@@ -47,6 +47,7 @@ EXPECTED = {
     "corrupt": (["PartitionDamaged"], {DAMAGED: 1, PROBLEMS: 1}),
     "no-connections": (["CriticalProblem"], {PROBLEMS: 1}),
     "no-issuer": (["NoOauthKeys"], {PROBLEMS: 1}),
+    "audit-fails": (["AuditLogFails"], {}),
 }
 WARNINGS = {"node-killed": "NodeDown", "network-cut": "NodeUnreachable", "undiscovered": "NotMonitored"}
 
@@ -87,8 +88,8 @@ def main():
 
     clusters = start_clusters()
     start_prometheus(clusters)
-    # A node that has keys keeps them, so this one has its fault from the start.
-    await_state({name: ([], {}) for name in EXPECTED} | {"no-issuer": EXPECTED["no-issuer"]})
+    # A node that has keys keeps them, and the audit log is written at startup, so these two have their faults from the start.
+    await_state({name: EXPECTED[name] if name in ("no-issuer", "audit-fails") else ([], {}) for name in EXPECTED})
     print("ok    before the faults, all tiles are 0 and no critical alert fires", flush=True)
 
     inject_faults(clusters)
@@ -122,6 +123,7 @@ def start_clusters():
     oauth += " --sasl-oauthbearer-expected-issuer idp --sasl-oauthbearer-expected-audience kafka"
     # With epoll, disk writes are system calls, which strace can hold up.
     flags = {"disk-hangs": "--io-backend epoll", "no-connections": "--max-connections 4", "no-issuer": oauth}
+    flags["audit-fails"] = "--audit-log-file /dev/full"
     sizes = dict.fromkeys(["healthy", "node-killed", "all-killed", "network-cut"], 3)
     clusters = {name: Cluster(name, sizes.get(name, 1), flags.get(name, "")) for name in [*EXPECTED, "second"]}
     for cluster in clusters.values():
