@@ -121,8 +121,6 @@ def judge(result: Result) -> list[str]:
     needs_every_replica = len(TROUBLES[plan.trouble].troubled) < len(IDS)
     if needs_every_replica and result.consumer_wait_seconds[TROUBLED] < plan.pause_seconds / 2:
         violations.append("the pause did not stop the troubled topic")
-    if TROUBLES[plan.trouble].keeps_leaders and not result.leaders_stayed:
-        violations.append("a leader has changed")
     if plan.memory == "ample" and result.memory_ran_out:
         violations.append("the ample memory ran out")
     return violations

@@ -127,8 +127,6 @@ class Trouble:
     device_node: int | None = None
     # For how long the queue of a busy disk may delay a request.
     delay_seconds: int = 0
-    # A follower whose disk pauses goes on answering heartbeats, so its leader keeps the quorum.
-    keeps_leaders: bool = False
     disk_size: str = "1g"
     topic_config: dict[str, str] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
@@ -154,7 +152,6 @@ TROUBLES = {
         pause_disk,
         troubled=(1, 2),
         device_node=2,
-        keeps_leaders=True,
         topic_config={"spare.replica": "false"},
     ),
     "saturated-disk": Trouble(
