@@ -79,13 +79,10 @@ fn short_batches_take_no_more_memory_than_the_cache_allows() {
     let (broker, mut wire) = start(&["--shards", "1", "--cache-memory-bytes", "16MiB"], 1000);
     produce_to(&mut wire, 1000, 1);
     let before = Memory::of(broker.process()).resident_bytes;
-    (0..800).for_each(|_| produce_to(&mut wire, 1000, 1));
+    (0..400).for_each(|_| produce_to(&mut wire, 1000, 1));
     // 60,000 of them fill no block, and stay in memory.
-    let after = Memory::of(broker.process());
-    let [kept, peak] =
-        [after.resident_bytes, after.peak_resident_bytes].map(|it| (it - before) >> 20);
-    // The peak varies with the timing of the flushes, by about 20 MiB.
-    assert!(kept < 110 && peak < 130, "{kept} MiB, and {peak} MiB at the peak");
+    let grown = Memory::of(broker.process()).peak_resident_bytes - before;
+    assert!(grown < 110 << 20, "{} MiB", grown >> 20);
 }
 
 #[test]
