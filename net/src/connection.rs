@@ -636,7 +636,10 @@ impl Connection {
             let has_state =
                 written.iter().any(|it| it.api.key != ApiKey::Produce && !it.api.is_fetch());
             // The requests are gone, and the client may take long to read their responses.
-            written.iter_mut().for_each(|entry| entry.charge.set(0));
+            for entry in &mut written {
+                entry.charge.set(0);
+                entry.charge.return_overdraft();
+            }
             let timed = self.sample_socket(&written[0]);
             self.send(responses.take(), bytes, has_state).await;
             let now = self.shard.now();

@@ -67,7 +67,9 @@ pub(crate) const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// take much of the prompt producers' reserve.
 const TRICKLES_AFTER: Duration = Duration::from_millis(250);
 const PROMPT_FRAME: Duration = Duration::from_secs(1);
-/// The room that such a frame keeps, so that it asks for more only if more bytes have arrived.
+/// After a wait for memory, a frame has this time to read the bytes that are in its socket.
+const CATCH_UP: Duration = Duration::from_millis(20);
+/// The room that a trickling frame keeps, so that it asks for more only if more bytes have arrived.
 const TRICKLE_SPARE_BYTES: usize = 1024;
 /// The buffer that a connection gets at least for a large frame.
 const FIRST_GROWTH_BYTES: usize = 64 * 1024;
@@ -92,6 +94,9 @@ pub(crate) struct FrameReader {
     /// Of the present large frame. It begins at the pace of the last one, because a slow line may
     /// pass the first bytes of each frame in a burst.
     pace: Pace,
+    /// How long the present frame has waited for memory, and when it last did.
+    memory_wait: Duration,
+    resumed: rt::Instant,
     /// The size of the last frame, unless it trickled. The next one is expected to be similar.
     last_frame_bytes: usize,
     /// Whether the next wait for a frame reserves only a small buffer, whatever the last frame's size.
@@ -130,6 +135,8 @@ impl FrameReader {
             buffer: BytesMut::new(),
             charge: network.memory.charge_for_requests(),
             pace: Pace::Prompt,
+            memory_wait: Duration::ZERO,
+            resumed: rt::Instant::ZERO,
             last_frame_bytes: 0,
             is_shrunk: false,
             receive_time: Duration::ZERO,
@@ -194,6 +201,7 @@ impl FrameReader {
         idleness: &impl Idleness,
     ) -> Result<(Bytes, Charge), Ended> {
         let mut started = self.begin(idleness).await?;
+        self.memory_wait = Duration::ZERO;
         let length = (&self.buffer[..LENGTH_BYTES]).get_i32();
         let max = match self.expected {
             Expected::Request => self.network.limits.frame_max_bytes,
@@ -322,7 +330,9 @@ impl FrameReader {
         // No prompt frame may wait for the overdraft while its holder waits for an earlier request.
         let may_overdraw = || pace == Pace::Trickle || idleness.is_idle();
         memory.room_for(&mut self.charge, pace, may_overdraw).await;
-        let waited = self.shard.now().saturating_since(since);
+        self.resumed = self.shard.now();
+        let waited = self.resumed.saturating_since(since);
+        self.memory_wait += waited;
         add(&stats.memory_waits, u64::from(!waited.is_zero()));
         waited
     }
@@ -332,16 +342,16 @@ impl FrameReader {
     async fn read_some(&mut self, started: rt::Instant, whole: usize) -> Result<(), Ended> {
         let is_large = whole > LARGE_FRAME_BYTES;
         loop {
-            let waited = self.shard.now().saturating_since(started);
+            let now = self.shard.now();
+            let waited = now.saturating_since(started);
             let mut patience = self.patience(waited)?.min(self.network.limits.stall_when_short);
             if is_large && self.pace == Pace::Prompt {
-                let allowed =
-                    TRICKLES_AFTER + PROMPT_FRAME.mul_f32(self.buffer.len() as f32 / whole as f32);
-                if waited >= allowed {
+                let left = self.prompt_time_left(now, waited, whole);
+                if left.is_zero() {
                     self.begin_trickle();
                     return Ok(());
                 }
-                patience = patience.min(allowed - waited);
+                patience = patience.min(left);
             }
             let read = self.stream.read_into(&mut self.buffer);
             match self.shard.timeout(patience, read).await {
@@ -361,6 +371,20 @@ impl FrameReader {
                 Err(rt::Elapsed) => {}
             }
         }
+    }
+
+    /// The time until the frame counts as trickling, if no more bytes arrive.
+    fn prompt_time_left(&self, now: rt::Instant, waited: Duration, whole: usize) -> Duration {
+        let have = self.buffer.len();
+        let allowed = TRICKLES_AFTER + PROMPT_FRAME.mul_f32(have as f32 / whole as f32);
+        let left = allowed.saturating_sub(waited);
+        if have >= FIRST_GROWTH_BYTES {
+            return left;
+        }
+        // A socket takes so many bytes unread, so a wait for memory has not held the client back. If that
+        // wait were excused, each slow frame in the queue would keep the overdraft for a whole allowance.
+        let to_catch_up = CATCH_UP.saturating_sub(now.saturating_since(self.resumed));
+        left.saturating_sub(self.memory_wait).max(to_catch_up.min(left))
     }
 
     #[cold]

@@ -495,6 +495,39 @@ fn a_full_memory_budget_stops_reading() {
     });
 }
 
+#[test]
+fn a_response_that_is_not_read_does_not_keep_the_overdraft_of_its_request() {
+    use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+    serve(Limits::default(), |server| async move {
+        let _hog = server.network.memory.charge(2 << 30);
+        let (mut reader, mut producer) = (server.client().await, server.client().await);
+        server.recorder.fetched.set(Some(vec![Bytes::from(vec![0; 8 << 20])]));
+        let topic = FetchTopic::default().with_partitions(vec![FetchPartition::default(); 2000]);
+        reader.send(&fetch(0).with_topics(vec![topic]), 4).await.expect("sends");
+        server.sleep_ms(100).await;
+        let began = server.now_ms();
+        producer.call(&large_produce(0), 9).await.expect("an answer");
+        assert!(server.now_ms() < began + 500, "{} ms", server.now_ms() - began);
+    });
+}
+
+#[test]
+fn slow_frames_that_queue_for_the_overdraft_delay_a_prompt_one_only_briefly() {
+    serve(Limits::default(), |server| async move {
+        let _hog = server.network.memory.charge(2 << 30);
+        let mut slow = Vec::new();
+        for _ in 0..20 {
+            let mut client = server.client().await;
+            let frame = client.encode(&large_produce(0), 9).expect("encodes");
+            client.send_bytes(frame.slice(..40_000)).await.expect("sends");
+            slow.push(client);
+        }
+        let (mut producer, began) = (server.client().await, server.now_ms());
+        producer.call(&large_produce(0), 9).await.expect("an answer");
+        assert!(server.now_ms() < began + 1000, "{} ms", server.now_ms() - began);
+    });
+}
+
 /// A connection is closed if it uses memory without making progress while others wait for memory.
 #[test]
 fn a_large_frame_that_stops_arriving_releases_its_memory() {
