@@ -76,13 +76,19 @@ fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
 #[test]
 #[ignore = "long: .ci/run broker-long runs it"]
 fn short_batches_take_no_more_memory_than_the_cache_allows() {
-    let (broker, mut wire) = start(&["--shards", "1", "--cache-memory-bytes", "16MiB"], 1000);
+    // The allocator keeps freed memory for ten seconds, which would add more to the peak on a faster host.
+    let host = |command: &mut std::process::Command| {
+        command.env("MIMALLOC_ARENA_PURGE_MULT", "0");
+    };
+    let broker = Broker::start_on(host, &["--shards", "1", "--cache-memory-bytes", "16MiB"]);
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(create_topic(&mut wire, "orders", 1000), 0);
     produce_to(&mut wire, 1000, 1);
     let before = Memory::of(broker.process()).resident_bytes;
     (0..400).for_each(|_| produce_to(&mut wire, 1000, 1));
     // 60,000 of them fill no block, and stay in memory.
     let grown = Memory::of(broker.process()).peak_resident_bytes - before;
-    assert!(grown < 110 << 20, "{} MiB", grown >> 20);
+    assert!(grown < 95 << 20, "{} MiB", grown >> 20);
 }
 
 #[test]
