@@ -93,7 +93,7 @@ fn note(key: ApiKey) -> &'static str {
             "Entries that the request repeats are deduplicated in the response."
         }
         K::IncrementalAlterConfigs => {
-            "Unknown broker configurations are rejected. Log levels cannot be changed."
+            "Unknown broker configurations are rejected."
         }
         K::ElectLeaders => {
             "An unclean election keeps the most up-to-date live replica (preferring an intact \
