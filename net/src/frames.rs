@@ -381,8 +381,8 @@ impl FrameReader {
         if have >= FIRST_GROWTH_BYTES {
             return left;
         }
-        // A socket takes so many bytes unread, so a wait for memory has not held the client back. If that
-        // wait were excused, each slow frame in the queue would keep the overdraft for a whole allowance.
+        // The socket's buffer had room, so the client could send while the frame waited for memory. That
+        // wait therefore counts. Otherwise each queued slow frame would keep the overdraft for 250 ms or more.
         let to_catch_up = CATCH_UP.saturating_sub(now.saturating_since(self.resumed));
         left.saturating_sub(self.memory_wait).max(to_catch_up.min(left))
     }
