@@ -321,6 +321,11 @@ impl Options {
         }
     }
 
+    /// The size of one shard's write-ahead log. It has at least four files, so it can exceed its part of `wal_budget_bytes`.
+    pub(crate) fn shard_wal_bytes(&self, shards: u16) -> u64 {
+        self.wal_options(shards, Flush::Fdatasync).budget_bytes
+    }
+
     /// The largest record batch that fits into the write-ahead log with `shards` shards.
     pub fn batch_max_bytes(&self, shards: u16) -> u64 {
         raft::payload_max_bytes(self.wal_options(shards, Flush::Fdatasync).body_max_bytes())

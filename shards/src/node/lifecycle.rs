@@ -87,7 +87,7 @@ pub fn start_with(
 async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Broker, StartError> {
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
-    let wal_bytes = options.wal_options(shard.count(), wal::Flush::Fdatasync).budget_bytes;
+    let wal_bytes = options.shard_wal_bytes(shard.count());
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication, wal_bytes));
     let capacity = RINGS_MESSAGES / usize::from(shard.count());
     let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), capacity));

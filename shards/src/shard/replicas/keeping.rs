@@ -73,7 +73,7 @@ impl Keeper {
             shard: shard.clone(),
             context: context.clone(),
             partitions: partitions.clone(),
-            budget_bytes: options.wal_budget_bytes / u64::from(shard.count()),
+            budget_bytes: options.shard_wal_bytes(shard.count()),
             reserve_bytes: options.disk_reserve_bytes,
             floor_bytes: Cell::new(0),
             live_bytes: Cell::new(u64::MAX),
