@@ -142,6 +142,8 @@ fill_kafka() {
 
 create_link() {
     check "a wrong address, CA or password, or a missing permission, gives one message"
+    # Kafka's first TLS handshake and login can take longer than a command waits.
+    eventually "$binary" topic list -b "$secured" --command-config admin.properties
     step 1
     eventually shows 'streams-plaintext-input' chronik link create kafka --dry-run
     run "$binary" certs init --dir other
