@@ -26,7 +26,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("net/client", &["rt", "security", "net"]),
     ("shards/admin", &["rt", "security", "net", "client", "metadata", "coordinators"]),
     ("shards/replication", &["rt", "security", "wal", "raft"]),
-    ("shards/metadata", &["security", "wal", "raft", "log"]),
+    ("shards/metadata", &["security", "wal", "raft"]),
     ("shards/log", &["rt", "wal", "net"]),
     ("shards/coordinators", &["rt", "net"]),
     ("shards/backup", &["rt", "wal", "net", "log", "metadata"]),

@@ -18,7 +18,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Docker's defaults forbid io_uring, which the training must use, and the mounts of buildah.
       options: --privileged --init --ulimit memlock=-1:-1
     env:

@@ -68,15 +68,12 @@ pub(crate) fn open_files_limit() -> io::Result<u64> {
     limit(libc::RLIMIT_NOFILE).map(|limit| limit.soft)
 }
 
-/// `mi_option_purge_delay` of mimalloc 3, in milliseconds. The bindings have no name for it.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
 /// The allocator keeps freed memory for ten seconds before it returns it to the kernel. By default it
 /// does so after one: a busy broker then gets the buffers of its next batches as new pages, which the
 /// kernel must map and clear.
 pub fn keep_freed_memory() {
     // SAFETY: stores a number, which the allocator reads when it frees memory.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000) };
+    unsafe { libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 10_000) };
 }
 
 /// The value of `kernel.io_uring_disabled`, empty if the kernel does not have it.
@@ -149,12 +146,12 @@ fn cpus(list: &[usize]) -> Finding {
 mod tests {
     use super::*;
 
-    /// Options have numbers only, and another version of the allocator may count differently.
+    /// Another version of the allocator may have another default or unit.
     #[test]
     fn the_option_for_freed_memory_is_the_one_whose_default_is_a_second() {
         let delay_ms = || {
             // SAFETY: reads a number.
-            unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }
+            unsafe { libmimalloc_sys::mi_option_get(libmimalloc_sys::mi_option_purge_delay) }
         };
         assert_eq!(delay_ms(), 1_000);
         keep_freed_memory();

@@ -150,10 +150,10 @@ fn texts(xml: &str, path: &[&str]) -> Vec<String> {
         (quick_xml::Reader::from_str(xml), Vec::new(), Vec::new());
     loop {
         match reader.read_event() {
-            Ok(Event::Start(tag)) => open.push(String::from_utf8_lossy(tag.name().0).into_owned()),
+            Ok(Event::Start(tag)) => open.push(tag.name().0.to_owned()),
             Ok(Event::End(_)) => drop(open.pop()),
             Ok(Event::Text(text)) if open[open.len().saturating_sub(path.len())..] == *path => {
-                found.push(String::from_utf8_lossy(&text).trim().to_owned());
+                found.push(text.trim().to_owned());
             }
             Ok(Event::Eof) | Err(_) => return found,
             Ok(_) => {}

@@ -120,7 +120,7 @@ pub(crate) struct Group {
     uncommitted_bytes: u64,
     records: Records,
     /// Record numbers rise from front to back.
-    in_flight: SmallVec<[InFlight; 2]>,
+    in_flight: SmallVec<InFlight, 2>,
     held: Held,
     /// The record of the newest term or vote, until it is durable.
     vote_record: Option<RecordNumber>,

@@ -25,7 +25,7 @@ use crate::transport;
 #[derive(Default)]
 pub(super) struct Held {
     /// These two wait for a record. Record numbers rise from front to back.
-    acknowledgements: SmallVec<[(RecordNumber, Acknowledgement); 2]>,
+    acknowledgements: SmallVec<(RecordNumber, Acknowledgement), 2>,
     votes: Vec<(RecordNumber, Message)>,
     /// Messages that wait for the newest term and vote.
     with_vote: Vec<Outgoing>,
@@ -126,7 +126,7 @@ impl Group {
     }
 
     fn send_now(&self, message: &mut Message, sending: &mut Sending, effects: &mut Effects) {
-        let mut slices = SmallVec::<[&Bytes; 16]>::new();
+        let mut slices = SmallVec::<&Bytes, 16>::new();
         let mut payloads = message.entries.iter().map(|entry| self.payload_to_send(entry));
         let is_in_memory = payloads.all(|payload| payload.map(|it| slices.extend(it)).is_some());
         if !(is_in_memory && sending.at_once(self.owner.group, message, &slices)) {

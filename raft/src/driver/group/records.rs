@@ -31,7 +31,7 @@ pub(super) struct Records {
     last: RecordNumber,
     durable: RecordNumber,
     /// The last record in each frame that is not durable.
-    frames: SmallVec<[(FrameNumber, RecordNumber); 2]>,
+    frames: SmallVec<(FrameNumber, RecordNumber), 2>,
     /// Records that the log does not have yet, in order. They are the newest ones.
     queued: VecDeque<Queued>,
     last_touched: FrameNumber,
