@@ -23,7 +23,7 @@ for release in "${1:-$last}" $complete; do
     fi
 done
 . tests/clients/install.sh
-need python3 python3
+need_python3
 
 # In the usual target directory, the variables of `describe` would make cargo build the dependencies again.
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}/public-api")

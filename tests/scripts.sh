@@ -8,7 +8,7 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 # shellcheck source=clients/lib.sh
 . "$root/tests/clients/lib.sh"
 [ $# -gt 0 ] || set -- api environment readme parts steps lanes install select simulate unit words fuzz seccomp lint
-need python3 python3
+need_python3
 need pgrep procps
 need systemd-analyze systemd
 
@@ -229,7 +229,7 @@ END
 part_install() {
     copy tests/clients/install.sh tests/environment.sh
     program bin/apt-get <<<'mkdir busy && sleep 0.3 && rmdir busy'
-    program bin/python3 <<<'exit 0'
+    program bin/python3 <<<'echo Python 3.15.0'
     program cache/tools/bin/pip <<<'sleep 0.3'
     program twice <<'END'
 export CHRONIK_TEST_CACHE=$PWD/cache
@@ -241,6 +241,13 @@ END
     run ./twice apt_get update
     run ./twice need_python tools package
     prints_count 1 '^installing package'
+
+    check "a language that is missing or too old is named"
+    run ./twice need_version Go 1.9 echo go1.27.5
+    fails ./twice need_version Go 1.27 echo go1.9.5
+    prints '^error: install Go 1.27 or newer; .* reports 1.9.5$'
+    fails ./twice need_version Go 1.27 absent
+    prints 'reports no version$'
 }
 
 # A cargo with the same real test program in each package. In the package that ABORTS names its tests abort, and in the one that

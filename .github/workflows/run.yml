@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: ${{ inputs.timeout-minutes }}
     container:
       # .ci/run needs root on Debian. Rust is pinned because a new Clippy lint would fail unrelated changes.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Docker's defaults forbid io_uring, namespaces and mounts. The init process reaps orphaned brokers.
       options: --privileged --init --cgroupns=host --ulimit memlock=-1:-1
       volumes:
@@ -41,11 +41,27 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       # Some checks install programs that Debian does not package.
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # Debian's older Maven only fetches the current one.
+      - name: Install Maven
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends maven
+          mvn -q -B dependency:unpack -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=/opt -DmarkersDirectory=/tmp
+          echo /opt/apache-maven-3.10.3/bin >>"$GITHUB_PATH"
       - name: Run the checks
         env:
           PART: ${{ inputs.part }}

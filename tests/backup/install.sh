@@ -35,9 +35,8 @@ weed)
     ;;
 azurite)
     folder=$cache/azurite-$azurite
-    need node nodejs
+    need_node
     if [ ! -f "$folder/.complete" ]; then
-        need npm npm
         echo "installing Azurite $azurite into $folder"
         if ! tries npm install --prefix "$folder" --no-audit --no-fund --ignore-scripts --loglevel error "azurite@$azurite"; then
             echo "error: npm could not install Azurite $azurite"

@@ -4,7 +4,7 @@
 #
 #   tests/clients/exactly-once.sh BINARY [PART…]        parts: copier transactions streams connect groups (default: all)
 #
-# Installs, when missing: kcat, curl, a Java runtime and Maven (Debian packages), and Apache Kafka (Maven Central, by the
+# Installs, when missing: kcat and curl (Debian packages), and Apache Kafka (Maven Central, by the
 # pom.xml beside this file). Every wait has a limit, the first that runs out ends the script, and all processes end with it.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)

@@ -41,6 +41,20 @@ need() {
     exit 1
 }
 
+# need_version NAME LEAST COMMAND…: ends the script unless the first version that the command prints is at least LEAST.
+# Debian's packages of these languages are too old, so nothing is installed.
+need_version() {
+    local found
+    found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || true
+    printf '%s\n' "$2" "${found:-0}" | sort --version-sort --check=quiet && return 0
+    echo "error: install $1 $2 or newer; '${*:3}' reports ${found:-no version}"
+    exit 1
+}
+
+need_java() { need_version JDK 25 javac --version; }
+need_node() { need_version Node.js 26 node --version; }
+need_python3() { need_version Python 3.15 python3 --version; }
+
 # One folder for what the checks fetch; outside the repository, so that it is kept.
 cache=${CHRONIK_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/chronik-tests}
 mkdir -p "$cache"
@@ -56,9 +70,7 @@ need_python() {
 
 make_venv() {
     [ ! -f "$venv/.complete" ] || return 0
-    need python3 python3
-    # Debian packs this apart from python3.
-    python3 -c 'import ensurepip, venv' 2>/dev/null || install_package python3-venv
+    need_python3
     echo "installing $* into $venv"
     if ! python3 -m venv "$venv" || ! tries "$venv/bin/pip" install -q --disable-pip-version-check "$@"; then
         echo "error: pip could not install $*"

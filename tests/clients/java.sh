@@ -3,13 +3,13 @@
 #
 #   tests/clients/java.sh HOST:PORT
 #
-# Installs, when missing: a JDK and Maven (Debian packages), and the client library (Maven Central, by the pom.xml
+# Installs, when missing: the client library (Maven Central, by the pom.xml
 # beside this file, into the cache folder of lib.sh).
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 broker=${1:?usage: java.sh HOST:PORT}
-need javac default-jdk-headless
+need_java
 fetch_kafka
 
 classes=$(mktemp -d)

@@ -3,7 +3,7 @@
 #
 #   tests/clients/kafka-tools.sh HOST:PORT
 #
-# Installs, when missing: a Java runtime and Maven (Debian packages), and Apache Kafka's tools (Maven Central,
+# Installs, when missing: Apache Kafka's tools (Maven Central,
 # by the pom.xml beside this file, into the cache folder of lib.sh). Passes against Apache Kafka itself too.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)

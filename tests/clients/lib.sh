@@ -93,7 +93,7 @@ lacks() {
 
 # Go as go/go.mod asks for it. Go since 1.21 fetches the toolchain it needs by itself; an older one (Debian 12 has
 # 1.19), or none, is replaced by that toolchain from the Go module proxy, into the cache folder.
-GO_VERSION=1.26.0
+GO_VERSION=1.27.5
 need_go() {
     local minor machine module
     minor=$(go version 2>/dev/null | sed -n 's/.*go1\.\([0-9]*\).*/\1/p')
@@ -105,7 +105,7 @@ need_go() {
     esac
     module=golang.org/toolchain@v0.0.1-go$GO_VERSION.linux-$machine
     if [ ! -f "$cache/$module/.complete" ]; then
-        need python3 python3
+        need_python3
         need curl curl
         need update-ca-certificates ca-certificates
         echo "fetching Go $GO_VERSION from the Go module proxy into $cache"
@@ -133,10 +133,10 @@ fetch_jars() {
 }
 
 fetch_pom() { # fetch_pom POM DIRECTORY [MAVEN_OPTION…]
-    need java default-jre-headless
-    need mvn maven
+    need_java
     # The mark is a copy of pom.xml, so that a folder from an older list gets the new jars.
     cmp -s "$1" "$2/.complete" && return 0
+    need_version Maven 3.10 mvn --version
     echo "fetching the jars of $1 from Maven Central into $2"
     # -U: what could not be found before is looked for again.
     if ! tries mvn -q -B -U -f "$1" dependency:copy-dependencies -DoutputDirectory="$2" \
@@ -169,8 +169,7 @@ free_ports() {
 
 # Installs the packages of the suite's node/package-lock.json once, and sets `modules` to their folder.
 need_node_modules() {
-    need node nodejs
-    need npm npm
+    need_node
     modules=$cache/node-$(cksum <"$here/node/package-lock.json" | cut -d' ' -f1)
     if [ ! -f "$modules/.complete" ]; then
         echo "installing the packages of $here/node into $modules"
@@ -198,7 +197,7 @@ in_namespaces() {
 
 # build_relays DIRECTORY: builds the applications of restarts.py, and exports the variables that they need.
 build_relays() {
-    need javac default-jdk-headless
+    need_java
     fetch_kafka
     need_go
     need_node_modules

@@ -3,7 +3,7 @@
 #
 #   tests/clients/node.sh HOST:PORT
 #
-# Installs, when missing: the Debian packages nodejs and npm, and KafkaJS from the npm registry (node/package-lock.json
+# Installs, when missing: KafkaJS from the npm registry (node/package-lock.json
 # pins it) into the cache folder of lib.sh.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)

@@ -5,7 +5,7 @@
 #
 #   tests/clients/pipelines.sh BINARY [PART…]        parts: flink fenced iceberg (default: all)
 #
-# Installs, when missing: kcat, curl, a JDK and Maven (Debian packages), and Kafka, Flink and Iceberg (Maven Central),
+# Installs, when missing: kcat and curl (Debian packages), and Kafka, Flink and Iceberg (Maven Central),
 # and the packages of python/requirements.txt (PyPI).
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -21,7 +21,7 @@ if [ $# -gt 1 ]; then
 fi
 need kcat kcat
 need curl curl
-need javac default-jdk-headless
+need_java
 
 WAIT_SECONDS=${WAIT_SECONDS:-400}
 . "$here/three-brokers.sh"

@@ -4,7 +4,7 @@
 #   tests/clients/python.sh HOST:PORT
 #
 # Installs, when missing: the packages of python/requirements.txt from PyPI, into a virtual environment in the
-# cache folder of lib.sh (python3-venv from Debian where python3 has no venv).
+# cache folder of lib.sh.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"

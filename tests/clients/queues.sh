@@ -14,7 +14,7 @@ shift
 [ $# -gt 0 ] || set -- tools failover ordered streams
 need kcat kcat
 need curl curl
-need javac default-jdk-headless
+need_java
 fetch_kafka
 
 . "$here/three-brokers.sh"

@@ -11,7 +11,7 @@ KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
 . "$here/../launcher.sh"
 binary=${1:?usage: streams.sh BINARY [FIRST_SEED [SEEDS]]}
-need javac default-jdk-headless
+need_java
 fetch_kafka
 
 folder=$(mktemp -d)

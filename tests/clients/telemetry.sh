@@ -6,6 +6,6 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 need_python_clients
-need java default-jdk-headless
+need_java
 fetch_kafka
 TELEMETRY_JARS=$kafka_lib PYTHONPATH=$here/.. in_namespaces sh -c 'ip link set lo up && exec "$@"' sh "$venv/bin/python" "$here/telemetry.py" "$@"

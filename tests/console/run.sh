@@ -6,7 +6,7 @@
 #
 # With CONSOLE_ASSETS=console/web/dist, the browser gets the script and the styles from that folder instead of the binary.
 # CONSOLE_LIMIT_MS shortens the two minutes for which a step waits before it fails.
-# Installs, when missing: Chromium, nginx, Node and npm from Debian, the packages of package-lock.json, and the Python clients of tests/clients.
+# Installs, when missing: Chromium and nginx from Debian, the packages of package-lock.json, and the Python clients of tests/clients.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=../clients/install.sh
@@ -17,8 +17,7 @@ if [[ $# != 1 && ($# != 3 || $2 != --screenshots) ]]; then
 fi
 binary=$(realpath -e "$1")
 
-need node nodejs
-need npm npm
+need_node
 need chromium chromium
 need nginx nginx
 need setpriv util-linux

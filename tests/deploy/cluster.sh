@@ -12,7 +12,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=$(realpath "${1:?usage: cluster.sh BINARY}")
 need prometheus prometheus
 need curl curl
-need python3 python3
+need_python3
 
 export folder binary peers
 folder=$(mktemp -d)

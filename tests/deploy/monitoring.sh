@@ -8,7 +8,7 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../clients/lib.sh"
 need promtool prometheus
-need python3 python3
+need_python3
 rules=$here/../../deploy/prometheus/chronik.rules.yml
 
 check "Prometheus accepts its configuration, also the part for Kubernetes"

@@ -13,7 +13,7 @@ binary=$(realpath "${1:?usage: outages.sh BINARY}")
 need prometheus prometheus
 need ip iproute2
 need strace strace
-need python3 python3
+need_python3
 
 isolated=(unshare --net --mount --pid --fork --kill-child --mount-proc)
 [ "$(id -u)" = 0 ] || isolated+=(--map-root-user)

@@ -5,7 +5,7 @@
 #
 # The section `cluster` has three nodes on each side, and all others have one. faults.sh compares the brokers while nodes fail.
 #
-# Installs, when missing: what tests/clients/lib.sh says (a Java runtime, Maven, Apache Kafka from Maven Central).
+# Installs, when missing: Apache Kafka from Maven Central.
 # Both brokers end with the script; a whole run takes about five minutes. Kafka shows some changes only a while after it has
 # acknowledged them, and on a busy machine a test may ask too early. So differences count if a second run finds some too.
 # A broker of ours that ends, does not start or hangs gets no second run.

@@ -15,7 +15,7 @@ need curl curl
 need jq jq
 need_go
 need_node_modules
-need javac default-jdk-headless
+need_java
 here=$here/../clients fetch_kafka
 need_python "python-$(cksum <"$here/requirements.txt" | cut -d' ' -f1)" -r "$here/requirements.txt"
 # The source archive of python-jsonschema has a copy of the JSON-Schema-Test-Suite.

@@ -4,14 +4,14 @@
 #
 #   tests/security/names.sh [SEED [ROUNDS]]
 #
-# Each round generates rules of both kinds, three inputs for each, and a subject. Installs a JDK and Kafka's jars when missing.
+# Each round generates rules of both kinds, three inputs for each, and a subject. Installs Kafka's jars when missing.
 set -u
 here=$(cd "$(dirname "$0")/../clients" && pwd)
 COMMAND_SECONDS=${COMMAND_SECONDS:-800}
 # shellcheck source=tests/clients/lib.sh
 . "$here/lib.sh"
 cd "$here/../.." || exit 2
-need javac default-jdk-headless
+need_java
 fetch_kafka
 seed=${1:-$RANDOM}
 table=$(mktemp)

@@ -3,7 +3,7 @@
 #
 #   tests/security/stores.sh BINARY
 #
-# Installs, when missing: openssl, curl and a JDK. The broker ends with the script.
+# Installs, when missing: openssl and curl. The broker ends with the script.
 set -u
 own=$(cd "$(dirname "$0")" && pwd)
 here=$own/../clients

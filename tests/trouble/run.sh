@@ -19,7 +19,7 @@ fi
 programs=$(mktemp -d)
 trap 'rm -rf "$programs" "$out"' EXIT
 need mkfs.ext4 e2fsprogs
-need javac default-jdk-headless
+need_java
 fetch_kafka
 need_go
 need_python_clients

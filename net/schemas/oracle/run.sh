@@ -3,14 +3,14 @@
 #
 #   net/schemas/oracle/run.sh [PAIRS]      10,000 by default
 #
-# Installs, when missing: a JDK and Maven (Debian packages), and Avro (Maven Central, by the pom.xml beside this file).
+# Installs, when missing: Avro (Maven Central, by the pom.xml beside this file).
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 # shellcheck source=tests/clients/install.sh
 . tests/clients/install.sh
 # shellcheck source=net/schemas/oracle/fetch.sh
 . net/schemas/oracle/fetch.sh
-need javac default-jdk-headless
+need_java
 fetch_avro
 
 directory=$(mktemp -d)
