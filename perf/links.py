@@ -80,7 +80,7 @@ class Broker:
             sys.exit(f"error: {line}: {ended.stderr.decode()}")
         return ended.stdout.decode()
 
-    def link(self, source: "Broker", flags: str = "") -> None:
+    def link(self, source: Broker, flags: str = "") -> None:
         Path(self.lab.directory, "link.properties").write_text(f"bootstrap.servers={source.address}\n")
         self.run(f"link create link {flags}")
 

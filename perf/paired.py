@@ -13,11 +13,9 @@ import statistics
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from queues import PORT, Lab
 
-Subject = TypeVar("Subject")
 LOADS = {
     "small": "--producers 64 --partitions 1 --record-size 100 --batch-size 200",
     "batches": "--producers 4 --idempotent",
@@ -42,7 +40,7 @@ def cpu_per_request(options: argparse.Namespace, binaries: list[str]) -> list[fl
     return [1e6 * report["broker"]["cpu_s"] / report["produced"]["requests"] for report in reports]
 
 
-def compare(rounds: int, pair: list[Subject], measure: Callable[[list[Subject]], list[float]]) -> str:
+def compare[Subject](rounds: int, pair: list[Subject], measure: Callable[[list[Subject]], list[float]]) -> str:
     """Measures A and B in alternating order, prints each round, and returns the summary."""
     logarithms = []
     for number in range(rounds):

@@ -60,7 +60,7 @@ Results = dict[str, float]
 class Turn:
     """One broker with its topics. `kafka` is that process's id, or 0 for Chronik."""
 
-    def __init__(self, lab: Lab, common: "Common", kafka: int) -> None:
+    def __init__(self, lab: Lab, common: Common, kafka: int) -> None:
         self.lab = lab
         self.common = common
         self.kafka = kafka

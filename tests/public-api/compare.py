@@ -195,7 +195,7 @@ class Describer:
         target = self.item.crate.item(node["id"])
         return self.workspace.resolve(target) if target.number in target.crate.json["paths"] else None
 
-    def within(self, target: Item, node: Json) -> "Describer":
+    def within(self, target: Item, node: Json) -> Describer:
         """Describes the target of a path, with the path's arguments in place of its parameters."""
         parameters = [each["name"] for each in target.inner["generics"]["params"]]
         arguments = node["args"]["angle_bracketed"]["args"] if node["args"] else []

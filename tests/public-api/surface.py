@@ -21,7 +21,7 @@ class Crate:
         self.json: Json = json.loads(file.read_text())
         self.with_hidden = with_hidden
 
-    def item(self, number: int) -> "Item":
+    def item(self, number: int) -> Item:
         return Item(self, str(number))
 
 
@@ -53,7 +53,7 @@ class Item:
         """Whether it has #[doc(hidden)], in a workspace that is read without such items."""
         return not self.crate.with_hidden and bool(self.json) and {"other": "#[doc(hidden)]"} in self.json["attrs"]
 
-    def children(self, numbers: list[int]) -> list["Item"]:
+    def children(self, numbers: list[int]) -> list[Item]:
         return [child for child in map(self.crate.item, numbers) if child.json and not child.is_omitted]
 
 

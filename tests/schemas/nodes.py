@@ -57,7 +57,7 @@ class Node:
         self.login = ""
         self.command_flags = ["-b", self.address]
 
-    def start(self, has_registry: bool = True) -> "Node":
+    def start(self, has_registry: bool = True) -> Node:
         flags = f"--data-dir {self.directory}/data --metrics-port {self.port + 3} --disk-reserve-bytes 0 --wal-budget-bytes 64MiB"
         if "--peers" in self.flags:
             flags += " --bind-addr 127.0.0.1"
@@ -70,7 +70,7 @@ class Node:
         unittest.addModuleCleanup(self.process.stop)
         return self
 
-    def ready(self) -> "Node":
+    def ready(self) -> Node:
         self.process.await_ready()
         return self
 

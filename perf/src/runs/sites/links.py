@@ -56,7 +56,7 @@ class Namespace:
     def ip(self, *commands: str) -> None:
         self.run(["ip", "-batch", "-"], "\n".join(commands) + "\n")
 
-    def route(self, other: "Namespace", device: str) -> None:
+    def route(self, other: Namespace, device: str) -> None:
         self.ip(
             f"link set {device} mtu {MTU_BYTES} txqueuelen {QUEUE_PACKETS} up",
             f"route add {other.address}/32 dev {device} src {self.address}",
