@@ -9,7 +9,7 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 
 #[used]
-#[link_section = ".init_array"]
+#[unsafe(link_section = ".init_array")]
 static CONSTRUCTOR: extern "C" fn() = open_read_only_if_closed;
 
 /// It must not allocate, because `main` has yet to configure the allocator.

@@ -228,7 +228,7 @@ impl Allowance {
             let overflow = (before + arrived).min(self.used().saturating_sub(self.max()));
             (overflow != before).then_some(overflow)
         };
-        let _ = self.0.overflow.fetch_update(AcqRel, Acquire, settle);
+        let _ = self.0.overflow.try_update(AcqRel, Acquire, settle);
     }
 
     #[doc(hidden)]

@@ -23,14 +23,14 @@ impl Pool {
     pub fn lend(&self, wanted: usize) -> Loan {
         let part = |lent| wanted.min(self.size.saturating_sub(lent));
         let (Ok(lent) | Err(lent)) =
-            self.lent.fetch_update(Relaxed, Relaxed, |lent| Some(lent + part(lent)));
+            self.lent.try_update(Relaxed, Relaxed, |lent| Some(lent + part(lent)));
         Loan { pool: self.clone(), amount: part(lent) }
     }
 
     /// Lends all that is wanted if anything is free, so one loan can exceed the size.
     pub(crate) fn overdraw(&self, wanted: usize) -> Option<Loan> {
         let more = |lent| (lent < self.size).then_some(lent + wanted);
-        self.lent.fetch_update(Relaxed, Relaxed, more).ok()?;
+        self.lent.try_update(Relaxed, Relaxed, more).ok()?;
         Some(Loan { pool: self.clone(), amount: wanted })
     }
 

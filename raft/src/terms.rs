@@ -116,7 +116,9 @@ impl Terms {
             u64::from_le_bytes(std::array::from_fn(|byte| item[at + byte]))
         };
         let terms: Vec<(Term, Index)> = items
-            .chunks_exact(ITEM_BYTES)
+            .as_chunks::<ITEM_BYTES>()
+            .0
+            .iter()
             .map(|item| (Term(number(item, 0)), Index(number(item, 8))))
             .collect();
         let (marks, rest) = Marks::split_from(rest, marks)?;

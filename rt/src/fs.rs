@@ -369,7 +369,11 @@ impl File {
     /// owned by the backend, so dropping the future does not cancel it.
     ///
     /// If the file is direct and position or length is not a multiple of 4096.
-    pub fn write_at(&self, buf: Buf, position: u64) -> impl Future<Output = io::Result<Buf>> {
+    pub fn write_at(
+        &self,
+        buf: Buf,
+        position: u64,
+    ) -> impl Future<Output = io::Result<Buf>> + use<> {
         if self.direct {
             assert_eq!(
                 position % BLOCK_BYTES as u64,

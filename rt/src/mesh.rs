@@ -348,12 +348,12 @@ impl<T: Send + 'static> Sender<T> {
         poll_fn(|context| {
             let waiters = &self.inner.senders[self.target];
             let turn = waiting.id.is_some_and(|id| !waiters.borrow().contains(id));
-            if turn || waiters.borrow().is_empty() {
-                if let Some(item) = value.take() {
-                    match self.inner.push(self.target, item, None) {
-                        Ok(()) => return Poll::Ready(()),
-                        Err(item) => value = Some(item),
-                    }
+            if (turn || waiters.borrow().is_empty())
+                && let Some(item) = value.take()
+            {
+                match self.inner.push(self.target, item, None) {
+                    Ok(()) => return Poll::Ready(()),
+                    Err(item) => value = Some(item),
                 }
             }
             waiters.borrow_mut().register(&mut waiting.id, context.waker());

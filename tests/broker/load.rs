@@ -307,13 +307,13 @@ fn follow(consumer: &BaseConsumer<Membership>, group: &Group) -> Diary {
         if consumer.context().moved.swap(false, Ordering::Relaxed) {
             next.clear();
         }
-        if let Some(Err(error)) = &polled {
-            if gives_up(error) {
-                let topics = consumer.subscription().unwrap();
-                let topic = topics.elements().first().map(|it| it.topic().to_owned());
-                consumer.unsubscribe();
-                consumer.subscribe(&[topic.as_deref().unwrap()]).unwrap();
-            }
+        if let Some(Err(error)) = &polled
+            && gives_up(error)
+        {
+            let topics = consumer.subscription().unwrap();
+            let topic = topics.elements().first().map(|it| it.topic().to_owned());
+            consumer.unsubscribe();
+            consumer.subscribe(&[topic.as_deref().unwrap()]).unwrap();
         }
         // Otherwise an error is a broker that is away: librdkafka goes on by itself.
         let taken = polled.and_then(Result::ok);
@@ -321,11 +321,11 @@ fn follow(consumer: &BaseConsumer<Membership>, group: &Group) -> Diary {
         if let Some(message) = taken {
             let (partition, offset) = (message.partition(), message.offset());
             let value = message.payload_view::<str>().unwrap().unwrap().to_owned();
-            if let Some(expected) = next.insert(partition, offset + 1) {
-                if expected != offset {
-                    let what = format!("a member at {partition}/{expected} was given {offset}");
-                    diary.anomalies.push(what);
-                }
+            if let Some(expected) = next.insert(partition, offset + 1)
+                && expected != offset
+            {
+                let what = format!("a member at {partition}/{expected} was given {offset}");
+                diary.anomalies.push(what);
             }
             diary.given.push((partition, offset, value));
             group.given.fetch_add(1, Ordering::Relaxed);

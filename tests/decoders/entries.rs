@@ -172,10 +172,10 @@ pub fn checkpoint(bytes: &[u8]) {
 pub fn state(bytes: &[u8]) {
     let mut sealed = bytes.to_vec();
     let length = bytes.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
-    if let Some(chunk) = sealed.get_mut(4..).and_then(|rest| rest.get_mut(..length)) {
-        if let Some((body, crc)) = chunk.split_last_chunk_mut::<4>() {
-            *crc = crc32c::crc32c(body).to_le_bytes();
-        }
+    if let Some(chunk) = sealed.get_mut(4..).and_then(|rest| rest.get_mut(..length))
+        && let Some((body, crc)) = chunk.split_last_chunk_mut::<4>()
+    {
+        *crc = crc32c::crc32c(body).to_le_bytes();
     }
     for bytes in [Bytes::copy_from_slice(bytes), Bytes::from(sealed)] {
         if let Ok(chunks) = StateChunks::decode(&bytes, None) {
@@ -242,7 +242,7 @@ pub fn offsets(bytes: &[u8]) {
 /// A stored index, whole, as it is and with the checksums of its blocks made right.
 pub fn index(bytes: &[u8]) {
     let mut sealed = bytes.to_vec();
-    for block in sealed.chunks_exact_mut(INDEX_BLOCK_BYTES) {
+    for block in sealed.as_chunks_mut::<INDEX_BLOCK_BYTES>().0 {
         let crc = crc32c::crc32c(&block[8..]);
         block[4..8].copy_from_slice(&crc.to_le_bytes());
     }

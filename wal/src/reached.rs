@@ -198,11 +198,12 @@ pub(crate) async fn run(core: Rc<Core>, mut mark: Mark) {
         };
         // In between, the last frame may still be written.
         let now = matches!(stop, Stop::Running | Stop::Done);
-        if now && reached > mark.says {
-            if let Err(error) = mark.say(&core, reached).await {
-                core.poison(error);
-                return;
-            }
+        if now
+            && reached > mark.says
+            && let Err(error) = mark.say(&core, reached).await
+        {
+            core.poison(error);
+            return;
         }
         if stop == Stop::Done {
             return;

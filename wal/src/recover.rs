@@ -434,7 +434,7 @@ fn spawn(shard: &Shard, core: &Rc<Core>) {
 }
 
 /// A task that a stop of the log waits for.
-fn guarded(core: &Core, task: impl Future<Output = ()>) -> impl Future<Output = ()> {
+fn guarded<F: Future<Output = ()>>(core: &Core, task: F) -> impl Future<Output = ()> + use<F> {
     let guard = core.tasks.enter();
     async move {
         task.await;

@@ -105,12 +105,12 @@ impl Wal {
                 None => {}
             }
         }
-        if let RecordRef::Checkpoint { owner, index, term, .. } = record {
-            if self.core.state().index.conflicts(owner, index, term) {
-                // Truncated explicitly, so that a replay does the same without further rules.
-                let cut = RecordRef::Truncate { owner, from: index.next(), term };
-                self.core.put(&cut.parts(), RecordClass::Needed)?;
-            }
+        if let RecordRef::Checkpoint { owner, index, term, .. } = record
+            && self.core.state().index.conflicts(owner, index, term)
+        {
+            // Truncated explicitly, so that a replay does the same without further rules.
+            let cut = RecordRef::Truncate { owner, from: index.next(), term };
+            self.core.put(&cut.parts(), RecordClass::Needed)?;
         }
         self.core.put(&record.parts(), class)
     }

@@ -80,10 +80,10 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
             }
         }
     }
-    if is_empty_due || !state.gather.is_empty() {
-        if let Some(due) = commits.wait(now, state.gather.backlog_bytes()) {
-            return Next::WaitUntil(due);
-        }
+    if (is_empty_due || !state.gather.is_empty())
+        && let Some(due) = commits.wait(now, state.gather.backlog_bytes())
+    {
+        return Next::WaitUntil(due);
     }
     if is_empty_due {
         state.gather.push_empty(&core.shard, false);

@@ -187,8 +187,8 @@ fn a_change_of_shards_survives_crashes() {
             assert!(!world.is_running(id), "a round waits for ever");
             world.restart(id);
         }
-        let rounds = model.borrow().rounds;
-        rounds
+
+        model.borrow().rounds
     });
     if std::env::var_os("CHRONIK_SEED").is_none() {
         let rounds = rounds.into_iter().sum::<u64>();

@@ -34,7 +34,7 @@ pub(super) fn warnings(set: &Security) -> Vec<String> {
 }
 
 /// The settings that no listener uses.
-fn unused(set: &Security) -> impl Iterator<Item = String> {
+fn unused(set: &Security) -> impl Iterator<Item = String> + use<> {
     let anywhere =
         |is_set: fn(&Security) -> bool| set.by_listener.values().chain([set]).any(is_set);
     let offers = |wanted: fn(&Mechanism) -> bool| {

@@ -90,7 +90,7 @@ impl Config {
     }
 }
 
-pub(super) fn refusals(config: &Config) -> impl Iterator<Item = String> {
+pub(super) fn refusals(config: &Config) -> impl Iterator<Item = String> + use<> {
     let openings =
         config.security.profile.refuses_openings.then(|| config.openings()).into_iter().flatten();
     openings.map(|it| format!("security_profile is strict, and {}; {}", it.found, it.change))

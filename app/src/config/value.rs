@@ -246,7 +246,7 @@ fn bounded(read: Result<i64, Unreadable>, min: i64, max: i64) -> Result<Option<V
 fn time(text: &str, unit_ms: i64) -> Result<i64, Unreadable> {
     let ms =
         no_limit(text).map_or_else(|| amounts::millis(text, unit_ms), |it| Ok(it * unit_ms))?;
-    Some(ms / unit_ms).filter(|_| ms % unit_ms == 0).ok_or_else(|| Unreadable::Time(text.into()))
+    (ms % unit_ms == 0).then_some(ms / unit_ms).ok_or_else(|| Unreadable::Time(text.into()))
 }
 
 fn no_limit(text: &str) -> Option<i64> {

@@ -244,10 +244,10 @@ impl Gossip {
     fn schedule(&mut self, at: Instant, timer: Timer<Member>) {
         self.timers_set += 1;
         let key = (at, self.timers_set);
-        if let Timer::RemoveDown(member) = &timer {
-            if let Some(former) = self.removals.insert(member.uuid, key) {
-                self.timers.remove(&former);
-            }
+        if let Timer::RemoveDown(member) = &timer
+            && let Some(former) = self.removals.insert(member.uuid, key)
+        {
+            self.timers.remove(&former);
         }
         self.timers.insert(key, timer);
     }

@@ -234,7 +234,7 @@ async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
 pub(super) async fn record(console: Console) {
     let lags = &console.observed.lags;
     let mut offsets = 0;
-    for round in 0.. {
+    for round in 0..u64::MAX {
         lags.pause(console.shard(), offsets).await;
         let (mut groups, _) = list(&console.broker, true).await;
         groups.retain(|group| !group.offsets.is_empty());

@@ -271,12 +271,12 @@ impl Splitter {
     }
 
     fn decode(&mut self, is_big_endian: bool) {
-        let unit = |pair: &[u8]| match is_big_endian {
-            true => u16::from_be_bytes([pair[0], pair[1]]),
-            false => u16::from_le_bytes([pair[0], pair[1]]),
+        let unit = |pair: &[u8; 2]| match is_big_endian {
+            true => u16::from_be_bytes(*pair),
+            false => u16::from_le_bytes(*pair),
         };
         let mut decoded_bytes = 0;
-        for character in char::decode_utf16(self.undecoded.chunks_exact(2).map(unit)) {
+        for character in char::decode_utf16(self.undecoded.as_chunks::<2>().0.iter().map(unit)) {
             let Ok(character) = character else { break };
             decoded_bytes += 2 * character.len_utf16();
             self.text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
@@ -342,8 +342,9 @@ impl Splitter {
 }
 
 fn doubt(line: &[u8]) -> Option<Doubt> {
-    let is_wide =
-        |zero: usize| line.chunks_exact(2).all(|pair| pair[zero] == 0 && pair[1 - zero] != 0);
+    let is_wide = |zero: usize| {
+        line.as_chunks::<2>().0.iter().all(|pair| pair[zero] == 0 && pair[1 - zero] != 0)
+    };
     match line.len() >= 4 && (is_wide(0) || is_wide(1)) {
         true => Some(Doubt::Utf16),
         false => line.contains(&b'\r').then_some(Doubt::CarriageReturn),

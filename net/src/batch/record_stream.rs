@@ -42,10 +42,10 @@ impl<'a> RecordStream<'a> {
     /// `None` after the last one.
     pub fn next_chunk(&mut self) -> Result<Option<Records<'_>>, RecordError> {
         self.buffer.drain(..std::mem::take(&mut self.chunk_bytes));
-        if let Some((_, length)) = first_record(&self.buffer)? {
-            if length > self.record_max_bytes {
-                return Err(CompressError::TooLarge { limit_bytes: self.record_max_bytes }.into());
-            }
+        if let Some((_, length)) = first_record(&self.buffer)?
+            && length > self.record_max_bytes
+        {
+            return Err(CompressError::TooLarge { limit_bytes: self.record_max_bytes }.into());
         }
         let filled = self.buffer.len();
         self.buffer.resize(filled + STEP_BYTES, 0);

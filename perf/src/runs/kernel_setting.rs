@@ -41,13 +41,10 @@ impl KernelSetting {
 
 impl Drop for KernelSetting {
     fn drop(&mut self) {
-        if let Some(found) = &self.restore {
-            if let Err(error) = fs::write(self.file, found) {
-                eprintln!(
-                    "warning: {} stays at {} and was {found}: {error}",
-                    self.file, self.in_force
-                );
-            }
+        if let Some(found) = &self.restore
+            && let Err(error) = fs::write(self.file, found)
+        {
+            eprintln!("warning: {} stays at {} and was {found}: {error}", self.file, self.in_force);
         }
     }
 }

@@ -80,7 +80,7 @@ impl Limit {
         let later =
             |until| Some((Instant::from_nanos(until).clamp(now, now + DEBT_MAX) + time).as_nanos());
         // The update never declines.
-        let _ = self.used_until.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, later);
+        let _ = self.used_until.0.try_update(Ordering::Relaxed, Ordering::Relaxed, later);
     }
 }
 

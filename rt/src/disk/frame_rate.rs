@@ -73,7 +73,7 @@ impl FrameRate {
         }
         let own = |next: u64| next.clamp(now, now + WAIT_MAX_NS);
         let advance = |next| Some(own(next) + self.spacing.load(Relaxed));
-        self.next_turn.fetch_update(Relaxed, Relaxed, advance).map_or(now, own)
+        self.next_turn.try_update(Relaxed, Relaxed, advance).map_or(now, own)
     }
 
     fn count(&self, now: u64, stall: Option<u64>) {

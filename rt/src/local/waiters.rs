@@ -13,11 +13,11 @@ pub(crate) struct Waiters {
 impl Waiters {
     /// Adds a waiter at the end, or replaces its waker if it is in the list.
     pub(crate) fn register(&mut self, id: &mut Option<u64>, waker: &Waker) {
-        if let Some(id) = *id {
-            if let Some(entry) = self.queue.iter_mut().find(|entry| entry.0 == id) {
-                entry.1.clone_from(waker);
-                return;
-            }
+        if let Some(id) = *id
+            && let Some(entry) = self.queue.iter_mut().find(|entry| entry.0 == id)
+        {
+            entry.1.clone_from(waker);
+            return;
         }
         self.next_id += 1;
         *id = Some(self.next_id);

@@ -192,7 +192,7 @@ impl Store {
         Ok(())
     }
 
-    fn names(&self, folder: &str, after: &str) -> impl Iterator<Item = String> + '_ {
+    fn names(&self, folder: &str, after: &str) -> impl Iterator<Item = String> + use<'_> {
         let (folder, after) = (format!("{folder}/"), after.to_owned());
         let keys = self.objects.range(format!("{folder}{after}")..).map(|(key, _)| key);
         let names = keys.map_while(move |key| key.strip_prefix(&folder));

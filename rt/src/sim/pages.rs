@@ -89,10 +89,10 @@ impl Pages {
         if len < self.len {
             self.pages.split_off(&len.div_ceil(PAGE_BYTES));
             let within = (len % PAGE_BYTES) as usize;
-            if within > 0 {
-                if let Some(page) = self.pages.get_mut(&(len / PAGE_BYTES)) {
-                    Rc::make_mut(page)[within..].fill(0);
-                }
+            if within > 0
+                && let Some(page) = self.pages.get_mut(&(len / PAGE_BYTES))
+            {
+                Rc::make_mut(page)[within..].fill(0);
             }
         }
         self.len = len;

@@ -437,11 +437,11 @@ impl Inner {
                 state.trace.add(&[3, number as u64, u64::from(core.id.0), now]);
                 let node = &mut state.nodes[number];
                 node.polls += 1;
-                if let Some((at, kind)) = node.crash_at_poll {
-                    if node.polls > at {
-                        node.crash_at_poll = None;
-                        state.crashes_due.insert(number, kind);
-                    }
+                if let Some((at, kind)) = node.crash_at_poll
+                    && node.polls > at
+                {
+                    node.crash_at_poll = None;
+                    state.crashes_due.insert(number, kind);
                 }
                 if state.crashes_due.contains_key(&number) {
                     break;

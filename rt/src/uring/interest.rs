@@ -114,10 +114,10 @@ impl Interest {
             waiting.push(context.waker().clone());
         }
         drop(waiting);
-        if self.armed.get().is_none() {
-            if let Some(ring) = self.ring.upgrade() {
-                ring.arm(self);
-            }
+        if self.armed.get().is_none()
+            && let Some(ring) = self.ring.upgrade()
+        {
+            ring.arm(self);
         }
     }
 

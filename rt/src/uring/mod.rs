@@ -216,7 +216,7 @@ fn prepare(
     backend: IoBackend,
     options: &Options,
     main: &dyn Fn() -> executor::Main,
-) -> Result<(Running, impl FnOnce()), LaunchError> {
+) -> Result<(Running, impl FnOnce() + use<>), LaunchError> {
     let (count, cpus, binds) = (options.shard_count(), options.cpu_list(), options.binds());
     let size = queues::Size::within(limits::raise_locked_memory(), count);
     let node = Arc::new(Node {

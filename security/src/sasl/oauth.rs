@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jsonwebtoken::crypto::{CryptoProvider, KeyUtils, JwtVerifier};
+use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{signature, Algorithm, DecodingKey, DecodingKeyKind, Validation};
 use ring::signature as schemes;

@@ -676,10 +676,10 @@ impl LogState {
 
     /// The segment that covers `offset`, if its bytes are sealed.
     pub fn segment_at(&self, offset: Offset) -> Option<SegmentPart> {
-        if let Some(part) = self.active_part() {
-            if part.base_offset <= offset {
-                return (offset < part.next_offset).then_some(part);
-            }
+        if let Some(part) = self.active_part()
+            && part.base_offset <= offset
+        {
+            return (offset < part.next_offset).then_some(part);
         }
         let after = self.closed.partition_point(|segment| segment.base_offset <= offset);
         let segment = self.closed.get(after.checked_sub(1)?)?;

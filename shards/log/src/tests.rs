@@ -102,7 +102,7 @@ const REMEMBERED_BYTES: usize = 160;
 
 /// What a restart has of the producers' state: that of one moment, not before the checkpoint's.
 fn check_remembered(pieces: &[Bytes], flushed: Index, forgotten: u64) {
-    let entries = pieces.iter().flat_map(|piece| piece.chunks_exact(REMEMBERED_BYTES));
+    let entries = pieces.iter().flat_map(|piece| piece.as_chunks::<REMEMBERED_BYTES>().0);
     let indexes = entries.map(|entry| {
         assert_eq!(entry[8..], [entry[0]; REMEMBERED_BYTES - 8]);
         u64::from_le_bytes(entry[..8].try_into().expect("8 bytes"))

@@ -172,7 +172,11 @@ impl State {
     }
 
     /// The same from a subject on.
-    pub fn found_from<'a>(&'a self, clue: Clue, first: &str) -> impl Iterator<Item = Found<'a>> {
+    pub fn found_from<'a>(
+        &'a self,
+        clue: Clue,
+        first: &str,
+    ) -> impl Iterator<Item = Found<'a>> + use<'a> {
         let entries = self.index.range((clue.clone(), Arc::from(first), i32::MIN)..);
         let entries = entries.take_while(move |(other, ..)| *other == clue);
         entries.map(|(_, subject, number)| (subject, *number, &self.subjects[subject][number]))
@@ -200,7 +204,11 @@ impl State {
             .flat_map(|(subject, all)| all.iter().map(move |(number, it)| (subject, *number, it)))
     }
 
-    pub fn referrers(&self, subject: &str, number: i32) -> impl Iterator<Item = Found<'_>> {
+    pub fn referrers(
+        &self,
+        subject: &str,
+        number: i32,
+    ) -> impl Iterator<Item = Found<'_>> + use<'_> {
         self.found_by(Clue::Reference(Box::new((subject.to_owned(), number))))
     }
 

@@ -101,10 +101,10 @@ impl Inner {
         let port = split(&address)?.1;
         let caller = peer.caller.get().map(|host| SocketAddr::new(host, port));
         let moved_to = caller.filter(|_| peer.has_moved());
-        if let Some(caller) = moved_to {
-            if let Ok(connected) = self.dial_one(caller, destination).await {
-                return Ok(connected);
-            }
+        if let Some(caller) = moved_to
+            && let Ok(connected) = self.dial_one(caller, destination).await
+        {
+            return Ok(connected);
         }
         match (self.dial(&address, attempt, destination).await, caller) {
             (Err(error), Some(caller)) if moved_to.is_none() && error.is_passing() => {

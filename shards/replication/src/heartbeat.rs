@@ -60,7 +60,7 @@ impl HeartbeatConnection {
         net.serving().await;
         let mut pause = Backoff::new(&net.config.limits);
         let mut failures = FailureLog::default();
-        for attempt in 0.. {
+        for attempt in 0..usize::MAX {
             let destination = Destination {
                 purpose: Purpose::Heartbeat,
                 target: (0, 0),
@@ -173,10 +173,11 @@ impl Inner {
     /// The peer has opened its heartbeat connection from this address.
     pub(crate) fn called_from(&self, peer: &PeerView, address: IpAddr) {
         let before = peer.caller.replace(Some(address));
-        if let Some(heartbeat) = &peer.heartbeat {
-            if before != Some(address) && peer.has_moved() {
-                heartbeat.has_moved.notify_one();
-            }
+        if let Some(heartbeat) = &peer.heartbeat
+            && before != Some(address)
+            && peer.has_moved()
+        {
+            heartbeat.has_moved.notify_one();
         }
         self.is_back(peer);
     }

@@ -82,6 +82,7 @@ impl RaftFrame {
         self.senders.push(sender);
     }
 
+    #[expect(clippy::drain_collect, reason = "the list keeps its capacity for the next frame")]
     pub(crate) fn take(&mut self) -> QueuedFrame {
         close(&mut self.copied, &mut self.body);
         let (body, bytes) = (std::mem::take(&mut self.body), std::mem::take(&mut self.bytes));

@@ -61,7 +61,11 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
 
     /// Sends the requests to all shards. Their order is fixed when this returns; the
     /// future returns the answers of all slots in request order.
-    pub fn send<F, Fut>(self, broker: &Broker, run: F) -> impl Future<Output = Vec<T>>
+    pub fn send<F, Fut>(
+        self,
+        broker: &Broker,
+        run: F,
+    ) -> impl Future<Output = Vec<T>> + use<F, Fut, A, T>
     where
         F: Fn(Broker, Vec<Ask<A>>) -> Fut + Copy + Send + 'static,
         Fut: Future<Output = Vec<(usize, T)>> + 'static,

@@ -78,6 +78,6 @@ pub(crate) async fn carry_out(
         ownership::append(broker, (store, &mark), &before, (summary, changes), true).await?;
     tracing::warn!("this cluster has reclaimed {} with point {}", store.url(), claim.number());
     view::publish(broker, bucket, Arc::new(claim)).await;
-    let displaced_point = Some(newest.number()).filter(|_| ownership != Ownership::Incomplete);
+    let displaced_point = (ownership != Ownership::Incomplete).then_some(newest.number());
     Ok(Reclaimed { url: store.url(), was_owner: false, from_point, displaced_point })
 }

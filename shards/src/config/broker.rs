@@ -290,10 +290,8 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
             return Err(ConfigError::AllBrokersOnly(name));
         }
     }
-    if !one_broker {
-        if let Some(names) = names_of(|mode| mode == Mode::PerBroker) {
-            return Err(ConfigError::PerBrokerOnly(names));
-        }
+    if !one_broker && let Some(names) = names_of(|mode| mode == Mode::PerBroker) {
+        return Err(ConfigError::PerBrokerOnly(names));
     }
     changed
         .iter()

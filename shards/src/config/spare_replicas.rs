@@ -112,10 +112,10 @@ pub(crate) fn is_spare_of(image: &Image, group: GroupId, node: NodeId) -> bool {
 pub(crate) fn shown(topic: &Topic, partition: &Partition, leader: Option<NodeId>) -> Vec<NodeId> {
     let nodes = partition.replicas.iter().map(|replica| replica.node);
     let mut shown = Vec::from_iter(nodes.filter(|node| !is_spare(topic, partition, *node)));
-    if let Some((last, leader)) = shown.last_mut().zip(leader) {
-        if is_spare(topic, partition, leader) {
-            *last = leader;
-        }
+    if let Some((last, leader)) = shown.last_mut().zip(leader)
+        && is_spare(topic, partition, leader)
+    {
+        *last = leader;
     }
     shown
 }

@@ -49,7 +49,7 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
 
 /// The hashes of the first user's credentials, the strongest last. Disabled mechanisms are left
 /// out: an operator would overlook them when changing the password.
-fn first_hashes(enabled: &[Mechanism]) -> impl Iterator<Item = Hash> {
+fn first_hashes(enabled: &[Mechanism]) -> impl Iterator<Item = Hash> + use<> {
     let mut hashes = Vec::from(Hash::ALL);
     hashes.retain(|hash| enabled.contains(&Mechanism::Scram(*hash)));
     if hashes.is_empty() {

@@ -65,12 +65,12 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let mut leads = BTreeMap::<NodeId, usize>::new();
     all.iter().filter_map(|led| led.leader).for_each(|node| *leads.entry(node).or_default() += 1);
     let selected: Vec<Led> = all.into_iter().filter(|led| wanted.includes(led)).collect();
-    if let Some(topic) = wanted.topic.as_ref().filter(|_| selected.is_empty()) {
-        if wanted.from.is_none() {
-            let number = wanted.partition.map(|it| format!("partition {it} of "));
-            let what = number.unwrap_or_default();
-            return HttpAnswer::text(404, format!("there is no {what}topic {topic}\n"));
-        }
+    if let Some(topic) = wanted.topic.as_ref().filter(|_| selected.is_empty())
+        && wanted.from.is_none()
+    {
+        let number = wanted.partition.map(|it| format!("partition {it} of "));
+        let what = number.unwrap_or_default();
+        return HttpAnswer::text(404, format!("there is no {what}topic {topic}\n"));
     }
     let mut moves = Vec::new();
     for led in selected {

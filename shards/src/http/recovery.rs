@@ -52,10 +52,10 @@ pub async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
             &"the replicas have changed meanwhile, and nothing is recovered: look at them again",
         );
     }
-    if confirm.is_some() {
-        if let Err(error) = revival::revive(broker, &stalled).await {
-            return refuse(503, &error);
-        }
+    if confirm.is_some()
+        && let Err(error) = revival::revive(broker, &stalled).await
+    {
+        return refuse(503, &error);
     }
     let partitions = stalled.iter().map(describe).collect();
     json(200, &json!(Recovery { partitions, confirm: token, recovered: confirm.is_some() }))

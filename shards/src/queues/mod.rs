@@ -117,7 +117,7 @@ impl Queues {
         partition: GroupId,
         broker: &Broker,
         acknowledgements: &[Acknowledgement],
-    ) -> impl Future<Output = Result<(), ErrorCode>> + 'static {
+    ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let applied = match self.find(&holder.group, partition) {
             Some(queue) => queue.acknowledge(holder, acknowledgements).map(|it| (queue, it)),
             None => {

@@ -261,10 +261,10 @@ impl<H: Clone + 'static, T: 'static> Future for CallFuture<H, T> {
 
 impl<H: Clone + 'static, T> Drop for CallFuture<H, T> {
     fn drop(&mut self) {
-        if let State::Remote { router, to, id, .. } = &self.state {
-            if router.inner.waiting.borrow_mut().remove(id).is_some() {
-                router.post(*to, Message::Cancel { id: *id }, None);
-            }
+        if let State::Remote { router, to, id, .. } = &self.state
+            && router.inner.waiting.borrow_mut().remove(id).is_some()
+        {
+            router.post(*to, Message::Cancel { id: *id }, None);
         }
     }
 }

@@ -18,7 +18,7 @@ fn words(line: &str) -> Vec<&str> {
 fn restricted(
     subject: &Subject,
     operations: &str,
-) -> impl Fn(&Subject, &str) -> std::process::Output {
+) -> impl Fn(&Subject, &str) -> std::process::Output + use<> {
     let password = subject.file("other", b"another password");
     subject.run(&["user", "create", "other", "--password-file", password.to_str().unwrap()]);
     for operation in words(operations) {

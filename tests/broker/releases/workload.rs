@@ -114,7 +114,7 @@ pub fn compacted(nodes: &Nodes) {
     );
     for number in 0..60_u8 {
         let (key, value) = (format!("key-{}", number % 9), vec![number; 50_000]);
-        let value = Some(&value[..]).filter(|_| number % 9 != 4 || number < 30);
+        let value = (number % 9 != 4 || number < 30).then_some(&value[..]);
         send(
             nodes,
             COMPACTED,

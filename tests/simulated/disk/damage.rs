@@ -387,7 +387,7 @@ impl Ground {
     }
 
     /// The files of the folder that this one is in.
-    fn beside(&self, path: &str) -> impl Iterator<Item = &String> {
+    fn beside(&self, path: &str) -> impl Iterator<Item = &String> + use<'_> {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned();
         let of = move |path: &&String| path.rsplit_once('/').is_some_and(|(of, _)| of == folder);
         self.files.keys().filter(of)

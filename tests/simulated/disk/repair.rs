@@ -257,10 +257,10 @@ fn run(ground: &Ground, path: &str, damage: &Damage, seed: u64) -> Result<String
     let served = said::heard(&lines, || serve(&repaired, ground.known(), !seed));
     let served = served.map_err(|refusal| format!("no start: {refusal}"))?;
     let is_old = |line: &&String| line.contains("the write-ahead log of shard");
-    if let Some(line) = lines.take().iter().find(is_old) {
-        if told.iter().all(|told| told.hopeless.is_none()) {
-            return Err(format!("the repaired damage is logged again: {line}"));
-        }
+    if let Some(line) = lines.take().iter().find(is_old)
+        && told.iter().all(|told| told.hopeless.is_none())
+    {
+        return Err(format!("the repaired damage is logged again: {line}"));
     }
     check(ground.known(), &told, &served).map_err(|what| format!("{what}\n{told:#?}"))?;
     let (again, _, _) = repair(&repaired, seed, None);

@@ -201,7 +201,11 @@ fn percentiles(latency: &Latency) -> [(&'static str, Option<f64>); PERCENTILES.l
     })
 }
 
-fn of_phase(phase: &str, limit: Option<Limit>, is_throttled: bool) -> impl Iterator<Item = String> {
+fn of_phase(
+    phase: &str,
+    limit: Option<Limit>,
+    is_throttled: bool,
+) -> impl Iterator<Item = String> + use<> {
     let client = limit.map(|limit| {
         let reason = match limit {
             Limit::Processor => "its thread was always busy",

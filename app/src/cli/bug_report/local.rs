@@ -34,7 +34,7 @@ pub(super) fn collect(matches: &ArgMatches) -> Report {
     match options::resolve(&options::sources(matches)) {
         Ok(resolved) => {
             node = super::of_settings(&resolved);
-            node_id = Some(resolved.config.node_id).filter(|_| !resolved.config.lacks_node_id);
+            node_id = (!resolved.config.lacks_node_id).then_some(resolved.config.node_id);
             let directories = Vec::from_iter(resolved.config.data_dirs().map(Path::to_owned));
             let files = in_time(TIMEOUT, move || files(directories));
             let findings = in_time(TIMEOUT, move || doctor::findings(&resolved, true));

@@ -91,11 +91,10 @@ impl Source<'_> {
             let is_known = is_stable || search.offset == stable;
             if let Some(producer) =
                 search.record.and_then(|it| it.transaction).filter(|_| !is_known)
+                && let Some(aborted) = self.abort_of(producer, search.offset).await?
             {
-                if let Some(aborted) = self.abort_of(producer, search.offset).await? {
-                    aborted_later.push(aborted);
-                    search.record = None;
-                }
+                aborted_later.push(aborted);
+                search.record = None;
             }
         }
         search.age_ms(self.end, shard.wall_ms()).ok_or(None)

@@ -52,12 +52,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             .get(DEAD_LETTER_TOPIC)
             .and_then(|it| it.value.as_deref())
             .filter(|it| !it.is_empty());
-        if let Some(topic) = topic {
-            if let Some(remedy) = dead_letter_remedy(&session, topic).await {
-                output::note(&format!(
-                    "warning: rejected records get no dead letters until you {remedy}"
-                ));
-            }
+        if let Some(topic) = topic
+            && let Some(remedy) = dead_letter_remedy(&session, topic).await
+        {
+            output::note(&format!(
+                "warning: rejected records get no dead letters until you {remedy}"
+            ));
         }
         let shown = settings.iter().filter(|(_, it)| shows_all || it.source == Source::Group);
         let rows = Vec::from_iter(shown.map(

@@ -158,11 +158,12 @@ async fn copy_quotas(
             |it: &&quotas::Quotas| BTreeSet::from_iter(&it.entity) == BTreeSet::from_iter(&entity);
         limits.retain(|key, _| !known.iter().filter(is_same).any(|it| it.limits.contains_key(key)));
         let limits = Vec::from_iter(limits.into_iter().map(|(key, it)| (key, Some(it))));
-        if !is_dry && !limits.is_empty() {
-            if let Err(failure) = quotas::alter(target, &entity, &limits).await {
-                failures.push(failure);
-                continue;
-            }
+        if !is_dry
+            && !limits.is_empty()
+            && let Err(failure) = quotas::alter(target, &entity, &limits).await
+        {
+            failures.push(failure);
+            continue;
         }
         count += limits.len();
     }

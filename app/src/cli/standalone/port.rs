@@ -119,7 +119,7 @@ pub(super) fn check_addresses(config: &Config) -> Result<(), Failure> {
 }
 
 /// The configured ports that serve only HTTP.
-pub(super) fn http_ports(config: &Config) -> impl Iterator<Item = (SocketAddr, Use)> {
+pub(super) fn http_ports(config: &Config) -> impl Iterator<Item = (SocketAddr, Use)> + use<> {
     let all = [
         (config.admin_ip(), config.admin_port, Use::Admin),
         (config.metrics_ip(), config.metrics_port, Use::Metrics),

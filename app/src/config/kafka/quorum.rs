@@ -113,6 +113,9 @@ fn controller_listener(entries: &[Entry]) -> Option<(&str, u16)> {
     Some((host, port))
 }
 
-fn endpoints<'a>(entries: &'a [Entry], list: &str) -> impl Iterator<Item = (String, &'a str, u16)> {
+fn endpoints<'a>(
+    entries: &'a [Entry],
+    list: &str,
+) -> impl Iterator<Item = (String, &'a str, u16)> + use<'a> {
     listeners::entries(last(entries, list).map_or("", Entry::word)).flat_map(listeners::endpoint)
 }

@@ -257,8 +257,7 @@ impl Resolver {
                 _ => Some(listeners::host_or_own(host)),
             };
             // An advertised port that is the bound one follows it.
-            let port =
-                Some(Value::Integer(port.into())).filter(|_| place == 0 || port != bound_port);
+            let port = (place == 0 || port != bound_port).then_some(Value::Integer(port.into()));
             for (name, value) in
                 [(SHORT[2 * place], host.map(Value::Text)), (SHORT[2 * place + 1], port)]
             {

@@ -525,8 +525,8 @@ impl Search {
         let mut machines: Vec<Founding> = Vec::new();
         let mut under_way = Vec::new();
         let count = self.scene.lists.len();
-        for index in 0..count {
-            let node = self.nodes.value(state.nodes[index]);
+        for (index, node) in state.nodes[..count].iter().enumerate() {
+            let node = self.nodes.value(*node);
             machines.push(node.machine.clone().unwrap_or_else(|| {
                 let (machine, effects) = self.scene.start(&Node { starts: 1, ..Node::new(index) });
                 under_way.extend(effects.send.into_iter().map(|(_, message)| message));

@@ -64,7 +64,7 @@ impl FileHeader {
             sequence: fields.u64()?,
             salt: fields.u64()?,
             file_bytes: fields.u64()?,
-            base: Some(fields.u64()?).filter(|_| flags & 1 != 0),
+            base: (flags & 1 != 0).then_some(fields.u64()?),
             is_after_damage: flags & 2 != 0,
         })
     }

@@ -118,7 +118,7 @@ fn unescaped(field: &[u8]) -> Option<Vec<u8>> {
     while let Some(at) = memchr::memchr(b'\\', rest) {
         out.extend_from_slice(&rest[..at]);
         rest = &rest[at..];
-        let units = rest.chunks_exact(6).map_while(|escape| {
+        let units = rest.as_chunks::<6>().0.iter().map_while(|escape| {
             let digits = str::from_utf8(escape.strip_prefix(b"\\u")?).ok()?;
             u16::from_str_radix(digits, 16).ok()
         });

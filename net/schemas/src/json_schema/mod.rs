@@ -125,7 +125,7 @@ impl Node {
         self.children.get(keyword)?.get(name).copied()
     }
 
-    fn each<'a>(&'a self, keyword: &str) -> impl Iterator<Item = (&'a str, usize)> + 'a {
+    fn each<'a>(&'a self, keyword: &str) -> impl Iterator<Item = (&'a str, usize)> + use<'a> {
         self.children.get(keyword).into_iter().flatten().map(|(name, id)| (name.as_str(), *id))
     }
 

@@ -129,7 +129,7 @@ pub(super) fn value_number(enumeration: &EnumDescriptor, name: &str) -> Option<i
 /// The local name of the innermost declaration on a path in the terms of `SourceCodeInfo`.
 pub(super) fn name_at(file: &FileDescriptorProto, path: &[i32]) -> String {
     let mut declaration = file.transcode_to_dynamic();
-    let names = path.chunks_exact(2).map_while(|step| {
+    let names = path.as_chunks::<2>().0.iter().map_while(|step| {
         let list = declaration.take_field_by_number(step[0] as u32)?;
         declaration = list.as_list()?.get(step[1] as usize)?.as_message()?.clone();
         Some(format!(".{}", declared(declaration.get_field_by_name("name")?.as_str()?)))

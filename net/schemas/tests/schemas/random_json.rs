@@ -133,7 +133,7 @@ fn version(mut shape: Rng, noise: &mut Rng, depth: usize) -> Value {
     }
 }
 
-fn judge(schema: &Value) -> impl Fn(&Value) -> bool {
+fn judge(schema: &Value) -> impl Fn(&Value) -> bool + use<> {
     let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
     compiler.set_default_draft(boon::Draft::V7);
     compiler.add_resource("schema:///judge", schema.clone()).unwrap();

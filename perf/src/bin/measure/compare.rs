@@ -71,7 +71,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         // Preallocating the whole default budget would take longer than a short turn itself.
         let mib = WAL_BUDGET_DEFAULT_MIB * crate::scale(matches);
         let mib = mib.clamp(WAL_BUDGET_MIN_MIB, WAL_BUDGET_DEFAULT_MIB) as u64;
-        env::set_var(WAL_BUDGET_VARIABLE, (mib << 20).to_string());
+        // SAFETY: the program has not started a thread yet.
+        unsafe { env::set_var(WAL_BUDGET_VARIABLE, (mib << 20).to_string()) };
     }
 
     let mut session = Session::new(&sides[0].tools, matches)?;

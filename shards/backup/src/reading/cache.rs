@@ -244,7 +244,7 @@ mod tests {
             let read = |reader: usize| {
                 let (cache, shard, counts) = (cache.clone(), shard.clone(), counts.clone());
                 async move {
-                    for position in 0.. {
+                    for position in 0..u64::MAX {
                         let key = ([reader as u8; 16], position);
                         let load = || {
                             let shard = shard.clone();

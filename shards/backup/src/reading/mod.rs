@@ -294,7 +294,7 @@ impl Reader {
         &self,
         object: Reference,
         block: Block,
-    ) -> impl std::future::Future<Output = Result<Bytes, Error>> {
+    ) -> impl std::future::Future<Output = Result<Bytes, Error>> + use<> {
         let store = self.0.store.clone();
         async move { store.block(&object, &block).await }
     }

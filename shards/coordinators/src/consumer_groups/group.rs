@@ -546,10 +546,10 @@ impl Group {
             let restored = Member::restored(member, protocol);
             self.insert(member.member_id.as_str().into(), &value.protocol_type, restored);
         }
-        if let Some(leader) = value.leader.as_deref() {
-            if let Some((id, _)) = self.members.get_key_value(leader) {
-                self.leader = Some(id.clone());
-            }
+        if let Some(leader) = value.leader.as_deref()
+            && let Some((id, _)) = self.members.get_key_value(leader)
+        {
+            self.leader = Some(id.clone());
         }
         self.protocol_type = Some(value.protocol_type.clone()).filter(|name| !name.is_empty());
         self.protocol = value.protocol.clone();

@@ -303,7 +303,7 @@ impl Group {
     }
 
     /// The partitions of a topic that have pending offsets.
-    fn pending_in(&self, topic: &str) -> impl Iterator<Item = i32> + '_ {
+    fn pending_in(&self, topic: &str) -> impl Iterator<Item = i32> + use<'_> {
         let all = (topic.to_owned(), i32::MIN)..=(topic.to_owned(), i32::MAX);
         self.pending_offsets.range(all).map(|((_, partition), _)| *partition)
     }

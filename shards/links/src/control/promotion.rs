@@ -29,7 +29,7 @@ const FRESH: Duration = Duration::from_secs(5);
 const ADOPTION_MAX_MS: i64 = 120_000;
 
 /// The mirrors in one stage, by attempt.
-fn sets(image: &Image, link: &str, stage: Stage) -> impl Iterator<Item = Vec<Arc<Mirror>>> {
+fn sets(image: &Image, link: &str, stage: Stage) -> impl Iterator<Item = Vec<Arc<Mirror>>> + use<> {
     let mut sets = BTreeMap::<u64, Vec<_>>::new();
     for mirror in image.links().of(link).filter(|mirror| mirror.stage == stage) {
         sets.entry(mirror.attempt).or_default().push(mirror.clone());

@@ -66,7 +66,7 @@ fn led<'a>(
     broker: &'a Broker,
     image: &'a Image,
     mirror: &Mirror,
-) -> impl Iterator<Item = (PartitionRef, Term)> + 'a {
+) -> impl Iterator<Item = (PartitionRef, Term)> + use<'a> {
     let partitions =
         image.topic_by_id(mirror.topic).into_iter().flat_map(|topic| &topic.partitions);
     partitions.filter_map(|it| broker.partition(it.group)).filter_map(|partition| {

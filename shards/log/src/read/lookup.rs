@@ -109,10 +109,10 @@ impl PartitionLog {
                 best = Some((time, base));
             }
         }
-        if let Some((time, base)) = self.inner.newest_pending(log_start) {
-            if best.is_none_or(|(most, _)| time > most) {
-                best = Some((time, base));
-            }
+        if let Some((time, base)) = self.inner.newest_pending(log_start)
+            && best.is_none_or(|(most, _)| time > most)
+        {
+            best = Some((time, base));
         }
         let Some((time, base)) = best else { return Ok(None) };
         let batch = self.inner.one_batch(base).await?;

@@ -393,10 +393,10 @@ impl PartitionInner {
         }
         // The first reader rebuilds the index for all who wait here.
         let _turn = self.index_scan.acquire(1).await;
-        if self.rebuilt.borrow().contains(&part.base_offset) {
-            if let Some(found) = self.locate_stored(part, seek).await {
-                return Ok(found);
-            }
+        if self.rebuilt.borrow().contains(&part.base_offset)
+            && let Some(found) = self.locate_stored(part, seek).await
+        {
+            return Ok(found);
         }
         let fresh = rebuild_index(self, part, false).await?;
         Ok((start_of(part, find(&fresh, seek)), false))

@@ -29,12 +29,11 @@ impl Disks {
         self.moved.borrow_mut().insert((identity.topic, identity.partition));
         let topic = self.make_topic(identity, disk).await?;
         // A crash can bring back the folder of an earlier replica. The rename replaces an empty one.
-        if let Some(other) = existing(topic.open_subdir(&identity.partition_folder()).await)? {
-            if !other.list().await?.is_empty() {
-                let what =
-                    format!("{} has the files of an earlier replica", other.path().display());
-                return Err(io::Error::other(what));
-            }
+        if let Some(other) = existing(topic.open_subdir(&identity.partition_folder()).await)?
+            && !other.list().await?.is_empty()
+        {
+            let what = format!("{} has the files of an earlier replica", other.path().display());
+            return Err(io::Error::other(what));
         }
         let future = topic.make_subdir(&name(identity, FUTURE)).await?;
         future.make_subdir(&identity.replica_folder()).await

@@ -338,7 +338,7 @@ impl Acls {
         self.by_kind.retain(|_, names| !names.is_empty());
     }
 
-    fn literal(&self, resource: Resource, name: &str) -> impl Iterator<Item = &Grant> {
+    fn literal(&self, resource: Resource, name: &str) -> impl Iterator<Item = &Grant> + use<'_> {
         self.by_kind
             .get(&(resource, false))
             .and_then(|names| names.get(name))

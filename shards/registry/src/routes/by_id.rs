@@ -81,7 +81,7 @@ fn under_subject<'a>(state: &'a State, clue: &Clue, subject: &str) -> Option<Fou
 }
 
 /// The versions outside the default context.
-fn in_contexts<'a>(state: &'a State, clue: &Clue) -> impl Iterator<Item = Found<'a>> {
+fn in_contexts<'a>(state: &'a State, clue: &Clue) -> impl Iterator<Item = Found<'a>> + use<'a> {
     state.found_from(clue.clone(), ":.").take_while(|it| it.0.starts_with(":."))
 }
 

@@ -172,7 +172,7 @@ impl<'a> Candidate<'a> {
     }
 
     fn has_text_of(&self, other: &Stored) -> bool {
-        let sent = Some(&self.sent.text).filter(|_| !self.normalizes);
+        let sent = (!self.normalizes).then_some(&self.sent.text);
         let mut spellings = [&self.text].into_iter().chain(sent).chain(&self.pinned);
         spellings.any(|it| it.trim() == other.text.trim())
     }

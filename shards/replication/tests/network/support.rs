@@ -316,8 +316,8 @@ impl Lines {
     pub fn collect(run: impl FnOnce()) -> Vec<String> {
         let lines = Lines::default();
         tracing::subscriber::with_default(lines.clone(), run);
-        let lines = std::mem::take(&mut *lines.0.lock().expect("lock"));
-        lines
+
+        std::mem::take(&mut *lines.0.lock().expect("lock"))
     }
 }
 

@@ -166,7 +166,7 @@ impl Caller {
         }
     }
 
-    fn needs(&self, resource: Resource) -> impl Iterator<Item = Operation> {
+    fn needs(&self, resource: Resource) -> impl Iterator<Item = Operation> + use<> {
         let row = table::needs(self.api).unwrap_or_default().iter();
         row.filter(move |(_, kind)| *kind == resource).map(|(operation, _)| *operation)
     }

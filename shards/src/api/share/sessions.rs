@@ -101,7 +101,7 @@ impl Session {
             return Err(no_room(allowance.setting()));
         }
         let counted =
-            node.open.fetch_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
+            node.open.try_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
         counted.map_err(|_| no_room("group.share.max.share.sessions"))?;
         let mut memory = allowance.share(0);
         user.into_iter().for_each(|user| memory.grow_for(user));

@@ -76,7 +76,7 @@ fn plan<A: Admin>(
             let Some(setting) = admin.setting_that_uses(&topic.name) else { return Ok(more) };
             Err(Refusal::new(
                 ErrorCode::PolicyViolation,
-                format!("{} needs one partition while {setting} is set.", &*topic.name),
+                format!("{} needs one partition while {setting} is set.", *topic.name),
             ))
         },
     )

@@ -288,10 +288,10 @@ fn manual(image: &Image, topic: &CreatableTopic) -> Result<Vec<Assignment>, Refu
 /// A new random topic id.
 pub(crate) fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
     loop {
-        if let Some(id) = TopicId::from_random(admin.entropy()) {
-            if image.topic_by_id(id).is_none() {
-                return id;
-            }
+        if let Some(id) = TopicId::from_random(admin.entropy())
+            && image.topic_by_id(id).is_none()
+        {
+            return id;
         }
     }
 }

@@ -136,7 +136,7 @@ impl Offsets {
         for (group, id) in topics {
             let name = match &restore.topic {
                 None => source.topics.get(&id).map(|it| &it.name),
-                Some(one) => Some(&one.name).filter(|_| one.source == id),
+                Some(one) => (one.source == id).then_some(&one.name),
             };
             let Some(name) = name else { continue };
             for (number, state) in (0..).map_while(|it| Some((it, source.partition((id, it))?))) {

@@ -194,10 +194,11 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
         return decision;
     }
     decision.expires_in_ms = version.map(|_| expiry::GRANTED_FOR.as_millis() as u64);
-    if request.maintenance && !request.dry_run {
-        if let Err(error) = submit(StopStep::BeginMaintenance { nodes }).await {
-            return request.refusal(error.to_string());
-        }
+    if request.maintenance
+        && !request.dry_run
+        && let Err(error) = submit(StopStep::BeginMaintenance { nodes }).await
+    {
+        return request.refusal(error.to_string());
     }
     decision
 }

@@ -42,10 +42,11 @@ impl Risks {
     pub async fn of(broker: &Broker, request: &StopRequest, stored: Index) -> Risks {
         let nodes = &request.nodes();
         // Many nodes may wait for their turn, and each would have all links tested every second.
-        if !request.force && nodes.iter().any(|node| !broker.view_of(*node).is_down()) {
-            if let Some(risks) = Risks::of_rival(broker, nodes) {
-                return risks;
-            }
+        if !request.force
+            && nodes.iter().any(|node| !broker.view_of(*node).is_down())
+            && let Some(risks) = Risks::of_rival(broker, nodes)
+        {
+            return risks;
         }
         let cluster = observe(broker, nodes, stored).await;
         let image = &broker.image();

@@ -339,10 +339,10 @@ impl Controller {
                 continue;
             }
             self.publish(&install).await;
-            if self.inner.borrow().is_snapshot_due() {
-                if let Err(error) = self.snapshot(&data, &checkpointed).await {
-                    tracing::warn!("cannot write a snapshot of the metadata: {error}");
-                }
+            if self.inner.borrow().is_snapshot_due()
+                && let Err(error) = self.snapshot(&data, &checkpointed).await
+            {
+                tracing::warn!("cannot write a snapshot of the metadata: {error}");
             }
         }
     }

@@ -58,11 +58,11 @@ impl Search {
             let transaction = header.is_transactional().then_some(header.producer_id);
             if header.is_control() {
                 aborted.retain(|it| !covers(it));
-            } else if transaction.is_none() || !aborted.iter().any(covers) {
-                if let Some((offset, timestamp_ms)) = first_in(shard, batch, self.offset).await {
-                    *self = Search { offset, record: Some(Record { timestamp_ms, transaction }) };
-                    return;
-                }
+            } else if (transaction.is_none() || !aborted.iter().any(covers))
+                && let Some((offset, timestamp_ms)) = first_in(shard, batch, self.offset).await
+            {
+                *self = Search { offset, record: Some(Record { timestamp_ms, transaction }) };
+                return;
             }
             self.offset = self.offset.max(header.next_offset());
         }

@@ -46,7 +46,7 @@ pub(crate) async fn watch(broker: Broker) {
     let pulses =
         shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
     let mut next_overload_round = 0;
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         pulses.beat(shard.id(), shard.now());
         broker.nodes().note_running(&broker.image(), shard.now());
         shard.sleep(INTERVAL).await;

@@ -57,7 +57,7 @@ fn registered(image: &Image, node: NodeId) -> Option<String> {
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let (nodes, Some(network)) = (broker.nodes(), broker.nodes().network()) else { return };
-    for turn in 0usize.. {
+    for turn in 0..usize::MAX {
         broker.shard().sleep(INTERVAL).await;
         let (up, down): (Vec<_>, Vec<_>) =
             network.peers().into_iter().partition(|node| network.is_up(*node));

@@ -117,10 +117,11 @@ impl Workers {
                 if let Some(new) = lags_of(&client, node()).await.ok().filter(|it| *it != lags) {
                     (deadline, lags) = (client.shard.now() + PROGRESS_LIMIT, new);
                 }
-                if lags.len() == PARTITIONS && lags.iter().all(|(_, lag)| *lag == 0) {
-                    if let Ok(letters) = dead_letters(&client, node()).await {
-                        return check(&ledger.borrow(), &lags, &letters);
-                    }
+                if lags.len() == PARTITIONS
+                    && lags.iter().all(|(_, lag)| *lag == 0)
+                    && let Ok(letters) = dead_letters(&client, node()).await
+                {
+                    return check(&ledger.borrow(), &lags, &letters);
                 }
                 client.shard.sleep(10 * PAUSE).await;
             }

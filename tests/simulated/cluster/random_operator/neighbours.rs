@@ -255,7 +255,7 @@ async fn run_job(client: &ClusterClient, name: &str) -> Result<(), i16> {
 
 /// Creates a topic, writes to it and deletes it, again and again.
 async fn pass(client: &ClusterClient) -> Result<(), String> {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let name = format!("passing{number}");
         let create = requests::create_topics([requests::placed_topic(&name, 2, &[1, 2])], 2_000);
         let _ = client.ask(1, &create, 5).await;

@@ -122,7 +122,7 @@ async fn alter(
     quotas: &[Quota],
     removes: bool,
 ) -> Result<(), Failure> {
-    let limits = quotas.iter().map(|it| (it.rate.clone(), Some(it.limit).filter(|_| !removes)));
+    let limits = quotas.iter().map(|it| (it.rate.clone(), (!removes).then_some(it.limit)));
     quotas::alter(session, &entity.parts(), &Vec::from_iter(limits)).await
 }
 

@@ -143,7 +143,7 @@ impl Results {
     }
 
     /// Each with its title.
-    pub fn hardware_tables(&self) -> impl Iterator<Item = (&'static str, Grid)> {
+    pub fn hardware_tables(&self) -> impl Iterator<Item = (&'static str, Grid)> + use<> {
         let disks = self.hardware.disks.iter().map(|disk| {
             vec![
                 disk.node.to_string(),

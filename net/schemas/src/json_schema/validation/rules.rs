@@ -119,9 +119,8 @@ impl Rules {
         let mut builder = Builder { graph, further: Vec::new(), uses: vec![0; count] };
         let root = builder.link(graph.root);
         let mut list = vec![Rule { types: ANY_TYPE, ..Rule::default() }, Rule::default()];
-        for id in NOTHING + 1..count {
+        for (id, (place, ..)) in graph.places.iter().enumerate().skip(NOTHING + 1) {
             list.push(builder.rule(id).map_err(|(keyword, expected)| {
-                let place = &graph.places[id].0;
                 let place = place.json.get(keyword).map_or(place.clone(), |it| place.inner(it));
                 place.invalid(format_args!("{keyword:?} is invalid: it must be {expected}"))
             })?);

@@ -122,7 +122,7 @@ impl StreamsGroup {
         &self,
         tasks: &Tasks,
         role: Role,
-    ) -> impl Iterator<Item = (&Subtopology, Vec<i32>)> {
+    ) -> impl Iterator<Item = (&Subtopology, Vec<i32>)> + use<'_> {
         let all = by_topic(tasks.iter().filter(|(_, it)| **it == role).map(|(task, _)| *task));
         all.into_iter().filter_map(|(at, numbers)| {
             Some((self.topology.subtopologies.get(usize::from(at))?, numbers))

@@ -264,7 +264,7 @@ async fn loaded(broker: &Broker, slots: &[&Slot]) {
     }
 }
 
-fn by_shard(broker: &Broker, items: &[Item]) -> impl Iterator<Item = (ShardId, Vec<Item>)> {
+fn by_shard(broker: &Broker, items: &[Item]) -> impl Iterator<Item = (ShardId, Vec<Item>)> + use<> {
     let mut shards = BTreeMap::<_, Vec<_>>::new();
     for item in items {
         shards.entry(broker.shard_of(item.group)).or_default().push(*item);
