@@ -80,7 +80,9 @@ fn remove_own_words(unknown: &mut BTreeSet<String>) -> std::io::Result<()> {
         long.entry(word.as_bytes()[..PART_MIN_BYTES].to_owned()).or_default().push(word.clone());
     }
     let program = std::fs::read("/proc/self/exe")?;
-    let is_text = |it: &&str| it.len() >= PART_MIN_BYTES && !it.contains("_ZN");
+    // The names of functions, in either of Rust's encodings, are in no message.
+    let is_symbol = |it: &str| it.contains("_ZN") || it.starts_with("_R");
+    let is_text = |it: &&str| it.len() >= PART_MIN_BYTES && !is_symbol(it);
     let texts = program.split(|it| *it == 0).flat_map(<[u8]>::utf8_chunks).map(|it| it.valid());
     for word in texts.filter(is_text).flat_map(words) {
         unknown.remove(word);
