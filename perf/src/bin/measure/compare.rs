@@ -57,7 +57,7 @@ struct Side {
 
 pub fn run(matches: &ArgMatches) -> Result<(), PerfError> {
     let row = row(matches)?;
-    let sides = [
+    let mut sides = [
         Side::new("A", Subject::Chronik, matches)?,
         Side::new("B", Subject::ChronikOther, matches)?,
     ];
@@ -71,8 +71,10 @@ pub fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         // Preallocating the whole default budget would take longer than a short turn itself.
         let mib = WAL_BUDGET_DEFAULT_MIB * crate::scale(matches);
         let mib = mib.clamp(WAL_BUDGET_MIN_MIB, WAL_BUDGET_DEFAULT_MIB) as u64;
-        // SAFETY: the program has not started a thread yet.
-        unsafe { env::set_var(WAL_BUDGET_VARIABLE, (mib << 20).to_string()) };
+        for side in &mut sides {
+            side.tools.server_prefix =
+                vec!["env".to_owned(), format!("{WAL_BUDGET_VARIABLE}={}", mib << 20)];
+        }
     }
 
     let mut session = Session::new(&sides[0].tools, matches)?;
