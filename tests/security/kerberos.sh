@@ -185,6 +185,12 @@ print(*kafka.KafkaConsumer(bootstrap_servers=sys.argv[1], security_protocol="SAS
 done
 logs node 'login on SASL_PLAINTEXT failed: no rule .*alice/admin@AWAY'
 
+check "a command exits without the library's destructors, which abort a thread that still uses it"
+run env LD_DEBUG=files "${list[@]}" $ours
+prints 'calling init: .*libkrb5support'
+prints '^orders'
+lacks 'calling fini: .*libkrb5support'
+
 check "Java and kcat produce and consume, as far as the ACLs allow"
 run kdestroy
 run kcat -b $ours -F keytab.kcat -P -t orders <<<'by kcat'

@@ -105,8 +105,7 @@ pub(crate) fn get() -> Result<&'static Library, String> {
     if let Some(loaded) = LOADED.get() {
         return Ok(loaded);
     }
-    // SAFETY: the name ends with NUL, and the library needs no preparation.
-    let handle = unsafe { libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW) };
+    let handle = open();
     let library = (!handle.is_null()).then(|| Library::of(handle)).flatten().ok_or_else(|| {
         // SAFETY: the last call of `dlopen` or `dlsym` on this thread has failed, and left a text.
         let reason = unsafe { libc::dlerror().as_ref().map(|text| CStr::from_ptr(text)) };
@@ -117,6 +116,36 @@ pub(crate) fn get() -> Result<&'static Library, String> {
         )
     })?;
     Ok(LOADED.get_or_init(|| library))
+}
+
+/// Null if the library cannot be loaded.
+fn open() -> *mut c_void {
+    // SAFETY: the name ends with NUL, and the library needs no preparation.
+    let handle = unsafe { libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW) };
+    #[cfg(target_env = "gnu")]
+    if !handle.is_null() {
+        static ONCE: std::sync::Once = std::sync::Once::new();
+        ONCE.call_once(skip_destructors);
+    }
+    handle
+}
+
+/// The library's destructors destroy its locks when the process exits, and a thread that is still
+/// in a call then aborts. Such a thread may be waiting for the KDC, so the exit cannot wait for it.
+#[cfg(target_env = "gnu")]
+fn skip_destructors() {
+    unsafe extern "C" {
+        fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
+    }
+    extern "C" fn exit_at_once(status: c_int, _: *mut c_void) {
+        // SAFETY: null selects all of C's streams. Rust has flushed its own before it calls `exit`.
+        unsafe {
+            libc::fflush(null_mut());
+            libc::_exit(status)
+        }
+    }
+    // SAFETY: the handler ignores its argument. Handlers run before the destructors of libraries.
+    unsafe { on_exit(exit_at_once, null_mut()) };
 }
 
 impl Library {
@@ -158,7 +187,7 @@ pub(crate) fn realm_of(host: &CStr) -> Option<String> {
     // SAFETY: the names end with NUL, and `dlsym` also searches the libraries that this one needs. The
     // functions have the declared types. The list has a first entry, which is copied before it is freed.
     unsafe {
-        let library = std::ptr::NonNull::new(libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW))?;
+        let library = std::ptr::NonNull::new(open())?;
         let find = |name: &CStr| libc::dlsym(library.as_ptr(), name.as_ptr());
         let begin: Option<unsafe extern "C" fn(*mut Handle) -> i32> =
             std::mem::transmute(find(c"krb5_init_context"));
