@@ -8,7 +8,7 @@
 # It compares rustdoc's JSON, follows re-exports between our crates, and ignores version numbers. A new field, variant or required
 # trait item fails too, if a program could list all of them. An `async fn` may become a `fn` that returns a future.
 # It does not see behaviour, the values of constants and discriminants, braces added to a unit struct or variant, the auto traits
-# of returned futures, the methods of types without a public path, or the versions of other projects' types.
+# of returned futures, the lifetimes that `impl Trait` captures implicitly, the methods of types without a public path, or the versions of other projects' types.
 # Exits with 77 if this clone does not have the commit.
 set -euo pipefail
 [ $# -le 1 ] || { sed -n '2,/^set/{s/^# \{0,1\}//p}' "$0" >&2; exit 2; }

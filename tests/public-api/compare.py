@@ -174,6 +174,9 @@ class Describer:
                 return arguments and f"<{arguments}>"
             case {"resolved_path": only} | {"primitive": only} | {"type": only} | {"lifetime": only} if len(node) == 1:
                 return self.text(only)
+            # `impl Trait` captures all type parameters, whether a `use` lists them or not.
+            case {"param": _}:
+                return ""
             case {"kind": {"type": {"is_synthetic": True}}} | None | False | "none" | "'_":
                 return ""
             case dict():
