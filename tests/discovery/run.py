@@ -9,7 +9,7 @@ gossip: over UDP. aws, k8s: asking servers.py, which answers like the clouds. en
 orders: an operator founds a cluster, adds and removes nodes, and goes on with the last one.
 
 Everything happens in namespaces that end with this process, so the machine's own names and ports are untouched. Needs root, Prometheus, dnsmasq
-(Debian: dnsmasq-base), PyYAML (python3-yaml), etcd (etcd-server) and OpenSSL, and installs all but root if it can. Exit code 77: no namespaces here.
+(Debian: dnsmasq-base), PyYAML (from PyPI), etcd (etcd-server) and OpenSSL, and installs all but root if it can. Exit code 77: no namespaces here.
 """
 
 import glob
@@ -53,8 +53,10 @@ def install(package, is_there):
         fail(f"{package} is missing, and could not be installed")
 
 
-def has_yaml():
-    return subprocess.run([sys.executable, "-c", "import yaml"], stderr=subprocess.DEVNULL).returncode == 0
+def python_with_yaml():
+    script = os.path.join(HERE, "../clients/install.sh")
+    command = '. "$0" && need_python "$1" "$1" >&2 && echo "$venv/bin/python"'
+    return subprocess.check_output(["bash", "-c", command, script, "PyYAML==6.0.5"], text=True).strip()
 
 
 def seconds_until(what, condition):
@@ -601,8 +603,7 @@ if __name__ == "__main__":
         sys.exit(77)
     install("prometheus", lambda: shutil.which("prometheus"))
     install("dnsmasq-base", lambda: shutil.which("dnsmasq"))
-    install("python3-yaml", has_yaml)
     install("etcd-server", lambda: shutil.which("etcd"))
     install("openssl", lambda: shutil.which("openssl"))
     os.environ["CHRONIK_INSIDE"] = "1"
-    os.execvp(SPACES[0], SPACES + [sys.executable, *sys.argv])
+    os.execvp(SPACES[0], SPACES + [python_with_yaml(), *sys.argv])
