@@ -146,6 +146,8 @@ fn gcs(
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_client_options(client())
         .with_http_connector(Connector)
+        // Bulk deletes use the JSON API, which an endpoint for the XML API lacks.
+        .with_disable_bulk_delete(true)
         .with_retry(once());
     for (key, value) in variables(environment, "GOOGLE_") {
         builder = builder.with_config(key, value);
