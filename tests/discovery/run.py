@@ -31,6 +31,7 @@ from launcher import LIMIT_SECONDS, broker, show_logs, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 DEPLOY = os.path.join(HERE, "../../deploy")
+INSTALLER = os.path.join(HERE, "../clients/install.sh")
 MANIFESTS = os.path.join(DEPLOY, "kubernetes/*.yaml")
 SUITES = ["pods", "records", "examples", "gossip", "aws", "k8s", "enrolment", "orders"]
 # How long the resolver keeps what it has heard, also that there is no record.
@@ -47,16 +48,14 @@ def fail(text):
 def install(package, is_there):
     if is_there():
         return
-    script = os.path.join(HERE, "../clients/install.sh")
-    subprocess.run(["bash", "-c", '. "$0" && install_package "$1"', script, package])
+    subprocess.run(["bash", "-c", '. "$0" && install_package "$1"', INSTALLER, package])
     if not is_there():
         fail(f"{package} is missing, and could not be installed")
 
 
 def python_with_yaml():
-    script = os.path.join(HERE, "../clients/install.sh")
     command = '. "$0" && need_python "$1" "$1" >&2 && echo "$venv/bin/python"'
-    return subprocess.check_output(["bash", "-c", command, script, "PyYAML==6.0.5"], text=True).strip()
+    return subprocess.check_output(["bash", "-c", command, INSTALLER, "PyYAML==6.0.5"], text=True).strip()
 
 
 def seconds_until(what, condition):
