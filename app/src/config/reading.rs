@@ -97,6 +97,15 @@ pub(super) fn read(
     }
 }
 
+/// Whether `[]` in a file leaves the option unset.
+pub(super) fn may_be_list(key: &Key) -> bool {
+    match key.kind {
+        Kind::Folders | Kind::Hosts | Kind::Addresses(_) | Kind::Search => true,
+        Kind::Text => !IDENTITIES.contains(&key.name),
+        _ => false,
+    }
+}
+
 fn time(text: &str) -> Reading {
     match amounts::millis(text, 1) {
         Err(error @ Unreadable::CapitalM { as_minutes, .. }) => doubtful(

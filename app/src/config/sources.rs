@@ -67,16 +67,28 @@ impl Resolver {
                 (file::Written::Tables(tables), Kind::Peers) => {
                     self.choose_peers(key, &tables, path, origin);
                 }
-                (file::Written::Empty, Kind::Folders) => {}
+                (file::Written::Empty, _) if reading::may_be_list(key) => {}
                 // These would take any text.
                 (_, Kind::Folders | Kind::Path) => self.mistakes.push(Mistake::Illegal {
                     origin: origin.to_string(),
                     name: key.name.into(),
                     message: format!("this list or date is not {}", key.kind.legal()),
                 }),
-                _ => self.choose(key, "a list or date", origin),
+                _ => self.choose_unreadable(key, origin),
             }
         }
+    }
+
+    /// Most kinds reject the substitute. Where it is legal, a node's data may depend on it, such as the prefix of its bucket.
+    fn choose_unreadable(&mut self, key: &'static Key, origin: Origin) {
+        const SUBSTITUTE: &str = "a list or date";
+        let doubt = format!(
+            "{origin}: `{}`: this list, date, time or long number is ambiguous, and it is read as \
+             `{SUBSTITUTE}`; write the value in quotes",
+            key.name
+        );
+        self.choose(key, SUBSTITUTE, origin);
+        self.doubts.insert(key.name, doubt);
     }
 
     fn choose_peers(

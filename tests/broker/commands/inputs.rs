@@ -115,6 +115,36 @@ fn what_is_ambiguous_stops_a_new_node_and_only_warns_one_with_data() {
 }
 
 #[test]
+fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("chronik.toml");
+    let of_file = |line: &str| {
+        std::fs::write(&file, line).unwrap();
+        check(folder.path(), &["--config", "chronik.toml"], &[])
+    };
+    for name in ["http_hosts", "retry_join", "join", "super_users", "ssl_cipher_suites"] {
+        assert_eq!(checked(of_file(&format!("{name} = []"))).0, json!({}), "{name}");
+    }
+    for line in [
+        "object_store.prefix = 2027-01-08",
+        "rack = 12:30:00",
+        "http_hosts = [1]",
+        "ssl_keystore_password = 12345678901234567890",
+        "cluster_name = []",
+    ] {
+        let (code, said) = refusal(output(&mut of_file(line)));
+        assert!(
+            code == 2 && said.contains("chronik.toml:1") && said.contains("in quotes"),
+            "{said}"
+        );
+    }
+    let mut subject = Subject::open(&[]);
+    subject.broker.terminate();
+    subject.broker.restart_with(&["--shards", "2", "--config", file.to_str().unwrap()]);
+    assert!(subject.broker.log().contains("is read as `a list or date`"));
+}
+
+#[test]
 fn no_new_reading_leads_a_node_away_from_its_records() {
     let folder = tempfile::tempdir().unwrap();
     let kafkas = [("CHRONIK_KAFKA_ENVIRONMENT", "true"), ("KAFKA_LOG_DIRS", "other")];
