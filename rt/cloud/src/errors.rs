@@ -43,7 +43,7 @@ pub fn asks_for_checksum(error: &Error) -> bool {
 }
 
 /// The code and the message in a server's XML, or else the error with its first cause.
-fn said(error: &Error, whole: &str) -> String {
+pub fn said(error: &Error, whole: &str) -> String {
     let element = |name: &str| whole.split_once(&format!("<{name}>"))?.1.split(['<', '\n']).next();
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();

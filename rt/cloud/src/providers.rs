@@ -231,6 +231,12 @@ fn once() -> RetryConfig {
 
 impl From<object_store::Error> for SettingsError {
     fn from(error: object_store::Error) -> SettingsError {
-        SettingsError(format!("the settings of the object store are incomplete or wrong: {error}"))
+        let said = crate::errors::said(&error, &error.to_string());
+        SettingsError(match said.contains("No CA certificates") {
+            true => "this host has no CA certificates, which the client of the object store needs also for \
+                     http://: install the package ca-certificates, or name a PEM file in SSL_CERT_FILE"
+                .to_owned(),
+            false => format!("the settings of the object store are incomplete or wrong: {said}"),
+        })
     }
 }

@@ -145,6 +145,22 @@ fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
 }
 
 #[test]
+fn a_host_without_ca_certificates_is_named_as_the_cause() {
+    let folder = tempfile::tempdir().unwrap();
+    let variables = [
+        ("SSL_CERT_FILE", "/dev/null"),
+        ("SSL_CERT_DIR", folder.path().to_str().unwrap()),
+        ("OBJECT_STORE_BACKEND", "s3"),
+        ("S3_BUCKET", "backup"),
+        ("S3_ENDPOINT", "http://localhost:1"),
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+    ];
+    let (code, said) = refusal(output(&mut check(folder.path(), &[], &variables)));
+    assert!(code == 2 && said.contains("install the package ca-certificates"), "{said}");
+}
+
+#[test]
 fn no_new_reading_leads_a_node_away_from_its_records() {
     let folder = tempfile::tempdir().unwrap();
     let kafkas = [("CHRONIK_KAFKA_ENVIRONMENT", "true"), ("KAFKA_LOG_DIRS", "other")];
