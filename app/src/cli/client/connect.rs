@@ -131,8 +131,9 @@ impl From<Error> for Failure {
             Error::UnknownBroker(_) => "try again in a moment; the cluster is changing",
             Error::Connection { error: ClientError::Io(_), .. } => return failure,
             Error::Connection { error: ClientError::Closed, .. } => {
-                "the broker may still wait for its cluster, or for a restore: see `cluster status` and its log. This \
-                 command needs the port of a Kafka listener (Chronik, or Kafka from 2.8), and --command-config for TLS or SASL"
+                "the broker may still wait for its cluster, or for a restore: see its log, and `cluster status` or \
+                 `backup status`. This command needs the port of a Kafka listener (Chronik, or Kafka from 2.8), and \
+                 --command-config for TLS or SASL"
             }
             Error::Connection { address, error: ClientError::BadLength(length) } => {
                 return other_protocol(address, *length).unwrap_or_else(|| failure.hint(NOT_KAFKA));
