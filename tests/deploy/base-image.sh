@@ -16,10 +16,10 @@ make_base_image() {
     run "${buildah[@]}" commit -q base docker.io/library/debian:bookworm-slim
 }
 
-# put_in_base PROGRAM: copies it with its libraries.
+# put_in_base PROGRAM: copies it with Debian's libraries. The image would not find those of a separately installed GCC.
 put_in_base() {
     local file
-    for file in "$(realpath "$1")" $(ldd "$1" | grep -o '/[^ ]*'); do
+    for file in "$(realpath "$1")" $(LD_LIBRARY_PATH="/lib/$(uname -m)-linux-gnu" ldd "$1" | grep -o '/[^ ]*'); do
         install -D "$file" "$work/base$file"
     done
 }
