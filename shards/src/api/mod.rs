@@ -23,6 +23,7 @@ pub mod records;
 pub mod scatter;
 pub mod security;
 pub(crate) mod share;
+mod software;
 mod steps;
 pub(crate) mod streams;
 pub(crate) mod table;

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::service::Software;
 use rt::Instant;
 
 use super::window::Holder;
@@ -39,12 +38,6 @@ pub(super) struct Unsent {
 /// When another node has last named each member. All shards share it.
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<BTreeMap<Id, Instant>>>);
-
-/// The bindings of librdkafka name it in one of the two fields, or have Confluent's name.
-pub fn fetches_in_turn(software: &Software) -> bool {
-    let Software { name, version } = software;
-    name.contains("rdkafka") || version.contains("rdkafka") || name.starts_with("confluent-kafka")
-}
 
 pub fn announce(broker: &Broker, holder: &Holder) {
     let queues = Queues::of(broker);

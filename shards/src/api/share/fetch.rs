@@ -28,6 +28,7 @@ use super::check_level;
 use super::sessions::{self, Session, CLOSE, OPEN};
 use crate::api::errors::Refusal;
 use crate::api::records::current_leaders::CurrentLeaders;
+use crate::api::software::is_librdkafka;
 use crate::api::{quotas, Caller};
 use crate::config::group_settings::GroupSettings;
 use crate::fetch::sessions::TopicKey;
@@ -136,14 +137,7 @@ impl Handler<'_> {
         let (broker, image) = (self.broker, self.broker.image());
         let config = GroupSettings::of(&broker.options().settings, &image, &asked.group);
         self.response.lock_timeout_ms = config.lock_duration().as_millis() as i32;
-        self.fetches_in_turn = config.orders_keys()
-            && self
-                .request
-                .context
-                .software
-                .borrow()
-                .as_ref()
-                .is_some_and(busy_members::fetches_in_turn);
+        self.fetches_in_turn = config.orders_keys() && is_librdkafka(&self.request.context);
         let (names, most) =
             ((&*asked.group, &*asked.member), config.limit("group.share.max.share.sessions"));
         let session = sessions::enter(broker, &self.request.context, names, asked.epoch, most)?;

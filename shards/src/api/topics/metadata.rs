@@ -23,6 +23,7 @@ use super::create_topics;
 use crate::api::admin::Admin;
 use crate::api::audit;
 use crate::api::names::{broker_id, broker_ids, check_topic_name, text, topic_name, METADATA_LOG};
+use crate::api::software::is_librdkafka;
 use crate::api::steps;
 use crate::config::{spare_replicas, BrokerConfig};
 use crate::shard::nodes::departures::SILENT_LISTED_FOR;
@@ -193,14 +194,8 @@ fn brokers<A: Admin>(
 /// librdkafka drops a broker that Metadata omits, but keeps it as a group's cached coordinator. A
 /// transaction that commits offsets then waits for it indefinitely.
 fn listed_absence(context: &ConnectionContext, request: &MetadataRequest) -> Duration {
-    // Its bindings send their own names, and some add the library to their version.
-    let is_librdkafka = context.software.borrow().as_ref().is_some_and(|software| {
-        software.name.starts_with("confluent-kafka")
-            || software.name.contains("rdkafka")
-            || software.version.contains("rdkafka")
-    });
     match request.topics.as_deref() {
-        _ if !is_librdkafka => Duration::ZERO,
+        _ if !is_librdkafka(context) => Duration::ZERO,
         Some([_, ..]) => LISTED_TO_LIBRDKAFKA_FOR,
         // Admin clients request no topics. They send ListGroups to every listed broker, and wait for all.
         _ => SILENT_LISTED_FOR,
