@@ -20,6 +20,7 @@ use net::ConnectionContext;
 use wal::{GroupId, Term};
 
 use crate::api::admin::SUBMIT_TIMEOUT;
+use crate::api::groups::find_coordinator::named_leader;
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
@@ -32,11 +33,13 @@ use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 use crate::shard::nodes::RemoteLeader;
 use crate::shard::{Broker, META_SHARD};
 
-/// How long the creation of partitions waits for their leaders. It takes this long only if most of a
-/// partition's replicas are down.
+/// How long the creation of partitions, or the lookup of a coordinator, waits for leaders. A creation takes
+/// this long only if most of a partition's replicas are down.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
 /// The time between two looks at those leaders.
 const ELECTION_CHECK: Duration = Duration::from_millis(2);
+/// The same for a lookup. It is longer, because thousands of clients can ask at once.
+const COORDINATOR_CHECK: Duration = Duration::from_millis(50);
 
 impl Admin for Broker {
     fn yield_now(&self) -> impl Future<Output = ()> {
@@ -296,6 +299,22 @@ impl Groups for Broker {
 
     fn holder(&self, context: &ConnectionContext) -> Option<net::holders::Holder> {
         context.holder(self.allowances().groups.holders()).cloned()
+    }
+
+    async fn await_election(&self, partition: GroupId) {
+        // Later requests of the connection wait too, so a partition without a majority must not delay them.
+        let can_elect = || {
+            let image = self.image();
+            image.partition_by_group(partition).is_some_and(|located| {
+                let replicas = &located.partition.replicas;
+                let live = replicas.iter().filter(|it| self.nodes().may_serve(&image, it.node));
+                2 * live.count() > replicas.len()
+            })
+        };
+        let until = self.shard().now() + ELECTION_PATIENCE;
+        while named_leader(self, partition).is_none() && can_elect() && self.shard().now() < until {
+            self.shard().sleep(COORDINATOR_CHECK).await;
+        }
     }
 
     fn on_coordinator<T, F, Fut>(&self, partition: GroupId, call: F) -> impl Future<Output = T>

@@ -10,9 +10,11 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use kafka_protocol::messages::{
-    ApiVersionsRequest, MetadataRequest, MetadataResponse, OffsetForLeaderEpochRequest,
+    ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
+    OffsetForLeaderEpochRequest,
 };
-use rt::sim::CrashKind;
+use net::client::Client;
+use rt::sim::{CrashKind, DiskFaults};
 use rt::Instant;
 
 use crate::cluster::client::{fetch_request, name, ClusterClient};
@@ -58,6 +60,63 @@ fn watch(cluster: &Cluster, pause: Duration) -> Seen {
 
 fn lists(response: &MetadataResponse, node: i32) -> bool {
     response.brokers.iter().any(|broker| broker.node_id.0 == node)
+}
+
+async fn connect_as(client: &ClusterClient, node: usize, software: &'static str) -> Client {
+    let address = (client.addresses[node - 1], PORT).into();
+    let mut connection = Client::connect(&client.shard, address, "test").await.unwrap();
+    let hello = ApiVersionsRequest::default()
+        .with_client_software_name(software.into())
+        .with_client_software_version("2.16.1".into());
+    connection.call(&hello, 3).await.unwrap();
+    connection
+}
+
+/// Asks as librdkafka does for a transaction, which gives up after three refusals.
+async fn find_coordinator(client: &ClusterClient, node: usize, software: &'static str) -> i32 {
+    let mut connection = connect_as(client, node, software).await;
+    let request = FindCoordinatorRequest::default().with_key("group".into());
+    let mut found = -1;
+    for backoff_ms in [0, 100, 200] {
+        if found < 0 {
+            client.shard.sleep(Duration::from_millis(backoff_ms)).await;
+            found = connection.call(&request, 2).await.unwrap().node_id.0;
+        }
+    }
+    found
+}
+
+#[test]
+fn librdkafka_finds_a_coordinator_during_a_slow_election() {
+    for_seeds(2, |seed| {
+        let cluster = with_topic(seed, 1, 3);
+        let find = |node, software| {
+            cluster.ask(async move |client| {
+                let began = client.shard.now();
+                let found = find_coordinator(&client, node, software).await;
+                (found, client.shard.now().saturating_since(began))
+            })
+        };
+        find(1, "librdkafka");
+        cluster.world.run_for(10 * SECOND);
+        let old = find(1, "librdkafka").0 as usize;
+        let (asked, other) = (old % 3 + 1, (old + 1) % 3 + 1);
+        let slow = DiskFaults { slow_by_ns: 400_000_000, ..DiskFaults::default() };
+        [asked, other].into_iter().for_each(|node| cluster.disk(node).set_faults(slow.clone()));
+        cluster.crash(old, CrashKind::Kill);
+        cluster.world.run_for(SECOND / 10);
+        assert_eq!(
+            find(asked, "apache-kafka-java").0,
+            -1,
+            "the election is too short for this test"
+        );
+        assert!([asked, other].contains(&(find(asked, "librdkafka").0 as usize)));
+
+        cluster.crash(other, CrashKind::Kill);
+        cluster.world.run_for(10 * SECOND);
+        let (found, took) = find(asked, "librdkafka");
+        assert!(found == -1 && took < SECOND, "without a majority: {found} after {took:?}");
+    });
 }
 
 #[test]
@@ -128,17 +187,7 @@ fn librdkafkas_producers_see_a_stopped_node_for_longer_than_they_cache_a_coordin
     let cluster = with_topic(1, 3, 3);
     let is_listed = |software: &'static str, topic: Option<&'static str>| {
         cluster.ask(async move |client| {
-            let mut connection = net::client::Client::connect(
-                &client.shard,
-                (client.addresses[0], PORT).into(),
-                "test",
-            )
-            .await
-            .unwrap();
-            let hello = ApiVersionsRequest::default()
-                .with_client_software_name(software.into())
-                .with_client_software_version("2.16.1".into());
-            connection.call(&hello, 3).await.unwrap();
+            let mut connection = connect_as(&client, 1, software).await;
             let topic =
                 topic.map(|topic| MetadataRequestTopic::default().with_name(Some(name(topic))));
             let request = MetadataRequest::default().with_topics(Some(Vec::from_iter(topic)));

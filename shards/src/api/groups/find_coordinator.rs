@@ -1,18 +1,20 @@
 //! FindCoordinator (key 10), versions 0 to 6. KIP-699 (several keys from version 4).
 //!
 //! The first request for a coordinator creates `__consumer_offsets` or `__transaction_state` and waits
-//! for it. There is no share coordinator, which only Kafka's brokers look up.
+//! for it. A request of librdkafka also waits for an election. There is no share coordinator, which only Kafka's brokers look up.
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::{GroupId, NodeId};
 use net::audit::Origin;
 use net::{ConnectionContext, ErrorCode};
 
 use super::Groups;
 use crate::api::names::{broker_id, text};
+use crate::api::software::is_librdkafka;
 use crate::api::topics::create_topics;
 use crate::shard::coordination::leader_calls::home_of;
 
@@ -43,6 +45,14 @@ pub async fn handle<G: Groups>(
     };
     if let Ok(topic) = topic {
         ensure_topic(groups, topic).await;
+    }
+    // librdkafka tries three times within half a second. After that, a transaction that commits offsets
+    // hangs until one of its connections changes its state.
+    if let (GROUP, [key]) = (request.key_type, &keys[..])
+        && is_librdkafka(context)
+        && let Some((partition, _)) = home_of(&groups.image(), OFFSETS_TOPIC, key)
+    {
+        groups.await_election(partition).await;
     }
     let found = keys.into_iter().map(|key| match topic {
         Ok(topic) => coordinator(groups, context, topic, key),
@@ -88,8 +98,7 @@ fn coordinator<G: Groups>(
 ) -> Coordinator {
     let leader = || {
         let (partition, _) = home_of(&groups.image(), topic, &key)?;
-        let leader = groups.leadership(partition).leader.filter(|node| groups.is_alive(*node));
-        let node = leader.or_else(|| groups.probable_leader(partition))?;
+        let node = named_leader(groups, partition)?;
         let host = groups.host(groups.image().broker(node)?, context)?;
         Some((node, host))
     };
@@ -102,6 +111,12 @@ fn coordinator<G: Groups>(
             .with_error_message(Some(StrBytes::default())),
         None => refused(key, NOT_AVAILABLE),
     }
+}
+
+/// The node to which clients are sent for this partition's coordinator.
+pub(crate) fn named_leader<G: Groups>(groups: &G, partition: GroupId) -> Option<NodeId> {
+    let leader = groups.leadership(partition).leader.filter(|node| groups.is_alive(*node));
+    leader.or_else(|| groups.probable_leader(partition))
 }
 
 fn refused(key: StrBytes, (code, message): Refusal) -> Coordinator {

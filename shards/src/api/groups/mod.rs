@@ -51,6 +51,12 @@ pub trait Groups: Admin {
         None
     }
 
+    /// Waits briefly while a partition has no leader that clients can use, but can elect one.
+    #[doc(hidden)]
+    fn await_election(&self, _: GroupId) -> impl Future<Output = ()> {
+        async {}
+    }
+
     /// Runs `call` with the coordinators of the shard that owns the Raft group `partition`. The
     /// call has been sent when this returns. The coordinators check whether that shard leads the
     /// partition.
