@@ -1,4 +1,4 @@
-"""The application of restarts.py for librdkafka or kafka-python, with the default settings.
+"""The application of restarts.py for librdkafka or kafka-python, with the default settings except for one that is explained.
 
 relay.py librdkafka|kafka-python BROKERS GROUP TOPIC…
 """
@@ -62,7 +62,9 @@ def produce_with_kafka_python():
 def transact_with_librdkafka(number):
     """The producers differ in their pauses, because a cached coordinator can be lost while one is idle."""
     metadata = confluent_kafka.Consumer({"group.id": transactions, "log_level": 0}).consumer_group_metadata()
-    producer = confluent_kafka.Producer({"bootstrap.servers": brokers, "transactional.id": f"{group}-{number}"})
+    # A second bootstrap would leave a dropped broker in that cache (docs/stopping.md).
+    settings = {"transactional.id": f"{group}-{number}", "metadata.recovery.strategy": "none"}
+    producer = confluent_kafka.Producer({"bootstrap.servers": brokers, **settings})
     producer.init_transactions()
     while True:
         producer.begin_transaction()
