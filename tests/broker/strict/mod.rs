@@ -72,10 +72,15 @@ impl Strict {
 
     /// Waits for an event with these fields, and returns all such.
     fn await_events(&self, fields: Value) -> Vec<Value> {
+        self.await_at_least(1, fields)
+    }
+
+    fn await_at_least(&self, count: usize, fields: Value) -> Vec<Value> {
         let has =
             |event: &Value| fields.as_object().unwrap().iter().all(|(key, it)| event[key] == *it);
-        eventually(&fields.to_string(), || self.events().iter().any(has));
-        self.events().into_iter().filter(has).collect()
+        let matching = || Vec::from_iter(self.events().into_iter().filter(has));
+        eventually(&format!("{count} of {fields}"), || matching().len() >= count);
+        matching()
     }
 
     /// A connection with TLS, from this address of the machine.

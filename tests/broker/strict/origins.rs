@@ -35,7 +35,7 @@ fn a_start_audits_each_of_its_changes_once() {
     }
     assert!(has_initial_password(&node, "rescue"));
     node.await_events(json!({ "event": "login", "principal": "User:rescue" }));
-    let created = node.await_events(json!({ "origin": "start", "action": "SetPassword" }));
+    let created = node.await_at_least(2, json!({ "origin": "start", "action": "SetPassword" }));
     let created = created.iter().map(|it| json!([it["resource"], it["details"]["setting"]]));
     assert_eq!(
         Value::from_iter(created),
@@ -79,7 +79,8 @@ fn a_restore_does_not_revive_the_initial_user() {
     node.await_events(
         json!({ "origin": "restore", "action": "DeletePassword", "resource": "admin" }),
     );
-    assert_eq!(count(&node, "restore", "CreateAcls"), 2);
+    let restored = node.await_at_least(2, json!({ "origin": "restore", "action": "CreateAcls" }));
+    assert_eq!(restored.len(), 2);
 }
 
 #[test]
@@ -103,7 +104,8 @@ fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
     source.run(&words("acl create --principal Group:temps --deny --operation all --topic wages"));
     node.subject.broker.wait_for_line("link main: a Deny of the source may deny nothing here");
     assert!(link("status main").contains("Group:temps"));
-    let copied = node.await_events(json!({ "origin": "link", "action": "CreateAcls" }));
+    // The link may warn of an ACL before its next pass copies it.
+    let copied = node.await_at_least(2, json!({ "origin": "link", "action": "CreateAcls" }));
     assert!(copied.len() == 2 && copied.iter().all(|it| it["details"]["link"] == "main"));
     assert_eq!(count(&node, "link", "CreateTopics"), 1);
     link("promote main");
