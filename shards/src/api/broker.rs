@@ -311,10 +311,15 @@ impl Groups for Broker {
                 2 * live.count() > replicas.len()
             })
         };
-        let until = self.shard().now() + ELECTION_PATIENCE;
-        while named_leader(self, partition).is_none() && can_elect() && self.shard().now() < until {
+        let (until, elections) = (self.shard().now() + ELECTION_PATIENCE, self.awaited_elections());
+        while named_leader(self, partition).is_none() {
+            let (epoch, now) = (self.leadership(partition).epoch, self.shard().now());
+            if !can_elect() || now >= until.min(elections.deadline(partition, epoch, now)) {
+                return;
+            }
             self.shard().sleep(COORDINATOR_CHECK).await;
         }
+        elections.forget(partition);
     }
 
     fn on_coordinator<T, F, Fut>(&self, partition: GroupId, call: F) -> impl Future<Output = T>

@@ -39,6 +39,7 @@ use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
 use crate::shard::coordination::coordinator_log::ImageCatalog;
+use crate::shard::coordination::elections::AwaitedElections;
 use crate::shard::feature::Features;
 use crate::shard::key_refreshes::Refreshes;
 use crate::shard::nodes::Nodes;
@@ -97,6 +98,7 @@ pub(super) struct Inner {
     features: Features,
     follower_reads: FollowerReads,
     key_refreshes: Refreshes,
+    awaited_elections: AwaitedElections,
     early_failures: RefCell<FailedBatches<u64>>,
     validation_workers: Workers,
     validators: Validators,
@@ -157,6 +159,7 @@ impl Broker {
             validation_workers: Workers::default(),
             validators: Validators::default(),
             key_refreshes: Refreshes::default(),
+            awaited_elections: AwaitedElections::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
             disk_full: Cell::new(false),
@@ -513,6 +516,10 @@ impl Broker {
 
     pub(crate) fn follower_reads(&self) -> &FollowerReads {
         &self.inner.follower_reads
+    }
+
+    pub(crate) fn awaited_elections(&self) -> &AwaitedElections {
+        &self.inner.awaited_elections
     }
 
     pub(crate) fn key_refreshes(&self) -> &Refreshes {

@@ -86,17 +86,19 @@ async fn find_coordinator(client: &ClusterClient, node: usize, software: &'stati
     found
 }
 
+fn time_lookup(cluster: &Cluster, node: usize, software: &'static str) -> (i32, Duration) {
+    cluster.ask(async move |client| {
+        let began = client.shard.now();
+        let found = find_coordinator(&client, node, software).await;
+        (found, client.shard.now().saturating_since(began))
+    })
+}
+
 #[test]
 fn librdkafka_finds_a_coordinator_during_a_slow_election() {
     for_seeds(2, |seed| {
         let cluster = with_topic(seed, 1, 3);
-        let find = |node, software| {
-            cluster.ask(async move |client| {
-                let began = client.shard.now();
-                let found = find_coordinator(&client, node, software).await;
-                (found, client.shard.now().saturating_since(began))
-            })
-        };
+        let find = |node, software| time_lookup(&cluster, node, software);
         find(1, "librdkafka");
         cluster.world.run_for(10 * SECOND);
         let old = find(1, "librdkafka").0 as usize;
@@ -110,13 +112,44 @@ fn librdkafka_finds_a_coordinator_during_a_slow_election() {
             -1,
             "the election is too short for this test"
         );
-        assert!([asked, other].contains(&(find(asked, "librdkafka").0 as usize)));
+        let (found, took) = find(asked, "librdkafka");
+        assert!([asked, other].contains(&(found as usize)), "{found} after {took:?}");
 
         cluster.crash(other, CrashKind::Kill);
         cluster.world.run_for(10 * SECOND);
         let (found, took) = find(asked, "librdkafka");
         assert!(found == -1 && took < SECOND, "without a majority: {found} after {took:?}");
     });
+}
+
+/// Each wait delays the connection's fetches, also those from healthy partitions.
+#[test]
+fn lookups_stop_waiting_for_an_election_that_does_not_end() {
+    let cluster = with_topic(1, 1, 3);
+    time_lookup(&cluster, 1, "librdkafka");
+    for _ in 0..2 {
+        cluster.world.run_for(20 * SECOND);
+        let old = time_lookup(&cluster, 1, "librdkafka").0 as usize;
+        let (asked, other) = (old % 3 + 1, (old + 1) % 3 + 1);
+        let slow = DiskFaults { slow_by_ns: 60_000_000_000, ..DiskFaults::default() };
+        [asked, other].into_iter().for_each(|node| cluster.disk(node).set_faults(slow.clone()));
+        cluster.crash(old, CrashKind::Kill);
+        cluster.world.run_for(SECOND / 10);
+        let took = cluster.ask(async move |client| {
+            let mut connection = connect_as(&client, asked, "librdkafka").await;
+            let request = FindCoordinatorRequest::default().with_key("group".into());
+            let began = client.shard.now();
+            for _ in 0..10 {
+                assert_eq!(connection.call(&request, 2).await.unwrap().node_id.0, -1);
+            }
+            client.shard.now().saturating_since(began)
+        });
+        assert!((6 * SECOND..8 * SECOND).contains(&took), "ten lookups took {took:?}");
+
+        (1..=3).for_each(|node| cluster.disk(node).set_faults(DiskFaults::default()));
+        cluster.world.run_for(60 * SECOND);
+        cluster.restart(old);
+    }
 }
 
 #[test]

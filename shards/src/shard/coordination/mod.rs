@@ -3,5 +3,6 @@
 
 pub mod admission;
 pub(crate) mod coordinator_log;
+pub(crate) mod elections;
 pub mod leader_calls;
 pub mod markers;
