@@ -45,9 +45,11 @@ impl Resolver {
     fn read_settings(&mut self, path: &Path, settings: Vec<file::Setting>) {
         for setting in settings {
             let origin = Origin::File { path: path.into(), line: setting.line };
-            let of_listener = overrides::split(&setting.key, &overrides::OPTIONS);
-            if let (Some(option), file::Written::Text(text)) = (of_listener, &setting.written) {
-                self.choose_override(option, text, origin, true);
+            if let Some(option) = overrides::split(&setting.key, &overrides::OPTIONS) {
+                match &setting.written {
+                    file::Written::Text(text) => self.choose_override(option, text, origin, true),
+                    other => self.reject(&setting.key, option.1.kind, other, &origin),
+                }
                 continue;
             }
             let Some(key) = registry::find(&setting.key) else {
@@ -68,23 +70,31 @@ impl Resolver {
                     self.choose_peers(key, &tables, path, origin);
                 }
                 (file::Written::Empty, _) if reading::may_be_list(key) => {}
-                // These would take any text.
-                (_, Kind::Folders | Kind::Path) => self.mistakes.push(Mistake::Illegal {
-                    origin: origin.to_string(),
-                    name: key.name.into(),
-                    message: format!("this list or date is not {}", key.kind.legal()),
-                }),
-                _ => self.choose_unreadable(key, origin),
+                (_, Kind::Text | Kind::Secret | Kind::Password)
+                | (_, Kind::Hosts | Kind::Addresses(_) | Kind::Search) => {
+                    self.choose_unreadable(key, origin);
+                }
+                (other, kind) => self.reject(key.name, kind, &other, &origin),
             }
         }
     }
 
-    /// Most kinds reject the substitute. Where it is legal, a node's data may depend on it, such as the prefix of its bucket.
+    fn reject(&mut self, name: &str, kind: Kind, written: &file::Written, origin: &Origin) {
+        let message = match written {
+            file::Written::Empty => "it cannot be `[]`; give it a value, or remove the line".into(),
+            _ => format!("this list or date is not {}", kind.legal()),
+        };
+        let (origin, name) = (origin.to_string(), name.into());
+        self.mistakes.push(Mistake::Illegal { origin, name, message });
+    }
+
+    /// A node's data may depend on the substitute, for example as the prefix of its bucket.
     fn choose_unreadable(&mut self, key: &'static Key, origin: Origin) {
         const SUBSTITUTE: &str = "a list or date";
         let doubt = format!(
             "{origin}: `{}`: this list, date, time or long number is ambiguous, and it is read as \
-             `{SUBSTITUTE}`; write the value in quotes",
+             `{SUBSTITUTE}`; write the value in quotes, or write \"{SUBSTITUTE}\" if a bucket or \
+             other nodes already depend on it",
             key.name
         );
         self.choose(key, SUBSTITUTE, origin);

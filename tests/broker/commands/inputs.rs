@@ -125,6 +125,16 @@ fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
     for name in ["http_hosts", "retry_join", "join", "super_users", "ssl_cipher_suites"] {
         assert_eq!(checked(of_file(&format!("{name} = []"))).0, json!({}), "{name}");
     }
+    for (line, advice) in [
+        ("peers = []", "remove the line"),
+        ("acls_enabled = []", "remove the line"),
+        ("listener.name.in.sasl_enabled_mechanisms = []", "remove the line"),
+        ("acls_enabled = 2027-01-08", "this list or date is not true or false"),
+        ("listener.name.in.ssl_key_password = 12:30:00", "this list or date is not a text"),
+    ] {
+        let (code, said) = refusal(output(&mut of_file(line)));
+        assert!(code == 2 && said.contains(advice) && !said.contains("unknown"), "{said}");
+    }
     for line in [
         "object_store.prefix = 2027-01-08",
         "rack = 12:30:00",
@@ -141,7 +151,8 @@ fn a_toml_value_that_is_no_text_is_not_silently_replaced() {
     let mut subject = Subject::open(&[]);
     subject.broker.terminate();
     subject.broker.restart_with(&["--shards", "2", "--config", file.to_str().unwrap()]);
-    assert!(subject.broker.log().contains("is read as `a list or date`"));
+    let log = subject.broker.log();
+    assert!(log.contains("is read as `a list or date`") && log.contains("if a bucket"), "{log}");
 }
 
 #[test]
