@@ -1,5 +1,5 @@
 # One broker, or a cluster of three, for development. In the root of the repository:
-#   docker build -f deploy/Containerfile -t chronik-server:0.7.0 .
+#   docker build -f deploy/Containerfile -t chronik-server:0.8.0 .
 #   docker compose -f deploy/compose.yaml up --wait                      clients use localhost:9092
 #   docker compose -f deploy/compose.yaml up --wait node1 node2 node3    clients use localhost:19092
 #   docker compose -f deploy/compose.yaml --profile cluster down         add --volumes to delete the records
@@ -10,7 +10,7 @@
 name: chronik
 
 x-broker: &broker
-  image: chronik-server:0.7.0
+  image: chronik-server:0.8.0
   # The image is built on this machine, and must not come from a registry.
   pull_policy: never
   restart: unless-stopped

@@ -4,7 +4,7 @@
 # Replaces the release name (RELEASE below) in the names of all objects. In a subchart, set it if the
 # parent also names objects after the release. A later change starts a new cluster on empty volumes.
 fullnameOverride: ""
-image: chronik-server:0.7.0
+image: chronik-server:0.8.0
 # Before you lower this, run `chronik-server cluster remove` for each affected pod.
 replicas: 3
 # The number of pods that bootstrap the cluster. Leave it unchanged when you scale.

@@ -80,7 +80,7 @@ spec:
                   matchLabels: {app: chronik}
       containers:
         - name: chronik
-          image: chronik-server:0.7.0
+          image: chronik-server:0.8.0
           args: [standalone]
           env:
             - name: POD_NAME
