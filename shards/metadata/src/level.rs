@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 12] = [
+const ENABLED: [&str; 13] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -30,6 +30,7 @@ const ENABLED: [&str; 12] = [
      the order of keys and delay deliveries.",
     "Share groups store only what an acknowledgement changes. Their waits outlast a restart, and a busy key lets \
      others pass.",
+    "The cluster stores its defaults for retention, so one node's settings delete nothing that the others keep.",
 ];
 
 /// The level from which on the cluster heals.
@@ -73,6 +74,9 @@ pub const POLICY_LEVEL: u16 = 11;
 /// would skip them, and deliver finished records again.
 #[doc(hidden)]
 pub const WINDOW_CHANGES_LEVEL: u16 = 12;
+
+/// The level from which on the metadata has the cluster's defaults for retention.
+pub const SAFE_DEFAULTS_LEVEL: u16 = 13;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

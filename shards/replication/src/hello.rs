@@ -14,7 +14,7 @@ use crate::refusal::{Refusal, Stranger};
 /// The protocol versions that this build supports. Version n is that of format level n - 1. A node
 /// demands the version of its cluster's level. Only `relays.rs` depends on it otherwise.
 pub const VERSION_MIN: u16 = 1;
-pub const VERSION_MAX: u16 = 13;
+pub const VERSION_MAX: u16 = 14;
 
 /// The longest cluster name.
 pub const CLUSTER_NAME_MAX_BYTES: usize = 200;
