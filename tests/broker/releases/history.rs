@@ -54,6 +54,7 @@ const DETAILS: [&str; FORMAT_LEVEL as usize] = [
     "[Strict profile](security.md#strict-profile), [teams](teams.md), [schemas](schemas.md), \
      [queues](queues.md)",
     "[Queues](queues.md#retries-and-delays)",
+    "[Defaults for retention](configuration.md#defaults-for-retention)",
 ];
 
 /// The newest release that cannot open a cluster of this level.
