@@ -10,7 +10,7 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{mpsc, Arc, Mutex, MutexGuard};
+use std::sync::{mpsc, Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use net::audit::{self, json, Event, Kind, Sink, Status, Value};
@@ -23,6 +23,9 @@ use shares::{Shares, Source};
 const SECOND: Duration = Duration::from_secs(1);
 /// Nothing is synced, so a write that takes this long is not merely waiting for a busy disk.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
+
+/// The way to the thread of the process's audit log.
+static INSTALLED: OnceLock<mpsc::Sender<Message>> = OnceLock::new();
 
 #[derive(Clone)]
 pub struct AuditLog {
@@ -61,6 +64,12 @@ impl AuditLog {
         Ok(log)
     }
 
+    /// Makes this the audit log of the process.
+    pub fn install(&self) {
+        let _ = INSTALLED.set(self.messages.clone());
+        audit::install(Box::new(self.clone()));
+    }
+
     /// For the rotation of the file.
     pub fn reopen(&self) {
         let _ = self.messages.send(Message::Reopen);
@@ -68,14 +77,26 @@ impl AuditLog {
 
     /// Waits up to a second for the lines that are queued.
     pub fn flush(&self) {
-        let (done, waiting) = mpsc::channel();
-        let _ = self.messages.send(Message::Flush(done));
-        let _ = waiting.recv_timeout(SECOND);
+        await_written(&self.messages);
         let lost: u64 = self.shared.lock().shares.iter().map(|it| it.unreported.count).sum();
         if lost > 0 {
             tracing::error!("the audit log lacks {lost} events, and no line in it says so");
         }
     }
+}
+
+/// Waits up to a second for the lines that the process's audit log has queued. It takes no lock, so the
+/// panic hook can call it.
+pub fn await_queued() {
+    if let Some(messages) = INSTALLED.get() {
+        await_written(messages);
+    }
+}
+
+fn await_written(messages: &mpsc::Sender<Message>) {
+    let (done, waiting) = mpsc::channel();
+    let _ = messages.send(Message::Flush(done));
+    let _ = waiting.recv_timeout(SECOND);
 }
 
 impl Sink for AuditLog {

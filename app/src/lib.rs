@@ -18,10 +18,12 @@ mod logging;
 mod offline_dirs;
 mod secrets;
 
-use std::io::Write;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::panic::PanicHookInfo;
 use std::process::ExitCode;
 
 use failure::{Exit, Failure};
+use logging::outlet;
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("chronik-server runs on Linux only");
@@ -34,26 +36,39 @@ pub fn main() -> ExitCode {
     rt::restrict_huge_pages();
     rt::keep_freed_memory();
     abort_on_panic();
-    match cli::run(std::env::args_os()) {
+    let code = match cli::run(std::env::args_os()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             complain(&failure.to_string());
             failure.exit.into()
         }
-    }
+    };
+    outlet::flush();
+    code
 }
 
 /// In one write, because several shards may fail together. If it is lost, the exit code still tells.
 fn complain(text: &str) {
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    outlet::write(outlet::Kind::Notice, text.as_bytes());
+}
+
+/// Ends the process from any thread, after a limited wait for the log.
+fn exit(code: i32) -> ! {
+    outlet::flush();
+    std::process::exit(code)
+}
+
+/// The same with SIGABRT.
+fn abort() -> ! {
+    outlet::flush();
+    std::process::abort()
 }
 
 /// Reports the first panic and ends the process: without one of its shards the broker would not work,
 /// because the others would wait for it for ever. A panic is a bug, unless it says that the disk has
 /// failed or that a thread cannot be started.
 fn abort_on_panic() {
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
+    std::panic::set_hook(Box::new(|info| {
         let text = info.payload().downcast_ref::<String>();
         let text = text.map_or("", String::as_str);
         if let Some((message, hint)) = shards::disk_failure::explained(text) {
@@ -65,13 +80,24 @@ fn abort_on_panic() {
         } else if let Some(failure) = host::causes::explain_panic(text) {
             complain(&failure.to_string());
         } else {
-            report(info);
-            complain(&format!(
-                "chronik-server {} stops: this is a bug. Nothing acknowledged is lost; please \
-                 report the lines above.\n",
-                env!("CARGO_PKG_VERSION")
-            ));
+            complain(&describe_bug(info));
         }
-        std::process::abort();
+        abort();
     }));
+}
+
+/// Rust's own hook would write to standard error directly, and so wait for its reader.
+fn describe_bug(panic: &PanicHookInfo<'_>) -> String {
+    let thread = std::thread::current();
+    let backtrace = Backtrace::capture();
+    let stack = match backtrace.status() {
+        BacktraceStatus::Captured => format!("stack backtrace:\n{backtrace}"),
+        _ => "note: set RUST_BACKTRACE=1 for a backtrace\n".to_owned(),
+    };
+    format!(
+        "thread '{}' {panic}\n{stack}chronik-server {} stops: this is a bug. Nothing acknowledged \
+         is lost; please report the lines above.\n",
+        thread.name().unwrap_or("<unnamed>"),
+        env!("CARGO_PKG_VERSION")
+    )
 }

@@ -144,11 +144,13 @@ pub fn prepare_restart(
     let (data_dir, offline) = (config.data_dir.clone(), config.offline_data_dirs.clone());
     std::thread::Builder::new().name("restarter".to_owned()).spawn(move || {
         let Ok(failed) = receiver.recv() else { return };
+        crate::logging::outlet::flush();
+        // The new process would not know of a signal that has come during that wait.
         if !is_stopping() {
             let error = restart(&data_dir, offline.iter().chain([&failed]));
             crate::complain(&format!("error: the broker cannot restart itself: {error}\n"));
         }
-        std::process::abort();
+        crate::abort();
     })?;
     let _ = RESTARTER.set((config.more_data_dirs.clone(), sender));
     Ok(())

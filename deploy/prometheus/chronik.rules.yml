@@ -419,6 +419,14 @@ groups:
           summary: "{{ $labels.instance }} cannot write its audit log."
           action: Run "chronik-server cluster status", which names the error.
 
+      - alert: ChronikLogLinesDropped
+        expr: increase(chronik_log_lines_dropped_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has dropped lines of its {{ $labels.log }} log."
+          action: Check the reader of its standard error, or choose a quieter log_filter.
+
       # A single burst is over before this fires.
       - alert: ChronikAuditEventsDropped
         expr: increase(chronik_audit_events_dropped_total[5m]) > 0

@@ -26,6 +26,7 @@ mod kept_damage;
 mod kept_files;
 mod kill;
 mod load;
+mod log_reader;
 mod manual;
 mod memory;
 mod metrics;

@@ -145,6 +145,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikRevocationListDue, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikAuditLogFails, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikLogLinesDropped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikAuditEventsDropped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikTransactionalIdsExpireYoung, exp_alerts: []}
@@ -807,6 +808,20 @@ tests:
             exp_annotations:
               summary: 'node1:9092 has no keys of the OAuth issuer, and refuses all tokens.'
               action: 'The log of node1:9092 says why they cannot be fetched.'
+
+  - name: the reader of the log stops for a while
+    interval: 1m
+    input_series:
+      - {series: 'chronik_log_lines_dropped_total{job="chronik",instance="node1:9092",log="main"}', values: '0x5 9x25'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: ChronikLogLinesDropped
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, log: main, severity: warning}
+            exp_annotations:
+              summary: 'node1:9092 has dropped lines of its main log.'
+              action: 'Check the reader of its standard error, or choose a quieter log_filter.'
+      - {eval_time: 25m, alertname: ChronikLogLinesDropped, exp_alerts: []}
 
   - name: the audit log fails and drops events, for a moment and then for long
     interval: 1m

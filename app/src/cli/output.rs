@@ -46,7 +46,7 @@ pub fn print_json(value: &serde_json::Value) {
 
 /// Prints a line to standard error: what is no part of the result.
 pub fn note(line: &str) {
-    let _ = progress::aside(|| writeln!(io::stderr(), "{}", text::lines(line)));
+    progress::aside(|| crate::complain(&format!("{}\n", text::lines(line))));
 }
 
 /// Rows of text under column names, each column as wide as its widest cell.

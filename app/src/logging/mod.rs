@@ -3,6 +3,7 @@
 //! output.
 
 pub(crate) mod levels;
+pub mod outlet;
 pub mod recent;
 
 use std::io::IsTerminal;
@@ -36,7 +37,7 @@ impl Logging {
         levels.configured = filter.to_owned();
         let (filter, handle) = reload::Layer::new(parse(filter)?);
         let lines =
-            fmt::layer().with_writer(|| recent::Writer).with_ansi(std::io::stderr().is_terminal());
+            fmt::layer().with_writer(recent::Writers).with_ansi(std::io::stderr().is_terminal());
         let lines = lines.fmt_fields(fmt::format::debug_fn(write_field).delimited(" "));
         // `try_init` also installs the bridge from `log`.
         tracing_subscriber::registry()
@@ -88,11 +89,7 @@ impl Logging {
         let mut levels = self.locked();
         loop {
             if levels.expire(Instant::now()) && self.apply(&levels).is_ok() {
-                // Standard error can block, and shard 0 needs the levels.
-                let filter = levels.filter();
-                drop(levels);
-                tracing::info!("a changed log level has ended; the filter is {filter}");
-                levels = self.locked();
+                tracing::info!("a changed log level has ended; the filter is {}", levels.filter());
             }
             let left = levels.next_end().map(|it| it.saturating_duration_since(Instant::now()));
             let woken = self.levels.1.wait_timeout(levels, left.unwrap_or(Duration::MAX));

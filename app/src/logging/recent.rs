@@ -1,16 +1,36 @@
-//! Writes the log to standard error, and keeps its last lines for a bug report.
+//! Passes the log on to standard error, and keeps its last lines for a bug report.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Mutex, PoisonError};
+
+use tracing::Metadata;
+use tracing_subscriber::fmt::MakeWriter;
+
+use super::outlet::{self, Kind};
 
 pub const LINES_MAX: usize = 2000;
 pub const LINE_MAX_BYTES: usize = 1000;
 
 static LINES: Mutex<VecDeque<Box<[u8]>>> = Mutex::new(VecDeque::new());
 
+/// Makes a [`Writer`] for each event.
+pub struct Writers;
+
+impl MakeWriter<'_> for Writers {
+    type Writer = Writer;
+
+    fn make_writer(&self) -> Writer {
+        Writer(Kind::Log)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Writer {
+        Writer(if event.target() == "audit" { Kind::Audit } else { Kind::Log })
+    }
+}
+
 /// It gets each line in one call.
-pub struct Writer;
+pub struct Writer(Kind);
 
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -20,11 +40,12 @@ impl Write for Writer {
         }
         lines.push_back(line[..kept_bytes(line)].into());
         drop(lines);
-        io::stderr().write_all(line).map(|()| line.len())
+        outlet::write(self.0, line);
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
 
@@ -55,7 +76,9 @@ mod tests {
     #[test]
     fn a_long_line_does_not_end_within_a_url() {
         let words = "a".repeat(LINE_MAX_BYTES - 20);
-        Writer.write_all(format!("{words} https://user:password@host/\n").as_bytes()).unwrap();
+        Writer(Kind::Log)
+            .write_all(format!("{words} https://user:password@host/\n").as_bytes())
+            .unwrap();
         assert!(lines().contains(&words));
     }
 }

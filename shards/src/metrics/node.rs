@@ -119,6 +119,7 @@ impl Node {
         }
         self.add_limits_to(samples);
         audit_log(samples);
+        text_log(samples);
         let version = Labels::of(&[("version", env!("CARGO_PKG_VERSION"))]);
         samples.gauge("chronik_build_info", "Broker version, as a label; always 1.", &version, 1.0);
         let mode = match self.acknowledge {
@@ -172,6 +173,15 @@ fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
         _ => allowance.used(),
     };
     all.all().map(|allowance| (allowance.clone(), used(allowance))).into()
+}
+
+fn text_log(samples: &mut Samples) {
+    let dropped = crate::shard::process::get().map(|it| it.dropped_lines()).unwrap_or_default();
+    let help = "Lines of the text log that were dropped, because standard error did not accept them. `log` is `main` or `audit`.";
+    for (log, count) in [("main", dropped.main), ("audit", dropped.audit)] {
+        let labels = Labels::of(&[("log", log)]);
+        samples.counter("chronik_log_lines_dropped_total", help, &labels, count);
+    }
 }
 
 fn audit_log(samples: &mut Samples) {

@@ -19,8 +19,18 @@ pub trait Process: Send + Sync {
         only_checks: bool,
     ) -> Result<(), String>;
 
+    fn dropped_lines(&self) -> DroppedLines;
+
     /// Its part of a bug report, as an object without secrets. It may block.
     fn report(&self) -> Value;
+}
+
+/// The lines of the text log that have not reached standard error, since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DroppedLines {
+    pub main: u64,
+    /// Those of the target `audit`.
+    pub audit: u64,
 }
 
 pub fn install(process: Box<dyn Process>) {

@@ -117,6 +117,8 @@ fn confirm(remains: &Remains, has_bucket: bool) -> Result<(), Failure> {
         text += "Restoring the bucket onto empty nodes may lose less. Otherwise it keeps the lost records, also tiered \
                  ones, only for object_store.history_ms: recover them with `backup restore --at TIME --topic NAME --as NAME`.\n";
     }
+    // No line of the log is to follow the prompt.
+    crate::logging::outlet::flush();
     print(&format!("{text}\nType the id of the cluster, {id}, to go on: "));
     let _ = std::io::stdout().flush();
     let mut typed = String::new();

@@ -35,6 +35,8 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    crate::logging::outlet::start()
+        .map_err(|error| run::machine("the thread for the log cannot be started", &error))?;
     let signals = signals::Signals::start()?;
     let sources = options::sources(matches);
     let mut resolved = options::resolve(&sources)?;

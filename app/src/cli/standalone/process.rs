@@ -1,14 +1,15 @@
-//! What the broker may ask of this process: its log levels, and its part of a bug report.
+//! What the broker may ask of this process: its log levels, its dropped lines, and its part of a bug report.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{json, Value};
+use shards::shard::process::DroppedLines;
 
 use crate::cli::{bug_report, doctor};
 use crate::config::Resolved;
-use crate::logging::{recent, Logging};
+use crate::logging::{outlet, recent, Logging};
 
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,6 +30,10 @@ impl shards::shard::process::Process for Process {
         only_checks: bool,
     ) -> Result<(), String> {
         self.logging.change(changes, only_checks)
+    }
+
+    fn dropped_lines(&self) -> DroppedLines {
+        outlet::dropped()
     }
 
     fn report(&self) -> Value {

@@ -164,7 +164,7 @@ fn audit_log(config: &Config, reloader: &mut Reloader) -> Result<Option<AuditLog
         .map_err(|error| machine("audit_log_file cannot be opened", &error))?;
     let reopened = log.clone();
     reloader.add(move || reopened.reopen());
-    net::audit::install(Box::new(log.clone()));
+    log.install();
     Ok(Some(log))
 }
 

@@ -2,7 +2,6 @@
 //! scripts wait.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -11,6 +10,7 @@ use wal::Flush;
 
 use crate::config::{Config, Sizing};
 use crate::host::backend::Backend;
+use crate::logging::outlet;
 
 /// The facts that are known before the broker starts. [`Ready`] contains the others.
 #[derive(Clone, Debug)]
@@ -49,8 +49,7 @@ impl Screen {
     /// Prints the summary, and logs that the ports are open. Scripts wait for that line before they
     /// restore a backup, so a node that serves no clients logs it too, with the reason.
     pub fn show(&self, ready: &Ready, why_not_ready: Option<&str>) {
-        // Errors are ignored, because the broker may be started without a standard output.
-        let _ = std::io::stdout().lock().write_all(self.text(ready).as_bytes());
+        outlet::write_summary(self.text(ready));
         let advertised = self.advertised.as_deref().unwrap_or(
             "the address to which each client \
                                                                connected",

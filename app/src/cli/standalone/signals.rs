@@ -42,7 +42,7 @@ impl Signals {
             match (&delivery.handler, signal) {
                 (Some(handler), _) => handler(signal),
                 (None, Signal::Interrupt | Signal::Terminate) if !delivery.defers_stops => {
-                    std::process::exit(0)
+                    crate::exit(0)
                 }
                 (None, _) if delivery.pending.contains(&signal) => {}
                 (None, _) => delivery.pending.push(signal),
@@ -144,7 +144,7 @@ pub(super) fn handler(
             Thrown::Echo => {}
             Thrown::Again => {
                 tracing::warn!("stopped at once; the next start replays the log");
-                std::process::exit(Exit::Failed as i32);
+                crate::exit(Exit::Failed as i32);
             }
         },
         Signal::Hangup => {
