@@ -15,6 +15,7 @@ mod ineffective;
 mod kafka;
 mod keys;
 mod listeners;
+mod misspelt;
 mod node_id;
 mod object_store;
 mod openings;
@@ -432,6 +433,8 @@ impl Resolver {
                 None => (key.default_value(), Origin::Default),
             };
             match (&value, key.target) {
+                // The cluster's value applies, which this node's default must not lower.
+                _ if origin == Origin::Default && key.name == "object_store.history_ms" => {}
                 (Some(value), Target::Field(set)) => set(&mut config, value),
                 (Some(value), Target::Kafka(name)) if origin != Origin::Default => {
                     config.kafka.insert(name, value.to_string());

@@ -14,7 +14,8 @@ pub struct ObjectStore {
     /// An empty prefix stands for the cluster's name.
     pub location: Location,
     pub interval: Duration,
-    pub history: Duration,
+    /// None unless it is set.
+    pub history: Option<Duration>,
     pub cache_bytes: Option<u64>,
     pub threads: usize,
     pub upload_bytes_per_s: Option<u64>,
@@ -48,7 +49,7 @@ impl Config {
         let client = client.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
         Ok(Some(BucketOptions {
             interval,
-            history,
+            history: history.unwrap_or(Duration::from_secs(86_400)),
             cache_bytes,
             upload_bytes_per_s,
             scrub_bytes_per_s,

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{
-    file, kafka, overrides, peers, reading, registry, unknown, Key, Kind, Mistake, Origin,
-    Resolver, Value, FILE_VARIABLES, HOST_VARIABLES, KEYS, TOOL_VARIABLES,
+    file, kafka, misspelt, overrides, peers, reading, registry, unknown, Key, Kind, Mistake,
+    Origin, Resolver, Value, FILE_VARIABLES, HOST_VARIABLES, KEYS, TOOL_VARIABLES,
 };
 use crate::input::{text, word};
 
@@ -137,25 +137,15 @@ impl Resolver {
                 self.choose(key, &environment[&name], Origin::Environment(name.clone()));
             }
         }
-        // Other programs may use our prefix, so a stranger with it is a warning and not a mistake.
-        for name in environment.keys().filter(|name| name.starts_with("CHRONIK_")) {
-            let known = is_service_link(name, &environment[name])
-                || FILE_VARIABLES.contains(&name.as_str())
-                || TOOL_VARIABLES.contains(&name.as_str())
-                || HOST_VARIABLES.contains(&name.as_str())
-                || KEYS.iter().any(|key| key.variables().contains(name));
-            let name_of_option = name["CHRONIK_".len()..].to_ascii_lowercase();
-            if let Some(option) = overrides::split(&name_of_option, &overrides::OPTIONS) {
-                let (text, origin) = (&environment[name], Origin::Environment(name.clone()));
+        for (name, text) in environment {
+            let option = name.strip_prefix("CHRONIK_").map(str::to_ascii_lowercase);
+            let option = option.as_ref().and_then(|it| overrides::split(it, &overrides::OPTIONS));
+            if let Some(option) = option {
                 if !reading::is_blank(option.1, text) {
-                    self.choose_override(option, text, origin, false);
+                    self.choose_override(option, text, Origin::Environment(name.clone()), false);
                 }
-            } else if !known {
-                let meant = registry::nearest(&name_of_option);
-                let meant = meant.and_then(registry::find).map(|key| key.variables().remove(0));
-                let meant = meant.map(|name| format!("; did you mean {name}?"));
-                let meant = meant.unwrap_or_default();
-                self.warnings.push(format!("environment variable {name} is not an option{meant}"));
+            } else if misspelt::has_our_prefix(name) && !is_known(name, text) {
+                self.judge_unknown_variable(name);
             }
         }
     }
@@ -221,6 +211,14 @@ impl Resolver {
             self.chosen.entry("advertised_port").or_insert((Value::Integer(port.into()), origin));
         }
     }
+}
+
+fn is_known(variable: &String, text: &str) -> bool {
+    is_service_link(variable, text)
+        || FILE_VARIABLES.contains(&variable.as_str())
+        || TOOL_VARIABLES.contains(&variable.as_str())
+        || HOST_VARIABLES.contains(&variable.as_str())
+        || KEYS.iter().any(|key| key.variables().contains(variable))
 }
 
 /// Whether it is an option for one listener, in our spelling and not in Kafka's.

@@ -101,8 +101,8 @@ pub const KEYS: &[Key] = &[
         Kind::Millis { min: 10_000, max: 366 * 86_400_000 },
         Default::Is("86400000"),
         "The retention time of restore points, including the deleted topics and records that they \
-         contain.",
-        |config, value| config.object_store.history = value.millis(),
+         contain. It has one value for the cluster.",
+        |config, value| config.object_store.history = Some(value.millis()),
     ),
     key(
         Section::ObjectStore,
