@@ -6,11 +6,12 @@
 //! voted and acknowledged entries is gone, and the new one would not know of them. It can only ask for that
 //! member to be given up (`shards::replacement`).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use founding::{Address, Body, Message, Peer, Replaces, Sender};
-use replication::{AskError, ConnectError, Network, Refusal};
+use replication::{AskError, ConnectError, Handshake, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
 use shards::api::audit::{note_refused_node, Origin};
@@ -18,8 +19,8 @@ use shards::config::PeerOptions;
 use shards::config::Profile;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
-    Command, Endpoint, Image, LogCommand, MetaError, StandByStep, SubmitError, HEALING_LEVEL,
-    META_GROUP, RAFT_ENDPOINT,
+    Command, Configs, Endpoint, Image, LogCommand, MetaError, StandByStep, SubmitError,
+    HEALING_LEVEL, META_GROUP, RAFT_ENDPOINT,
 };
 use shards::nodes::raft_address;
 use shards::removal::has_member;
@@ -31,7 +32,7 @@ use wal::{NodeId, ReplicaId};
 use crate::duplicates::{self, Applicants};
 use crate::formation::FormationError;
 use crate::places::Contacts;
-use crate::profile;
+use crate::{profile, retention};
 
 /// The time in which a member has to answer. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -73,12 +74,13 @@ pub struct Wish {
 }
 
 /// What a node has shown with its question.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Shown {
     /// It says that it has the strict profile.
     pub is_marked: bool,
-    /// It has the certificate of a node.
-    pub has_tls: bool,
+    pub handshake: Handshake,
+    /// Its defaults for retention, if it was asked for them.
+    pub retention: Option<Configs>,
 }
 
 impl Wish {
@@ -97,7 +99,7 @@ pub async fn ask(
     (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
-    (mut question, wish): (Message, Wish),
+    (mut question, wish, defaults): (Message, Wish, Configs),
     waiting: &Reason,
 ) -> Result<Admitted, FormationError> {
     let own = question.from.node;
@@ -105,12 +107,23 @@ pub async fn ask(
     let mut report_at = shard.now() + FIRST_REPORT;
     let (mut taken, mut is_marked) = (Taken::default(), false);
     question.body = wish.question(false);
+    // The members that have asked for the defaults for retention.
+    let mut requesting = BTreeSet::new();
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
             let encoded = profile::marked(question.encode(), is_marked);
+            let encoded = match requesting.contains(address) {
+                true => retention::marked(&encoded, &defaults),
+                false => encoded,
+            };
             let reason = match network.ask(address, encoded, ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
+                    Ok(Body::Waits { reason }) if reason == retention::REQUEST => {
+                        requesting.insert(address.clone());
+                        reasons.push(format!("{address}: {reason}"));
+                        break;
+                    }
                     Ok(Body::Admitted { replica, members }) => {
                         return Ok(Admitted { replica, members });
                     }
@@ -165,8 +178,8 @@ fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String
         Some(reason) if reason == UNTRUSTED => format!(
             "the cluster does not admit this node: {reason}. While the cluster enables TLS, a new node needs raft.ssl_mode = \"preferred\""
         ),
-        Some(reason) if reason == profile::REASON => {
-            format!("the cluster does not admit this node: {reason}")
+        Some(reason) if reason == profile::REASON || reason.starts_with(retention::REFUSAL) => {
+            format!("the cluster does not admit this node: {}", reason.replace(char::is_control, " "))
         }
         Some(reason) => format!(
             "the cluster knows node {own} with another data directory, and this node waits to take its place: {}",
@@ -209,7 +222,7 @@ async fn admit(
     broker: &Broker,
     applicants: &Applicants,
     from: &Sender,
-    (wish, Shown { is_marked, has_tls }): (Wish, Shown),
+    (wish, shown): (Wish, Shown),
 ) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
@@ -228,16 +241,31 @@ async fn admit(
     // A listed node may start after the founding. Members connect only to the address in their list.
     let is_awaited =
         broker.image().member(node).is_none() && listed(broker).any(|peer| peer.node == node);
-    if !known && !is_awaited && !has_tls && broker.options().security.distrusts_peers() {
+    if !known
+        && !is_awaited
+        && !shown.handshake.has_tls
+        && broker.options().security.distrusts_peers()
+    {
         if broker.network().refusal_lines.allows(broker.shard().now()) {
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }
         note_refused_node(node, &from.address.host, UNTRUSTED);
         return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
     }
-    if !known && !is_marked && profile::is_demanded(broker) {
+    if !known && !shown.is_marked && profile::is_demanded(broker) {
         note_refused_node(node, &from.address.host, profile::REASON);
         return Some(Body::Waits { reason: profile::REASON.to_owned() });
+    }
+    // A new cluster has nothing to lose, and raises its format level once the listed nodes are members.
+    let is_founder = is_awaited && broker.image().topics().all(|topic| topic.is_internal());
+    if !known && !is_founder {
+        let level_max = shown.handshake.format_level_max;
+        if let Some(reason) = retention::objection(broker, shown.retention.as_ref(), level_max) {
+            if reason != retention::REQUEST {
+                note_refused_node(node, &from.address.host, &reason);
+            }
+            return Some(Body::Waits { reason });
+        }
     }
     if !known {
         if let Some(refusal) = make_room(broker, applicants, from, wish).await {

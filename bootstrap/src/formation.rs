@@ -17,13 +17,14 @@ use founding::{
     Replaces, Stored, TICK,
 };
 use replication::{
-    AskError, ClusterId, ConnectError, Identity, LocalFuture, Network, NodeUuid, Refusal,
+    AskError, ClusterId, ConnectError, Handshake, Identity, LocalFuture, Network, NodeUuid, Refusal,
 };
 use rt::local::{channel, oneshot};
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
 use shards::connections::orders::Order;
 use shards::connections::waiting::Reason;
+use shards::metadata::Configs;
 use shards::nodes::raft_address;
 use shards::orders::Outcome;
 use shards::Broker;
@@ -116,12 +117,13 @@ pub struct Inbox {
 }
 
 impl replication::Founding for Inbox {
-    fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        Box::pin(self.clone().put(from.node, question, false))
-    }
-
-    fn answer_over_tls(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        Box::pin(self.clone().put(from.node, question, true))
+    fn answer(
+        &self,
+        from: &Identity,
+        handshake: Handshake,
+        question: Bytes,
+    ) -> LocalFuture<Option<Bytes>> {
+        Box::pin(self.clone().put(from.node, question, handshake))
     }
 
     fn called_by_member(&self, from: &Identity) {
@@ -186,11 +188,12 @@ fn address_of(message: &Message) -> String {
 }
 
 impl Inbox {
-    async fn put(self, from: NodeId, question: Bytes, has_tls: bool) -> Option<Bytes> {
+    async fn put(self, from: NodeId, question: Bytes, handshake: Handshake) -> Option<Bytes> {
+        let (retention, question) = crate::retention::unmarked(&question)?;
         let marked = question.strip_prefix(crate::profile::MARK);
-        let shown = Shown { is_marked: marked.is_some(), has_tls };
+        let shown = Shown { is_marked: marked.is_some(), handshake, retention };
         // A certificate may be bound to the id in the greeting.
-        let message = Message::decode(marked.unwrap_or(&question)).ok();
+        let message = Message::decode(marked.unwrap_or(question)).ok();
         let message = message.filter(|it| it.from.node == from)?;
         let (sender, receiver) = rt::oneshot();
         self.inputs.send_now(Input::Question(message, sender, shown)).ok()?;
@@ -238,7 +241,7 @@ impl Inbox {
 pub struct Nobody;
 
 impl replication::Founding for Nobody {
-    fn answer(&self, _: &Identity, _: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn answer(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
 }
@@ -269,6 +272,8 @@ pub struct Knowledge {
     /// A member that has metadata needs nobody to tell it where the others are.
     pub has_metadata: bool,
     pub wish: Wish,
+    /// Its defaults for retention, for a member that asks.
+    pub retention: Configs,
     /// The node gives up if another one has its id, and tries again with another.
     pub may_change_id: bool,
     /// The setting `cluster_id`: the node only joins.
@@ -286,7 +291,8 @@ pub async fn form(
     reason: &Reason,
 ) -> Result<Formed, FormationError> {
     prefer_joining(shard, (&inbox, &mut inputs), &mut knowledge).await?;
-    let Knowledge { config, stored, places, has_metadata, wish, may_change_id, pinned } = knowledge;
+    let Knowledge { config, stored, places, has_metadata, wish, retention, may_change_id, pinned } =
+        knowledge;
     let is_new = stored.is_none();
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
     let (listed, contacts) = (listed_others(&config), places.contacts());
@@ -328,8 +334,8 @@ pub async fn form(
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
-        let reminded =
-            admission::ask((shard, data), network, &contacts, (question.clone(), wish), reason);
+        let application = (question.clone(), wish, retention);
+        let reminded = admission::ask((shard, data), network, &contacts, application, reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
         return Ok(formed(cluster, reminded));
@@ -339,7 +345,7 @@ pub async fn form(
         Decision::Join { cluster, .. } => {
             tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
-            let question = (question.clone(), wish);
+            let question = (question.clone(), wish, retention);
             let admitted =
                 admission::ask((shard, data), network, &contacts, question, reason).await?;
             Ok(formed(cluster, Some(admitted)))

@@ -27,6 +27,7 @@ mod places;
 mod profile;
 mod removal;
 mod replaced_founders;
+mod retention;
 mod signs;
 mod validation;
 
@@ -185,6 +186,8 @@ struct Prepared {
     cluster: Option<Cluster>,
     /// The members of which it was told when it joined.
     told: Vec<Peer>,
+    /// The defaults for retention of an earlier start.
+    remembered: shards::metadata::Configs,
 }
 
 /// Starts this shard's part of a node. Its steps are boxed, because the stack of a shard holds several copies of
@@ -347,7 +350,9 @@ async fn prepare(
     Ages::of(folders.online()).raise().await;
     let lost = offline::is_unsettled(data).await?.then_some(Damage::DirectoryOffline);
     let folders = folders.all().iter().map(|data| data.path().to_owned()).collect();
-    Ok((Prepared { identity, layout, folders, lost, flush, cluster: None, told: Vec::new() }, cost))
+    let remembered = retention::remember(data, &options.settings, identity.format_level).await?;
+    let told = Vec::new();
+    Ok((Prepared { identity, layout, folders, lost, flush, cluster: None, told, remembered }, cost))
 }
 
 /// Brings the folder of an earlier release to today's formats.
@@ -389,7 +394,7 @@ async fn start_shard(
     report(shard, &recovered);
     let start = lifecycle::Start {
         shard: shard.clone(),
-        options: options.clone(),
+        options: retention::with_remembered(options, &prepared.remembered),
         data: data.clone(),
         wal,
         recovered: recovered.replicas,
@@ -452,6 +457,8 @@ async fn enter_cluster(
         register(broker, &prepared.identity).await?;
         // The metadata is now at least as new as the registration.
         profile::check(broker)?;
+        // If this fails, the broker repeats it later. Until then it keeps no less than the cluster.
+        let _ = shards::retention::declare(broker, shards::api::audit::Origin::Start).await;
         while let Err(error) = broker.reserve_epochs().await {
             wait_after(broker, error).await?;
         }

@@ -133,7 +133,9 @@ async fn find(
     }
     let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
     let pinned = options.cluster_id;
-    let knowledge = Knowledge { config, stored, places, has_metadata, wish, may_change_id, pinned };
+    let retention = options.settings.to_remember();
+    let knowledge =
+        Knowledge { config, stored, places, has_metadata, wish, retention, may_change_id, pinned };
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }

@@ -22,6 +22,7 @@ use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
 use super::policy::Policy;
 use super::restore::Restore;
+use super::retention::Retention;
 use super::sizes;
 use super::stops::Stops;
 use super::tally::Tally;
@@ -56,13 +57,14 @@ pub struct Image {
     pub(super) stops: Arc<Stops>,
     pub(super) balancing: Arc<Balancing>,
     pub(super) policy: Arc<Policy>,
+    pub(super) retention: Arc<Retention>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
     /// Their memory, as [`crate::sizes`] estimates it.
     pub(super) configs_bytes: usize,
-    /// Version of the image that last changed a broker's or all brokers' configuration, or the restore.
+    /// Version of the image that last changed a broker's or all brokers' configuration, the retention or the restore.
     pub(super) broker_configs_version: u64,
     /// The group that the next new partition gets.
     pub(super) next_group: GroupId,
@@ -176,6 +178,7 @@ impl Image {
             stops: Arc::default(),
             balancing: Arc::default(),
             policy: Arc::default(),
+            retention: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

@@ -26,6 +26,7 @@ mod log_command;
 #[doc(hidden)]
 pub mod policy;
 mod restore;
+pub mod retention;
 mod shard_choice;
 pub mod sizes;
 mod snapshot;

@@ -11,8 +11,9 @@ use super::balancing::BalanceStep;
 use super::codec::{DecodeError, Writer};
 use super::command::{Command, Outcome, COMMAND_VERSION};
 use super::error::MetaError;
-use super::level::{BALANCING_LEVEL, POLICY_LEVEL, STOPS_LEVEL};
+use super::level::{BALANCING_LEVEL, POLICY_LEVEL, SAFE_DEFAULTS_LEVEL, STOPS_LEVEL};
 use super::policy::PolicyStep;
+use super::retention::RetentionStep;
 use super::state::State;
 use super::stops::StopStep;
 
@@ -22,6 +23,8 @@ const STOP: u8 = 27;
 const BALANCE: u8 = 28;
 /// The kind of [`LogCommand::Policy`].
 const POLICY: u8 = 29;
+/// The kind of [`LogCommand::Retention`].
+const RETENTION: u8 = 30;
 
 /// One change of the metadata. Its proposer has chosen every id and time in it.
 #[doc(hidden)]
@@ -33,6 +36,7 @@ pub enum LogCommand {
     Stop(StopStep),
     Balance(BalanceStep),
     Policy(PolicyStep),
+    Retention(RetentionStep),
 }
 
 impl LogCommand {
@@ -43,6 +47,7 @@ impl LogCommand {
             LogCommand::Stop(_) => STOPS_LEVEL,
             LogCommand::Balance(_) => BALANCING_LEVEL,
             LogCommand::Policy(_) => POLICY_LEVEL,
+            LogCommand::Retention(_) => SAFE_DEFAULTS_LEVEL,
         }
     }
 
@@ -53,6 +58,7 @@ impl LogCommand {
             LogCommand::Stop(step) => encode_entry(STOP, now_ms, |body| step.write(body)),
             LogCommand::Balance(step) => encode_entry(BALANCE, now_ms, |body| step.write(body)),
             LogCommand::Policy(step) => encode_entry(POLICY, now_ms, |body| step.write(body)),
+            LogCommand::Retention(step) => encode_entry(RETENTION, now_ms, |body| step.write(body)),
         }
     }
 
@@ -62,6 +68,7 @@ impl LogCommand {
             STOP => StopStep::read(body).map(LogCommand::Stop),
             BALANCE => BalanceStep::read(body).map(LogCommand::Balance),
             POLICY => PolicyStep::read(body).map(LogCommand::Policy),
+            RETENTION => RetentionStep::read(body).map(LogCommand::Retention),
             base => Command::decode_body(base, body).map(LogCommand::Base),
         })
     }
@@ -73,6 +80,7 @@ impl LogCommand {
             LogCommand::Stop(step) => Ok(state.take_stop_step(step)),
             LogCommand::Balance(step) => Ok(state.take_balance_step(step, now_ms)),
             LogCommand::Policy(step) => Ok(state.take_policy_step(step)),
+            LogCommand::Retention(step) => Ok(state.take_retention_step(&step)),
         }
     }
 }

@@ -23,7 +23,8 @@
 //!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   from version 8 on
 //!   grants and maintenance (stops.rs)                                       from version 9 on
 //!   manual topics, cordoned nodes and recent moves (balancing.rs)           from version 10 on
-//!   strictness and groups of users (policy.rs)                              in version 11
+//!   strictness and groups of users (policy.rs)                              from version 11 on
+//!   defaults for retention (retention.rs)                                   from version 12 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -49,12 +50,13 @@ use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
 use super::policy::Policy;
 use super::restore::Restore;
+use super::retention::Retention;
 use super::state::State;
 use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 11;
+pub const SNAPSHOT_VERSION: u32 = 12;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -76,6 +78,8 @@ const HAS_STOPS: u32 = 9;
 const HAS_BALANCING: u32 = 10;
 /// It is written while the [`Policy`] holds anything, which needs format level 11.
 const HAS_POLICY: u32 = 11;
+/// It is written once a member has declared its [`Retention`], which needs format level 13.
+const HAS_RETENTION: u32 = 12;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -86,6 +90,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if *self.image.retention != Retention::default() => HAS_RETENTION,
             _ if *self.image.policy != Policy::default() => HAS_POLICY,
             _ if *self.image.balancing != Balancing::default() => HAS_BALANCING,
             _ if *self.image.stops != Stops::default() => HAS_STOPS,
@@ -125,6 +130,9 @@ impl State {
         }
         if version >= HAS_POLICY {
             self.image.policy.write(&mut body);
+        }
+        if version >= HAS_RETENTION {
+            self.image.retention.write(&mut body);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -295,6 +303,9 @@ fn decode_operations(
     }
     if version >= HAS_POLICY {
         image.policy = Arc::new(Policy::read(r)?);
+    }
+    if version >= HAS_RETENTION {
+        image.retention = Arc::new(Retention::read(r)?);
     }
     Ok(())
 }

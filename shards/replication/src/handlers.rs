@@ -16,16 +16,24 @@ use crate::ids::Identity;
 /// A future that stays on its shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
+/// What the connection on which a question has arrived says about its sender.
+#[derive(Clone, Copy, Debug)]
+pub struct Handshake {
+    /// It has shown the certificate of a node.
+    pub has_tls: bool,
+    /// The highest format level that both nodes support.
+    pub format_level_max: u16,
+}
+
 /// Answers questions of nodes that may not belong to a cluster yet.
 pub trait Founding {
     /// Called on shard 0. `None` refuses the request.
-    fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>>;
-
-    /// The same if the other node has shown its certificate.
-    #[doc(hidden)]
-    fn answer_over_tls(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        self.answer(from, question)
-    }
+    fn answer(
+        &self,
+        from: &Identity,
+        handshake: Handshake,
+        question: Bytes,
+    ) -> LocalFuture<Option<Bytes>>;
 
     /// A member of a cluster calls this node, which belongs to none: so that cluster knows this address.
     fn called_by_member(&self, from: &Identity) {

@@ -224,6 +224,7 @@ impl Inner {
                 net: &self,
                 purpose,
                 has_tls: wire.has_tls(),
+                version,
                 process: Process::new(&hello.identity, hello.incarnation),
                 from: Rc::new(hello.identity),
                 peer: peer.as_deref(),
@@ -308,6 +309,7 @@ struct InboundSink<'a> {
     net: &'a Rc<Inner>,
     purpose: Purpose,
     has_tls: bool,
+    version: u16,
     from: Rc<Identity>,
     process: Process,
     peer: Option<&'a PeerView>,
@@ -389,8 +391,11 @@ impl InboundSink<'_> {
         let Request { id, patience_ms, kind, body } = request;
         let (founding, from) = (&self.net.founding, &self.from);
         let answering = match (self.purpose, self.net.member()) {
-            (Purpose::Founding, _) if self.has_tls => founding.answer_over_tls(from, body),
-            (Purpose::Founding, _) => founding.answer(from, body),
+            (Purpose::Founding, _) => {
+                let handshake =
+                    crate::Handshake { has_tls: self.has_tls, format_level_max: self.version - 1 };
+                founding.answer(from, handshake, body)
+            }
             (_, Some(member)) if self.has_tls => {
                 member.handlers.call_over_tls(from.node, kind, body)
             }

@@ -65,7 +65,7 @@ pub use config::{
 pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;
-pub use handlers::{Founding, Handlers, LocalFuture, PeerChange, PeerEvent, RaftGroups};
+pub use handlers::{Founding, Handlers, Handshake, LocalFuture, PeerChange, PeerEvent, RaftGroups};
 pub use hello::CLUSTER_NAME_MAX_BYTES;
 pub use ids::{ClusterId, Identity, NodeUuid};
 pub use network::Network;

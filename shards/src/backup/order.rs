@@ -135,7 +135,12 @@ pub(crate) async fn carry_out(
     if let Some(old) = old {
         let name = wish.new_name.clone().unwrap_or_else(|| old.name.to_string());
         check_name(broker, &name)?;
-        restore.download |= fill::must_download(&config_of(broker, &broker.image(), &old));
+        let image = broker.image();
+        let config = TopicConfig::resolve(
+            &old.configs,
+            &BrokerView::new(&broker.options().settings, &image),
+        );
+        restore.download |= fill::must_download(&config);
         restore.topic =
             Some(RestoredTopic { source: old.id, id: new_topic_id(broker, &broker.image()), name });
     } else {
@@ -378,16 +383,19 @@ async fn last_wished(
     }
 }
 
-fn config_of(broker: &Broker, defaults: &metadata::Image, topic: &Topic) -> TopicConfig {
-    TopicConfig::resolve(&topic.configs, &BrokerView::new(&broker.options().settings, defaults))
-}
-
-/// The restore of a whole cluster brings the old dynamic defaults with it.
+/// The restore of a whole cluster brings the old dynamic defaults with it, and those for retention.
 fn restored(broker: &Broker, source: &Source, restore: &Restore) -> Vec<Restored> {
-    let defaults = if restore.topic.is_some() { broker.image() } else { source.image.clone() };
+    let (settings, image) = (&broker.options().settings, broker.image());
+    let retention =
+        super::restore::retention_step(&source.image).map(|it| image.retention_after(&it));
+    let defaults = match restore.topic {
+        Some(_) => BrokerView::new(settings, &image),
+        None => BrokerView::new(settings, &source.image)
+            .with_retention(retention.as_ref().unwrap_or(image.retention())),
+    };
     let meant =
         source.topics().filter(|old| restore.topic.as_ref().is_none_or(|it| it.source == old.id));
-    meant.map(|old| (old.clone(), config_of(broker, &defaults, old))).collect()
+    meant.map(|old| (old.clone(), TopicConfig::resolve(&old.configs, &defaults))).collect()
 }
 
 fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -> Plan {

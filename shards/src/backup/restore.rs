@@ -9,9 +9,10 @@ use std::time::Duration;
 use backup::format::MetadataHead;
 use backup::{history, Catalog, Error, Store};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
+use metadata::retention::RetentionStep;
 use metadata::{
     AlteredResource, Command, ConfigChange, ConfigResource, Image, LogCommand, MorePartitions,
-    NewTopic, Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL,
+    NewTopic, Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL, SAFE_DEFAULTS_LEVEL,
 };
 use net::audit::Origin;
 use wal::GroupId;
@@ -146,6 +147,12 @@ async fn advance(broker: &Broker, bucket: &Bucket, restore: &Restore) -> Result<
     Ok(())
 }
 
+/// The step that brings back the old cluster's defaults for retention, if it has stored any.
+pub(super) fn retention_step(old: &Image) -> Option<RetentionStep> {
+    let values = old.retention().values();
+    (!values.is_empty()).then(|| RetentionStep::Restore(values.clone()))
+}
+
 struct Proposer<'a> {
     broker: &'a Broker,
     restore: &'a Restore,
@@ -195,6 +202,13 @@ impl Proposer<'_> {
             });
         for some in altered.collect::<Vec<_>>().chunks(ITEMS_AT_ONCE) {
             self.propose(Command::AlterConfigs { resources: some.to_vec() }).await?;
+        }
+        // This precedes the topics, whose records the new nodes' defaults might delete.
+        if let Some(step) = retention_step(old) {
+            let needed =
+                image.require_level(SAFE_DEFAULTS_LEVEL, "a restore of the defaults for retention");
+            needed.map_err(|error| Setback::Metadata(error.to_string()))?;
+            self.propose_any(LogCommand::Retention(step)).await?;
         }
         // The groups come first, so that no ACL allows what one for a group denies.
         for step in old.policy().group_steps() {

@@ -21,13 +21,15 @@ use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
-use super::{balancing, dead_nodes, leader_racks, spare_replicas, topic_rules};
+use super::{balancing, dead_nodes, leader_racks, retention, spare_replicas, topic_rules};
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     node: NodeId,
-    set: Configs,
+    pub(super) set: Configs,
+    /// The defaults for retention of an earlier start; see `retention.rs`.
+    pub(super) remembered: Configs,
     pub(super) has_bucket: bool,
     pub(super) has_registry: bool,
 }
@@ -37,7 +39,13 @@ impl Settings {
     pub fn new(node: NodeId) -> Settings {
         let id = || node.to_string();
         let set = [("node.id".to_owned(), id()), ("broker.id".to_owned(), id())];
-        Settings { node, set: Configs::from(set), has_bucket: false, has_registry: false }
+        Settings {
+            node,
+            set: Configs::from(set),
+            remembered: Configs::new(),
+            has_bucket: false,
+            has_registry: false,
+        }
     }
 
     /// Sets one key (`num.partitions`, `log.dirs`, `advertised.listeners`, ...).
@@ -66,6 +74,8 @@ impl Settings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerConfig {
     pub auto_create_topics: bool,
+    /// For how long the bucket keeps restore points and deleted data.
+    pub backup_history: Duration,
     pub connections_max_idle_ms: i64,
     pub default_replication_factor: i16,
     pub delete_topics: bool,
@@ -118,6 +128,10 @@ impl BrokerConfig {
             .filter(|rate| *rate > 0.0);
         BrokerConfig {
             auto_create_topics: text("auto.create.topics.enable") == "true",
+            backup_history: Duration::from_millis(retention::history_ms(
+                settings,
+                image.retention(),
+            )),
             connections_max_idle_ms: long("connections.max.idle.ms"),
             default_replication_factor: short("default.replication.factor"),
             delete_topics: text("delete.topic.enable") == "true",

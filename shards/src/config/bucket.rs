@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metadata::{Configs, BUCKET_LEVEL};
 
+use super::retention::HISTORY;
 use super::{BrokerView, ConfigError, Options, TopicConfig};
 
 #[derive(Clone, Debug)]
@@ -12,7 +13,7 @@ pub struct BucketOptions {
     pub objects: Arc<dyn rt::Objects>,
     /// Between two points.
     pub interval: Duration,
-    /// For how long points and deleted data are kept.
+    /// For how long points and deleted data are kept, if the operator has set it. `BrokerConfig` has the cluster's value.
     pub history: Duration,
     /// For the remote reads of all shards together. None: 64 MiB for each.
     pub cache_bytes: Option<u64>,
@@ -45,11 +46,10 @@ impl BucketOptions {
             seal_after: Duration::from_secs(3600),
             page_entries: 256,
         };
-        let (interval, history) = (Duration::from_secs(5), Duration::from_secs(24 * 3600));
         BucketOptions {
             objects,
-            interval,
-            history,
+            interval: Duration::from_secs(5),
+            history: Duration::from_secs(86_400),
             cache_bytes: None,
             upload_bytes_per_s: None,
             scrub_bytes_per_s: 1 << 20,
@@ -61,6 +61,12 @@ impl BucketOptions {
 impl Options {
     pub fn with_bucket(mut self, bucket: Option<BucketOptions>) -> Options {
         self.settings.has_bucket = bucket.is_some();
+        match bucket.as_ref().map(|it| it.history).filter(|it| it.as_secs() != 86_400) {
+            Some(history) => {
+                self.settings.set.insert(HISTORY.to_owned(), history.as_millis().to_string())
+            }
+            None => self.settings.set.remove(HISTORY),
+        };
         Options { bucket, ..self }
     }
 }

@@ -1,13 +1,15 @@
-//! Where a value comes from: set on the topic, on this broker, on all brokers, by the operator, or
-//! by default. Pure values, any shard.
+//! Where a value comes from: set on the topic, on this broker, on all brokers, by the operator of
+//! this node or of the cluster, or by default. Pure values, any shard.
 
 use std::sync::Arc;
 
+use metadata::retention::Retention;
 use metadata::{ConfigResource, Configs, Image, NodeId};
 
 use super::broker::{self, Settings};
 use super::dead_nodes::CLUSTER_DEFAULTS;
 use super::definition::Definition;
+use super::retention;
 
 /// Kafka's numbers for the origin of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +40,7 @@ pub struct BrokerView<'a> {
     all: Option<&'a Arc<Configs>>,
     /// The defaults with which the cluster was created.
     defaults: Option<&'a Arc<Configs>>,
+    retention: &'a Retention,
     format_level: u16,
 }
 
@@ -50,8 +53,14 @@ impl<'a> BrokerView<'a> {
             own: image.configs(&ConfigResource::Broker(node)),
             all: image.configs(&ConfigResource::AllBrokers),
             defaults: image.configs(&CLUSTER_DEFAULTS),
+            retention: image.retention(),
             format_level: image.format_level(),
         }
+    }
+
+    /// The same view in a cluster with other defaults for retention.
+    pub(crate) fn with_retention(self, retention: &'a Retention) -> BrokerView<'a> {
+        BrokerView { retention, ..self }
     }
 
     pub(super) fn has_bucket(&self) -> bool {
@@ -72,9 +81,15 @@ impl<'a> BrokerView<'a> {
         let set = |configs: Option<&'a Arc<Configs>>| configs.and_then(|c| c.get(name));
         set(self.own)
             .or_else(|| set(self.all))
-            .or_else(|| self.settings.set().get(name))
             .map(String::as_str)
+            .or_else(|| self.of_operator(name))
             .or_else(|| self.default(definition))
+    }
+
+    /// Kafka calls this the static configuration.
+    fn of_operator(&self, name: &str) -> Option<&'a str> {
+        let own = || self.settings.set().get(name).map(String::as_str);
+        retention::replacement(name, self.settings, self.retention).or_else(own)
     }
 
     fn default(&self, definition: &'static Definition) -> Option<&'a str> {
@@ -88,10 +103,9 @@ impl<'a> BrokerView<'a> {
     /// while nothing is set.
     pub fn synonyms(&self, chain: &[&'static str]) -> Vec<Synonym> {
         let definitions = || chain.iter().filter_map(|name| broker::definition(name));
-        let layers: [(Option<&Configs>, Source); 3] = [
+        let layers: [(Option<&Configs>, Source); 2] = [
             (self.own.map(Arc::as_ref), Source::Broker),
             (self.all.map(Arc::as_ref), Source::AllBrokers),
-            (Some(self.settings.set()), Source::Operator),
         ];
         let mut found = Vec::new();
         for (configs, source) in layers {
@@ -101,6 +115,10 @@ impl<'a> BrokerView<'a> {
                 }
             }
         }
+        found.extend(definitions().filter_map(|d| {
+            let value = self.of_operator(d.name)?.to_owned();
+            Some(Synonym { name: d.name, value, source: Source::Operator })
+        }));
         let falls_back = definitions().next().is_some_and(|d| d.default.is_none());
         if !(falls_back && found.is_empty()) {
             found.extend(definitions().filter_map(|d| {

@@ -29,6 +29,7 @@ pub mod leader_racks;
 mod link_sources;
 pub mod options;
 mod profile;
+pub(crate) mod retention;
 #[doc(hidden)]
 pub mod schema_rules;
 mod security;

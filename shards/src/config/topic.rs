@@ -234,19 +234,19 @@ fn describe_key(key: &'static TopicKey, configs: &Configs, brokers: &BrokerView<
     }
     let chain: Vec<&'static str> = key.synonyms.iter().map(|s| s.name).collect();
     synonyms.extend(brokers.synonyms(&chain));
-    let value = synonyms.first().map(|first| in_topic_unit(first, key.synonyms));
+    let value = synonyms.first().map(|first| in_topic_unit(first.name, &first.value, key.synonyms));
     let value = value.or_else(|| definition.default.map(str::to_owned));
     let source = synonyms.first().map_or(Source::Default, |first| first.source);
     Described { definition, value, source, read_only: false, synonyms }
 }
 
 /// Converts a value in hours or minutes to milliseconds; other values are unchanged.
-fn in_topic_unit(synonym: &Synonym, chain: &[Synonymous]) -> String {
-    let factor = chain.iter().find(|s| s.name == synonym.name).map_or(1, |s| s.factor);
-    match synonym.value.parse::<i64>() {
+pub(super) fn in_topic_unit(name: &str, value: &str, chain: &[Synonymous]) -> String {
+    let factor = chain.iter().find(|s| s.name == name).map_or(1, |s| s.factor);
+    match value.parse::<i64>() {
         // A negative time is "never" in every unit.
         Ok(n) if factor != 1 => if n < 0 { n } else { n.saturating_mul(factor) }.to_string(),
-        _ => synonym.value.clone(),
+        _ => value.to_owned(),
     }
 }
 

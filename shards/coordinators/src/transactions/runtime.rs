@@ -97,7 +97,7 @@ pub struct Addition {
 /// All transaction coordinators of a shard. `partition` is always a number in `__transaction_state`.
 pub struct Transactions {
     shard: Shard,
-    config: TransactionsConfig,
+    config: Rc<Cell<TransactionsConfig>>,
     markers_wait: Duration,
     led: Rc<Led<PartitionTransactions>>,
     /// Of the last decision. It outlives a coordinator that is loaded again in the same epoch.
@@ -119,12 +119,17 @@ impl Transactions {
         let pause = Rc::new(Pause::new(shard));
         Transactions {
             shard: shard.clone(),
-            config,
+            config: Rc::new(Cell::new(config)),
             markers_wait: MARKERS_WAIT,
             led: Led::new(shard),
             serial: Rc::default(),
             pause,
         }
+    }
+
+    /// It applies from the next check on.
+    pub fn set_config(&self, config: TransactionsConfig) {
+        self.config.set(config);
     }
 
     /// Sets how long a request waits for the markers of the previous transaction. They take up to three round trips.
@@ -140,7 +145,8 @@ impl Transactions {
         log: Rc<dyn CoordinatorLog>,
         cluster: Rc<dyn Cluster>,
     ) {
-        let (shard, config, serial) = (self.shard.clone(), self.config, self.serial.clone());
+        let (shard, config, serial) =
+            (self.shard.clone(), self.config.clone(), self.serial.clone());
         let (pause, markers_wait) = (self.pause.clone(), self.markers_wait);
         self.led.lead(partition, log, async move |journal| {
             let coordinator = RefCell::new(load(&shard, journal.log()).await?);
@@ -157,7 +163,7 @@ impl Transactions {
                 committing: RefCell::default(),
             });
             running.settle();
-            shard.spawn(running.clone().keep_time(config)).detach();
+            shard.spawn(running.clone().keep_time(config.clone())).detach();
             Ok(running)
         });
     }
@@ -478,14 +484,15 @@ impl PartitionTransactions {
         }
     }
 
-    async fn keep_time(self: Rc<Self>, config: TransactionsConfig) {
-        let mut expiry_due = self.shard.now() + config.expiry_check;
+    async fn keep_time(self: Rc<Self>, config: Rc<Cell<TransactionsConfig>>) {
+        let mut expiry_due = self.shard.now() + config.get().expiry_check;
         while !self.journal.has_ended() {
             // After an error the next check tries again.
             let _ = self.event(false, Coordinator::time_out).await;
             while self.give_way() {
                 self.shard.yield_now().await;
             }
+            let config = config.get();
             let (now, log) = (Now::on(&self.shard), self.journal.log());
             if now.mono >= expiry_due && log.has_room() && log.trusts_clock() {
                 expiry_due = now.mono + config.expiry_check;

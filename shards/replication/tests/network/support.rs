@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_replication::{
-    ClusterId, Config, Founding, Handlers, Identity, LocalFuture, Network, NodeUuid, Peer,
-    PeerChange, PeerEvent, RaftGroups,
+    ClusterId, Config, Founding, Handlers, Handshake, Identity, LocalFuture, Network, NodeUuid,
+    Peer, PeerChange, PeerEvent, RaftGroups,
 };
 use raft::driver::{Outgoing, OutgoingPayload};
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -187,7 +187,7 @@ impl Handlers for ShardRecorder {
 pub struct Founder(pub Identity);
 
 impl Founding for Founder {
-    fn answer(&self, from: &Identity, question: Bytes) -> LocalFuture<Option<Bytes>> {
+    fn answer(&self, from: &Identity, _: Handshake, question: Bytes) -> LocalFuture<Option<Bytes>> {
         let answer = format!("{} to {}: {question:?}", self.0.node, from.node);
         let is_refused = question == "?"[..];
         Box::pin(async move { (!is_refused).then(|| answer.into()) })

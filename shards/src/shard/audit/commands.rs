@@ -4,8 +4,11 @@
 //! request that would make the same change. It leaves out where replicas are, and the cluster's own
 //! bookkeeping. `tests.rs` fails until a new command is listed here.
 
+use std::collections::BTreeMap;
+
 use metadata::access::Change;
 use metadata::policy::PolicyStep;
+use metadata::retention::RetentionStep;
 use metadata::{
     AlteredResource, Command, ConfigResource, DrainStep, Image, LinkStep, LogCommand, Mirror,
     NewTopic, NodeId, RestoreStep, Stage, StandByStep, TopicId,
@@ -23,6 +26,7 @@ pub(super) fn events(command: &LogCommand, image: &Image) -> Vec<Option<Event>> 
     match command {
         LogCommand::Base(command) => of_base(command, image),
         LogCommand::Policy(step) => vec![Some(of_policy(step))],
+        LogCommand::Retention(step) => Vec::from_iter(of_retention(step, image).map(Some)),
         LogCommand::Stop(_) | LogCommand::Balance(_) => Vec::new(),
         _ => vec![Some(Event::new(UNLISTED))],
     }
@@ -109,6 +113,18 @@ fn of_policy(step: &PolicyStep) -> Event {
             .on("user", user)
             .with(json!({ "added": added, "removed": removed })),
     }
+}
+
+/// None if the step changes no value that the cluster had.
+fn of_retention(step: &RetentionStep, image: &Image) -> Option<Event> {
+    let (before, after) = (image.retention().values(), image.retention_after(step));
+    let changed = after
+        .values()
+        .iter()
+        .filter(|(name, new)| before.get(*name).is_some_and(|old| old != *new));
+    let values = BTreeMap::from_iter(changed.map(|(name, value)| (name, &value.text)));
+    (!values.is_empty())
+        .then(|| Event::new("SetRetentionDefaults").with(json!({ "configs": values })))
 }
 
 fn of_link(step: &LinkStep, image: &Image) -> Vec<Option<Event>> {

@@ -82,6 +82,7 @@ fn samples() -> Vec<(LogCommand, &'static str)> {
         (LogCommand::Stop(StopStep::Expire { node, version: 1 }), ""),
         (LogCommand::Balance(BalanceStep::Cordon { node, is_cordoned: true }), ""),
         (LogCommand::Policy(PolicyStep::MatchGroups(true)), "SetGroupAcls"),
+        (LogCommand::Retention(metadata::retention::RetentionStep::Restore([].into())), ""),
     ];
     base.into_iter().map(|(it, action)| (LogCommand::Base(it), action)).chain(later).collect()
 }

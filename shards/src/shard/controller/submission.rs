@@ -158,7 +158,7 @@ fn needs_trust(command: &LogCommand) -> bool {
     // A new command needs trust until this function says otherwise.
     let command = match command {
         LogCommand::Base(command) => command,
-        LogCommand::Stop(_) | LogCommand::Balance(_) => return false,
+        LogCommand::Stop(_) | LogCommand::Balance(_) | LogCommand::Retention(_) => return false,
         _ => return true,
     };
     let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));

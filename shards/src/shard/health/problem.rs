@@ -57,6 +57,9 @@ kinds! {
     ReplicasWithoutNode = "replicas_without_node", Warning, Cluster,
         "Start a node {node} with an empty data directory, or reassign its partitions. If only spare \
          replicas are left, they move by themselves when another node has room.";
+    RetentionDiffers = "retention_differs", Warning, Cluster,
+        "Give all nodes the same value, and restart those that differ. The cluster's value falls only \
+         when most members set a lower one, and none sets a higher one.";
     Maintenance = "maintenance", Warning, Cluster,
         "When the work is done, run `chronik-server cluster resume {node}`.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,

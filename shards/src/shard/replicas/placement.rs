@@ -175,6 +175,7 @@ impl Broker {
         if old.broker_configs_version() != image.broker_configs_version() {
             let config = BrokerConfig::resolve(&self.options().settings, &image);
             self.coordinators().set_config(groups_config(&config));
+            self.transactions().set_config(config.transactions);
             self.inner.config.replace(Rc::new(config));
         }
         self.partition_table().storage().keeper.configure(&self.options().settings, &image);
