@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The checks themselves can fail: each script gets something that is broken on purpose, in a copy of the tree with fake programs.
 #
-#   tests/scripts.sh [PART…]        parts: api environment readme parts steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
+#   tests/scripts.sh [PART…]        parts: environment readme parts steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
 #                                   and other_linters, which installs the tools for Go, Java and JavaScript
 set -u
 root=$(cd "$(dirname "$0")/.." && pwd)
 # shellcheck source=clients/lib.sh
 . "$root/tests/clients/lib.sh"
-[ $# -gt 0 ] || set -- api environment readme parts steps lanes install select simulate unit words fuzz seccomp lint
+[ $# -gt 0 ] || set -- environment readme parts steps lanes install select simulate unit words fuzz seccomp lint
 need_python3
 need pgrep procps
 need systemd-analyze systemd
@@ -34,44 +34,6 @@ program() {
     mkdir -p "$(dirname "$1")"
     { echo '#!/usr/bin/env bash' && cat; } >"$1"
     chmod +x "$1"
-}
-
-# describe_api NAME CODE: rustdoc's JSON of a crate with this code, in the directory NAME.
-describe_api() {
-    RUSTC_BOOTSTRAP=1 rustdoc - --edition 2021 --crate-name chronik_x -o "$1" -Zunstable-options --output-format json \
-        --document-hidden-items --cap-lints allow <<<"$2"
-}
-
-part_api() {
-    local new compare=(python3 -B "$root/tests/public-api/compare.py" first tree)
-    local first='pub enum Command { A } #[doc(hidden)] pub fn old() {}'
-    local hidden='#[doc(hidden)] pub enum Inner { A } pub struct Own(u8); impl Own { #[doc(hidden)] pub fn inner() {} }'
-    describe_api first "$first"
-    for new in '#[non_exhaustive] pub enum New { Base(Command), B }' "$hidden" '#[doc(hidden)] pub mod a { pub enum New {} }' \
-        'mod a { pub enum New {} } #[doc(hidden)] pub use a::New;' 'mod a { #[doc(hidden)] pub enum New {} } pub use a::New;' \
-        'pub(crate) enum New {}' 'pub struct New { pub a: u8, b: u8 }' 'pub use Command as Renamed;'; do
-        check "the API check accepts: $new"
-        describe_api tree "$first $new"
-        run "${compare[@]}"
-    done
-    for new in 'pub enum New { A }' 'pub struct New { pub a: u8 }' 'pub struct New(pub u8);' 'mod a { pub enum New {} } pub use a::*;'; do
-        check "the API check rejects: $new"
-        describe_api tree "$first $new"
-        fails "${compare[@]}"
-        prints 'chronik_x::New: is new and exhaustive'
-    done
-    check "the API check rejects a further variant, and protects the hidden items of the first release"
-    describe_api tree 'pub enum Command { A, B }'
-    fails "${compare[@]}"
-    prints 'Command variants: changed'
-    prints 'old: is missing'
-    check "the API check protects only what a later release offers"
-    describe_api later "$first $hidden pub fn offered() {}"
-    describe_api tree "$first pub struct Own(u8); pub fn offered() {}"
-    run "${compare[@]}" later
-    describe_api tree "$first pub struct Own(u8); #[doc(hidden)] pub fn offered() {}"
-    fails "${compare[@]}" later
-    prints 'offered: is missing'
 }
 
 part_environment() {
@@ -111,7 +73,7 @@ simulation sim-long fuzzers-build fuzzers
 clients clients exactly-once differential differential-faults restarts security stores issuer console links schemas
 faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
 release last-release upgrade upgrade-0-5 upgrade-0-4 upgrade-0-3 upgrade-0-2 upgrade-levels deploy monitoring outages benches measure measure-kafka measure-compare advisories
-release release-build release-readme release-kills without-registry oldest-rust rustdoc public-api soak-nodes production
+release release-build release-readme release-kills without-registry oldest-rust rustdoc soak-nodes production
 soak sim-large sim-day
 END
     check "no simulation stops by the clock"
