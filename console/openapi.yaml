@@ -226,10 +226,10 @@ paths:
       - {name: group, in: query, schema: {type: string}, description: 'With from=group: at the offsets of this group, or else at the oldest record.'}
       - {name: partitions, in: query, schema: {type: string}, description: 'One partition or a range, such as 3 or 0-499. The default is all. A request
           reads at most 500.'}
-      - {name: cursor, in: query, schema: {type: string}, description: 'From an earlier answer. It excludes all parameters above. The status is 409 if it
-          lacks the end of a partition that from=newest could not read.'}
+      - {name: cursor, in: query, schema: {type: string}, description: 'From an earlier answer. It excludes all parameters above. Added partitions, and a
+          topic that was created again, are read from their start. The status is 409 if it lacks the end of a partition that from=newest could not read.'}
       - {name: before, in: query, schema: {type: string}, description: 'From an earlier answer: reads the newest records or matches before these offsets.
-          The offset -1 is the end of a partition. It excludes all parameters above, wait_ms and max_lag.'}
+          The offset -1 is the end of a partition. It excludes all parameters above, wait_ms and max_lag. The status is 409 if the topic was created again.'}
       - {name: max_lag, in: query, schema: {type: integer, minimum: 1}, description: 'If more offsets than this are left to read forwards, the partitions
           that lag most skip ahead, but each keeps at least one offset. By default nothing is skipped.'}
       - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
@@ -931,7 +931,8 @@ components:
       properties:
         records: {type: array, items: {$ref: '#/components/schemas/Record'}, description: 'In the order of their times, but always in the order of offsets
             within a partition. The oldest is first, also on a backward page.'}
-        cursor: {type: string, description: 'Where the next request continues, as PARTITION:OFFSET pairs with commas between them.'}
+        cursor: {type: string, description: 'Where the next request continues, as PARTITION:OFFSET pairs with commas between them. The pair with
+            two negative numbers stands for the topic.'}
         remaining: {type: integer, description: How many offsets lie between the cursor and the ends of the partitions that were read.}
         before: {type: string, description: 'Where a request for the preceding records continues, in the form of a cursor.'}
         remaining_before: {type: integer, description: How many offsets lie between the starts of the partitions that were read and before.}

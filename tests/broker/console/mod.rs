@@ -83,6 +83,11 @@ impl Api {
     }
 }
 
+/// A cursor without its last pair, which stands for the topic.
+fn offsets_of(cursor: &Value) -> &str {
+    cursor.as_str().unwrap().rsplit_once(',').unwrap().0
+}
+
 fn column(list: &Value, pointer: &str) -> Vec<Value> {
     let items = list.as_array().into_iter().flatten();
     items.map(|it| it.pointer(pointer).cloned().unwrap_or_default()).collect()
@@ -115,7 +120,7 @@ fn the_commands_of_the_manual_work() {
     let script = script.replace("curl ", "curl --noproxy '*' -fsS ").replace("=5000", "=5");
     let done = output(Command::new("sh").args(["-ec", &script]));
     let printed = String::from_utf8_lossy(&done.stdout);
-    assert!(done.status.success() && printed.contains(r#""cursor":"0:0,1:1""#), "{done:?}");
+    assert!(done.status.success() && printed.contains(r#""cursor":"0:0,1:1,-1:-"#), "{done:?}");
 }
 
 #[test]
@@ -194,5 +199,5 @@ fn a_mistake_is_explained_and_changes_nothing() {
         let error = api.expect(status, line, body);
         assert!(error["message"].as_str().unwrap().contains(advice), "{line}: {error}");
     }
-    assert_eq!(api.get("/topics/t/records")["cursor"], "0:0");
+    assert_eq!(offsets_of(&api.get("/topics/t/records")["cursor"]), "0:0");
 }

@@ -1,10 +1,10 @@
-//! Paging backwards, searching, and skipping ahead over HTTP.
+//! Paging backwards, searching, skipping ahead, and following a changed topic over HTTP.
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::ClientConfig;
 use serde_json::{json, Value};
 
-use super::{column, Api};
+use super::{column, offsets_of, Api};
 use crate::support::{eventually, run, Broker, PATIENCE};
 
 /// The values of all backward pages from `start` on, oldest first.
@@ -83,7 +83,7 @@ fn backward_pages_have_each_record_once_despite_aborts_and_trims() {
     assert_eq!(read_back(&api, &before, "limit=4"), left);
 
     let beyond = api.get("/topics/t/records?before=2:999,3:-1");
-    assert_eq!((&beyond["records"], &beyond["before"]), (&json!([]), &json!("2:999,3:0")));
+    assert_eq!((&beyond["records"], offsets_of(&beyond["before"])), (&json!([]), "2:999,3:0"));
     assert!(beyond["notes"][0].to_string().contains("beyond the end of partition 2"), "{beyond}");
     for wrong in ["before=0:1&cursor=0:1", "before=0:1&wait_ms=5", "from=time&time=5", "time=1h"] {
         assert_eq!(api.status(&format!("GET /topics/t/records?{wrong}")), 400, "{wrong}");
@@ -182,4 +182,59 @@ fn a_reader_that_lags_too_far_skips_ahead_and_is_told() {
     assert_eq!(read_back(&api, &before, ""), numbered(2..92));
     let typed = "from=time&time=1970-01-01T01:00:00.095%2B01:00";
     assert_eq!(api.read_all("t", typed, ""), numbered(95..100));
+}
+
+/// Record N goes to partition N modulo `partitions`.
+fn write_numbered(api: &Api, numbers: std::ops::Range<i64>, partitions: i64) {
+    let record = |it: i64| json!({ "partition": it % partitions, "value": format!("Record {it}"), "timestamp_ms": it });
+    api.write("t", numbers.map(record).collect());
+}
+
+#[test]
+fn a_cursor_reads_added_partitions_unless_it_has_chosen_some() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    create(&api, 2, json!({ "retention.ms": "-1" }));
+    let cursor = |start: &str| {
+        let page = api.get(&format!("/topics/t/records?{start}"));
+        format!("cursor={}", page["cursor"].as_str().unwrap())
+    };
+    let whole = ["from=end", "from=newest", "cursor=0:0,1:0"].map(cursor);
+    let chosen = cursor("from=end&partitions=0-1");
+    api.expect(204, "PATCH /topics/t", json!({ "partitions": 4 }));
+    write_numbered(&api, 0..20, 4);
+    for start in &whole {
+        assert_eq!(api.read_all("t", start, "limit=7"), numbered(0..20));
+    }
+    for start in [&*chosen, "cursor=0:0,1:0"] {
+        assert_eq!(api.read_all("t", start, "limit=7"), numbered((0..20).filter(|it| it % 4 < 2)));
+    }
+
+    let waiting = format!("/topics/t/records?wait_ms=10000&{}", cursor("from=end"));
+    let page = std::thread::scope(|scope| {
+        let reader = scope.spawn(|| api.get(&waiting));
+        api.expect(204, "PATCH /topics/t", json!({ "partitions": 5 }));
+        write_numbered(&api, 24..25, 5);
+        reader.join().unwrap()
+    });
+    assert_eq!(column(&page["records"], "/value/data"), numbered(24..25));
+}
+
+#[test]
+fn a_cursor_reads_a_topic_that_was_created_again_from_its_start() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    create(&api, 3, json!({ "retention.ms": "-1" }));
+    write_numbered(&api, 100..130, 3);
+    let old = api.get("/topics/t/records?limit=3");
+    api.expect(204, "DELETE /topics/t?confirm=t", Value::Null);
+    create(&api, 2, json!({ "retention.ms": "-1" }));
+    write_numbered(&api, 0..40, 2);
+
+    let cursor = format!("cursor={}", old["cursor"].as_str().unwrap());
+    assert_eq!(api.read_all("t", &cursor, "limit=7"), numbered(0..40));
+    let notes = api.get(&format!("/topics/t/records?{cursor}"))["notes"].to_string();
+    assert!(notes.contains("created again"), "{notes}");
+    let older = format!("GET /topics/t/records?before={}", old["before"].as_str().unwrap());
+    assert_eq!(api.expect(409, &older, Value::Null)["error"], "OUTDATED_CURSOR");
 }

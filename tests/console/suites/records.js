@@ -78,7 +78,7 @@ export function records({ cluster, tab, test, get }) {
 
   test("a tail skips a flood, which can be paged, searched and exported", async () => {
     for (const topic of ["flood", "flood-copy"]) command(`topic create ${topic} -p 1`);
-    await get("/topics/flood/records", ({ cursor }) => cursor === "0:0");
+    await get("/topics/flood/records", ({ cursor }) => cursor.startsWith("0:0,"));
     await tab.open("/console/topics/flood/records?from=end");
     await tab.sees(/^Live$/);
     await tab.press("Stop");
@@ -123,7 +123,7 @@ export function records({ cluster, tab, test, get }) {
   });
 
   test("a live tail shows new records, and misses none while it is stopped", async () => {
-    await get("/topics/ledger/records", ({ cursor }) => cursor === "0:0");
+    await get("/topics/ledger/records", ({ cursor }) => cursor.startsWith("0:0,"));
     await tab.open("/console/topics/ledger/records");
     await tab.press("Live tail");
     await tab.sees(/^Live$/);

@@ -172,6 +172,33 @@ export function rareStates({ tab, test, get }) {
     );
   });
 
+  test("a live tail drops the rows of a topic that was created again", async () => {
+    const record = (offset) => ({
+      partition: 0,
+      offset,
+      timestamp_ms: 0,
+      key: null,
+      value: null,
+      headers: [],
+    });
+    const pages = [
+      { records: [0, 1, 2].map(record), cursor: "0:3,-1:-5" },
+      { records: [0, 1].map(record), cursor: "0:2,-1:-6" },
+    ];
+    const page = () => ({
+      ...(pages.shift() ?? { records: [], cursor: "0:2,-1:-6" }),
+      remaining: 0,
+      scanned_records: 0,
+      scanned_bytes: 0,
+      notes: [],
+    });
+    await pretending({ "/topics/orders/records": page }, async () => {
+      await tab.open("/console/topics/orders/records?from=end");
+      await tab.sees("5 records", tab.page.locator(".progress"));
+      await tab.counts(tab.rows(), 2);
+    });
+  });
+
   test("a live tail keeps only its last rows", async () => {
     let offset = 0;
     const record = () => ({

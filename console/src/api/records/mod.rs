@@ -3,6 +3,7 @@
 //! Records pass through Produce and Fetch at the leader of each partition. Other threads than the
 //! shard's decode, search and encode them. The server keeps nothing between two requests.
 
+mod cursor;
 mod decode;
 mod lane;
 mod read;

@@ -4,7 +4,7 @@
 //! occupy a link between nodes. A partition that cannot be read keeps its place in the cursor.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use client::fetch;
@@ -13,13 +13,14 @@ use kafka_protocol::messages::FetchRequest;
 use lines::output::Fetched;
 use net::text::counted;
 use net::{ApiKey, ErrorCode};
+use rt::Instant;
 use serde_json::json;
 use shards::metadata::{NodeId, Topic};
 
 use super::decode::Decoding;
 use super::lane::{lag_limit, Demand, Lane, Merge};
 use super::scan::{unreadable, Scan};
-use super::start::{cursor, Direction, Start};
+use super::start::{Direction, Start};
 use super::{check_partition, leader_of, LATEST};
 use crate::api::Call;
 use crate::error::{checked, Error, Result};
@@ -65,7 +66,7 @@ pub async fn read(call: Call) -> Result<Reply> {
     let isolation = query.choice("isolation", &["read_committed", "read_uncommitted"])?;
     let mut reading = Reading {
         merge: Merge::of(query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize),
-        start: Start::of(&call, &topic, scan.searches()).await?,
+        start: Start::of(&call, topic, scan.searches()).await?,
         is_committed_only: isolation == "read_committed",
         scan,
         lanes: Vec::new(),
@@ -74,7 +75,11 @@ pub async fn read(call: Call) -> Result<Reply> {
         notes: BTreeSet::new(),
         failure: None,
     };
-    reading.wait(&call, &topic, Duration::from_millis(wait_ms as u64)).await?;
+    reading.wait(&call, Duration::from_millis(wait_ms as u64)).await?;
+    if reading.start.is_recreated {
+        reading
+            .note("The topic was deleted and created again, so it is read from its start.".into());
+    }
     if let Some(max_lag) = max_lag {
         reading.skip_ahead(max_lag);
     }
@@ -87,6 +92,7 @@ pub async fn read(call: Call) -> Result<Reply> {
     reading.scan.decoding = Decoding::of(&call).await;
     let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;
+    let topic = reading.start.topic.clone();
     let until = shard.now() + if reading.lists_newest() { NEWEST_TIME } else { READING_TIME };
     let _timer = reading.scan.decoding.as_ref().map(|it| it.end_at(shard, until + OVERTIME));
     while reading.is_hungry() && !reading.scan.is_exhausted() && shard.now() < until {
@@ -107,11 +113,20 @@ impl Reading {
     }
 
     /// Opens the lanes, again and again until one has records or the time is over.
-    async fn wait(&mut self, call: &Call, topic: &Topic, patience: Duration) -> Result<()> {
-        let (shard, numbers) =
-            (call.console.shard(), Vec::from_iter(self.start.offsets.keys().copied()));
-        let asked = numbers.iter().map(|number| check_partition(topic, *number).map(Asked::from));
-        let (asked, until) = (asked.collect::<Result<Vec<_>>>()?, shard.now() + patience);
+    async fn wait(&mut self, call: &Call, patience: Duration) -> Result<()> {
+        let until = call.console.shard().now() + patience;
+        while self.wait_in_topic(call, until).await?.is_continue() {
+            self.start.follow(call.topic(ApiKey::Fetch, &call.name)?)?;
+        }
+        Ok(())
+    }
+
+    /// Asks to continue if the topic has changed meanwhile.
+    async fn wait_in_topic(&mut self, call: &Call, until: Instant) -> Result<ControlFlow<()>> {
+        let shard = call.console.shard();
+        let numbers = Vec::from_iter(self.start.offsets.keys().copied());
+        let groups = numbers.iter().map(|number| check_partition(&self.start.topic, *number));
+        let asked = groups.map(|group| group.map(Asked::from)).collect::<Result<Vec<_>>>()?;
         let (mut found, mut failures) = positions::at_leaders(&call.console, &asked).await;
         loop {
             let opened = numbers
@@ -130,6 +145,9 @@ impl Reading {
                 // All records from now on are new, however many they are.
                 (self.start.direction, self.start.is_progress) = (Direction::Forwards, true);
                 (found, failures) = polls::next(&call.console, &asked, until).await;
+                if self.start.is_outdated(call) {
+                    return Ok(ControlFlow::Continue(()));
+                }
                 continue;
             }
             self.note_beyond(&found);
@@ -141,7 +159,7 @@ impl Reading {
             if let Some(partitions) = listed(silent.map(|(number, _)| *number)) {
                 self.note(format!("Nothing can be read from {partitions}. {}", failure.message));
             }
-            return Ok(());
+            return Ok(ControlFlow::Break(()));
         }
     }
 
@@ -297,9 +315,9 @@ impl Reading {
             remaining_before += (first - log.start).max(0);
         }
         let rest = json!({
-            "cursor": cursor(&self.start.offsets),
+            "cursor": self.start.cursor(&self.start.offsets),
             "remaining": remaining,
-            "before": cursor(&before),
+            "before": self.start.cursor(&before),
             "remaining_before": remaining_before,
             "skipped": self.skipped,
             "scanned_records": self.scan.records,

@@ -4,13 +4,20 @@
 //! [`EARLIEST`] or [`LATEST`], so no partition drops out of a cursor. With [`LATEST`] the cursor is
 //! refused: an end that is found later would pass the records in between. A backward read cannot
 //! pass a record that way, so `before` may have it.
+//!
+//! A cursor follows its topic: it reads added partitions, and a topic that was created again, from
+//! their first records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use admin::moment;
 use admin::untimed::{self, Purpose};
-use shards::metadata::Topic;
+use net::ApiKey;
+use shards::metadata::{Topic, SAFE_DEFAULTS_LEVEL};
 
+use super::cursor::{self, Cursor, Scope};
 use super::{check_partition, leader_of, EARLIEST, LATEST};
 use crate::api::groups::offsets::committed;
 use crate::api::Call;
@@ -18,12 +25,19 @@ use crate::error::{Error, Result};
 
 /// The cursor must fit into the address of a request.
 const PARTITIONS_MAX: usize = 500;
+const METADATA_PATIENCE: Duration = Duration::from_secs(5);
 
 pub struct Start {
+    pub topic: Arc<Topic>,
     pub offsets: BTreeMap<i32, i64>,
     pub direction: Direction,
     /// The offsets are somebody's progress, so records that were deleted before them are worth a note.
     pub is_progress: bool,
+    /// The cursor was for an earlier topic of this name.
+    pub is_recreated: bool,
+    scope: Scope,
+    /// Whether all nodes accept a cursor with a scope.
+    writes_scope: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,19 +50,18 @@ pub enum Direction {
 }
 
 impl Start {
-    pub async fn of(call: &Call, topic: &Topic, searches: bool) -> Result<Start> {
+    pub async fn of(call: &Call, topic: Arc<Topic>, searches: bool) -> Result<Start> {
         let query = &call.query;
         let starts = ["from", "offset", "time", "time_ms", "group", "partitions"];
         for (name, direction, excluded) in [
             ("before", Direction::Before, &["cursor", "wait_ms", "max_lag"][..]),
             ("cursor", Direction::Forwards, &[]),
         ] {
-            let Some(cursor) = query.text(name) else { continue };
+            let Some(text) = query.text(name) else { continue };
             if let Some(other) = starts.iter().chain(excluded).find(|it| query.text(it).is_some()) {
                 return Err(Error::invalid(format!("Give either {name} or {other}.")));
             }
-            let offsets = parse_cursor(cursor, topic, direction)?;
-            return Ok(Start { offsets, direction, is_progress: direction == Direction::Forwards });
+            return Start::at_cursor(call, topic, cursor::parse(text)?, direction).await;
         }
         let from = match query.text("from") {
             None if searches => "oldest",
@@ -60,9 +73,9 @@ impl Start {
                 return Err(Error::invalid(format!("Give from={way} and {name} together.")));
             }
         }
-        let numbers = parse_range(query.text("partitions"), topic)?;
+        let numbers = parse_range(query.text("partitions"), &topic)?;
         let offsets = if let Some(time_ms) = time_ms(call)? {
-            numbers.iter().try_for_each(|number| leader_of(call, topic, *number).map(drop))?;
+            numbers.iter().try_for_each(|number| leader_of(call, &topic, *number).map(drop))?;
             let ends = admin::offsets::of(&call.client, &topic.name, &numbers, LATEST).await?;
             let found =
                 untimed::search(&call.client, &topic.name, &ends, time_ms, Purpose::Reading)
@@ -77,8 +90,105 @@ impl Start {
         };
         let offsets = numbers.into_iter().zip(offsets).collect();
         let direction = if from == "newest" { Direction::Newest } else { Direction::Forwards };
-        Ok(Start { offsets, direction, is_progress: from == "group" })
+        Ok(Start {
+            scope: Scope::new(topic.id, query.text("partitions").is_none()),
+            topic,
+            offsets,
+            direction,
+            is_progress: from == "group",
+            is_recreated: false,
+            writes_scope: writes_scope(call),
+        })
     }
+
+    async fn at_cursor(
+        call: &Call,
+        mut topic: Arc<Topic>,
+        Cursor { offsets, scope }: Cursor,
+        direction: Direction,
+    ) -> Result<Start> {
+        check_count(offsets.len())?;
+        let has_partitions = offsets.keys().all(|number| topic.partition(*number).is_some());
+        if scope.is_some_and(|it| !it.is_of(topic.id) || !has_partitions) {
+            // The node that has written the cursor may have newer metadata than this one.
+            let decided = call.console.broker.serve_decided();
+            call.console.shard().timeout(METADATA_PATIENCE, decided).await.map_err(|_| {
+                Error::unavailable(
+                    "This node cannot confirm that the topic has changed. Try again.",
+                )
+            })?;
+            topic = call.topic(ApiKey::Fetch, &call.name)?;
+        }
+        let names_all = offsets.len() == topic.partitions.len();
+        let mut start = Start {
+            topic: topic.clone(),
+            offsets,
+            direction,
+            is_progress: direction == Direction::Forwards,
+            is_recreated: false,
+            scope: scope.unwrap_or(Scope::new(topic.id, names_all)),
+            writes_scope: writes_scope(call),
+        };
+        start.follow(topic)?;
+        let open = start.offsets.iter().find(|(_, offset)| **offset == LATEST);
+        if let Some((number, _)) = open.filter(|_| direction == Direction::Forwards) {
+            let text = format!(
+                "The cursor lacks the end of partition {number}, and could skip records. \
+                 Begin again with from=newest or from=end."
+            );
+            return Err(Error::new(409, "INCOMPLETE_CURSOR", text));
+        }
+        Ok(start)
+    }
+
+    /// Whether the topic has gained partitions or was created again since this start has seen it.
+    pub fn is_outdated(&self, call: &Call) -> bool {
+        let image = call.console.broker.image();
+        image.topic(&self.topic.name).is_some_and(|it| {
+            it.id != self.topic.id || it.partitions.len() != self.topic.partitions.len()
+        })
+    }
+
+    /// Fits the offsets to the present topic of their name.
+    pub fn follow(&mut self, topic: Arc<Topic>) -> Result<()> {
+        if !self.scope.is_of(topic.id) {
+            if self.direction == Direction::Before {
+                let text = "The topic was deleted and created again. Begin again with from=newest.";
+                return Err(Error::new(409, "OUTDATED_CURSOR", text));
+            }
+            // If none of the chosen partitions is left, the check below says so.
+            let exists = |number: &i32| topic.partition(*number).is_some();
+            if self.offsets.keys().any(exists) {
+                self.offsets.retain(|number, _| exists(number));
+            }
+            self.offsets.values_mut().for_each(|offset| *offset = 0);
+            self.scope = Scope::new(topic.id, self.scope.has_all_partitions);
+            self.is_recreated = true;
+        }
+        self.offsets.keys().try_for_each(|number| check_partition(&topic, *number).map(drop))?;
+        if self.scope.has_all_partitions {
+            if topic.partitions.len() > PARTITIONS_MAX {
+                let text = "The topic now has more than 500 partitions, which one request cannot \
+                            read. Remove the partition -1 from the cursor, and read the added \
+                            partitions with from=oldest and partitions=FIRST-LAST.";
+                return Err(Error::new(409, "INCOMPLETE_CURSOR", text));
+            }
+            for number in 0..topic.partitions.len() as i32 {
+                self.offsets.entry(number).or_insert(0);
+            }
+        }
+        self.topic = topic;
+        Ok(())
+    }
+
+    /// The text of a cursor with these offsets.
+    pub fn cursor(&self, offsets: &BTreeMap<i32, i64>) -> String {
+        cursor::write(offsets, self.writes_scope.then_some(self.scope))
+    }
+}
+
+fn writes_scope(call: &Call) -> bool {
+    call.console.broker.image().format_level() >= SAFE_DEFAULTS_LEVEL
 }
 
 fn time_ms(call: &Call) -> Result<Option<i64>> {
@@ -89,33 +199,6 @@ fn time_ms(call: &Call) -> Result<Option<i64>> {
             .map_err(|error| Error::invalid(format!("{error}."))),
         (None, time_ms) => Ok(time_ms),
     }
-}
-
-pub fn cursor(offsets: &BTreeMap<i32, i64>) -> String {
-    Vec::from_iter(offsets.iter().map(|(number, offset)| format!("{number}:{offset}"))).join(",")
-}
-
-fn parse_cursor(text: &str, topic: &Topic, direction: Direction) -> Result<BTreeMap<i32, i64>> {
-    let mistake = || {
-        Error::invalid("A cursor has PARTITION:OFFSET once for each partition, such as 0:15,1:7.")
-    };
-    let mut offsets = BTreeMap::new();
-    for pair in text.split(',') {
-        let pair = pair.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
-        let Some((number, offset @ EARLIEST..)) = pair else { return Err(mistake()) };
-        check_partition(topic, number)?;
-        if offset == LATEST && direction == Direction::Forwards {
-            let text = format!(
-                "The cursor lacks the end of partition {number}, and could skip records. \
-                 Begin again with from=newest or from=end."
-            );
-            return Err(Error::new(409, "INCOMPLETE_CURSOR", text));
-        }
-        if offsets.insert(number, offset).is_some() {
-            return Err(mistake());
-        }
-    }
-    check_count(offsets.len()).map(|()| offsets)
 }
 
 fn parse_range(text: Option<&str>, topic: &Topic) -> Result<Vec<i32>> {

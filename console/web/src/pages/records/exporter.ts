@@ -86,7 +86,8 @@ export class Exporter extends Store<Exporting> {
   }
 
   private async *readRows(rows: TopicRecord[]) {
-    const placeOf = ({ partition, offset }: TopicRecord) => `${partition}:${offset}`;
+    // The topic may have been created again, with other records at these offsets.
+    const placeOf = (it: TopicRecord) => `${it.partition}:${it.offset}:${it.timestamp_ms}`;
     const missing = new Set(rows.map(placeOf));
     while (rows.length > 0) {
       // Each partition continues at its first row that is left.
@@ -106,7 +107,7 @@ export class Exporter extends Store<Exporting> {
     const answer = await request("get", "/topics/{name}/records", input, this.run.signal);
     this.update({ scannedRecords: this.value.scannedRecords + answer.scanned_records });
     this.note(answer.notes);
-    if (answer.remaining > 0 && answer.cursor === from.cursor)
+    if (answer.remaining > 0 && from.cursor && !hasMoved(from.cursor, answer.cursor))
       throw new Error("The rest cannot be read now.");
     return answer;
   }
@@ -118,4 +119,10 @@ export class Exporter extends Store<Exporting> {
   private update(changes: Partial<Exporting>) {
     this.set({ ...this.value, ...changes });
   }
+}
+
+/** The server adds the topic's pair to a cursor that lacks it. */
+function hasMoved(sent: string, received: string) {
+  const before = offsetsOf(sent);
+  return [...offsetsOf(received)].some(([it, offset]) => it >= 0 && before.get(it) !== offset);
 }

@@ -35,10 +35,13 @@ export const filterOf = ({ search, search_in, isolation }: RecordQuery) => ({
   isolation,
 });
 
-/** The offset of each partition. */
+/** The offset of each partition. The pair with a negative partition stands for the topic. */
 export type Offsets = Map<number, number>;
 
 export const offsetsOf = (cursor: string): Offsets =>
   new Map(cursor.split(",").map((pair) => pair.split(":").map(Number) as [number, number]));
 
 export const cursorOf = (offsets: Offsets) => [...offsets].map((pair) => pair.join(":")).join(",");
+
+/** It changes when the topic is created again. */
+export const topicOf = (cursor: string) => [...offsetsOf(cursor)].find(([it]) => it < 0)?.[1];

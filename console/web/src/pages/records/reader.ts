@@ -4,7 +4,7 @@ import { request, type ApiError } from "../../api/client";
 import type { Records, TopicRecord } from "../../api/types";
 import { Store } from "../../lib/store";
 import { sleep, tabVisible } from "../../lib/wait";
-import { cursorOf, filterOf, offsetsOf, type RecordQuery } from "./query";
+import { cursorOf, filterOf, offsetsOf, topicOf, type RecordQuery } from "./query";
 
 export const ROWS_MAX = 500;
 export const RUN_BYTES_MAX = 256 * 1024 * 1024;
@@ -109,7 +109,7 @@ export class Reader extends Store<Reading> {
 
   /** `first` is the state with which this run began. */
   private accept(answer: Records, first: Reading) {
-    const old = this.value;
+    const old = withoutFormerTopic(this.value, answer);
     const isOlder = old.direction === "older";
     const [movesBefore, movesCursor] = [isOlder || !old.cursor, !isOlder || !old.cursor];
     const next: Reading = {
@@ -145,6 +145,13 @@ export class Reader extends Store<Reading> {
 
 function unread({ from }: RecordQuery): Reading {
   return { ...UNREAD, direction: from === "newest" ? "older" : "newer" };
+}
+
+/** The rows of a deleted topic have the same offsets as those of its successor. */
+function withoutFormerTopic(reading: Reading, answer: Records): Reading {
+  const topic = reading.cursor && topicOf(reading.cursor);
+  if (!topic || topic === topicOf(answer.cursor)) return reading;
+  return { ...reading, rows: [], cursor: undefined };
 }
 
 /** Drops excess rows at the end that is not being read, so that a run the other way finds them again. */
