@@ -66,7 +66,7 @@ impl Options {
     }
 }
 
-pub(super) fn is_key(name: &str) -> bool {
+pub fn is_key(name: &str) -> bool {
     keys().any(|it| it == name)
 }
 
@@ -100,7 +100,7 @@ pub(super) fn check(
     }
 }
 
-fn keys() -> impl Iterator<Item = &'static str> {
+pub fn keys() -> impl Iterator<Item = &'static str> {
     SWITCHES.into_iter().chain(STRATEGIES).flatten().chain([LEVEL, MODE])
 }
 

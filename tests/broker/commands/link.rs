@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{printed, private, Subject};
-use crate::support::{eventually, http, output};
+use crate::support::{eventually, http, output, ports};
 
 fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
@@ -77,6 +77,36 @@ fn a_topic_moves_with_its_group_and_each_mistake_is_explained() {
     assert!(target.run(&words("topic describe orders")).contains("1234567890"));
     target.run(&words("link delete old"));
     assert_eq!(target.run(&words("link status")), "no links\n");
+}
+
+#[test]
+fn a_promoted_topic_keeps_its_validation_and_its_protection() {
+    let registries = [ports::reserve(), ports::reserve()].map(|port| port.to_string());
+    let source = Subject::open(&["--schema-registry-port", &registries[0]]);
+    let address = format!("bootstrap.servers={}", source.broker.address());
+    source.file("old.properties", address.as_bytes());
+    let sources = ["--link-sources-dir", source.folder.path().to_str().unwrap()];
+    source.run(&words("topic create orders --partitions 1 --config delete.protection.enable=true"));
+    printed(source.feed(&words("produce orders"), b"a\n"));
+    source.run(&words("topic alter orders --set confluent.value.schema.validation=true"));
+
+    let without_registry = Subject::open(&sources);
+    let warnings = without_registry.json(&words("link create old"))["warnings"].to_string();
+    assert!(warnings.contains("only --force can promote"), "{warnings}");
+    eventually("the status names the remedy", || {
+        let status = without_registry.feed(&words("link status"), b"");
+        String::from_utf8_lossy(&status.stdout).contains("schema_registry_port")
+    });
+    assert_eq!(without_registry.run(&words("consume orders --from-beginning -n 1")), "a\n");
+
+    let target = Subject::open(&[sources, ["--schema-registry-port", &registries[1]]].concat());
+    target.run(&words("link create old"));
+    eventually("the mirror exists", || target.run(&words("topic list")).contains("orders"));
+    target.run(&words("link promote old --force"));
+    let (_, said) = super::refusal(target.feed(&words("produce orders"), b"b\n"));
+    assert!(said.contains("schema"), "{said}");
+    let (_, said) = target.refused(&words("topic delete orders --yes"));
+    assert!(said.contains("delete.protection.enable"), "{said}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod acls;
 mod conflicts;
 pub(crate) mod coordinator;
 mod creation;
+mod explicit_configs;
 mod groups;
 mod losses;
 pub(crate) mod orders;
@@ -28,7 +29,7 @@ use std::time::Duration;
 use net::audit::Origin;
 use rt::Instant;
 use shards::coordinators::pattern::Selection;
-use shards::metadata::{Command, Image, LinkStep, Mirror, TopicId};
+use shards::metadata::{Command, Configs, Image, LinkStep, Mirror, TopicId};
 use shards::Broker;
 
 use crate::copy::report::{Report, Reports};
@@ -57,6 +58,8 @@ struct Seen {
     skipped: BTreeMap<String, String>,
     /// Why a mirror lacks partitions or configurations of its source.
     outdated: BTreeMap<TopicId, String>,
+    /// By topic: the explicit configurations that this controller has copied last.
+    copied_configs: BTreeMap<String, Configs>,
     sources: BTreeMap<TopicId, Ends>,
     groups: BTreeMap<String, GroupStatus>,
     reports: Reports,

@@ -148,7 +148,7 @@ async fn finish_copying(
     // A promotion of all mirrors then waits for a topic of the last seconds too.
     topics::follow(broker, source, view, (link, &described)).await?;
     if let Some((mirror, why)) =
-        topics::update(broker, source, &described, &Vec::from_iter(closing)).await?.pop()
+        topics::update(broker, source, view, &described, &Vec::from_iter(closing)).await?.pop()
     {
         return Err(format!("topic {}: {why}", mirror.name));
     }

@@ -118,14 +118,18 @@ impl Survey<'_> {
         if configs.is_empty() && self.broker.image().links().of(self.name).next().is_none() {
             plan.warnings.push(no_match("topic"));
         }
-        let mut left_out = BTreeMap::<&str, Vec<&str>>::new();
+        let mut lacks = BTreeMap::<String, Vec<&str>>::new();
         for (topic, configs) in configs {
-            for key in configs.iter().flat_map(|it| &it.left_out) {
-                left_out.entry(key).or_default().push(topic);
+            let Ok(configs) = configs else { continue };
+            let (_, refusal) = configs.of_new_mirror(self.broker);
+            let refusal = refusal.map(|why| format!("only --force can promote ({why})"));
+            let left_out = configs.left_out.iter().map(|key| format!("{key} is not copied"));
+            for what in left_out.chain(refusal) {
+                lacks.entry(what).or_default().push(topic);
             }
         }
-        for (key, topics) in left_out {
-            plan.warnings.extend(affecting(&format!("{key} is not copied"), &topics));
+        for (what, topics) in lacks {
+            plan.warnings.extend(affecting(&what, &topics));
         }
         let topics =
             configs.keys().map(|it| MetadataRequestTopic::default().with_name(Some(text(it))));

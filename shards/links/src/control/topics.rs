@@ -9,13 +9,13 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use net::audit::Origin;
 use shards::api::topics::mirrors;
 use shards::api::Admin;
-use shards::config::group_settings::DEAD_LETTERS_ENABLE;
-use shards::config::{topic, BrokerView};
+use shards::config::{topic, BrokerView, ConfigError};
 use shards::metadata::{
     is_internal, ConfigChange, ConfigResource, Configs, Image, Link, Mirror, Stage,
 };
 use shards::Broker;
 
+use super::explicit_configs::{self, ExplicitConfigs};
 use super::{acls, Selection, View};
 use crate::notes;
 use crate::source::{refusal, shortened, Described, Source, SourceTopic};
@@ -35,9 +35,22 @@ const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 #[derive(Default)]
 pub(super) struct SourceConfigs {
+    /// The effective values of [`topic::MIRRORED_KEYS`].
     pub copied: Configs,
+    pub explicit: ExplicitConfigs,
     /// The keys that are set on the topic in the source, and are not copied.
     pub left_out: Vec<String>,
+}
+
+impl SourceConfigs {
+    /// The configurations of a new mirror, and why it lacks some of the explicit ones.
+    pub fn of_new_mirror(&self, broker: &Broker) -> (Configs, Option<ConfigError>) {
+        let image = broker.image();
+        let brokers = BrokerView::new(broker.settings(), &image);
+        let mut configs = self.copied.clone();
+        let refusal = self.explicit.apply(&mut configs, &Configs::new(), &brokers).err();
+        (configs, refusal)
+    }
 }
 
 /// By topic: its configurations, or why they are unknown.
@@ -77,8 +90,8 @@ pub(super) async fn configs(
     finds_left_out: bool,
 ) -> Result<AllConfigs, String> {
     let resource = |name: &&str| {
-        let keys =
-            topic::MIRRORED_KEYS.into_iter().chain([TIMESTAMP_DIFFERENCE, DEAD_LETTERS_ENABLE]);
+        let keys = topic::MIRRORED_KEYS.into_iter().chain([TIMESTAMP_DIFFERENCE]);
+        let keys = keys.chain(explicit_configs::keys());
         let keys = (!finds_left_out).then(|| keys.map(text).collect());
         let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
         resource.with_resource_name(text(name)).with_configuration_keys(keys)
@@ -112,8 +125,7 @@ fn read_configs<'a>(
     let mut configs = SourceConfigs::default();
     let mut difference = None;
     for (name, value, set_by) in pairs {
-        let is_copied = topic::MIRRORED_KEYS.contains(&name)
-            || (name, set_by) == (DEAD_LETTERS_ENABLE, SET_ON_TOPIC);
+        let is_copied = topic::MIRRORED_KEYS.contains(&name);
         match topic::definition(name).filter(|_| is_copied).zip(value) {
             Some((definition, value)) => {
                 let is_short = name == "segment.bytes"
@@ -127,8 +139,11 @@ fn read_configs<'a>(
             None if name == TIMESTAMP_DIFFERENCE => {
                 difference = value.and_then(|it| it.parse::<i64>().ok())
             }
-            None if set_by == SET_ON_TOPIC => configs.left_out.push(shortened(name)),
-            None => {}
+            None if set_by != SET_ON_TOPIC => {}
+            None => match value.filter(|_| explicit_configs::keys().any(|key| key == name)) {
+                Some(value) => configs.explicit.insert(name, value),
+                None => configs.left_out.push(shortened(name)),
+            },
         }
     }
     for key in ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"] {
@@ -203,7 +218,9 @@ fn creatable(
         .with_name(text(name))
         .with_replication_factor(replicas(broker, topic) as i16);
     let new = new.with_num_partitions(topic.leaders.len() as i32);
-    Ok((topic.id, new.with_configs(configs.copied.iter().map(config).collect())))
+    // The records are worth copying anyway. The next pass reports what the mirror lacks.
+    let (configs, _) = configs.of_new_mirror(broker);
+    Ok((topic.id, new.with_configs(configs.iter().map(config).collect())))
 }
 
 /// One pass over all topics of the source.
@@ -240,12 +257,18 @@ pub(super) async fn follow(
     }));
     new.retain(|(name, _)| !skipped.contains_key(*name));
     let names = Vec::from_iter(new.iter().map(|(name, _)| *name));
-    skipped.extend(
-        create(broker, &view.name, (&new, &configs(source, &names, false).await?), false).await,
-    );
-    view.seen.borrow_mut().skipped = skipped;
+    let of_new = configs(source, &names, false).await?;
+    skipped.extend(create(broker, &view.name, (&new, &of_new), false).await);
+    {
+        let mut seen = view.seen.borrow_mut();
+        seen.copied_configs.retain(|name, _| image.topic(name).is_some());
+        let created = of_new.into_iter().filter(|(name, _)| !skipped.contains_key(name));
+        seen.copied_configs
+            .extend(created.filter_map(|(name, it)| Some((name, it.ok()?.explicit.0))));
+        seen.skipped = skipped;
+    }
     let (due, began) = (due(&image, view, described), broker.shard().now());
-    let outdated = update(broker, source, described, &due).await?;
+    let outdated = update(broker, source, view, described, &due).await?;
     let mut seen = view.seen.borrow_mut();
     seen.outdated = outdated.into_iter().map(|(mirror, why)| (mirror.topic, why)).collect();
     for mirror in due {
@@ -276,6 +299,7 @@ fn due<'a>(image: &'a Image, view: &'a View, described: &Described) -> Vec<&'a M
 pub(super) async fn update<'a>(
     broker: &Broker,
     source: &Source,
+    view: &View,
     described: &Described,
     mirrors: &[&'a Mirror],
 ) -> Result<Vec<(&'a Mirror, String)>, String> {
@@ -285,7 +309,7 @@ pub(super) async fn update<'a>(
         // The leaders report a source that is gone.
         let Ok(topic) = described.topic(&mirror.name, mirror.source) else { continue };
         let updating =
-            async { update_one(broker, mirror, topic, &all[&*mirror.name].as_ref()?.copied).await };
+            async { update_one(broker, view, mirror, topic, all[&*mirror.name].as_ref()?).await };
         failed.extend(updating.await.err().map(|why| (*mirror, shortened(&why))));
     }
     Ok(failed)
@@ -293,9 +317,10 @@ pub(super) async fn update<'a>(
 
 async fn update_one(
     broker: &Broker,
+    view: &View,
     mirror: &Mirror,
     source: &SourceTopic,
-    wanted: &Configs,
+    wanted: &SourceConfigs,
 ) -> Result<(), String> {
     let image = broker.image();
     let is_same = image.mirror(mirror.topic).is_some_and(|it| it.attempt == mirror.attempt);
@@ -304,22 +329,28 @@ async fn update_one(
     if missing > 0 {
         mirrors::grow(broker, own, missing.min(PARTITIONS_AT_ONCE)).await?;
     }
-    let changed = wanted.iter().filter(|(name, value)| own.configs.get(*name) != Some(*value));
-    let changes = Vec::from_iter(
-        changed
-            .map(|(name, value)| ConfigChange { name: name.clone(), value: Some(value.clone()) }),
-    );
-    if changes.is_empty() {
-        return Ok(());
-    }
-    let merged = Configs::from_iter(
-        own.configs.iter().chain(wanted).map(|(name, value)| (name.clone(), value.clone())),
-    );
-    let checked =
-        topic::validate_on(&merged, &own.configs, &BrokerView::new(broker.settings(), &image));
-    checked.map_err(|error| {
+    let impossible = |error: ConfigError| {
         format!("the configurations of the source are not possible here: {error}")
-    })?;
-    let origin = Origin::Link(mirror.link.to_string());
-    notes::configure(broker, origin, ConfigResource::Topic(own.id), changes).await
+    };
+    let brokers = BrokerView::new(broker.settings(), &image);
+    let mut merged = Configs::clone(&own.configs);
+    merged.extend(wanted.copied.clone());
+    let copied_before = view.seen.borrow().copied_configs.get(&*mirror.name).cloned();
+    let applied = wanted.explicit.apply(&mut merged, &copied_before.unwrap_or_default(), &brokers);
+    if merged != *own.configs {
+        topic::validate_on(&merged, &own.configs, &brokers).map_err(impossible)?;
+        let origin = Origin::Link(mirror.link.to_string());
+        let changes = changes(&own.configs, &merged);
+        notes::configure(broker, origin, ConfigResource::Topic(own.id), changes).await?;
+    }
+    applied.map_err(impossible)?;
+    let explicit = wanted.explicit.0.clone();
+    view.seen.borrow_mut().copied_configs.insert(mirror.name.to_string(), explicit);
+    Ok(())
+}
+
+fn changes(old: &Configs, new: &Configs) -> Vec<ConfigChange> {
+    let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
+    let changed = names.filter(|name| old.get(*name) != new.get(*name));
+    changed.map(|name| ConfigChange { name: name.clone(), value: new.get(name).cloned() }).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use admin::configs::Scope;
 use serde_json::{json, Value};
 use shards::config::Options;
 
@@ -9,6 +10,8 @@ use super::{with_sources, Pair, OTHER};
 use crate::cluster::ground::{options, Cluster};
 use crate::cluster::schemas::{with_registry, Book};
 use crate::cluster::validation::{INVALID_RECORD, VALUES};
+
+const MODE: &str = "schema.validation.mode";
 
 fn pair() -> Pair {
     let tune = |options: &mut Options| {
@@ -55,20 +58,32 @@ fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
 }
 
 #[test]
-fn a_link_copies_neither_validation_nor_is_subject_to_it() {
+fn a_mirror_keeps_its_validation_but_is_not_subject_to_it() {
     pair().run(async |source, target| {
         target.acquainted(3).await;
         source.create_with("copied", 1, &[VALUES]).await;
+        source.create_with("enforced", 1, &[VALUES, (MODE, "count")]).await;
+        source.create_with("relaxed", 1, &[VALUES]).await;
         source.create_with("guarded", 1, &[]).await;
         target.link_order("create", "").await;
         target.caught_up().await;
         target.set(1, "guarded", VALUES.0, VALUES.1).await;
         source.put("guarded", "plain").await;
+        for (topic, key) in [("enforced", MODE), ("relaxed", VALUES.0)] {
+            let (session, changes) = (source.session().await, [(key.to_owned(), None)]);
+            admin::configs::alter(&session, Scope::Topic(topic), &changes, false).await.unwrap();
+        }
         target.caught_up().await;
         target.promote("").await;
         assert_eq!(target.committed_records("guarded", 0).await, [(0, "plain".to_owned())]);
-        let leader = target.leader("guarded").await;
-        assert_eq!(target.produce(leader, "guarded", 0, "plain").await.0, INVALID_RECORD);
-        target.put("copied", "plain").await;
+        for topic in ["copied", "enforced", "guarded"] {
+            let leader = target.leader(topic).await;
+            assert_eq!(
+                target.produce(leader, topic, 0, "plain").await.0,
+                INVALID_RECORD,
+                "{topic}"
+            );
+        }
+        target.put("relaxed", "plain").await;
     });
 }
