@@ -511,6 +511,15 @@ groups:
           summary: "{{ $labels.instance }} has dropped dead letters, or has written them without their records."
           action: The log of {{ $labels.instance }} names the group, and what to change.
 
+      - alert: ChronikDeadLettersWaiting
+        expr: sum by (job, instance) (chronik_share_dead_letters_waiting) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $value | printf "%.0f" }} dead letters on {{ $labels.instance }} wait for their topic.'
+          action: The log of {{ $labels.instance }} names the group, and what to change.
+
       - alert: ChronikShareKeyStuck
         expr: |
           max by (job, group, topic, partition) (chronik_share_blocking_offset)

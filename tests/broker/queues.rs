@@ -247,6 +247,84 @@ fn dead_letters_wait_while_a_rule_refuses_their_topic() {
     assert_eq!(say(&subject, "consume dlq.jobs --from-beginning -e").lines().count(), 1);
 }
 
+/// Rejects all ten records, while the group's dead-letter topic `dlq.jobs` does not exist.
+fn reject_without_topic(subject: &Subject) {
+    let (mut worker, _) = Worker::join(&subject.broker);
+    let verdicts = Vec::from_iter(worker.take().into_iter().map(|(offset, _)| (offset, REJECT)));
+    assert_eq!(verdicts.len(), 10);
+    worker.acknowledge(&verdicts);
+    assert_eq!(worker.wire.request(1, &share::heartbeat("workers", "a", -1, "jobs")).error_code, 0);
+}
+
+fn lag(subject: &Subject) -> Value {
+    subject.json(&["group", "describe", "workers"])["partitions"][0]["lag"].clone()
+}
+
+#[test]
+fn dead_letters_wait_for_a_suitable_topic_and_hold_no_lock() {
+    let mut subject = Subject::open(&[]);
+    say(&subject, "topic create jobs --partitions 1");
+    say(&subject, "group config workers share.auto.offset.reset=earliest share.partition.max.record.locks=100 errors.deadletterqueue.topic.name=dlq.jobs");
+    let (mut worker, _) = Worker::join(&subject.broker);
+    for _ in 0..3 {
+        printed(subject.feed(&["produce", "jobs"], &b"job\n".repeat(200)));
+        let mut count = 0;
+        while count < 200 {
+            let verdict = |(offset, _)| (offset, if offset % 2 == 0 { REJECT } else { ACCEPT });
+            let verdicts = Vec::from_iter(worker.take().into_iter().map(verdict));
+            worker.acknowledge(&verdicts);
+            count += verdicts.len();
+        }
+    }
+    subject.broker.kill();
+    subject.broker.restart();
+    subject.broker.wait_for_line("dead letters of a share group wait: create the topic dlq.jobs");
+    say(&subject, "topic create dlq.jobs --config errors.deadletterqueue.group.enable=true --config cleanup.policy=compact");
+    subject.broker.wait_for_line("dead letters of a share group wait: remove compact");
+    assert_eq!(lag(&subject), 300);
+    say(&subject, "topic alter dlq.jobs --set cleanup.policy=delete");
+    eventually("none is left", || lag(&subject) == 0);
+    assert_eq!(say(&subject, "consume dlq.jobs --from-beginning -e").lines().count(), 300);
+}
+
+#[test]
+fn waiting_dead_letters_end_with_a_reset_a_cleared_topic_or_a_deletion() {
+    let subject = Subject::open(&[]);
+    prepare(&subject);
+    let configure = "group config workers errors.deadletterqueue.topic.name=dlq.jobs";
+    let metric = |name: &str| value(&scrape(&subject.broker), name, &[]);
+    say(&subject, configure);
+    reject_without_topic(&subject);
+    eventually("they are counted", || metric("chronik_share_dead_letters_waiting") == Some(10.0));
+    say(&subject, "group config workers --unset errors.deadletterqueue.topic.name");
+    eventually("they are finished", || lag(&subject) == 0);
+    assert_eq!(metric("chronik_share_dead_letters_dropped_total"), Some(10.0));
+    assert_eq!(metric("chronik_share_dead_letters_waiting"), Some(0.0));
+
+    say(&subject, configure);
+    for _ in 0..2 {
+        say(&subject, "group reset-offsets workers --to-earliest");
+        reject_without_topic(&subject);
+    }
+    say(&subject, "group delete workers");
+    subject.broker.wait_for_line("drops the waiting dead letters");
+}
+
+#[test]
+fn a_dead_letter_keeps_the_headers_of_its_record() {
+    let subject = Subject::open(&[]);
+    say(&subject, "topic create jobs --partitions 1");
+    say(&subject, "topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
+    say(&subject, "group config workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true");
+    printed(subject.feed(&["produce", "jobs", "-H", "trace=1", "-H", "trace=2"], b"job\n"));
+    let (mut worker, _) = Worker::join(&subject.broker);
+    worker.take();
+    worker.acknowledge(&[(0, REJECT)]);
+    let letter =
+        subject.run(&["consume", "dlq.jobs", "--from-beginning", "-n", "1", "-f", "%s %h"]);
+    assert!(letter.starts_with("job trace=1,trace=2,__dlq.errors.topic=jobs,"), "{letter}");
+}
+
 #[test]
 fn a_backlog_neither_starves_other_partitions_nor_delays_their_start() {
     let subject = Subject::open(&[]);

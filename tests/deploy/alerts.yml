@@ -155,6 +155,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDeadLettersIncomplete, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikDeadLettersWaiting, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareKeyStuck, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikSchemaViolations, exp_alerts: []}
@@ -1039,6 +1040,20 @@ tests:
             exp_annotations:
               summary: 'A share group on node1:9092 has skipped records that no worker has finished.'
               action: 'The log of node1:9092 names the group. Give it a dead-letter topic, more workers or a longer retention.'
+
+  - name: a dead-letter topic is missing
+    interval: 1m
+    input_series:
+      - {series: 'chronik_share_dead_letters_waiting{job="chronik",instance="node1:9092",shard="0"}', values: '0x10 7x10'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ChronikDeadLettersWaiting, exp_alerts: []}
+      - eval_time: 18m
+        alertname: ChronikDeadLettersWaiting
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: 'node1:9092', severity: warning}
+            exp_annotations:
+              summary: '7 dead letters on node1:9092 wait for their topic.'
+              action: 'The log of node1:9092 names the group, and what to change.'
 
   - name: one link lags, and another is paused
     interval: 1m

@@ -7,7 +7,7 @@
 use bytes::BufMut;
 
 use crate::batch::compress::{self, Codec};
-use crate::batch::records;
+use crate::batch::records::{self, EncodedHeaders};
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::reader::{Malformed, Reader};
 
@@ -147,6 +147,18 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[(&str, Option<&[u8]>)],
     ) {
+        self.push_copy(timestamp, key, value, &EncodedHeaders::default(), headers);
+    }
+
+    /// Appends a record that has the headers of another one before its own.
+    pub fn push_copy(
+        &mut self,
+        timestamp: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        copied: &EncodedHeaders,
+        headers: &[(&str, Option<&[u8]>)],
+    ) {
         if self.header.record_count == 0 {
             self.header.base_timestamp = timestamp;
             self.header.max_timestamp = timestamp;
@@ -162,7 +174,8 @@ impl BatchBuilder {
         put_varlong(&mut fields, i64::from(self.header.last_offset_delta));
         put_field(&mut fields, key);
         put_field(&mut fields, value);
-        put_varlong(&mut fields, headers.len() as i64);
+        put_varlong(&mut fields, i64::from(copied.count) + headers.len() as i64);
+        fields.extend_from_slice(&copied.bytes);
         for (name, value) in headers {
             put_field(&mut fields, Some(name.as_bytes()));
             put_field(&mut fields, *value);

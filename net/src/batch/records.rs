@@ -68,6 +68,12 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// The record's headers for another record, if they are well-formed.
+    pub fn copy_headers(&self) -> Result<EncodedHeaders, RecordError> {
+        self.check_headers()?;
+        Ok(EncodedHeaders { count: self.header_count, bytes: self.headers.to_vec() })
+    }
+
     /// Iterates over the record's headers, which are parsed lazily.
     #[inline]
     pub fn headers(&self) -> Headers<'a> {
@@ -81,6 +87,19 @@ pub struct Header<'a> {
     /// UTF-8 by convention, not checked.
     pub key: &'a [u8],
     pub value: Option<&'a [u8]>,
+}
+
+/// The headers of a record in their stored form, so that many small ones take no more memory.
+#[derive(Debug, Clone, Default)]
+pub struct EncodedHeaders {
+    pub(crate) count: u32,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl EncodedHeaders {
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
 }
 
 /// Iterates over the headers of one record; ends after the first error.

@@ -49,7 +49,7 @@ static GROUP_KEYS: [GroupKey; 25] = [
         limits(45_000, "group.consumer.min.session.timeout.ms", 60_000, "group.consumer.max.session.timeout.ms"),
         "The session timeout: a consumer that sends no heartbeat for this long is removed from the group."),
     row("errors.deadletterqueue.copy.record.enable", Type::Boolean, "false", Rule::Any, None,
-        "Whether a share group's dead-letter records include the original key and value."),
+        "Whether a share group's dead-letter records include the original key, value and headers."),
     row("errors.deadletterqueue.topic.name", Type::String, "", Rule::Any, None,
         "The dead-letter queue topic of a share group."),
     row("share.assignment.interval.ms", Type::Int, "0", Rule::Between(0, 15_000), None,

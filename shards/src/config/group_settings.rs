@@ -7,7 +7,7 @@ use std::time::Duration;
 use metadata::{ConfigResource, Configs, Image, Topic};
 
 use super::group::{number, of_broker};
-use super::{BrokerView, Settings};
+use super::{BrokerView, Settings, TopicConfig};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -18,10 +18,27 @@ pub(crate) const BACKOFF_MAX: &str = "share.retry.backoff.max.ms";
 pub(crate) const DELAY: &str = "share.delivery.delay.ms";
 /// The topic configuration that allows dead letters.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
+/// The most that a batch of one dead letter takes besides its record, and the names of its group and topic.
+const LETTER_OVERHEAD_BYTES: usize = 400;
 
 pub struct GroupSettings<'a> {
     own: Option<&'a Configs>,
     brokers: BrokerView<'a>,
+    image: &'a Image,
+}
+
+/// Where a group's dead letters for one topic go.
+pub enum DeadLetterTarget<'a> {
+    /// The group wants none.
+    Unset,
+    Ready {
+        topic: &'a Topic,
+        max_message_bytes: usize,
+    },
+    /// The broker is to create the topic of this name.
+    Missing(&'a str),
+    /// What the operator must change.
+    Unsuitable(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +52,7 @@ pub enum OffsetReset {
 impl<'a> GroupSettings<'a> {
     pub fn of(settings: &'a Settings, image: &'a Image, group: &str) -> GroupSettings<'a> {
         let own = image.configs(&ConfigResource::Group(group.to_owned())).map(|it| &**it);
-        GroupSettings { own, brokers: BrokerView::new(settings, image) }
+        GroupSettings { own, brokers: BrokerView::new(settings, image), image }
     }
 
     /// A group configuration, such as `share.session.timeout.ms`.
@@ -72,11 +89,42 @@ impl<'a> GroupSettings<'a> {
         self.text(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty())
     }
 
+    /// `group` is the name of this group, and `source` the topic of the rejected records.
+    pub fn dead_letter_target(&self, group: &str, source: &str) -> DeadLetterTarget<'a> {
+        use DeadLetterTarget::{Missing, Ready, Unset, Unsuitable};
+        let Some(name) = self.dead_letter_topic() else { return Unset };
+        let prefix = self.dead_letter_prefix();
+        if !name.starts_with(prefix) || name == source {
+            return Unsuitable(format!(
+                "set {DEAD_LETTER_TOPIC} to another topic whose name begins with {prefix:?}"
+            ));
+        }
+        let Some(topic) = self.image.topic(name) else {
+            if self.creates_dead_letter_topics() {
+                return Missing(name);
+            }
+            return Unsuitable(format!(
+                "create the topic {name:.255} with {DEAD_LETTERS_ENABLE}=true"
+            ));
+        };
+        let config = TopicConfig::resolve(&topic.configs, &self.brokers);
+        let max_message_bytes = config.max_message_bytes as usize;
+        if topic.configs.get(DEAD_LETTERS_ENABLE).is_none_or(|it| it != "true") {
+            Unsuitable(format!("set {DEAD_LETTERS_ENABLE}=true on the topic {name}"))
+        } else if config.cleanup.compact {
+            Unsuitable(format!("remove compact from cleanup.policy of the topic {name}"))
+        } else if max_message_bytes < bare_letter_bytes(group, source) {
+            Unsuitable(format!("raise max.message.bytes of the topic {name}"))
+        } else {
+            Ready { topic, max_message_bytes }
+        }
+    }
+
     pub fn copies_dead_letters(&self) -> bool {
         self.text(DEAD_LETTERS_COPY) == Some("true")
     }
 
-    pub fn dead_letter_prefix(&self) -> &'a str {
+    fn dead_letter_prefix(&self) -> &'a str {
         of_broker(&self.brokers, "errors.deadletterqueue.topic.name.prefix").unwrap_or_default()
     }
 
@@ -90,8 +138,9 @@ impl<'a> GroupSettings<'a> {
     }
 }
 
-pub fn takes_dead_letters(topic: &Topic) -> bool {
-    topic.configs.get(DEAD_LETTERS_ENABLE).is_some_and(|it| it == "true")
+/// The most that a dead letter takes without the copy of its record.
+pub(crate) fn bare_letter_bytes(group: &str, source: &str) -> usize {
+    LETTER_OVERHEAD_BYTES + group.len() + source.len()
 }
 
 /// What is wrong with the value of a group configuration, beyond the rule of its definition.

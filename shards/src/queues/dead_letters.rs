@@ -1,7 +1,8 @@
 //! Writes a record to the group's dead-letter topic for each rejected or exhausted one (KIP-1191).
 //!
 //! A letter is written after the rejection is stored, and its offset is archived after the letter is committed. So a
-//! failover can repeat a letter, but never loses one. Only a wrong configuration archives an offset without a letter.
+//! failover can repeat a letter, but never loses one. Unlike in Kafka, letters wait for a topic that is missing or
+//! unsuitable. An offset is archived without its letter only if the group no longer has a dead-letter topic.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use wal::GroupId;
 use super::letter_batches::{copy, Copies, Letter, Letters, ROUND_BYTES};
 use super::queue::Queue;
 use super::{calls, reads};
-use crate::config::group_settings::{takes_dead_letters, DEAD_LETTERS_ENABLE};
+use crate::config::group_settings::{DeadLetterTarget, GroupSettings};
 use crate::fetch;
 
 /// In one round.
@@ -25,10 +26,10 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 
 enum Obstacle {
     Temporary,
-    /// Why the dead-letter topic cannot be created now.
-    Refused(String),
     /// What the operator must change.
     Configuration(String),
+    /// The group no longer has a dead-letter topic.
+    Unwanted,
 }
 
 struct Destination {
@@ -55,14 +56,20 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
                 queue.queues.counts.wrote_dead_letters(count);
                 count
             }
-            Err(Obstacle::Configuration(why)) => {
-                queue.queues.counts.dropped_dead_letters(queue, letters.len(), &why);
+            Err(Obstacle::Unwanted) => {
+                // This shard's metadata may be older than those under which the records were rejected.
+                queue.broker.serve_decided().await;
+                if queue.with_config(|config| config.dead_letter_topic().is_some()) {
+                    continue;
+                }
+                queue.queues.counts.dropped_dead_letters(queue, letters.len());
                 letters.len()
             }
             Err(obstacle) => {
                 if pause == RETRY_MAX {
+                    queue.are_letters_stalled.set(true);
                     let why = match &obstacle {
-                        Obstacle::Refused(why) => why,
+                        Obstacle::Configuration(why) => why,
                         _ => "check that the dead-letter topic can be created, and that its partitions accept writes",
                     };
                     let message = format!("dead letters of a share group wait: {why}");
@@ -74,6 +81,7 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
             }
         };
         pause = RETRY;
+        queue.are_letters_stalled.set(false);
         queue.change(|window, _| window.archive(letters[..done].iter().map(|letter| letter.0)));
     }
 }
@@ -110,43 +118,27 @@ async fn write(queue: &Queue, mut letters: &[Letter]) -> Result<usize, Obstacle>
 }
 
 async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
-    let wrong = |why: String| Err(Obstacle::Configuration(why));
-    let (name, prefix, creates) = queue.with_config(|it| {
-        let name = it.dead_letter_topic().unwrap_or_default().to_owned();
-        (name, it.dead_letter_prefix().to_owned(), it.creates_dead_letter_topics())
-    });
-    let (broker, source) = (&queue.broker, queue.partition.borrow().identity().clone());
-    if name.is_empty() || !name.starts_with(&prefix) || name == *source.topic {
-        return wrong(format!("set errors.deadletterqueue.topic.name to another topic whose name begins with {prefix:?}"));
+    let source = queue.partition.borrow().identity().clone();
+    let image = queue.broker.image();
+    let settings = GroupSettings::of(&queue.broker.options().settings, &image, &queue.group);
+    match settings.dead_letter_target(&queue.group, &source.topic) {
+        DeadLetterTarget::Unset => Err(Obstacle::Unwanted),
+        DeadLetterTarget::Unsuitable(remedy) => Err(Obstacle::Configuration(remedy)),
+        DeadLetterTarget::Missing(name) => Err(create(queue, name).await),
+        DeadLetterTarget::Ready { topic, max_message_bytes } => Ok(Destination {
+            partition: topic.partitions[source.partition as usize % topic.partitions.len()].group,
+            batch_max_bytes: max_message_bytes.min(BATCH_MAX_BYTES),
+        }),
     }
-    if creates && broker.image().topic(&name).is_none() {
-        match (queue.queues.create_topic)(broker.clone(), name.clone()).await {
-            Err((code, _)) if code.is_retriable() => return Err(Obstacle::Temporary),
-            // Too few nodes may be up for a while, and a rule for topics must not cost records.
-            Err((ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation, why)) => {
-                return Err(Obstacle::Refused(format!("cannot create {name:.255}: {why}")))
-            }
-            // This shard may not have the new metadata yet.
-            Ok(()) | Err((ErrorCode::TopicAlreadyExists, _))
-                if broker.image().topic(&name).is_none() =>
-            {
-                return Err(Obstacle::Temporary)
-            }
-            _ => {}
-        }
+}
+
+/// After a success, the next attempt finds the topic in the metadata.
+async fn create(queue: &Queue, name: &str) -> Obstacle {
+    match (queue.queues.create_topic)(queue.broker.clone(), name.to_owned()).await {
+        Ok(()) | Err((ErrorCode::TopicAlreadyExists, _)) => Obstacle::Temporary,
+        Err((code, _)) if code.is_retriable() => Obstacle::Temporary,
+        Err((_, why)) => Obstacle::Configuration(format!("cannot create {name:.255}: {why}")),
     }
-    let image = broker.image();
-    let Some(topic) = image.topic(&name).filter(|topic| takes_dead_letters(topic)) else {
-        return wrong(format!("create the topic {name:.255} with {DEAD_LETTERS_ENABLE}=true"));
-    };
-    let config = broker.topic_config(topic.id).ok_or(Obstacle::Temporary)?;
-    if config.cleanup.compact {
-        return wrong(format!("remove compact from cleanup.policy of the topic {name}"));
-    }
-    Ok(Destination {
-        partition: topic.partitions[source.partition as usize % topic.partitions.len()].group,
-        batch_max_bytes: (config.max_message_bytes as usize).min(BATCH_MAX_BYTES),
-    })
 }
 
 /// The records of the letters below the returned offset, as far as the log still has them.

@@ -7,15 +7,16 @@ use coordinators::consumer_groups::share_protocol::RecordState;
 use net::batch::Batch;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
-use net::records::DecompressedRecords;
+use net::records::{DecompressedRecords, EncodedHeaders};
+
+use crate::config::group_settings::bare_letter_bytes;
 
 /// The most bytes that a round reads or copies before it stops.
 pub(super) const ROUND_BYTES: usize = 1 << 20;
 /// Records of a batch that is larger when it is decompressed are not copied.
 const DECOMPRESSED_MAX_BYTES: usize = 64 << 20;
-/// The most that a letter takes besides its key, its value, and the names of its group and topic.
-const OVERHEAD_BYTES: usize = 400;
 const TOO_LARGE: &str = "The record exceeds max.message.bytes of the dead-letter topic.";
+const NO_HEADERS: &str = "The record's headers are malformed, or exceed max.message.bytes.";
 const MISSING: &str = "The record was deleted, or its batch is too large to read.";
 
 /// An offset, why it is dead, and its delivery count.
@@ -25,8 +26,21 @@ pub(super) type Copies = BTreeMap<i64, Original>;
 pub(super) struct Original {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
+    /// `None` if they are malformed.
+    headers: Option<EncodedHeaders>,
     /// For a letter that does not fit without compression.
     codec: Codec,
+}
+
+/// What a letter has of its record, and why it lacks the rest.
+#[derive(Clone, Copy, Default)]
+struct Content<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: Option<&'a EncodedHeaders>,
+    omission: Option<&'static str>,
+    /// For a letter that has a batch of its own.
+    codec: Option<Codec>,
 }
 
 pub(super) struct Letters {
@@ -55,11 +69,14 @@ pub(super) fn copy(batches: impl Iterator<Item = Batch>, offsets: &[i64]) -> (Co
         for record in
             records.iter().flatten().filter(|it| offsets.binary_search(&it.offset).is_ok())
         {
-            let fields = [record.key, record.value];
-            bytes += fields.iter().flatten().map(|field| field.len()).sum::<usize>();
-            let [key, value] = fields.map(|field| field.map(<[u8]>::to_vec));
-            let codec = batch.header.codec().filter(|it| *it != Codec::None).unwrap_or(Codec::Gzip);
-            copies.insert(record.offset, Original { key, value, codec });
+            let original = Original {
+                key: record.key.map(<[u8]>::to_vec),
+                value: record.value.map(<[u8]>::to_vec),
+                headers: record.copy_headers().ok(),
+                codec: batch.header.codec().filter(|it| *it != Codec::None).unwrap_or(Codec::Gzip),
+            };
+            bytes += original.content().size_bytes();
+            copies.insert(record.offset, original);
             if bytes >= ROUND_BYTES {
                 return (copies, record.offset + 1);
             }
@@ -73,40 +90,38 @@ impl Letters {
     pub fn build(&self, max_bytes: usize) -> Option<(Batch, Vec<&'static str>)> {
         let mut builder = BatchBuilder::new();
         let mut omissions = Vec::new();
+        let bare_bytes = bare_letter_bytes(&self.group, &self.topic);
         for letter in &self.letters {
-            let original = self.copies.as_ref().and_then(|it| it.get(&letter.0));
-            let fields = original.map_or([None; 2], |it| [it.key.as_deref(), it.value.as_deref()]);
-            let omission = (self.copies.is_some() && original.is_none()).then_some(MISSING);
-            let bytes = fields.iter().flatten().map(|it| it.len()).sum::<usize>();
-            let bare = OVERHEAD_BYTES + self.group.len() + self.topic.len();
-            if builder.size_bytes() + bare + bytes <= max_bytes {
-                self.push(&mut builder, letter, fields, omission);
-                omissions.extend(omission);
+            let content = self.content_of(letter.0);
+            if builder.size_bytes() + bare_bytes + content.size_bytes() <= max_bytes {
+                self.push(&mut builder, letter, content);
+                omissions.extend(content.omission);
                 continue;
             }
             if builder.record_count() > 0 {
                 break;
             }
-            let shortened = omission.or(Some(TOO_LARGE));
-            let forms =
-                [(fields, omission), ([fields[0], None], shortened), ([None; 2], shortened)];
-            return forms.into_iter().find_map(|(fields, omission)| {
-                let mut builder =
-                    BatchBuilder::new().codec(original.map_or(Codec::None, |it| it.codec));
-                self.push(&mut builder, letter, fields, omission);
+            return content.forms().into_iter().find_map(|content| {
+                let mut builder = BatchBuilder::new().codec(content.codec.unwrap_or(Codec::None));
+                self.push(&mut builder, letter, content);
                 let batch = builder.build().ok().filter(|it| it.bytes.len() <= max_bytes)?;
-                Some((batch, Vec::from_iter(omission)))
+                Some((batch, Vec::from_iter(content.omission)))
             });
         }
         Some((builder.build().ok()?, omissions))
+    }
+
+    fn content_of(&self, offset: i64) -> Content<'_> {
+        let Some(copies) = &self.copies else { return Content::default() };
+        let missing = Content { omission: Some(MISSING), ..Content::default() };
+        copies.get(&offset).map_or(missing, Original::content)
     }
 
     fn push(
         &self,
         builder: &mut BatchBuilder,
         &(offset, state, count): &Letter,
-        [key, value]: [Option<&[u8]>; 2],
-        omission: Option<&str>,
+        content: Content<'_>,
     ) {
         let message = match state {
             RecordState::Rejected => "Offset rejected by client.",
@@ -122,8 +137,78 @@ impl Letters {
             ("__dlq.errors.delivery.count", &count),
             ("__dlq.errors.message", message),
         ];
-        let headers = headers.into_iter().chain(omission.map(|it| ("__dlq.errors.omitted", it)));
+        let omission = content.omission.map(|it| ("__dlq.errors.omitted", it));
+        let headers = headers.into_iter().chain(omission);
         let headers = Vec::from_iter(headers.map(|(name, it)| (name, Some(it.as_bytes()))));
-        builder.push(self.now_ms, key, value, &headers);
+        // Clients take the last header of a name, and a replayed letter has these names too.
+        let none = EncodedHeaders::default();
+        let copied = content.headers.unwrap_or(&none);
+        builder.push_copy(self.now_ms, content.key, content.value, copied, &headers);
+    }
+}
+
+impl Original {
+    fn content(&self) -> Content<'_> {
+        Content {
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: self.headers.as_ref(),
+            omission: self.headers.is_none().then_some(NO_HEADERS),
+            codec: Some(self.codec),
+        }
+    }
+}
+
+impl<'a> Content<'a> {
+    fn size_bytes(self) -> usize {
+        let fields = [self.key, self.value].into_iter().flatten().map(<[u8]>::len);
+        fields.sum::<usize>() + self.headers.map_or(0, EncodedHeaders::size_bytes)
+    }
+
+    /// The forms to try for a large record, from the whole one to none of it.
+    fn forms(self) -> [Content<'a>; 5] {
+        let omission = Some(TOO_LARGE);
+        [
+            self,
+            Content { headers: None, omission: Some(NO_HEADERS), ..self },
+            Content { value: None, omission, ..self },
+            Content { value: None, headers: None, omission, ..self },
+            Content { omission, ..Content::default() },
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The letter's value, the number of copied headers, and the omission.
+    fn letter_of(value: &[u8], header: &[u8]) -> (Option<Vec<u8>>, usize, Vec<&'static str>) {
+        let headers = [("a", Some(header)), ("b", None)];
+        let batch = BatchBuilder::new().record_with_headers(0, None, Some(value), &headers);
+        let letters = Letters {
+            group: "g".into(),
+            topic: "t".to_owned(),
+            partition: i32::MAX,
+            now_ms: 0,
+            letters: vec![(0, RecordState::Exhausted, 25)],
+            copies: Some(copy([batch.build().unwrap()].into_iter(), &[0]).0),
+        };
+        assert!(letters.build(bare_letter_bytes("g", "t")).is_some());
+        let (batch, omissions) = letters.build(1000).unwrap();
+        let records = DecompressedRecords::new(&batch, 1 << 20).unwrap();
+        let record = records.iter().next().unwrap().unwrap();
+        let copied = record.headers().flatten().filter(|it| !it.key.starts_with(b"__dlq")).count();
+        (record.value.map(<[u8]>::to_vec), copied, omissions)
+    }
+
+    #[test]
+    fn a_letter_lacks_only_the_part_that_does_not_fit() {
+        let numbers = (1..500_u32).map(|it| it.wrapping_pow(7).wrapping_mul(0x9e37_79b9));
+        let noise = Vec::from_iter(numbers.flat_map(u32::to_le_bytes));
+        assert_eq!(letter_of(b"v", &[0; 5000]), (Some(b"v".to_vec()), 2, vec![]));
+        assert_eq!(letter_of(b"v", &noise), (Some(b"v".to_vec()), 0, vec![NO_HEADERS]));
+        assert_eq!(letter_of(&noise, b"h"), (None, 2, vec![TOO_LARGE]));
+        assert_eq!(letter_of(&noise, &noise), (None, 0, vec![TOO_LARGE]));
     }
 }

@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use rt::Instant;
 
 use super::queue::Queue;
-use super::window::Tally;
+use super::window::{Tally, Window};
 use crate::shard::samples::{Labels, Samples};
 use crate::shard::Broker;
 
@@ -76,9 +76,9 @@ impl Counts {
         self.warn(queue, &format!("a dead letter of a share group lacks its record: {reason}"));
     }
 
-    pub fn dropped_dead_letters(&self, queue: &Queue, count: usize, remedy: &str) {
+    pub fn dropped_dead_letters(&self, queue: &Queue, count: usize) {
         self.dropped_letters.update(|it| it + count as u64);
-        self.warn(queue, &format!("records of a share group get no dead letters: {remedy}"));
+        self.warn(queue, "a share group drops its waiting dead letters, because errors.deadletterqueue.topic.name was cleared");
     }
 
     pub fn warn(&self, queue: &Queue, message: &str) {
@@ -92,7 +92,7 @@ impl Counts {
         }
     }
 
-    pub fn add_to(&self, broker: &Broker, samples: &mut Samples, queues: usize) {
+    pub fn add_to(&self, broker: &Broker, samples: &mut Samples, queues: &[Rc<Queue>]) {
         let (shard, records) = (broker.shard().id().to_string(), self.records.get());
         for (event, count) in [
             ("acquired", records.acquired),
@@ -114,7 +114,7 @@ impl Counts {
         let help = "Records that share groups have written to dead-letter topics.";
         samples.counter("chronik_share_dead_letters_total", help, labels, self.dead_letters.get());
         let help =
-            "Dead letters that were not written because their topic is missing or unsuitable.";
+            "Dead letters that were not written because their group's dead-letter topic was cleared.";
         samples.counter(
             "chronik_share_dead_letters_dropped_total",
             help,
@@ -125,9 +125,13 @@ impl Counts {
             "Dead letters that lack the copy of their record, which was too large or deleted.";
         let count = self.shortened_letters.get();
         samples.counter("chronik_share_dead_letters_shortened_total", help, labels, count);
+        let help = "Dead letters that wait because their topic is missing or unsuitable, or accepts no writes.";
+        let stalled = queues.iter().filter(|queue| queue.are_letters_stalled.get());
+        let count: usize = stalled.filter_map(|queue| queue.look(Window::dead_letter_count)).sum();
+        samples.gauge("chronik_share_dead_letters_waiting", help, labels, count as f64);
         let help =
             "Pairs of a share group and a partition whose delivery state the shard has loaded.";
-        samples.gauge("chronik_share_partitions", help, labels, queues as f64);
+        samples.gauge("chronik_share_partitions", help, labels, queues.len() as f64);
         let help = "Time to store acknowledgements at the group coordinator.";
         samples.latency("chronik_share_store_seconds", help, labels, &self.store_us.borrow());
     }

@@ -86,8 +86,8 @@ impl Feature for Queues {
     }
 
     fn metrics(&self, broker: &Broker, samples: &mut Samples) {
-        self.counts.add_to(broker, samples, self.table.borrow().len());
         let queues = Vec::from_iter(self.table.borrow().values().cloned());
+        self.counts.add_to(broker, samples, &queues);
         metrics::add_waits(broker, samples, &queues);
     }
 }

@@ -12,8 +12,8 @@ use crate::config::group_settings::{GroupSettings, BACKOFF, BACKOFF_MAX, DELAY};
 
 /// The window limit while `groups_max_bytes` is used up.
 const SHORT_WINDOW_LIMIT: i64 = 100;
-/// The records that may wait in one queue. With the 20,000 that may be locked, the stored window
-/// then has at most 700 KB, and fits into a call.
+/// The records that may wait in one queue, also for their dead letters. With the 20,000 that may be
+/// locked, the stored window then has at most 700 KB, and fits into a call.
 pub(super) const WAITING_LIMIT: usize = 120_000;
 
 #[derive(Clone, Copy)]
@@ -34,6 +34,7 @@ impl Settings {
             delivery_limit: config.number("share.delivery.count.limit") as u8,
             window_limit: config.number("share.partition.max.record.locks").into(),
             has_dead_letters: config.dead_letter_topic().is_some(),
+            passes_dead_letters: format_level >= WINDOW_CHANGES_LEVEL,
             is_ordered: config.orders_keys(),
             backoff: duration(BACKOFF),
             backoff_max: duration(BACKOFF_MAX),

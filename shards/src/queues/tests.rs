@@ -22,6 +22,7 @@ const PLAIN: Rules = Rules {
     delivery_limit: 4,
     window_limit: 25,
     has_dead_letters: true,
+    passes_dead_letters: true,
     is_ordered: false,
     backoff: Duration::ZERO,
     backoff_max: Duration::from_secs(3),
@@ -291,6 +292,33 @@ proptest! {
         model.store();
         prop_assert_eq!((model.window.stored().start, model.window.bytes()), (Some(END), 0));
         prop_assert!(records().all(|it| it < model.log_start || model.done.contains(&it)));
+    }
+}
+
+#[test]
+fn dead_letters_hold_no_lock_and_no_key_until_too_many_wait() {
+    for (is_ordered, backoff) in [(false, Duration::ZERO), (false, SECOND), (true, Duration::ZERO)]
+    {
+        let rules = Rules { is_ordered, backoff, busy_limit: PLAIN.waiting_limit, ..PLAIN };
+        let mut model = Model::new(rules);
+        let reject_all = |model: &mut Model| {
+            for _ in 0..END {
+                model.acquire(1, 5, true);
+                model.acknowledge(1, &Vec::from_iter(model.held.keys().copied()), Verdict::Reject);
+                model.settle();
+                model.store();
+            }
+            model.counts.len()
+        };
+        let rejected = reject_all(&mut model);
+        assert!((rules.waiting_limit..rules.waiting_limit + 10).contains(&rejected), "{rejected}");
+
+        let next_leader = (12, 1, 1);
+        model.step(next_leader);
+        assert_eq!(reject_all(&mut model), rejected);
+        assert!(model.window.dead_letters().map(|it| it.0).eq(model.counts.keys().copied()));
+        model.write_letters();
+        assert!(reject_all(&mut model) >= rejected + rules.waiting_limit);
     }
 }
 

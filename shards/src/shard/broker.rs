@@ -129,7 +129,10 @@ impl Broker {
         network.memory.borrow_from(requests.pool);
         let image = Rc::new(RefCell::new(image));
         let served = image.clone();
-        let topics = ImageCatalog(Box::new(move || served.borrow().clone()));
+        let topics = ImageCatalog {
+            image: Box::new(move || served.borrow().clone()),
+            settings: parts.options.settings.clone(),
+        };
         let allowances = Allowances::of(&parts.shard);
         parts.options.kept.apply_to(&allowances);
         let inner = Inner {

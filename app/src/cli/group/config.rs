@@ -56,7 +56,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             && let Some(remedy) = dead_letter_remedy(&session, topic).await
         {
             output::note(&format!(
-                "warning: rejected records get no dead letters until you {remedy}"
+                "warning: rejected records wait for their dead letters until you {remedy}"
             ));
         }
         let shown = settings.iter().filter(|(_, it)| shows_all || it.source == Source::Group);

@@ -118,10 +118,10 @@ impl Node {
     fn new(shard: Shard) -> Node {
         let cluster = Rc::new(Cluster::of(1));
         let served = cluster.clone();
-        let topics =
-            crate::shard::coordination::coordinator_log::ImageCatalog(Box::new(move || {
-                served.image()
-            }));
+        let topics = crate::shard::coordination::coordinator_log::ImageCatalog {
+            image: Box::new(move || served.image()),
+            settings: cluster.settings().clone(),
+        };
         let coordinators = Coordinators::new(&shard, GroupsConfig::default(), Rc::new(topics));
         Node { cluster, shard, coordinators }
     }

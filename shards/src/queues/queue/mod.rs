@@ -85,6 +85,8 @@ pub(super) struct Queue {
     pub reading: Semaphore,
     /// The bytes for each offset in the last read; 0 before the first one.
     pub record_bytes: Cell<usize>,
+    /// Whether its dead letters could not be written for some seconds.
+    pub are_letters_stalled: Cell<bool>,
     pub is_queued_for_store: Cell<bool>,
     /// The size of the last store.
     pub stored_bytes: Cell<usize>,
@@ -148,6 +150,7 @@ impl Queue {
             due_end: Cell::default(),
             reading: Semaphore::new(1),
             record_bytes: Cell::default(),
+            are_letters_stalled: Cell::default(),
             is_queued_for_store: Cell::default(),
             stored_bytes: Cell::default(),
             settings: Cell::default(),
@@ -348,7 +351,7 @@ impl Queue {
         let (shard, mut dropped_at) = (self.broker.shard(), self.started_at);
         while self.is_open() {
             let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
-            let has_letters = self.look(|it| it.dead_letters().next().is_some()) == Some(true);
+            let has_letters = self.look(Window::dead_letter_count) > Some(0);
             // Waits run only in a queue, so a worker that runs briefly would get nothing.
             let (settings, has_records) = (self.settings(), self.look(Window::runs) > Some(0));
             let is_timed =

@@ -13,7 +13,7 @@ impl Window {
         let mut end = self.start;
         for run in &self.runs {
             assert!(run.offsets.start == end && run.length() > 0, "the runs are consecutive");
-            assert!(!run.must_wait, "a released record is parked");
+            assert!(!run.must_wait && !run.is_dead(), "a released or dead record is parked");
             assert!(run.lock.is_none() || run.state == Available && run.delivery_count > 0);
             assert!(run.key.is_none() || run.state == Available && run.length() == 1);
             assert!(run.state != Finished || run.delivery_count == 0);
@@ -24,10 +24,15 @@ impl Window {
 
         let delivered = self.runs.iter().filter_map(|run| Some((run.key?, run.offsets.start)));
         let scheduled = self.waiting.check(delivered.collect());
-        for (offsets, _) in self.waiting.ranges(i64::MIN) {
+        self.letters.check();
+        let mut parked_end = self.start;
+        for (offsets, _) in self.parked_in(i64::MIN..i64::MAX) {
             let mut runs = self.runs_in(offsets.clone());
-            let is_inside = self.start <= offsets.start && offsets.end <= end;
-            assert!(is_inside && runs.all(|run| run.state == Finished), "it is only parked");
+            let is_inside = parked_end <= offsets.start && offsets.end <= end;
+            assert!(is_inside && runs.all(|run| run.state == Finished), "it is only parked, once");
+            parked_end = offsets.end;
+        }
+        for (offsets, _) in self.waiting.ranges(i64::MIN) {
             let unread_end = if rules.is_ordered { end } else { self.loaded_end };
             let mut known = offsets.filter(|it| !(self.read_end..unread_end).contains(it));
             assert!(

@@ -7,6 +7,7 @@
 
 mod invariants;
 mod notebook;
+mod ranges;
 mod settling;
 mod stored;
 mod waiting;
@@ -23,6 +24,7 @@ use net::ErrorCode;
 use rt::Instant;
 
 use self::notebook::Notebook;
+use self::ranges::Ranges;
 pub use self::settling::{Keys, Versions};
 use self::waiting::Waiting;
 pub use self::waiting::{Key, Waits};
@@ -44,12 +46,14 @@ pub struct Rules {
     /// A sparse window counts only the unfinished records that do not wait.
     pub window_limit: i64,
     pub has_dead_letters: bool,
+    /// Whether a window that is not sparse may grow long behind records that await their dead letters.
+    pub passes_dead_letters: bool,
     /// It does not change for a window.
     pub is_ordered: bool,
     /// The wait after the first delivery, or zero. It doubles with each further one.
     pub backoff: Duration,
     pub backoff_max: Duration,
-    /// No new record joins the window while this many wait.
+    /// No new record joins the window while this many wait, also for their dead letters.
     pub waiting_limit: usize,
     /// Nor while this many wait behind keys that are not stuck.
     pub busy_limit: usize,
@@ -153,6 +157,9 @@ pub struct Window {
     start: i64,
     runs: VecDeque<Run>,
     waiting: Waiting,
+    /// The records that await their dead letters, with their states and delivery counts. They are
+    /// parked like the waiting ones, so they count as no lock and no event visits them.
+    letters: Ranges<(RecordState, u8)>,
     /// The parked records below this offset are scheduled, or behind another one of their key.
     read_end: i64,
     /// Where the parked records ended at the load.
@@ -202,7 +209,10 @@ impl Window {
 
     /// An estimate of its memory.
     pub fn bytes(&self) -> usize {
-        2 * self.runs() * RUN_BYTES + self.waiting.bytes() + self.notebook.bytes()
+        2 * self.runs() * RUN_BYTES
+            + self.waiting.bytes()
+            + self.letters.bytes()
+            + self.notebook.bytes()
     }
 
     /// The lowest offset from `from` on that can be acquired once the log has it.
@@ -240,8 +250,12 @@ impl Window {
 
     /// The offsets that await their dead letters, each with its state and delivery count.
     pub fn dead_letters(&self) -> impl Iterator<Item = (i64, RecordState, u8)> + '_ {
-        let dead = self.runs.iter().filter(|run| run.is_dead());
-        dead.flat_map(|run| run.offsets.clone().map(|it| (it, run.state, run.delivery_count)))
+        let ranges = self.letters.starting_at(self.start);
+        ranges.flat_map(|(offsets, (state, count))| offsets.map(move |it| (it, state, count)))
+    }
+
+    pub fn dead_letter_count(&self) -> usize {
+        self.letters.len()
     }
 
     /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces. With
@@ -381,7 +395,9 @@ impl Window {
     /// Event: these dead letters are written, or never will be.
     pub fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
         for offset in offsets {
-            self.finish_where(offset.max(self.start)..offset + 1, Run::is_dead);
+            if self.letters.remove(offset..offset + 1) > 0 {
+                self.note_change(offset..offset + 1);
+            }
         }
         self.tidy();
     }
@@ -407,17 +423,17 @@ impl Window {
         if parked > 0 {
             self.note_change(offsets.clone());
         }
-        let count = parked + self.finish_where(offsets, Run::is_free);
+        let count = parked + self.finish_free(offsets);
         self.has_skipped |= count > 0;
         count
     }
 
     /// Returns the number of offsets.
-    fn finish_where(&mut self, offsets: Range<i64>, is_meant: impl Fn(&Run) -> bool) -> u64 {
+    fn finish_free(&mut self, offsets: Range<i64>) -> u64 {
         let mut count = 0;
         self.extend_to(offsets.end);
         for at in self.split(offsets) {
-            if is_meant(&self.runs[at]) {
+            if self.runs[at].is_free() {
                 count += self.runs[at].length() as u64;
                 self.runs[at].finish();
                 self.note_change(self.runs[at].offsets.clone());
@@ -468,7 +484,9 @@ impl Window {
     }
 
     fn advance(&mut self) {
-        let parked = self.waiting.ranges(self.start).next().map_or(i64::MAX, |it| it.0.start);
+        let waiting = self.waiting.ranges(self.start).next().map_or(i64::MAX, |it| it.0.start);
+        let dead = self.letters.starting_at(self.start).next().map_or(i64::MAX, |it| it.0.start);
+        let parked = waiting.min(dead);
         while let Some(run) =
             self.runs.front_mut().filter(|run| !run.is_unfinished() && run.key.is_none())
         {
@@ -481,8 +499,12 @@ impl Window {
         }
     }
 
-    /// Moves the start past finished records, and joins equal runs.
+    /// Parks dead records, moves the start past finished ones, and joins equal runs.
     fn tidy(&mut self) {
+        for run in self.runs.iter_mut().filter(|run| run.is_dead()) {
+            self.letters.insert(run.offsets.clone(), (run.state, run.delivery_count));
+            run.finish();
+        }
         self.advance();
         let (mut runs, mut end) = (Vec::from(std::mem::take(&mut self.runs)), self.start);
         for run in &runs {

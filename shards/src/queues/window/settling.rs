@@ -134,15 +134,26 @@ impl Window {
     pub(super) fn room(&self, rules: Rules) -> i64 {
         match rules.is_sparse() {
             _ if self.end() >= rules.due_end => 0,
-            false => rules.window_limit - (self.end() - self.start),
-            true if rules.is_ordered || self.is_full(rules) => 0,
+            _ if rules.is_ordered || self.is_full(rules) => 0,
             true => rules.window_limit - self.sum_of(Run::is_unfinished),
+            false if rules.passes_dead_letters => {
+                rules.window_limit - (self.end() - self.first_open())
+            }
+            false => rules.window_limit - (self.end() - self.start),
         }
+    }
+
+    /// The first record that a member may still finish, or the end.
+    fn first_open(&self) -> i64 {
+        let run = self.runs.iter().find(|run| run.is_unfinished()).map(|run| run.offsets.start);
+        let waiting = self.waiting.ranges(self.start).next().map(|(offsets, _)| offsets.start);
+        run.into_iter().chain(waiting).min().unwrap_or(self.end())
     }
 
     fn is_full(&self, rules: Rules) -> bool {
         let is_busy = rules.is_ordered && self.waiting.busy() >= rules.busy_limit;
-        is_busy || self.waiting.len() >= rules.waiting_limit || self.end() - self.start >= SPAN_MAX
+        let parked = self.waiting.len() + self.letters.len();
+        is_busy || parked >= rules.waiting_limit || self.end() - self.start >= SPAN_MAX
     }
 
     /// The offsets from whose start keys are to be read, if an ordered window has fewer available records than `wanted`.

@@ -1,7 +1,7 @@
 //! The stored form of a window: all of it, or what has changed since the last store.
 //!
 //! Acquisitions are not stored, so the next leader offers such records with their previous count.
-//! A parked record is stored as available. Pure.
+//! A parked record is stored as available, or as dead. Pure.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use coordinators::consumer_groups::share_protocol::changes::Change;
 use coordinators::consumer_groups::share_protocol::{self as stored, RecordState};
 use rt::Instant;
 
-use super::{Run, Window};
+use super::Window;
 
 impl Window {
     pub fn stored(&self) -> stored::Window {
@@ -34,7 +34,7 @@ impl Window {
             let part = self.stored_in(range.start.max(offsets.start)..range.end);
             patches.extend(part.ranges().map(|(offsets, run)| (offsets.start, run)));
         }
-        let has_dead_letters = self.runs.iter().any(Run::is_dead);
+        let has_dead_letters = !self.letters.is_empty();
         let notes = self.notebook.take(base.is_none(), now);
         Change { base, offsets, patches, has_dead_letters, notes, ..Change::default() }
     }
@@ -60,19 +60,36 @@ impl Window {
                 window.push(stored::Run { length, state, delivery_count });
             }
         };
-        let mut parked = self.waiting.ranges(offsets.start).peekable();
+        let mut parked = self.parked_in(offsets.clone()).peekable();
         for run in self.runs_in(offsets.clone()) {
             let (mut from, end) =
                 (run.offsets.start.max(offsets.start), run.offsets.end.min(offsets.end));
-            while let Some((waiting, count)) = parked.next_if(|(it, _)| it.start < end) {
+            while let Some((waiting, (state, count))) = parked.next_if(|(it, _)| it.start < end) {
                 let is_inside = waiting.end <= run.offsets.end;
                 assert!(run.state == RecordState::Finished && is_inside, "it is parked");
                 push(waiting.start - from, run.state, 0);
                 from = waiting.end.min(end);
-                push(from - waiting.start, RecordState::Available, count);
+                push(from - waiting.start, state, count);
             }
             push(end - from, run.state, run.delivery_count - u8::from(run.lock.is_some()));
         }
         window
+    }
+
+    /// The waiting and the dead records from the start of this range on, ascending, with their states
+    /// and delivery counts. The last ones may reach beyond its end.
+    pub(super) fn parked_in(
+        &self,
+        offsets: Range<i64>,
+    ) -> impl Iterator<Item = (Range<i64>, (RecordState, u8))> + '_ {
+        let waiting = self.waiting.ranges(offsets.start);
+        let mut waiting =
+            waiting.map(|(it, count)| (it, (RecordState::Available, count))).peekable();
+        let mut dead = self.letters.starting_at(offsets.start).peekable();
+        let merged = std::iter::from_fn(move || {
+            let next_dead = dead.peek().map_or(i64::MAX, |(it, _)| it.start);
+            waiting.next_if(|(it, _)| it.start < next_dead).or_else(|| dead.next())
+        });
+        merged.take_while(move |(it, _)| it.start < offsets.end)
     }
 }

@@ -12,23 +12,21 @@ use std::time::Duration;
 
 use rt::Instant;
 
+use super::ranges::{Ranges, ENTRY_BYTES};
+
 /// The hash of a record's key. Two keys with one hash are ordered together, which is safe.
 pub type Key = NonZeroU64;
 
 /// An offset, and its key if it is ordered.
 pub(super) type Entry = (i64, Option<Key>);
 
-/// The memory of an entry in one of the trees, which are at least half full.
-const ENTRY_BYTES: usize = 48;
 /// A key whose first record stays for so long is stuck. Any other one is merely busy.
 pub(super) const STUCK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    /// By first offset: the end and the delivery count. Equal neighbours are joined.
-    ranges: BTreeMap<i64, (i64, u8)>,
-    /// The offsets in `ranges`.
-    parked: usize,
+    /// All parked records, with their delivery counts.
+    ranges: Ranges<u8>,
     /// The ordered records whose end is not stored. Only the first of each key can be delivered.
     chains: BTreeSet<(Key, i64)>,
     /// The keys with more than one of them.
@@ -64,7 +62,7 @@ pub struct Waits {
 
 impl Waiting {
     pub fn len(&self) -> usize {
-        self.parked.max(self.entries())
+        self.ranges.len().max(self.entries())
     }
 
     /// The records that take memory singly. After a load, others are only in `ranges`.
@@ -79,7 +77,7 @@ impl Waiting {
 
     /// The offset after the last parked record, or 0.
     pub fn end(&self) -> i64 {
-        self.ranges.last_key_value().map_or(0, |(_, (end, _))| *end)
+        self.ranges.end()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -87,15 +85,13 @@ impl Waiting {
     }
 
     pub fn bytes(&self) -> usize {
-        let entries = self.ranges.len() + self.chains.len() + self.timers.len() + self.ready.len();
-        (entries + self.lines.len()) * ENTRY_BYTES
+        let entries = self.chains.len() + self.timers.len() + self.ready.len() + self.lines.len();
+        self.ranges.bytes() + entries * ENTRY_BYTES
     }
 
     /// The parked offsets from `from` on, ascending, with their delivery counts.
     pub fn ranges(&self, from: i64) -> impl Iterator<Item = (Range<i64>, u8)> + '_ {
-        let first = self.ranges.range(..=from).next_back().filter(|(_, (end, _))| *end > from);
-        let all = self.ranges.range(first.map_or(from, |(start, _)| *start)..);
-        all.map(move |(start, (end, count))| (from.max(*start)..*end, *count))
+        self.ranges.starting_at(from)
     }
 
     /// The delivery count of a parked record.
@@ -103,30 +99,13 @@ impl Waiting {
         self.ranges(offset).next().filter(|(it, _)| it.start == offset).map(|(_, count)| count)
     }
 
-    pub fn park(&mut self, mut offsets: Range<i64>, count: u8) {
-        self.parked += (offsets.end - offsets.start) as usize;
-        if self.ranges.get(&offsets.end).is_some_and(|(_, it)| *it == count) {
-            offsets.end = self.ranges.remove(&offsets.end).expect("it was found above").0;
-        }
-        match self.ranges.range_mut(..offsets.start).next_back() {
-            Some((_, before)) if *before == (offsets.start, count) => before.0 = offsets.end,
-            _ => drop(self.ranges.insert(offsets.start, (offsets.end, count))),
-        }
+    pub fn park(&mut self, offsets: Range<i64>, count: u8) {
+        self.ranges.insert(offsets, count);
     }
 
     /// Returns how many of these offsets were parked.
     pub fn unpark(&mut self, offsets: Range<i64>) -> u64 {
-        let before = self.parked;
-        while let Some((&start, &(end, count))) =
-            self.ranges.range(..offsets.end).next_back().filter(|(_, it)| it.0 > offsets.start)
-        {
-            self.ranges.remove(&start);
-            self.parked -= (end.min(offsets.end) - start.max(offsets.start)) as usize;
-            let rests = [start..offsets.start, offsets.end..end];
-            let rests = rests.into_iter().filter(|it| !it.is_empty());
-            self.ranges.extend(rests.map(|it| (it.start, (it.end, count))));
-        }
-        (before - self.parked) as u64
+        self.ranges.remove(offsets)
     }
 
     /// Puts a record behind those of its key. Returns whether it is the first. One that has waited
@@ -253,8 +232,7 @@ impl Waiting {
     /// Checks the invariants, given the ordered records among the window's runs. Returns all
     /// offsets that will get a turn, ascending.
     pub fn check(&self, mut firsts: Vec<(Key, i64)>) -> Vec<i64> {
-        let parked = self.ranges.iter().map(|(start, (end, _))| (end - start) as usize);
-        assert_eq!(parked.sum::<usize>(), self.parked);
+        self.ranges.check();
         let scheduled = || self.timers.iter().map(|(_, entry)| entry).chain(&self.ready);
         firsts.extend(scheduled().filter_map(|&(offset, key)| Some((key?, offset))));
         firsts.extend(self.ended.iter().map(|&(_, key, offset)| (key, offset)));

@@ -20,6 +20,8 @@ use rt::Shard;
 use uuid::Uuid;
 use wal::{Term, Wal};
 
+use crate::config::group_settings::{DeadLetterTarget, GroupSettings};
+use crate::config::Settings;
 use crate::partition::{self, confirm_leader, epoch_of, Identity, Outcome, PartitionRef, Wait};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::coordination::markers::Markers;
@@ -192,17 +194,20 @@ impl Broker {
     }
 }
 
-/// Shows the coordinators the image that this function returns.
-pub struct ImageCatalog(pub Box<dyn Fn() -> Arc<Image>>);
+/// Shows the coordinators the image that its function returns.
+pub struct ImageCatalog {
+    pub image: Box<dyn Fn() -> Arc<Image>>,
+    pub settings: Settings,
+}
 
 impl Catalog for ImageCatalog {
     fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
-        self.0().topic(name).map(|topic| (topic.id.0, topic.partitions.len() as i32))
+        (self.image)().topic(name).map(|topic| (topic.id.0, topic.partitions.len() as i32))
     }
 
     /// A migration gives its topics the first term, and every deletion raises that of later ones.
     fn first_topic(&self, name: &str) -> Option<Uuid> {
-        let image = self.0();
+        let image = (self.image)();
         image
             .topic(name)
             .filter(|topic| topic.partitions[0].first_term == FIRST_TERM)
@@ -210,28 +215,36 @@ impl Catalog for ImageCatalog {
     }
 
     fn name(&self, id: Uuid) -> Option<String> {
-        self.0().topic_by_id(TopicId(id)).map(|topic| topic.name.to_string())
+        (self.image)().topic_by_id(TopicId(id)).map(|topic| topic.name.to_string())
     }
 
     fn names(&self) -> Vec<String> {
-        self.0().topics().map(|topic| topic.name.to_string()).collect()
+        (self.image)().topics().map(|topic| topic.name.to_string()).collect()
     }
 
     fn names_since(&self, mark: u64) -> (Vec<String>, u64) {
-        let image = self.0();
+        let image = (self.image)();
         let new = image.topics_since(metadata::GroupId(mark));
         (new.map(|topic| topic.name.to_string()).collect(), image.next_group().0)
     }
 
     fn may_pack_windows(&self) -> bool {
-        self.0().format_level() >= metadata::POLICY_LEVEL
+        (self.image)().format_level() >= metadata::POLICY_LEVEL
+    }
+
+    fn takes_dead_letters(&self, group: &str, source: &str) -> bool {
+        let image = (self.image)();
+        match GroupSettings::of(&self.settings, &image, group).dead_letter_target(group, source) {
+            DeadLetterTarget::Ready { .. } | DeadLetterTarget::Missing(_) => true,
+            DeadLetterTarget::Unset | DeadLetterTarget::Unsuitable(_) => false,
+        }
     }
 
     fn version(&self) -> u64 {
-        self.0().version()
+        (self.image)().version()
     }
 
     fn setting(&self, group: &str, name: &str) -> Option<i32> {
-        self.0().configs(&ConfigResource::Group(group.to_owned()))?.get(name)?.parse().ok()
+        (self.image)().configs(&ConfigResource::Group(group.to_owned()))?.get(name)?.parse().ok()
     }
 }

@@ -416,6 +416,13 @@ fn lose_unstored_changes(stage: &Stage) -> Result<(), String> {
     stage.run_for(3_000, 5_000)
 }
 
+fn allow_dead_letters(stage: &Stage, is_allowed: bool) {
+    stage.cluster.ask(async move |client| {
+        let key = "errors.deadletterqueue.group.enable";
+        client.set(1, LETTERS, key, &is_allowed.to_string()).await;
+    });
+}
+
 fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usize, String> {
     let stage = Stage::on(Cluster::new(seed, 3), 3, 3);
     mutation.inspect(|it| stage.cluster.world.mutate(*it));
@@ -423,6 +430,8 @@ fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usi
     stage.history.borrow_mut().has_keys = is_ordered;
     let workers = Workers::start(&stage);
     stage.run_for(2_000, 3_000)?;
+    // With every other seed, the dead letters wait through all faults.
+    allow_dead_letters(&stage, seed.is_multiple_of(2));
     for _ in 0..if is_ordered { 3 } else { 0 } {
         lose_unstored_changes(&stage)?;
     }
@@ -431,6 +440,7 @@ fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usi
     }
     stage.cluster.crash(stage.any_node(), CrashKind::PowerCut);
     stage.settle()?;
+    allow_dead_letters(&stage, true);
     workers.drain(&stage)?;
     let confirmed = workers.0.borrow().confirmed.len();
     Ok(confirmed)

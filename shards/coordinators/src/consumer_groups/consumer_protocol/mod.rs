@@ -65,6 +65,11 @@ pub trait Catalog {
         false
     }
 
+    /// Whether a share group's dead letters for this topic have a suitable topic, or are about to get one.
+    fn takes_dead_letters(&self, _group: &str, _source: &str) -> bool {
+        true
+    }
+
     /// Changes whenever a topic does.
     fn version(&self) -> u64;
 

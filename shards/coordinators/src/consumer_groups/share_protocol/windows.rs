@@ -42,7 +42,8 @@ impl Coordinator {
         })
     }
 
-    /// A reset or a deletion in the topics that `is_affected` selects must not lose dead letters.
+    /// A reset or a deletion in the topics that `is_affected` selects must not overtake dead letters that are
+    /// being written. Those that wait for an operator to mend their topic do not prevent it.
     pub(crate) fn check_dead_letters(
         &self,
         group: &str,
@@ -50,8 +51,9 @@ impl Coordinator {
     ) -> Result<(), GroupError> {
         let found = self.find_share_group(group).ok().flatten().filter(|it| it.size() == 0);
         let mut topics = found.into_iter().flat_map(|it| &it.with_letters).map(|(topic, _)| *topic);
-        let is_pending =
-            topics.any(|topic| is_affected(topic) && self.catalog.name(topic).is_some());
+        let is_written = |source: String| self.catalog.takes_dead_letters(group, &source);
+        let is_pending = topics
+            .any(|topic| is_affected(topic) && self.catalog.name(topic).is_some_and(is_written));
         (!is_pending).then_some(()).ok_or(GroupError::InvalidRequest(LETTERS_PENDING))
     }
 
@@ -216,6 +218,7 @@ impl Coordinator {
                 let term =
                     turn.share_group().windows.get(&(id, number)).map_or(0, |it| it.fences().0);
                 let fenced = FencedWindow { term, token, serial: 0, window };
+                turn.warn_of_dead_letters((id, number));
                 turn.write_window((id, number), fenced, Notes::default());
             }
             if !is_known {
@@ -310,9 +313,22 @@ impl Turn<'_> {
         }
     }
 
+    /// The window is about to be replaced or deleted.
+    fn warn_of_dead_letters(&mut self, partition: PartitionId) {
+        if self.share_group().with_letters.contains(&partition) {
+            tracing::warn!(
+                group = &*self.group.id,
+                topic = self.catalog.name(partition.0),
+                partition = partition.1,
+                "a reset or a deletion drops the waiting dead letters of a share group"
+            );
+        }
+    }
+
     fn forget_windows(&mut self, topic: Uuid) -> bool {
         let partitions = Vec::from_iter(self.share_group().partitions_of(topic));
         for partition in &partitions {
+            self.warn_of_dead_letters(*partition);
             self.write_share(ShareRecord::Window(*partition, None));
             self.forget_changes(*partition, 0);
         }
