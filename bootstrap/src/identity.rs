@@ -115,12 +115,7 @@ impl Identity {
         node_uuid: Uuid,
     ) -> Result<Option<Identity>, IdentityError> {
         let Some(identity) = Identity::load(data).await? else {
-            // The folder of the logs is created after this file, so a new node has none.
-            return if data.exists(WAL_FOLDER).await? {
-                Err(IdentityError::Missing)
-            } else {
-                Ok(None)
-            };
+            return if has_logs(data).await? { Err(IdentityError::Missing) } else { Ok(None) };
         };
         if identity.node_uuid != node_uuid {
             return Err(IdentityError::Mixed);
@@ -207,6 +202,17 @@ impl Identity {
             metadata_replica: replica.map(ReplicaId),
         })
     }
+}
+
+/// Whether the directory has anything that a node writes only after its identity. A new node would
+/// delete the segments, because its metadata lacks their topics.
+async fn has_logs(data: &Dir) -> io::Result<bool> {
+    for name in [shards::storage::FOLDER, shards::shard::controller::FOLDER] {
+        if data.exists(name).await? && !data.open_subdir(name).await?.list().await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    data.exists(WAL_FOLDER).await
 }
 
 /// A random UUID whose text form does not start with `-`, which tools would take for an option.

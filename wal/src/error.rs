@@ -99,6 +99,12 @@ pub enum WalError {
          put them back, or restore the data directory from a backup"
     )]
     Lost { folder: PathBuf, reached: FrameNumber },
+    /// All log files are missing, and nothing says how far the log had come.
+    #[error(
+        "the log files (*.wal) are missing from {folder}, and its file `reached` is damaged: put \
+         them back, or restore the data directory from a backup"
+    )]
+    Emptied { folder: PathBuf },
     /// Two files have the same sequence number.
     #[error("log files {first} and {second} have the same sequence number")]
     Duplicate { first: String, second: String },

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use rt::{Dir, FileOptions, Shard, ShardId};
 
 use crate::error::{DiskError, WalError};
-use crate::files::LogFile;
+use crate::files::{self, LogFile, NameKind};
 use crate::folders::{FolderError, Folders};
 use crate::import::Import;
 use crate::index::{log_bytes, Replica};
@@ -230,7 +230,8 @@ impl Layout {
             };
         }
         // The log itself checks its files, because it knows how far it had come.
-        Ok(!dir.list().await?.is_empty())
+        let mut kinds = dir.list().await?.into_iter().map(|entry| files::kind_of(&entry.name));
+        Ok(kinds.any(|kind| matches!(kind, NameKind::Log | NameKind::Reached)))
     }
 
     /// The folder of one shard's log; created if it does not exist.

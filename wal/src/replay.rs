@@ -110,12 +110,17 @@ pub(crate) async fn find(
             return Err(WalError::Duplicate { first, second });
         }
     }
-    match found.reached.frame().filter(|reached| *reached > FrameNumber(0)) {
-        Some(reached) if found.files.is_empty() && found.unreadable.is_empty() => {
-            // A log with frames always has a file. Nothing is written, so the files can be put
-            // back.
-            Err(WalError::Lost { folder: dir.path().to_owned(), reached })
+    if !found.files.is_empty() || !found.unreadable.is_empty() {
+        return Ok(found);
+    }
+    // A log with frames always has a file. Nothing is written, so the files can be put back.
+    let folder = dir.path().to_owned();
+    match found.reached {
+        reached::DurableEnd::Says(Reached { frame, .. }) if frame > FrameNumber(0) => {
+            Err(WalError::Lost { folder, reached: frame })
         }
+        // The file is created atomically, so no interrupted first start leaves this.
+        reached::DurableEnd::Damaged => Err(WalError::Emptied { folder }),
         _ => Ok(found),
     }
 }
@@ -298,9 +303,16 @@ async fn replay_from(
 fn lost_end(found: &LogFolder, verdict: &Verdict) -> Option<LostFrames> {
     let last = verdict.last;
     let reached = found.reached.frame().filter(|reached| *reached > last);
-    let gone = if verdict.stopped { None } else { lost_place(found, verdict.end) };
+    let gone = match found.reached.frame() {
+        Some(_) if verdict.stopped => None,
+        Some(_) => lost_place(found, verdict.end),
+        // Only `reached` can show that no start has followed a stop.
+        None => lost_place(found, verdict.end).or_else(|| emptied_file(found, verdict)),
+    };
     let by_end = reached.map(|reached| Damage::LostEnd { last, reached });
     let damage = gone.or(by_end)?;
+    // New frames must follow all that a header knows of.
+    let known = found.files.iter().filter_map(|file| file.header.base).fold(last, Ord::max);
     let stretch = |(file, of): (usize, &FoundFile)| Stretch {
         file,
         from: if file == verdict.end.0 { verdict.end.1 } else { BLOCK_BYTES },
@@ -312,10 +324,24 @@ fn lost_end(found: &LogFolder, verdict: &Verdict) -> Option<LostFrames> {
     Some(LostFrames {
         place,
         first: Some(last.next()),
-        last: reached.unwrap_or(last.next()),
+        last: reached.unwrap_or(known.next()),
         stretches: stretches.filter(|part| part.from < part.to).collect(),
         damage,
     })
+}
+
+/// A file after the last frame that may have been in use. Only `reached` could prove that it was
+/// merely prepared, so this is for a log without a readable one.
+fn emptied_file(found: &LogFolder, verdict: &Verdict) -> Option<Damage> {
+    let last_used = verdict.frames.iter().rposition(|frames| *frames > 0);
+    let last_sequence = last_used.map(|place| found.files[place].header.sequence);
+    if let Some(file) = found.unreadable.iter().find(|file| Some(file.sequence) > last_sequence) {
+        return Some(Damage::UnreadableHeader { file: file.sequence });
+    }
+    // A file that a start has begun has a base, and takes that start's first frame.
+    let mut later = found.files.iter().skip(last_used.map_or(0, |place| place + 1));
+    let emptied = later.find(|file| last_used.is_none() || file.header.base.is_some())?;
+    Some(Damage::TruncatedFile { file: emptied.header.sequence })
 }
 
 /// Why the next frame may have been in a place that cannot be read: the file is truncated or
@@ -328,7 +354,9 @@ fn lost_place(found: &LogFolder, end: (usize, u64)) -> Option<Damage> {
             return Some(Damage::TruncatedFile { file: file.header.sequence });
         }
     }
-    let used = |file: &&Unreadable| file.used && file.sequence > last;
+    // A file that has lost its first frame cannot show whether it had one.
+    let used =
+        |file: &&Unreadable| (file.used || file.length < 2 * BLOCK_BYTES) && file.sequence > last;
     if let Some(file) = found.unreadable.iter().find(used) {
         return Some(Damage::UnreadableHeader { file: file.sequence });
     }

@@ -196,6 +196,54 @@ fn a_log_without_its_files_is_not_a_new_one() {
 }
 
 #[test]
+fn emptied_files_are_missed_although_the_mark_is_emptied_too() {
+    // The bytes that stay, and whether zeros replace the others.
+    for (kept, is_zeroed) in [(0, false), (0, true), (4096, false), (4096, true)] {
+        for end in ENDS {
+            let ground = Ground::new(end);
+            let disk = ground.world.disk(ground.node);
+            for log in ground.logs() {
+                let bytes = disk.read_file(&log).expect("it is there").len();
+                assert!(match is_zeroed {
+                    true => disk.overwrite(&log, kept as u64, &vec![0; bytes - kept]),
+                    false => disk.truncate_file(&log, kept as u64),
+                });
+            }
+            assert!(disk.truncate_file(REACHED, 0));
+            for (settles, is_lost) in [(false, true), (true, true), (true, false)] {
+                ground.settles.set(settles);
+                let report = ground.start().expect("it opens").report;
+                assert_eq!(report.lost.is_some(), is_lost, "{kept} {is_zeroed} {end:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_emptied_last_file_is_missed_without_the_mark() {
+    for end in ENDS {
+        let ground = Ground::new(end);
+        let (disk, last) = (ground.world.disk(ground.node), ground.last());
+        for log in ground.logs().into_iter().filter(|path| *path >= last) {
+            let bytes = disk.read_file(&log).expect("it is there").len();
+            assert!(disk.overwrite(&log, 0, &vec![0; bytes]));
+        }
+        assert!(disk.remove_file(REACHED));
+        ground.is_lost(Damage::UnreadableHeader { file: FileSequence(3) });
+    }
+}
+
+#[test]
+fn an_emptied_mark_without_files_is_not_a_new_log() {
+    let ground = Ground::new(End::Stopped);
+    let disk = ground.world.disk(ground.node);
+    assert!(ground.logs().into_iter().all(|log| disk.remove_file(log)));
+    assert!(disk.truncate_file(REACHED, 0));
+    let refused = ground.start();
+    assert!(matches!(refused, Err(WalError::Emptied { .. })), "{refused:?}");
+}
+
+#[test]
 fn a_damaged_mark_is_made_anew_and_a_foreign_one_refused() {
     for length in [4096, 100, 0] {
         let ground = Ground::new(End::Killed);

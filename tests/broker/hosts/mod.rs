@@ -5,6 +5,7 @@ mod backends;
 mod containers;
 mod data_dir;
 mod late_mounts;
+mod lost_files;
 mod permissions;
 
 use std::io::{Seek, Write};
