@@ -1,12 +1,16 @@
-//! Waits for data directories whose disks are mounted after systemd has started the broker.
+//! Waits for data directories whose disks are mounted after the broker has started.
 //!
-//! systemd cannot order the unit after those mounts, because only the configuration names them. Without the wait, the
-//! broker would exit for good, leave a disk out, or begin as an empty node below the mount point. Changes nothing.
+//! No init system can order the broker after those mounts, because only the configuration names them. Without the wait,
+//! the broker would exit for good, leave a disk out, or begin as an empty node below the mount point. Changes nothing.
+//!
+//! Every start waits for a mount that `/etc/fstab` lists. A systemd service also waits for a directory that merely looks
+//! absent. Elsewhere that is more likely a mistake, which the usual checks report at once.
 
 use std::io::{ErrorKind, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cloud::Backend;
 use wal::folders::MARK_FILE;
 use wal::layout::{Layout, LAYOUT_FILE};
 use wal::offline::REPLACE_FILE;
@@ -22,40 +26,55 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns when the directories are there, or when the usual checks are to report them. Says whether it has waited.
 pub fn wait(config: &Config) -> Result<bool, Failure> {
-    // Shells and CI jobs inherit the variables of a unit. Only systemd 248 and later names the process.
-    let is_inherited = std::env::var("SYSTEMD_EXEC_PID")
-        .is_ok_and(|it| it != std::process::id().to_string())
-        || std::io::stderr().is_terminal();
-    if !is_systemd_service() || is_inherited || offline_dirs::is_restart() {
+    if offline_dirs::is_restart() {
         return Ok(false);
     }
+    let is_service = is_own_service();
     let (began, mut logged) = (Instant::now(), None);
-    while let Some(path) = absent(config) {
+    loop {
+        let mut awaited = absent(config);
+        awaited.retain(|path| is_service || pending_mount(path).is_some());
+        awaited.extend(absent_bucket(config));
+        let Some(&path) = awaited.first() else { return Ok(logged.is_some()) };
         if began.elapsed() >= WAIT_MAX {
-            return give_up(config, path).map(|()| true);
+            return give_up(config, &awaited).map(|()| true);
         }
         if logged.replace(path) != Some(path) {
             let denial = rt::explain_denial(path).filter(|_| !rt::is_writable(path));
             crate::complain(&format!(
-                "warning: waiting up to {} s for the disk of the data directory {} to be mounted{}\n",
+                "warning: waiting up to {} s for the disk of {} to be mounted{}\n",
                 WAIT_MAX.as_secs(),
-                path.display(),
+                describe(config, path),
                 denial.map(|it| format!("; {it}")).unwrap_or_default()
             ));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(logged.is_some())
+}
+
+/// Shells and CI jobs inherit the variables of a unit. Only systemd 248 and later names the process.
+fn is_own_service() -> bool {
+    let is_inherited = std::env::var("SYSTEMD_EXEC_PID")
+        .is_ok_and(|it| it != std::process::id().to_string())
+        || std::io::stderr().is_terminal();
+    is_systemd_service() && !is_inherited
+}
+
+fn describe(config: &Config, path: &Path) -> String {
+    let kind = if config.data_dirs().any(|it| it == path) { "data" } else { "backup" };
+    format!("the {kind} directory {}", path.display())
 }
 
 /// A mount in `/etc/fstab` may still come, so the exit code is one after which the unit restarts.
-fn give_up(config: &Config, path: &Path) -> Result<(), Failure> {
-    let Some(point) = pending_mount(path).filter(|_| !offline_dirs::is_degraded(config)) else {
+fn give_up(config: &Config, awaited: &[&Path]) -> Result<(), Failure> {
+    let pending = awaited.iter().find_map(|path| Some((path, pending_mount(path)?)));
+    let Some((path, point)) = pending.filter(|_| !offline_dirs::is_degraded(config)) else {
         return Ok(());
     };
-    let (path, point) = (path.display(), point.display());
     let message = format!(
-        "the data directory {path} is below {point}, which /etc/fstab lists but is not mounted"
+        "{} is below {}, which /etc/fstab lists but is not mounted",
+        describe(config, path),
+        point.display()
     );
     Err(Failure::new(Exit::Failed, message).hint(
         "mount it, or remove it from /etc/fstab. If a disk of more_data_dirs has failed, name its \
@@ -63,14 +82,15 @@ fn give_up(config: &Config, path: &Path) -> Result<(), Failure> {
     ))
 }
 
-/// The first data directory that looks as if its disk were not mounted.
-fn absent(config: &Config) -> Option<&Path> {
+/// The data directories that look as if their disks were not mounted.
+fn absent(config: &Config) -> Vec<&Path> {
     let (first, more) = (config.data_dir.as_path(), &config.more_data_dirs);
     let is_unusable = |path: &Path| !rt::is_writable(path) || pending_mount(path).is_some();
+    let mut absent = Vec::new();
     if !holds_data(first).unwrap_or(false)
         && (is_unusable(first) || more.iter().any(|path| path.join(MARK_FILE).exists()))
     {
-        return Some(first);
+        absent.push(first);
     }
     let layout = std::fs::read(first.join(LAYOUT_FILE)).ok().and_then(|it| Layout::parse(&it).ok());
     let offline = offline_dirs::offline_count(config).max(config.offline_data_dirs.len());
@@ -78,9 +98,22 @@ fn absent(config: &Config) -> Option<&Path> {
     let empty = Vec::from_iter(more.iter().map(|it| it.as_path()).filter(|it| lacks_data(it)));
     // While the node has all that it last ran with, the others are new or offline.
     let lacks_one = more.len() - empty.len() < needed;
-    let is_degraded = offline_dirs::is_degraded(config);
-    let unusable = empty.iter().find(|path| !path.is_dir() || is_unusable(path));
-    unusable.filter(|_| lacks_one || !is_degraded).or(empty.first().filter(|_| lacks_one)).copied()
+    if lacks_one || !offline_dirs::is_degraded(config) {
+        let (unusable, usable): (Vec<&Path>, Vec<&Path>) =
+            empty.into_iter().partition(|path| !path.is_dir() || is_unusable(path));
+        absent.extend(unusable);
+        absent.extend(usable.into_iter().filter(|_| lacks_one));
+    }
+    absent
+}
+
+/// A new node would take an empty mount point for a bucket without a backup, and serve clients instead of waiting for
+/// a restore. A node with data knows where its restore points should be, and runs without them.
+fn absent_bucket(config: &Config) -> Option<&Path> {
+    let location = &config.object_store.location;
+    let path = location.path.as_deref().filter(|_| location.backend == Backend::Local)?;
+    let is_new = !holds_data(&config.data_dir).unwrap_or(true);
+    (is_new && pending_mount(path).is_some()).then_some(path)
 }
 
 /// False for a faulty device, which is mounted.
