@@ -11,6 +11,7 @@ use metadata::{Image, Restore, State, META_GROUP};
 use rt::{Instant, Task};
 
 use super::cycle;
+use super::last_point::Served;
 use crate::backup::bucket::ownership::{self, Mark, Ownership};
 use crate::backup::bucket::{calls, view, Bucket};
 use crate::cluster::membership::decides;
@@ -58,16 +59,22 @@ pub(super) async fn run(broker: Broker) {
         mark: None,
     };
     let (mut due, mut failures, mut known) = (shard.now(), 0, None);
-    while !broker.is_stopping() {
+    while !bucket.last_point.is_closed.get() {
         // Each step of a restore may need a point.
         let restore = broker.controller().image().restore().cloned();
-        if !decides(broker) || (shard.now() < due && restore == known) {
+        let mut served = Served::take(bucket);
+        // A point after the last one would be cut while nodes stop, and would not be consistent.
+        let is_due = (shard.now() >= due || restore != known) && !bucket.has_last_point(None);
+        if !decides(broker) || (!is_due && served.is_empty()) {
+            drop(served);
             driver.is_in_doubt |= !decides(broker);
             shard.sleep(LOOK_INTERVAL).await;
             continue;
         }
         let began = shard.now();
+        served.hold_writes(broker).await;
         let outcome = driver.turn().await;
+        served.finish(broker, outcome == Ok(true)).await;
         failures = if outcome == Ok(true) { 0 } else { failures + 1 };
         let interval = bucket.options.interval;
         (due, known) = (

@@ -1,6 +1,6 @@
 //! Backup and restore as work of the whole cluster. The leader of `__meta` drives both, on shard 0.
 //!
-//! `driver` writes a point for each `cycle`. `order` turns an operator's wish into a restore, and `restore` leads it to
+//! `driver` writes a point for each `cycle`, and a `last_point` for a stop. `order` turns an operator's wish into a restore, and `restore` leads it to
 //! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `bucket`.
 
 mod bucket;
@@ -8,6 +8,7 @@ mod cycle;
 pub mod documents;
 mod driver;
 mod http;
+pub(crate) mod last_point;
 mod liveness;
 mod losses;
 mod metrics;

@@ -13,7 +13,7 @@
 //! call 10       what the replicas of a node have (`survey.rs`)
 //! call 11       whether a replica can read all its records (`source.rs`)
 //! call 12       how far the replicas of `__meta` are (`quorum.rs`)
-//! call 13, 14 and 0x8003 to 0x8005  for the backup (`backup/bucket/calls.rs`)
+//! call 13, 14, 34, 35 and 0x8003 to 0x8005  for the backup (`backup/bucket/calls.rs`)
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (its `nodes/mod.rs`)
 //! call 17 to 25, 0x8007, 0x8012 and 0x8013  for share groups (`queues/calls.rs`)

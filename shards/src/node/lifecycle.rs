@@ -2,8 +2,8 @@
 //!
 //! A start opens the write-ahead log and the Raft groups, then the metadata (on shard 0), then the
 //! partitions of this shard, then the port. A stop does the reverse: it gives the leaderships to other
-//! nodes, lets clients find those, drops connections and requests in flight, flushes data to segments, and closes the log. A stop only saves
-//! time at the next start: a killed process loses no record either.
+//! nodes, lets clients find those, drops connections and requests in flight, awaits a last restore point, flushes data to segments,
+//! and closes the log. A killed process loses no record either, but the backup then lacks its last ones.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -273,6 +273,8 @@ async fn stop_parts(broker: Broker, limit: Duration) {
     let started = broker.shard().now();
     drain(&broker).await;
     broker.set_stopping();
+    // The flush comes second, because it only saves time at the next start.
+    crate::backup::last_point::await_point(&broker, started + limit * 3 / 4).await;
     let limit = limit.saturating_sub(broker.shard().now().saturating_since(started));
     let flush = broker.partition_table().storage().flush_all();
     match broker.shard().timeout(limit, flush).await {

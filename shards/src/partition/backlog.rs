@@ -61,6 +61,8 @@ struct Shared {
     /// How many appends were made after a wait.
     appended_count: Cell<u64>,
     stalls: RefCell<stalls::Stalls>,
+    /// See [`Backlog::hold`].
+    held: RefCell<BTreeSet<GroupId>>,
 }
 
 #[derive(Default)]
@@ -111,8 +113,8 @@ impl Waiting {
 impl Backlog {
     pub fn new(max_bytes: u64) -> Backlog {
         let queue = RefCell::new(Queue { max_bytes, ..Queue::default() });
-        let (failed, appended_count, stalls) = Default::default();
-        let shared = Shared { queue, bell: Notify::new(), failed, appended_count, stalls };
+        let (failed, appended_count, stalls, held) = Default::default();
+        let shared = Shared { queue, bell: Notify::new(), failed, appended_count, stalls, held };
         Backlog { shared: Rc::new(shared) }
     }
 
@@ -203,6 +205,10 @@ impl Backlog {
         sent: Option<&Sent>,
     ) -> Result<Appended, AppendError> {
         let group = partition.identity().owner.group;
+        if self.shared.held.borrow().contains(&group) {
+            partition.check_open()?;
+            return Err(AppendError::NoMajority);
+        }
         let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
         // A follower gives its usual answer, so that the client looks for the leader.
         let overtakes = partition.is_leader()
@@ -234,6 +240,11 @@ impl Backlog {
             sent.into_iter().for_each(Sent::refused);
         }
         error
+    }
+
+    /// From now on, exactly these groups refuse batches because they are about to lose their majority.
+    pub(crate) fn hold(&self, groups: BTreeSet<GroupId>) {
+        self.shared.held.replace(groups);
     }
 
     /// What the queued appends of a group wait for.

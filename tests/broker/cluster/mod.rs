@@ -4,6 +4,7 @@
 //! acknowledged is lost, doubled or out of order. Then every replica must have the same batches.
 //! `cargo test` only kills one leader. `tests/broker/cluster/run.sh` runs everything else that a cluster must survive.
 
+mod backup;
 mod dead_nodes;
 mod disk;
 mod groups;

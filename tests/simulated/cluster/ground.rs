@@ -414,6 +414,15 @@ impl Cluster {
         assert!(stopped, "node {node} does not stop when it is told to");
     }
 
+    /// The same for several serving brokers at once.
+    pub fn stop_together(&self, nodes: &[usize]) {
+        self.stops.borrow_mut().given.extend(nodes.iter().map(|node| *node as i32));
+        let runs = || nodes.iter().any(|node| self.is_running(*node));
+        let stopped = self.world.run_until(|_| !runs(), SLOWEST_STOP);
+        self.stops.borrow_mut().given.clear();
+        assert!(stopped, "nodes {nodes:?} do not stop when they are told to");
+    }
+
     /// Changes each batch and each chunk of a topic that a broker has in memory, unless it is paused.
     pub fn edit_memory(
         &self,

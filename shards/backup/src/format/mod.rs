@@ -13,11 +13,13 @@ use wal::{FieldError, Fields};
 
 pub use heads::{Block, Entry, Manifest, MetadataHead, PackHead, Run, SegmentHead};
 pub use point::{
-    Changes, Deleted, PartitionState, Quality, Summary, TopicChanges, SUMMARY_MAX_BYTES,
+    Changes, Deleted, PartitionState, Quality, Span, Summary, TopicChanges, SUMMARY_MAX_BYTES,
 };
 
 pub const HEADER_BYTES: usize = 16;
 const VERSION: u16 = 1;
+/// Of a point in which a partition has damaged offsets. Older releases must not take it for a corrupt one.
+const VERSION_WITH_DAMAGE: u16 = 2;
 
 /// Why bytes are not the object that they should be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,8 +56,12 @@ impl Kind {
 
     /// Header and head of an object, and their checksum.
     pub fn seal(self, head: &[u8]) -> (Bytes, u32) {
+        self.seal_as(VERSION, head)
+    }
+
+    fn seal_as(self, version: u16, head: &[u8]) -> (Bytes, u32) {
         let mut out = self.magic().to_vec();
-        out.put_u16_le(VERSION);
+        out.put_u16_le(version);
         out.put_u16_le(0);
         out.put_u32_le(head.len() as u32);
         let crc = crc32c::crc32c_append(crc32c::crc32c(&out), head);
@@ -79,6 +85,7 @@ impl Kind {
         }
         match version {
             VERSION => Ok((head, crc)),
+            VERSION_WITH_DAMAGE if self == Kind::Point => Ok((head, crc)),
             other => Err(FormatError::Version(other)),
         }
     }

@@ -7,12 +7,16 @@ use uuid::Uuid;
 use wal::{FieldError, Fields};
 
 use super::{
-    read_all, require, write_list, write_text, FormatError, Kind, Reference, HEADER_BYTES,
+    read_all, require, write_list, write_text, FormatError, Kind, Reference, HEADER_BYTES, VERSION,
+    VERSION_WITH_DAMAGE,
 };
 
 /// A read of this length has the header and the summary of any point.
 pub const SUMMARY_MAX_BYTES: u64 = 1024;
 const REASON_MAX_BYTES: usize = 600;
+/// The flags of a [`PartitionState`].
+const HAS_MANIFEST: u8 = 1;
+const HAS_DAMAGE: u8 = 2;
 
 /// Whether a point can be restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,7 +83,10 @@ impl Summary {
         write_text(&mut out, &self.cluster);
         let cut = (0..=REASON_MAX_BYTES).rev().find_map(|length| self.reason.get(..length));
         write_text(&mut out, cut.unwrap_or_default());
-        let (head, crc) = Kind::Point.seal(&out);
+        let mut states = changes.topics.iter().flat_map(|topic| &topic.partitions);
+        let has_damage = states.any(|(_, state)| state.damaged.is_some());
+        let version = if has_damage { VERSION_WITH_DAMAGE } else { VERSION };
+        let (head, crc) = Kind::Point.seal_as(version, &out);
         assert!(head.len() as u64 <= SUMMARY_MAX_BYTES, "a summary has {} bytes", head.len());
         (vec![head, body.into()], crc)
     }
@@ -156,6 +163,32 @@ pub struct PartitionState {
     pub packed_since: u64,
     /// The point after which its compacted records were last uploaded.
     pub swept: u64,
+    /// These offsets include all remote segments that are known to be missing or corrupt (format level 13).
+    pub damaged: Option<Span>,
+}
+
+/// Some offsets of a partition: `base < end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub base: i64,
+    pub end: i64,
+}
+
+impl Span {
+    /// None if there are no such offsets.
+    pub fn new(base: i64, end: i64) -> Option<Span> {
+        (base < end).then_some(Span { base, end })
+    }
+
+    /// The smallest span that includes both.
+    pub fn hull(self, other: Span) -> Span {
+        Span { base: self.base.min(other.base), end: self.end.max(other.end) }
+    }
+
+    /// The part of it that the remote segments of a partition have.
+    pub fn within(self, state: &PartitionState) -> Option<Span> {
+        Span::new(self.base.max(state.start), self.end.min(state.sealed))
+    }
 }
 
 impl PartitionState {
@@ -180,7 +213,14 @@ impl PartitionState {
         out.put_i32_le(self.epoch);
         let numbers = [self.sealed_bytes, self.packed_bytes, self.packed_since, self.swept];
         numbers.into_iter().for_each(|it| out.put_u64_le(it));
-        write_optional(out, self.manifest);
+        out.put_u8(
+            self.manifest.map_or(0, |_| HAS_MANIFEST) | self.damaged.map_or(0, |_| HAS_DAMAGE),
+        );
+        self.manifest.iter().for_each(|it| it.write(out));
+        if let Some(damaged) = self.damaged {
+            out.put_i64_le(damaged.base);
+            out.put_i64_le(damaged.end);
+        }
     }
 
     pub fn read(fields: &mut Fields<'_>) -> Result<PartitionState, FormatError> {
@@ -192,7 +232,17 @@ impl PartitionState {
         )?;
         let (sealed_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
         let (packed_since, swept) = (fields.u64()?, fields.u64()?);
-        let manifest = fields.option(|fields| Reference::read(Kind::Manifest, fields))?;
+        let flags = fields.u8()?;
+        require(flags & !(HAS_MANIFEST | HAS_DAMAGE) == 0, "a partition has unknown flags")?;
+        let manifest = match flags & HAS_MANIFEST {
+            0 => None,
+            _ => Some(Reference::read(Kind::Manifest, fields)?),
+        };
+        let damaged = match flags & HAS_DAMAGE {
+            0 => None,
+            _ => Some(Span { base: fields.i64()?, end: fields.i64()? }),
+        };
+        require(damaged.is_none_or(|it| it.base < it.end), "the damaged offsets do not rise")?;
         Ok(PartitionState {
             start,
             sealed,
@@ -203,6 +253,7 @@ impl PartitionState {
             packed_bytes,
             packed_since,
             swept,
+            damaged,
         })
     }
 }

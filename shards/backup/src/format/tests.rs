@@ -164,6 +164,7 @@ fn changes() -> Changes {
         packed_bytes: 0x62,
         packed_since: 3,
         swept: 4,
+        damaged: None,
     };
     let partitions = vec![(0, state), (2, PartitionState::empty(7))];
     Changes {
@@ -298,6 +299,19 @@ fn another_kind_version_or_object_is_refused() {
     bytes[4] = 2;
     reseal(&mut bytes);
     assert_eq!(Kind::Pack.open(&bytes), Err(FormatError::Version(2)));
+}
+
+#[test]
+fn only_a_point_with_damaged_offsets_has_version_2() {
+    let mut changes = changes();
+    let state = &mut changes.topics[0].partitions[1].1;
+    state.damaged = Span::new(2, 4);
+    let mut encoded = Vec::new();
+    state.write(&mut encoded);
+    assert!(encoded.ends_with(&unhex(&["02", "02000000000000000400000000000000"])));
+    let bytes = point(&summary(), &changes);
+    assert_eq!(bytes[4..6], [2, 0]);
+    assert_eq!(Summary::decode_whole(&bytes).map(|it| it.1), Ok(changes));
 }
 
 #[test]

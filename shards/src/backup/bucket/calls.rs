@@ -3,6 +3,7 @@
 //! ```text
 //! call 13      step       cut u64, step u8 (`cut.rs`); the answer is empty
 //! call 14      follow     option<why no point was written str>: the node reads the new points; the answer is empty
+//! call 35      hold       has its point u8, list<stopping node i32> (`hold.rs`); the answer is empty
 //! call 0x8003  standings  cut u64
 //!                         answer: first unknown group u64, list<{group u64, term u64, is noted u8, is empty u8}>
 //! call 0x8004  upload     cut u64, newest point u64, its checksum u32, list<group u64>
@@ -30,19 +31,23 @@ use wal::{FieldError, Fields, GroupId, Term};
 use super::cut::{self, Standing, Step};
 use super::fill::Progress;
 use super::upload::{self, Behind, Report};
-use super::{view, Bucket};
+use super::{hold, view, Bucket};
+use crate::backup::last_point::{self, LAST_POINT};
 use crate::cluster::membership::decides;
 use crate::shard::feature::Call;
 use crate::shard::{Broker, META_SHARD};
 
 const STEP: u16 = 13;
 const FOLLOW: u16 = 14;
+const HOLD: u16 = 35;
 const STANDINGS: u16 = 0x8003;
 const UPLOAD: u16 = 0x8004;
 const PROGRESS: u16 = 0x8005;
 pub(crate) const CALLS: &[Call] = crate::calls! { broker, body;
     STEP, Meta => answer(&broker, STEP, &body).await;
     FOLLOW, Meta => answer(&broker, FOLLOW, &body).await;
+    LAST_POINT, Meta => last_point::respond(&broker, &body).await;
+    HOLD, Meta => answer(&broker, HOLD, &body).await;
     STANDINGS, Meta => answer(&broker, STANDINGS, &body).await;
     UPLOAD, Meta => answer(&broker, UPLOAD, &body).await;
     PROGRESS, Meta => answer(&broker, PROGRESS, &body).await;
@@ -80,6 +85,14 @@ pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>)
     let mut question = Vec::new();
     write_optional(&mut question, failure);
     ask(broker, node, FOLLOW, question, PATIENCE).await;
+}
+
+/// Has all nodes hold their writes for these stopping ones, or tells them that the point for that hold is written.
+pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], has_point: bool) {
+    let mut question = vec![has_point.into()];
+    write_list(&mut question, stopping, |node, out| out.put_i32_le(node.0));
+    let nodes = live_nodes(broker).into_iter();
+    rt::join_all(nodes.map(|node| ask(broker, node, HOLD, question.clone(), cut::PAUSE_MAX))).await;
 }
 
 pub(crate) async fn standings(broker: &Broker, node: NodeId, cut: u64) -> Option<Standings> {
@@ -202,6 +215,12 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
         let _ = view::refresh(broker, bucket, false).await;
         return Some(Bytes::new());
     }
+    if kind == HOLD {
+        let has_point = fields.bool().ok()?;
+        let stopping = fields.list(|fields| fields.i32().map(NodeId)).ok()?;
+        hold_here(broker, stopping, has_point).await;
+        return Some(Bytes::new());
+    }
     let id = fields.u64().ok()?;
     match kind {
         STEP => {
@@ -209,7 +228,12 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
                 [Step::Pause, Step::NoteOffsets, Step::NoteRecords, Step::Resume, Step::NoteState];
             let step = *steps.get(usize::from(fields.u8().ok()?).checked_sub(1)?)?;
             let take = move |broker: Broker| async move {
-                Some(cut::take(&broker, broker.bucket()?, id, step).await)
+                let bucket = broker.bucket()?;
+                let is_taken = cut::take(&broker, bucket, id, step).await;
+                if step == Step::Resume {
+                    hold::keep_commits_paused(&broker, bucket).await;
+                }
+                Some(is_taken)
             };
             broker.call_all(take).await.iter().all(|it| *it == Some(true)).then_some(())?;
         }
@@ -222,6 +246,20 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
         _ => write_progress(broker, id, &mut out).await,
     }
     Some(out.into())
+}
+
+async fn hold_here(broker: &Broker, stopping: Vec<NodeId>, has_point: bool) {
+    let of_shard = move |broker: Broker| {
+        let stopping = stopping.clone();
+        async move {
+            match broker.bucket() {
+                Some(bucket) if has_point => bucket.note_point_in_hold(&stopping),
+                Some(bucket) => hold::begin(&broker, bucket, stopping).await,
+                None => {}
+            }
+        }
+    };
+    broker.call_all(of_shard).await;
 }
 
 async fn write_standings(broker: &Broker, cut: u64, out: &mut Vec<u8>) -> Option<()> {

@@ -6,6 +6,8 @@
 pub(crate) mod calls;
 pub(crate) mod cut;
 pub(crate) mod fill;
+mod findings;
+pub(crate) mod hold;
 mod offsets;
 pub(crate) mod ownership;
 mod repair;
@@ -59,8 +61,13 @@ pub(crate) struct Bucket {
     object_bytes: Cell<u64>,
     /// The remote segments and manifests that are missing or corrupt, of the partitions that this shard leads.
     faults: RefCell<BTreeMap<GroupId, Vec<scrub::Fault>>>,
-    /// On shard 0: the same for the objects that no partition owns, until the next point does without them.
+    /// The findings that the points have of those partitions.
+    inherited: RefCell<BTreeMap<GroupId, findings::Inherited>>,
+    /// On shard 0: the lost objects that no partition owns, until the next point does without them.
     pub shared_faults: RefCell<Option<scrub::SharedFaults>>,
+    hold: RefCell<Option<hold::Hold>>,
+    /// On shard 0.
+    pub last_point: super::last_point::Requests,
     progress: RefCell<fill::Progress>,
     /// On the leader of `__meta`: a restore, and why it cannot be led on.
     setback: RefCell<Option<(u64, String)>>,
@@ -74,7 +81,10 @@ impl Bucket {
             reader: Reader::new(Store::new(shard, options.objects.clone()), cache_bytes),
             object_bytes: Cell::new(upload::smallest_object(&options.sizes)),
             faults: RefCell::default(),
+            inherited: RefCell::default(),
             shared_faults: RefCell::default(),
+            hold: RefCell::default(),
+            last_point: Default::default(),
             options,
             is_started: Cell::new(false),
             paused: Cell::default(),

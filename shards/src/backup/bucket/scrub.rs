@@ -2,7 +2,7 @@
 //!
 //! Each shard checks the remote segments of the partitions that it leads, and the controller checks the packs, the
 //! metadata and the last points. One pass reads only heads, and a slower one reads everything. Nothing is changed here:
-//! `repair.rs` and the driver upload again. The findings are kept in memory, so a new leader finds them anew.
+//! `repair.rs` and the driver upload again. `findings.rs` passes what remains lost on to the next leader.
 
 use std::time::Duration;
 
@@ -56,6 +56,7 @@ pub(crate) fn start(broker: &Broker, bucket: &Bucket) {
     let (shard, options) = (broker.shard(), &bucket.options);
     shard.spawn(recheck(broker.clone())).detach();
     shard.spawn(check_suspects(broker.clone())).detach();
+    shard.spawn(super::findings::verify(broker.clone())).detach();
     if options.scrub_bytes_per_s > 0 {
         let pause = PASS_INTERVALS * options.interval;
         shard.spawn(follow(broker.clone(), Depth::Heads, pause)).detach();

@@ -165,6 +165,8 @@ pub(super) async fn run(
             job.cut_back(end, epoch);
         }
         job.keep_only_copies(catalog);
+        let stored = catalog.partition(job.key).and_then(|it| it.damaged);
+        upload.store_findings(&mut job, stored);
         job.fault =
             job.fault.or_else(|| Some(format!("an upload has failed: {}", failure.as_ref()?)));
         if catalog.partition(job.key) != Some(&job.state) {

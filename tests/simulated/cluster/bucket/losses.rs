@@ -79,6 +79,32 @@ fn the_loss_of_an_only_copy_is_reported_until_it_is_put_back() {
 }
 
 #[test]
+fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
+    for (nodes, folder) in [(1, "segments/"), (1, "manifests/"), (3, "segments/")] {
+        let site = with_topics(Plan::new(1, nodes, None));
+        site.fill().unwrap();
+        let objects = site.bucket.objects();
+        site.remove(&[folder]);
+        site.await_status("has lost the only copy of offsets");
+        let consistent = || points(&site.bucket).last().unwrap().consistent;
+        let before = consistent();
+        for node in 1..=nodes {
+            site.stage.cluster.crash(node, CrashKind::Kill);
+            site.wait(5);
+            site.stage.cluster.revive(node);
+            site.wait(5);
+        }
+        assert_eq!(consistent(), before, "{nodes} nodes without {folder}");
+        site.await_status("has lost the only copy of offsets");
+        // A new leader has no fault to check again, only the stored offsets.
+        (1..=nodes).for_each(|node| site.stage.cluster.crash(node, CrashKind::Kill));
+        objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
+        (1..=nodes).for_each(|node| site.stage.cluster.revive(node));
+        site.restored_whole().unwrap().compare(TIERED).unwrap();
+    }
+}
+
+#[test]
 fn only_the_end_of_tiering_deletes_remote_records() {
     let old = with_topics(Plan::new(1, 1, None));
     old.fill().unwrap();

@@ -5,6 +5,7 @@ mod disasters;
 mod losses;
 mod schemas;
 mod slow_stores;
+mod stops;
 mod strangers;
 mod tiering;
 

@@ -1,0 +1,220 @@
+//! The restore point that a node awaits before it stops, so that a restore has all that it has acknowledged.
+//!
+//! The node closes its clients' connections, and asks the controller for a cycle. No node knows whether the others will
+//! stop too, so each one asks. If the stopping nodes take the metadata quorum with them, the controller first holds the
+//! writes of all nodes (`bucket/hold.rs`), and one consistent point serves them all. A stop never waits beyond its deadline.
+//!
+//! ```text
+//! call 34  last point  the stopping node i32; answer: 0 written | 1 not consistent or not written | 2 not the controller
+//! ```
+//! Releases before 0.8.0 refuse this call, and the node then stops without a point.
+
+use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::{NodeId, META_GROUP};
+use replication::{CallError, Place};
+use rt::local::oneshot;
+use rt::{Either, Instant};
+use wal::Fields;
+
+use super::bucket::{calls, hold, Bucket};
+use crate::shard::{Broker, META_SHARD};
+
+pub(crate) const LAST_POINT: u16 = 34;
+
+/// These outlast an election and the loading of a coordinator, which make a point inconsistent.
+const ATTEMPTS_MAX: u32 = 8;
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Longer than any stop.
+const CALL_PATIENCE: Duration = Duration::from_secs(10);
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Response {
+    Written = 0,
+    Failed = 1,
+    NotController = 2,
+}
+
+/// Why a node stops without its point.
+#[derive(Debug, thiserror::Error)]
+enum NoPoint {
+    #[error("the metadata quorum has stopped")]
+    NoQuorum,
+    #[error("the controller has no object store, is starting, or runs an older release")]
+    Refused,
+    #[error("{ATTEMPTS_MAX} attempts have failed or were not consistent")]
+    Failed,
+    #[error("the time for a stop is over")]
+    TimedOut,
+}
+
+/// What the shards of a stopping node tell each other.
+#[derive(Default)]
+struct Progress {
+    /// The shards that acknowledge nothing any more.
+    closed: AtomicU16,
+    is_over: AtomicBool,
+}
+
+/// Returns on every shard when the point is written or given up. The shard must have closed its clients' connections, and
+/// must keep its Raft groups running.
+pub(crate) async fn await_point(broker: &Broker, until: Instant) {
+    let Some(bucket) = broker.bucket().filter(|it| it.is_started.get()) else { return };
+    let shard = broker.shard();
+    let progress = shard.common(Arc::<Progress>::default);
+    hold::settle(broker).await;
+    progress.closed.fetch_add(1, SeqCst);
+    if shard.id() != META_SHARD {
+        let _ = shard.timeout_at(until, wait_until(broker, || progress.is_over.load(SeqCst))).await;
+        return;
+    }
+    // A cluster that waits for a restore has acknowledged nothing.
+    if !bucket.keeps_clients_out(broker) {
+        let writing = async {
+            wait_until(broker, || progress.closed.load(SeqCst) >= shard.count()).await;
+            obtain(broker, bucket).await
+        };
+        match shard.timeout_at(until, writing).await.unwrap_or(Err(NoPoint::TimedOut)) {
+            Ok(()) => {}
+            // The node with which it stopped has asked for the point.
+            Err(why @ NoPoint::NoQuorum) => tracing::info!("no restore point is written: {why}"),
+            Err(why) => tracing::warn!(
+                "a restore may lack the last records, because this node stops without a consistent restore point: {why}"
+            ),
+        }
+    }
+    bucket.last_point.is_closed.set(true);
+    progress.is_over.store(true, SeqCst);
+}
+
+async fn wait_until(broker: &Broker, holds: impl Fn() -> bool) {
+    while !holds() {
+        broker.shard().sleep(LOOK_INTERVAL).await;
+    }
+}
+
+async fn obtain(broker: &Broker, bucket: &Bucket) -> Result<(), NoPoint> {
+    let nodes = broker.nodes();
+    let has_point = || bucket.has_last_point(Some(broker.node_id()));
+    let has_quorum = || nodes.network().is_none() || nodes.unreachable(&broker.image()).1;
+    let asking = async {
+        let mut failures = 0;
+        while failures < ATTEMPTS_MAX {
+            match ask(broker, bucket).await? {
+                Response::Written => return Ok(()),
+                Response::Failed => failures += 1,
+                Response::NotController => {}
+            }
+            broker.shard().sleep(RETRY_PAUSE).await;
+        }
+        Err(NoPoint::Failed)
+    };
+    match rt::either(wait_until(broker, || has_point() || !has_quorum()), asking).await {
+        Either::Left(()) => has_point().then_some(()).ok_or(NoPoint::NoQuorum),
+        Either::Right(outcome) => outcome,
+    }
+}
+
+async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
+    let own = broker.node_id();
+    let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
+    let controller = leader.and_then(|id| broker.node_of(META_GROUP, id)).filter(|it| *it != own);
+    let Some((controller, network)) = controller.zip(broker.nodes().network()) else {
+        return Ok(request(bucket, own).await);
+    };
+    let question = Bytes::copy_from_slice(&own.0.to_le_bytes());
+    let call =
+        network.call(controller, Place::Shard(META_SHARD), LAST_POINT, question, CALL_PATIENCE);
+    match call.await.as_deref() {
+        Ok([code]) if *code == Response::Written as u8 => Ok(Response::Written),
+        Ok([code]) if *code == Response::Failed as u8 => Ok(Response::Failed),
+        Err(CallError::Refused(_)) => Err(NoPoint::Refused),
+        _ => Ok(Response::NotController),
+    }
+}
+
+pub(super) async fn respond(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let bucket = broker.bucket().filter(|it| it.is_started.get())?;
+    let node = NodeId(Fields::new(question).i32().ok()?);
+    Some(vec![request(bucket, node).await as u8].into())
+}
+
+async fn request(bucket: &Bucket, node: NodeId) -> Response {
+    if bucket.last_point.is_closed.get() {
+        return Response::NotController;
+    }
+    let (sender, receiver) = rt::oneshot();
+    {
+        let mut waiting = bucket.last_point.waiting.borrow_mut();
+        waiting.retain(|it| !it.sender.is_closed());
+        waiting.push(Request { node, sender });
+    }
+    receiver.await.unwrap_or(Response::NotController)
+}
+
+/// The stopping nodes that wait for this node's driver.
+#[derive(Default)]
+pub(crate) struct Requests {
+    waiting: RefCell<Vec<Request>>,
+    /// This node stops, and needs its driver no longer.
+    pub(super) is_closed: Cell<bool>,
+}
+
+struct Request {
+    node: NodeId,
+    sender: oneshot::Sender<Response>,
+}
+
+/// The requests that the next point serves. Dropping it tells their nodes to look for the controller again.
+pub(super) struct Served {
+    requests: Vec<Request>,
+    /// The stopping nodes, if writes are held for them.
+    held_for: Option<Vec<NodeId>>,
+}
+
+impl Served {
+    /// Takes the waiting requests, and responds to those that need no further point.
+    pub fn take(bucket: &Bucket) -> Served {
+        let mut requests = bucket.last_point.waiting.take();
+        for request in requests.extract_if(.., |it| bucket.has_last_point(Some(it.node))) {
+            let _ = request.sender.send(Response::Written);
+        }
+        Served { requests, held_for: None }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// To be called before the cut.
+    pub async fn hold_writes(&mut self, broker: &Broker) {
+        if self.is_empty() {
+            return;
+        }
+        let has_asked = |node| self.requests.iter().any(|it| it.node == node);
+        let (stopping, staying): (Vec<NodeId>, Vec<NodeId>) = calls::live_nodes(broker)
+            .into_iter()
+            .partition(|node| has_asked(*node) || broker.is_draining(*node));
+        let voters = broker.nodes().voters(&broker.image());
+        if 2 * voters.iter().filter(|node| staying.contains(node)).count() <= voters.len() {
+            calls::hold(broker, &stopping, false).await;
+            self.held_for = Some(stopping);
+        }
+    }
+
+    pub async fn finish(self, broker: &Broker, is_consistent: bool) {
+        if let Some(stopping) = self.held_for.filter(|_| is_consistent) {
+            // Before any node stops, because the others cannot ask afterwards.
+            calls::hold(broker, &stopping, true).await;
+        }
+        let response = if is_consistent { Response::Written } else { Response::Failed };
+        for request in self.requests {
+            let _ = request.sender.send(response);
+        }
+    }
+}

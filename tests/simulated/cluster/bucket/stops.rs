@@ -1,0 +1,101 @@
+//! A restore has all that a cluster has acknowledged before it stopped, however its nodes were stopped.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+
+use super::tiering::{with_topics, PLAIN, TIERED};
+use super::Plan;
+use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::transactional::Producer;
+use crate::seeds::for_seeds;
+
+const PACE: Duration = Duration::from_millis(5);
+
+/// Writes to whichever node takes it, and notes the acknowledged end offset.
+async fn write(client: ClusterClient, end: Rc<Cell<i64>>) {
+    let mut node = 1;
+    loop {
+        let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"record"));
+        let request = produce_request(TIERED, 0, batch.build().expect("a batch").bytes);
+        match client.ask(node, &request, 9).await.map(|it| requests::produced(&it)) {
+            Ok((0, offset)) => end.set(offset + 1),
+            _ => node = node % client.addresses.len() + 1,
+        }
+        client.shard.sleep(PACE).await;
+    }
+}
+
+/// Commits transactions of one record, and counts them.
+async fn transact(client: ClusterClient, committed: Rc<Cell<usize>>) {
+    loop {
+        let mut producer = Producer::start(&client, "a", true).await;
+        let records = [("key".to_owned(), None)];
+        while producer.send(PLAIN, &records).await.is_ok() && producer.end(true).await.is_ok() {
+            committed.update(|count| count + 1);
+            client.shard.sleep(PACE).await;
+        }
+    }
+}
+
+/// Stops each group of nodes in turn, while clients write.
+fn restore_after_stops(seed: u64, order: &[&[usize]]) {
+    let site = with_topics(Plan::new(seed, order.concat().len(), None));
+    let (end, committed) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+    let cluster = &site.stage.cluster;
+    cluster.begin_client({
+        let end = end.clone();
+        move |client| write(client, end)
+    });
+    cluster.begin_client({
+        let committed = committed.clone();
+        move |client| transact(client, committed)
+    });
+    site.wait(2);
+    order.iter().for_each(|nodes| cluster.stop_together(nodes));
+    assert!(end.get() > 0 && committed.get() > 0, "nothing was written");
+    let new = site.successor();
+    new.order("take_over=true").unwrap();
+    new.await_restore();
+    let restored = new.start_of(TIERED, -1);
+    assert!(restored >= end.get(), "seed {seed}, {order:?}: {restored} of {end:?} records");
+    let restored = new.ask(|client| async move { client.whole_topic(1, PLAIN).await }).len();
+    assert!(
+        restored >= committed.get(),
+        "seed {seed}, {order:?}: {restored} of {committed:?} commits"
+    );
+}
+
+#[test]
+fn a_single_node_writes_a_last_point() {
+    for_seeds(2, |seed| restore_after_stops(seed, &[&[1]]));
+}
+
+#[test]
+fn nodes_that_stop_together_write_a_last_point() {
+    for_seeds(2, |seed| restore_after_stops(seed, &[&[1, 2, 3]]));
+}
+
+#[test]
+fn the_node_that_ends_the_quorum_has_a_last_point_written() {
+    for_seeds(2, |seed| {
+        restore_after_stops(seed, &[&[1], &[2], &[3]]);
+        restore_after_stops(seed, &[&[3, 2], &[1]]);
+    });
+}
+
+#[test]
+fn writes_resume_after_a_stop_that_had_no_bucket() {
+    let site = with_topics(Plan::new(1, 3, None));
+    let cluster = &site.stage.cluster;
+    site.cut_off(true);
+    let began = cluster.world.now();
+    cluster.stop_together(&[1, 2]);
+    assert!(cluster.world.now() < began + Duration::from_secs(5), "the stop waits for the bucket");
+    site.cut_off(false);
+    [1, 2].into_iter().for_each(|node| cluster.revive(node));
+    site.fill().unwrap();
+    site.restored_whole().unwrap().compare(TIERED).unwrap();
+}
