@@ -223,6 +223,92 @@ fn every_class_makes_progress_at_the_peak() {
     }
 }
 
+/// Two shards each have 400 reads of 8 KiB waiting. After a second, each may commit a frame after
+/// another, 100 ms apart. Returns the reads a second, and the times of the frames.
+fn beside_short_reads(
+    model: DeviceModel,
+    has_commits: bool,
+    time: Duration,
+) -> (f64, Vec<Duration>) {
+    let world = World::new(1, WorldOptions::default());
+    let device = Rc::new(RefCell::new(ModelledDevice::new(model)));
+    let (reads, frames) = (Rc::new(Cell::new(0)), Rc::new(RefCell::new(Vec::new())));
+    let seen = (reads.clone(), frames.clone());
+    world.add_node("node", 2, move |shard| {
+        let (device, (reads, frames)) = (device.clone(), seen.clone());
+        async move {
+            let disk = any_disk(&shard).await;
+            let operate = async |bytes| {
+                let operation = Operation { bytes, ..Operation::default() };
+                let end = device.borrow_mut().submit(shard.now(), operation);
+                shard.sleep_until(end).await;
+            };
+            let read = async |_| loop {
+                let _turn = disk.turn(Work::READ, 8192).await;
+                operate(8192).await;
+                reads.update(|count| count + 1);
+            };
+            let commit = async {
+                let mut commits = Commits::new(disk.clone());
+                shard.sleep(Duration::from_secs(if has_commits { 1 } else { 1000 })).await;
+                loop {
+                    let (began, committing) = (shard.now(), disk.begin_commit());
+                    // A write, the journal, and a flush of the device's cache.
+                    for bytes in [BATCH_BYTES, 4096, 0] {
+                        operate(bytes).await;
+                    }
+                    drop(committing);
+                    let took = shard.now() - began;
+                    commits.done(shard.now(), Commit { bytes: BATCH_BYTES, took, debt: 0.0 });
+                    frames.borrow_mut().push(took);
+                    shard.sleep(Duration::from_millis(100)).await;
+                }
+            };
+            chronik_rt::either(chronik_rt::join_all((0..400).map(read)), commit).await;
+        }
+    });
+    world.run_for(time);
+    (f64::from(reads.get()) / time.as_secs_f64(), frames.take())
+}
+
+#[test]
+fn short_reads_leave_operations_for_commits_and_fill_an_idle_disk() {
+    let capped = DeviceModel { iops: 300, ..DeviceModel::CLOUD_VOLUME };
+    let (reads_per_second, frames) = beside_short_reads(capped, true, Duration::from_secs(10));
+    // Only the first frame of each shard finds the queue of an idle disk.
+    let (first, later) = frames.split_at(2);
+    assert!(first.iter().all(|took| took.as_millis() < 1200), "{frames:?}");
+    assert!(later.iter().all(|took| took.as_millis() < 200), "{frames:?}");
+    assert!(reads_per_second > 200.0, "{reads_per_second}");
+
+    // A large volume, which needs 200 operations in flight to reach its limit.
+    let deep = DeviceModel {
+        iops: 200_000,
+        parallelism: 256,
+        bytes_per_second: 4_000_000_000,
+        ..DeviceModel::CLOUD_VOLUME
+    };
+    let (reads_per_second, _) = beside_short_reads(deep, false, Duration::from_millis(30));
+    assert!(reads_per_second > 180_000.0, "{reads_per_second}");
+}
+
+#[test]
+fn reads_yield_to_a_long_commit_and_to_an_urgent_flush() {
+    chronik_rt::sim::run(1, |shard| async move {
+        let (disk, second) = (any_disk(&shard).await, Duration::from_secs(1));
+        let idle_bytes = disk.step_bytes(Work::READ);
+        let committing = disk.begin_commit();
+        shard.sleep(second).await;
+        assert!(disk.step_bytes(Work::READ) < idle_bytes);
+        drop(committing);
+        for (debt, yields) in [(0.2, false), (1.0, true)] {
+            let _turn = disk.turn(Work::flush(debt), 0).await;
+            shard.sleep(second).await;
+            assert_eq!(disk.step_bytes(Work::READ) < idle_bytes, yields);
+        }
+    });
+}
+
 #[test]
 fn a_light_load_is_flushed_and_not_kept() {
     let load = Load { bytes_per_second: Some(30e6), ..PEAK };

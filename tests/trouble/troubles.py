@@ -168,7 +168,7 @@ TROUBLES = {
         troubled=(1,),
         healthy=(1,),
         device_node=1,
-        delay_seconds=LASTS_SECONDS,
+        delay_seconds=15,
         prepare=write_history,
     ),
     "quota": Trouble("a neighbour with 40 connections exceeds its quota", exceed_quota),

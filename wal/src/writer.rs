@@ -192,6 +192,7 @@ async fn make_durable(
     buf: Buf,
     position: u64,
 ) -> std::io::Result<Buf> {
+    let _committing = core.disk.begin_commit();
     let buf = file.file.write_at(buf, position).await?;
     let early = core.broken(Mutation::AcknowledgeBeforeSync);
     if core.options.flush == Flush::Fdatasync && !early {

@@ -4,8 +4,8 @@
 //! Sizes follow the delay that they cause, so they fit a device without a constant for its kind. All
 //! shards update the values without a lock. Two updates may overwrite each other, which loses a sample.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use super::queue::{Conditions, Use, STEP_MAX_BYTES, WINDOW_MAX_BYTES};
@@ -14,10 +14,17 @@ use crate::Instant;
 
 const STEP_MIN_BYTES: u64 = 64 << 10;
 const READ_WINDOW_MIN_BYTES: u64 = 256 << 10;
+/// The least that a read takes of its window. So 4 to 64 are in flight while producers wait for the
+/// disk, and otherwise 256, which keep a fast device busy.
+const READ_LEAST_BYTES: u64 = 64 << 10;
+const IDLE_READ_LEAST_BYTES: u64 = 16 << 10;
 /// A commit is late if it takes this multiple of its usual time: beside a background operation, which
 /// should last as long as two commits, and beside reads, for which clients wait too.
 const LATE_BESIDE_BACKGROUND: u64 = 3;
 const LATE_BESIDE_READS: u64 = 8;
+/// Reads that delay a commit by this time, and by its usual time, lose half of their window at once.
+/// So they get less than half of a disk that is slow, and soon yield one that has become slow.
+const READ_DELAY_MAX_NS: u64 = 100_000_000;
 /// For this long after an operation, clients count as using the disk.
 const ACTIVE: Duration = Duration::from_millis(200);
 /// A commit refutes the usual time if it is faster by this factor. A lower one would react to noise.
@@ -32,13 +39,21 @@ pub(crate) struct Meter {
     step_bytes: AtomicU64,
     read_window_bytes: AtomicU64,
     /// [`Use`] of each queued class.
-    uses: [(AtomicU64, AtomicU64); 3],
+    uses: [SharedUse; 3],
+    commits_in_flight: AtomicU64,
     commits_until: AtomicU64,
     saturated_until: AtomicU64,
     committed_bytes: AtomicU64,
     commits_waited: AtomicU64,
     /// In thousandths.
     commit_debt: AtomicU64,
+}
+
+#[derive(Default)]
+struct SharedUse {
+    until: AtomicU64,
+    bytes: AtomicU64,
+    is_urgent: AtomicBool,
 }
 
 impl Default for Meter {
@@ -50,6 +65,7 @@ impl Default for Meter {
             step_bytes: (2 * STEP_MIN_BYTES).into(),
             read_window_bytes: READ_WINDOW_MIN_BYTES.into(),
             uses: Default::default(),
+            commits_in_flight: zero(),
             commits_until: zero(),
             saturated_until: zero(),
             committed_bytes: zero(),
@@ -77,6 +93,10 @@ impl Meter {
         let background = [Class::Flush, Class::Maintenance].into_iter().filter(overlaps);
         match background.map(|class| self.use_of(class).bytes).max() {
             _ if usual == 0 => self.usual.store(took, Relaxed),
+            _ if overlaps(&Class::Read) && took > usual + usual.max(READ_DELAY_MAX_NS) => {
+                let half = self.read_window_bytes.load(Relaxed) / 2;
+                self.read_window_bytes.store(half.max(READ_WINDOW_MIN_BYTES), Relaxed);
+            }
             _ if overlaps(&Class::Read) => {
                 let is_late = took > LATE_BESIDE_READS * usual;
                 adapt(&self.read_window_bytes, is_late, READ_WINDOW_MIN_BYTES, WINDOW_MAX_BYTES);
@@ -100,6 +120,15 @@ impl Meter {
         self.commits_until.store((now + ACTIVE).as_nanos(), Relaxed);
     }
 
+    pub(super) fn begin_commit(&self) {
+        self.commits_in_flight.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn end_commit(&self, now: Instant) {
+        self.commits_until.store((now + ACTIVE).as_nanos(), Relaxed);
+        self.commits_in_flight.fetch_sub(1, Relaxed);
+    }
+
     pub fn note_commit_wait(&self, waited: Duration, debt: f64) {
         if !waited.is_zero() {
             self.commits_waited.fetch_add(waited.as_nanos() as u64, Relaxed);
@@ -115,9 +144,11 @@ impl Meter {
         }
     }
 
-    pub(super) fn note_use(&self, class: Class, Use { until, bytes }: Use) {
-        self.uses[class as usize].0.store(until.as_nanos(), Relaxed);
-        self.uses[class as usize].1.store(bytes, Relaxed);
+    pub(super) fn note_use(&self, class: Class, Use { until, bytes, is_urgent }: Use) {
+        let shared = &self.uses[class as usize];
+        shared.until.store(until.as_nanos(), Relaxed);
+        shared.bytes.store(bytes, Relaxed);
+        shared.is_urgent.store(is_urgent, Relaxed);
     }
 
     pub fn note_saturation(&self, until: Instant) {
@@ -126,18 +157,22 @@ impl Meter {
 
     /// A disk that `lacks_operations` gets fewer and longer ones.
     pub(super) fn conditions(&self, now: Instant, lacks_operations: bool) -> Conditions {
-        let has_commits = now.as_nanos() < self.commits_until.load(Relaxed);
+        let has_commits = self.has_commits(now);
+        // Producers that wait for a full WAL commit nothing, so only the flush shows that they exist.
+        let flush = self.use_of(Class::Flush);
+        let has_producers = has_commits || (flush.is_urgent && now < flush.until + ACTIVE);
+        let (read_window_bytes, read_least_bytes) = match has_producers {
+            true => (self.read_window_bytes.load(Relaxed), READ_LEAST_BYTES),
+            false => (WINDOW_MAX_BYTES, IDLE_READ_LEAST_BYTES),
+        };
         let last_read = self.use_of(Class::Read).until;
         let step_bytes = self.step_bytes.load(Relaxed) * if lacks_operations { 4 } else { 1 };
         Conditions {
             has_commits,
             has_reads: last_read > Instant::ZERO && now < last_read + ACTIVE,
             step_bytes: if has_commits { step_bytes } else { STEP_MAX_BYTES },
-            read_window_bytes: if has_commits {
-                self.read_window_bytes.load(Relaxed)
-            } else {
-                WINDOW_MAX_BYTES
-            },
+            read_window_bytes,
+            read_least_bytes,
         }
     }
 
@@ -150,7 +185,7 @@ impl Meter {
     }
 
     pub fn commit_stats(&self, now: Instant) -> ClassStats {
-        let is_current = now.as_nanos() < self.commits_until.load(Relaxed);
+        let is_current = self.has_commits(now);
         ClassStats {
             bytes: self.committed_bytes.load(Relaxed),
             waited: Duration::from_nanos(self.commits_waited.load(Relaxed)),
@@ -158,9 +193,18 @@ impl Meter {
         }
     }
 
+    fn has_commits(&self, now: Instant) -> bool {
+        self.commits_in_flight.load(Relaxed) > 0
+            || now.as_nanos() < self.commits_until.load(Relaxed)
+    }
+
     fn use_of(&self, class: Class) -> Use {
-        let (until, bytes) = &self.uses[class as usize];
-        Use { until: Instant::from_nanos(until.load(Relaxed)), bytes: bytes.load(Relaxed) }
+        let shared = &self.uses[class as usize];
+        Use {
+            until: Instant::from_nanos(shared.until.load(Relaxed)),
+            bytes: shared.bytes.load(Relaxed),
+            is_urgent: shared.is_urgent.load(Relaxed),
+        }
     }
 }
 

@@ -104,6 +104,10 @@ pub struct Turn<'a> {
     ticket: u64,
 }
 
+/// A commit in flight. However long it takes, other work yields to commits until this is dropped.
+#[must_use]
+pub struct Committing<'a>(&'a Disk);
+
 impl Disk {
     /// The disk that holds this file.
     pub fn of(shard: &Shard, file: &File) -> Disk {
@@ -187,12 +191,18 @@ impl Disk {
         file.read_steps_into(buf, at, length, next).await
     }
 
+    /// To be held while a frame or a staged batch is written and synced.
+    pub fn begin_commit(&self) -> Committing<'_> {
+        self.device.meter.begin_commit();
+        Committing(self)
+    }
+
     /// Reports a staged batch, for which a producer waits as for a frame.
     pub fn note_staged(&self, bytes: u64) {
         self.device.meter.note_staged(self.shard.now(), bytes);
     }
 
-    /// Whether anything was committed on this disk a moment ago.
+    /// Whether a commit is in flight on this disk, or was a moment ago.
     pub fn has_commits(&self) -> bool {
         self.conditions(self.shard.now()).has_commits
     }
@@ -226,6 +236,12 @@ impl Disk {
         }
         drop(queue);
         wakers.into_iter().for_each(std::task::Waker::wake);
+    }
+}
+
+impl Drop for Committing<'_> {
+    fn drop(&mut self) {
+        self.0.device.meter.end_commit(self.0.shard.now());
     }
 }
 

@@ -1,7 +1,8 @@
 //! Decides which of a disk's reads, flushes and maintenance operations may begin. Pure.
 //!
 //! Each class is served in the order of arrival. Reads have a window of bytes in flight, beyond which
-//! each shard may have one. The other two classes share a window,
+//! each shard may have one. A short read counts for more than its bytes, because a volume may limit
+//! operations. The other two classes share a window,
 //! which holds a single short operation unless a debt is high. So a commit waits
 //! for at most one of them. Below that debt, a class pauses after each operation. Of the two, the one
 //! that has been due for longer goes first, so neither starves.
@@ -27,6 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The least share of maintenance while no client uses the disk. Other nodes may be using it.
 const IDLE_SHARE: f64 = 0.5;
+/// Above this debt, a class has the disk all the time and still falls behind.
+const URGENT_DEBT: f64 = 0.5;
 
 /// What the meter knows about the disk.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +39,8 @@ pub(super) struct Conditions {
     /// The size of an operation that delays a commit only a little.
     pub step_bytes: u64,
     pub read_window_bytes: u64,
+    /// What a shorter read takes of that window.
+    pub read_least_bytes: u64,
 }
 
 impl Conditions {
@@ -59,12 +64,13 @@ impl Conditions {
     }
 }
 
-/// When a class last had the disk, and the size of that operation.
+/// When a class last had the disk, and what that operation was like.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Use {
     /// [`Instant::FAR`] while an operation is in flight.
     pub until: Instant,
     pub bytes: u64,
+    pub is_urgent: bool,
 }
 
 #[derive(Default)]
@@ -176,6 +182,7 @@ impl Queue {
         Use {
             until: if lane.running.is_empty() { lane.ended } else { Instant::FAR },
             bytes: lane.last_bytes,
+            is_urgent: lane.stats.debt > URGENT_DEBT,
         }
     }
 
@@ -193,7 +200,9 @@ impl Queue {
             Class::Maintenance => (maintenance, flushes),
             _ => {
                 reads.waiting.front()?;
-                return fits(reads, &reads.running, conditions.read_window_bytes, 0).then_some(now);
+                let Conditions { read_window_bytes, read_least_bytes, .. } = *conditions;
+                return fits(reads, &reads.running, read_window_bytes, read_least_bytes)
+                    .then_some(now);
             }
         };
         let due = own.due(conditions)?;

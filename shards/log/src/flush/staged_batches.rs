@@ -419,7 +419,9 @@ impl PartitionInner {
         let bytes = (buf.len() as u64).min(STAGED_IN_FLIGHT_BYTES);
         let _share = self.context.staging(&self.identity).acquire(bytes).await;
         let since = self.syncs.now();
-        rt::disk::Disk::of(&self.context.shard, &staging.file).note_staged(buf.len() as u64);
+        let disk = rt::disk::Disk::of(&self.context.shard, &staging.file);
+        let _committing = disk.begin_commit();
+        disk.note_staged(buf.len() as u64);
         let buf = staging.file.write_at(buf, position).await?;
         let mine = staging.written.get() + 1;
         staging.written.set(mine);
