@@ -287,7 +287,11 @@ impl Groups {
         if proposal.kind == EntryKind::Data && !inner.wal.has_data_room(waiting + bytes) {
             return Err(ProposeError::LogFull);
         }
-        let placed = inner.driver.borrow_mut().propose(group, &proposal)?;
+        let placed = inner.driver.borrow_mut().propose(group, &proposal);
+        if placed == Err(ProposeError::DiskBehind) {
+            self.announce_room();
+        }
+        let placed = placed?;
         inner.proposed_bytes.set(bytes);
         if bytes >= inner.turn_max_bytes || long {
             inner.write();

@@ -62,6 +62,17 @@ pub trait Staging {
     fn truncated(&self, from: Index);
     /// Reads a payload and verifies it. No checkpoint may include the entry yet.
     fn read(&self, index: Index, location: Location, pointer: Pointer) -> PayloadRead;
+
+    /// Whether the group's disk has a limited part of the log. Only then the next two are called.
+    fn is_rationed(&self) -> bool {
+        false
+    }
+    /// Whether that part has room for records of this size, staged or not.
+    fn has_room(&self, _bytes: u64) -> bool {
+        true
+    }
+    /// Records of this size were written to the log instead of being staged.
+    fn note_logged(&self, _bytes: u64) {}
 }
 
 /// The result of reading a payload.

@@ -145,6 +145,7 @@ pub(crate) struct Group {
     /// Where long payloads are staged, if the group has a staging area.
     staging: Option<StagingRef>,
     staged_min_bytes: u32,
+    is_rationed: bool,
     /// The record of the last truncation, until it is durable. A restart before that would still
     /// replay the pointers of the truncated entries, so their staged payloads must not be
     /// overwritten.
@@ -229,6 +230,7 @@ impl Group {
             persisted,
             staging: None,
             staged_min_bytes: 0,
+            is_rationed: false,
             truncation: None,
             election_ticks: options.election_ticks,
             attempts: 0,
@@ -288,8 +290,15 @@ impl Group {
         let waiting_bytes = self.uncommitted_bytes + self.pending_bytes;
         let is_full = with_this(waiting_bytes) > options.uncommitted_max_bytes
             || with_this(load.uncommitted_bytes) > options.shard_uncommitted_max_bytes;
-        if waiting_bytes > 0 && is_full {
+        let is_data = proposal.kind == EntryKind::Data;
+        let lacks_memory = is_data
+            && length > pace::SHORT_ENTRY_BYTES
+            && load.uncommitted_bytes > options.memory_max_bytes;
+        if (waiting_bytes > 0 && is_full) || lacks_memory {
             return Err(ProposeError::TooMuchUncommitted);
+        }
+        if is_data && !self.disk_has_room(length.into()) {
+            return Err(ProposeError::DiskBehind);
         }
         let descriptor = Descriptor { length, ..proposal.descriptor };
         let data = rt::short_lived_copy(&entry::encode(proposal.kind, &descriptor));

@@ -22,6 +22,7 @@ mod logger;
 mod receipts;
 mod recover;
 mod rest;
+mod room;
 mod sending;
 mod status;
 mod ticks;

@@ -41,8 +41,11 @@ pub struct DriverOptions {
     /// The maximum payload bytes of a group's uncommitted entries. One entry is always allowed.
     pub uncommitted_max_bytes: u64,
     /// The maximum payload bytes of the uncommitted entries of all groups. One entry per group is
-    /// always allowed.
+    /// allowed beyond it.
     pub shard_uncommitted_max_bytes: u64,
+    /// Beyond this, that entry must be short. The entries that followers have received, and that
+    /// wait for this node's disks, have the same limit.
+    pub memory_max_bytes: u64,
     /// Set if the `crc` of each proposed data entry is the CRC-32C of its payload from this position
     /// on. Followers then verify it, and the log derives its own checksum from it.
     pub crc_from_bytes: Option<usize>,
@@ -64,6 +67,7 @@ impl Default for DriverOptions {
             entry_max_bytes: u64::from(u32::MAX),
             uncommitted_max_bytes: 64 << 20,
             shard_uncommitted_max_bytes: 256 << 20,
+            memory_max_bytes: u64::MAX,
             crc_from_bytes: None,
         }
     }
@@ -110,6 +114,9 @@ pub enum ProposeError {
     /// The payload does not fit into a record of the log, and the staging area has no room for it yet. Try again.
     #[error("the segment has no room for a long entry yet")]
     StagingFull,
+    /// The group's disk has used up its part of the log. Try again.
+    #[error("the group's disk has not written its earlier entries yet")]
+    DiskBehind,
     /// The node is stopping and accepts no more proposals.
     #[error("the node is stopping")]
     Closed,

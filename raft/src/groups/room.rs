@@ -20,7 +20,7 @@ const READY_MAX: usize = 16;
 pub type AcceptsRecords = Box<dyn Fn(GroupId, bool) -> bool>;
 
 impl Groups {
-    /// Handles a message from another node. Records for which the log has no room are dropped, as if the
+    /// Handles a message from another node. Records for which there is no room are dropped, as if the
     /// message was lost: the leader sends them again. So are corrupt ones. Everything else is always accepted.
     pub fn receive(&self, incoming: Incoming) {
         self.receive_summed(incoming, None);
@@ -103,6 +103,9 @@ impl Inner {
         let bytes: usize = records.map(|(_, payload)| payload.len() + RECORD_BYTES).sum();
         if bytes == 0 {
             return true;
+        }
+        if !self.driver.borrow().has_room_to_follow(incoming.group, bytes as u64) {
+            return false;
         }
         // A message may be longer than the whole log: it is accepted while there is some room.
         let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.turn_max_bytes);

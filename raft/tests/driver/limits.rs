@@ -94,6 +94,18 @@ fn the_uncommitted_bytes_of_a_shard_are_limited() {
 }
 
 #[test]
+fn a_follower_takes_no_records_while_too_many_wait_for_its_disk() {
+    let mut net = led_by_one(DriverOptions { memory_max_bytes: 20, ..DriverOptions::default() });
+    net.propose(1, "more than ten bytes").expect("it leads");
+    net.turn(1);
+    while net.deliver() {}
+    net.turn(2);
+    assert!(!net.node(2).driver.has_room_to_follow(GROUP, 1));
+    net.settle();
+    assert!(net.node(2).driver.has_room_to_follow(GROUP, 1));
+}
+
+#[test]
 fn payloads_are_released_when_all_replicas_have_them() {
     let mut net = Net::new(4, DriverOptions::default());
     (1..=4).for_each(|id| net.create_on(id, &[1, 2, 3]));

@@ -17,6 +17,7 @@ use crate::flush::keeping::Keeping;
 use crate::flush::lanes::Lanes;
 use crate::flush::schedule::RoundDebt;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
+use crate::flush::unflushed::Unflushed;
 use crate::repair::kept_index::KeptIndex;
 use crate::store::files::Files;
 use crate::store::slabs::CacheBudget;
@@ -74,6 +75,7 @@ pub struct LogContext {
     /// One round, or one switch to another disk, at a time.
     pub(super) round: Semaphore,
     pub(super) lanes: Lanes,
+    pub(super) unflushed: Unflushed,
     pub(super) round_debt: RoundDebt,
     pub(super) keeping: Cell<Option<Keeping>>,
     /// Held while a round copies the batches of a hole to the cache, which needs no disk.
@@ -148,6 +150,7 @@ impl LogContext {
             bell: Notify::new(),
             round: Semaphore::new(1),
             lanes: Lanes::default(),
+            unflushed: Unflushed::default(),
             round_debt: RoundDebt::default(),
             keeping: Cell::default(),
             caching: Semaphore::new(1),

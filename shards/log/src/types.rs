@@ -273,6 +273,8 @@ pub struct LogOptions {
     pub open_files_max: usize,
     /// A round starts at the latest when there is this much data to write.
     pub dirty_bytes: u64,
+    /// What may wait in the WAL for each disk other than that of the WAL.
+    pub unflushed_max_bytes: u64,
     /// A round starts when the oldest data is this old, or later if hundreds of partitions have some.
     pub dirty_age: std::time::Duration,
     /// The maximum number of concurrent segment writes, so that writes of the WAL are not delayed.
@@ -291,6 +293,7 @@ impl Default for LogOptions {
             cache_bytes: 128 << 20,
             open_files_max: 512,
             dirty_bytes: 64 << 20,
+            unflushed_max_bytes: 128 << 20,
             dirty_age: std::time::Duration::from_secs(5),
             writes_in_flight: 4,
             write_bytes: 1 << 20,

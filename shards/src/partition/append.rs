@@ -124,6 +124,9 @@ pub enum Full {
     /// The batch is too long for the write-ahead log, and its segment has no room yet.
     #[error("the disk has no room for such a long batch")]
     Segment,
+    /// The partition's disk has used up its part of the write-ahead log.
+    #[error("the partition's disk has not written its earlier batches yet")]
+    Disk,
     /// Too many appends wait for one of the above.
     #[error("the batch would have to wait, and other clients need its request_memory_bytes")]
     Backlog,
@@ -310,6 +313,7 @@ fn append_error(error: ProposeError) -> AppendError {
         ProposeError::LogFull => AppendError::Full(Full::Log),
         ProposeError::TooMuchUncommitted => AppendError::Full(Full::Group),
         ProposeError::StagingFull => AppendError::Full(Full::Segment),
+        ProposeError::DiskBehind => AppendError::Full(Full::Disk),
         ProposeError::TooLarge => AppendError::TooLarge,
         failed @ (ProposeError::Fenced | ProposeError::LogFailed) => {
             AppendError::Failed(failed.to_string())

@@ -340,7 +340,7 @@ impl Queue {
     fn note(&mut self, group: GroupId, full: Full) {
         self.groups.insert(group, full);
         self.log_is_full |= full == Full::Log;
-        self.group_is_full |= matches!(full, Full::Group | Full::Segment);
+        self.group_is_full |= matches!(full, Full::Group | Full::Segment | Full::Disk);
     }
 
     fn note_stall(&mut self, group: GroupId, acks: Acks) {

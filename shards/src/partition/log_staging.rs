@@ -49,6 +49,18 @@ impl Staging for LogStaging {
         let (log, at) = (self.0.clone(), staged_at(&pointer));
         Box::pin(async move { log.read_staged(index, location, pointer.length, at).await })
     }
+
+    fn is_rationed(&self) -> bool {
+        self.0.has_several_disks()
+    }
+
+    fn has_room(&self, bytes: u64) -> bool {
+        self.0.disk_has_room(bytes)
+    }
+
+    fn note_logged(&self, bytes: u64) {
+        self.0.note_logged(bytes);
+    }
 }
 
 fn upcoming(index: Index, descriptor: &Descriptor) -> Upcoming {

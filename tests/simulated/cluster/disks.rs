@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{assert_revealed, CrashKind, DiskFaults, DiskState};
+use rt::sim::{assert_revealed, CrashKind, DeviceModel, DiskFaults, DiskState};
 use rt::Mutation;
 use shards::config::Options;
 
@@ -110,6 +110,25 @@ fn healthy_nodes_take_over_from_a_slow_or_hanging_disk() {
     for_seeds(12, |seed| slow_disk(seed, None).unwrap());
     // Here only the segment of the leader is on the slow disk, and its WAL is on the other one.
     slow_disk(9, None).unwrap();
+}
+
+#[test]
+fn a_follower_stays_in_sync_on_its_healthy_disk() {
+    let cluster = cluster(1, None, |options| options.more_data_dirs = vec![SECOND.into()]);
+    // With one shard, the second disk has no write-ahead log.
+    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.crash(3, CrashKind::Kill);
+    cluster.restart(3);
+    produce_for(&cluster, 1, 10, 4_500);
+    cluster.ask(async |client| client.settled(1).await);
+    let second = cluster.world.disk_at(cluster.node(3), SECOND);
+    second.set_model(DeviceModel { bytes_per_second: 5_000, ..DeviceModel::VIRTUAL_DISK });
+    produce_for(&cluster, 1, 90, 4_500);
+    let partitions = cluster.ask(async |client| client.partitions(1, TOPIC).await);
+    let in_sync = partitions.iter().filter(|it| it.isr_nodes.len() == 3).count();
+    assert!((1..PARTITIONS).contains(&in_sync), "{partitions:?}");
+    second.set_model(DeviceModel::VIRTUAL_DISK);
+    cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2, 3]).await);
 }
 
 /// Each node has one shard, so its second disk has no write-ahead log.

@@ -191,6 +191,11 @@ impl Group {
         }
         self.is_active |= kind != EntryKind::Empty;
         let staged = self.stage(index, kind, descriptor, &slices);
+        if let Some(staging) =
+            self.rationed().filter(|_| kind == EntryKind::Data && staged.is_none())
+        {
+            staging.note_logged(descriptor.length.into());
+        }
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {
             self.led = (term.0, index);

@@ -13,11 +13,16 @@ use wal::Index;
 use super::{Group, Turn};
 use crate::driver::DriverOptions;
 
+/// A group can always have one entry of up to this size uncommitted, whatever the others hold.
+pub(super) const SHORT_ENTRY_BYTES: u32 = 16 << 10;
+
 /// The bytes that groups occupy in the memory and log of their shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     /// Payload bytes of entries that this replica has appended as leader and not applied.
     pub uncommitted_bytes: u64,
+    /// Payload bytes of entries that this replica does not lead, and that wait for its disk.
+    pub unpersisted_bytes: u64,
     /// Payload bytes that were sent and are not acknowledged.
     pub in_flight_bytes: u64,
     /// The part of them that was read from archives.
@@ -29,6 +34,7 @@ impl Load {
     pub fn replace(&mut self, old: Load, new: Load) {
         let exchange = |sum: &mut u64, old: u64, new: u64| *sum = *sum + new - old;
         exchange(&mut self.uncommitted_bytes, old.uncommitted_bytes, new.uncommitted_bytes);
+        exchange(&mut self.unpersisted_bytes, old.unpersisted_bytes, new.unpersisted_bytes);
         exchange(&mut self.in_flight_bytes, old.in_flight_bytes, new.in_flight_bytes);
         exchange(&mut self.archived_bytes, old.archived_bytes, new.archived_bytes);
     }
@@ -46,6 +52,9 @@ impl Group {
         let mut load = Load::default();
         if is_leader {
             load.uncommitted_bytes = self.uncommitted_bytes + self.pending_bytes;
+        } else {
+            let persisted = Index(self.raw.raft.raft_log.persisted);
+            load.unpersisted_bytes = self.log().bytes_between(persisted, self.log().last());
         }
         let (checkpoint, mut of_all) = (self.log().checkpoint(), Index(u64::MAX));
         let mut unneeded = Index(self.raw.raft.raft_log.applied);

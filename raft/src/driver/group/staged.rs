@@ -16,7 +16,17 @@ impl Group {
     /// Sets the staging area for long payloads.
     pub fn set_staging(&mut self, staging: StagingRef) {
         self.staged_min_bytes = staging.min_bytes();
+        self.is_rationed = staging.is_rationed();
         self.staging = Some(staging);
+    }
+
+    /// Whether the group's disk keeps up well enough to take records of this size.
+    pub fn disk_has_room(&self, bytes: u64) -> bool {
+        self.rationed().is_none_or(|staging| staging.has_room(bytes))
+    }
+
+    pub(super) fn rationed(&self) -> Option<&StagingRef> {
+        self.staging.as_ref().filter(|_| self.is_rationed)
     }
 
     pub fn is_long(&self, payload_bytes: usize) -> bool {

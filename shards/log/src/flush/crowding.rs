@@ -34,7 +34,12 @@ impl Crowding {
     }
 
     pub fn needs_round(&self) -> bool {
-        self.entries.get() >= self.limit / 4
+        self.entries.get() >= self.round_entries()
+    }
+
+    /// The number that starts a round.
+    pub fn round_entries(&self) -> u64 {
+        self.limit / 4
     }
 
     /// Whether the round must not take its time.
@@ -60,6 +65,11 @@ pub(crate) struct Crowd {
 impl Crowd {
     pub fn of(all: &Rc<Crowding>) -> Crowd {
         Crowd { all: Rc::clone(all), entries: Cell::new(0) }
+    }
+
+    /// Those that count.
+    pub fn entries(&self) -> u64 {
+        self.entries.get()
     }
 
     pub fn set(&self, entries: u64) {

@@ -1,7 +1,7 @@
-//! Keeps a hanging disk from stalling the flush rounds of the others.
+//! Keeps a slow or hanging disk from stalling the flush rounds of the others.
 //!
 //! With several disks, a round has a lane for each, which is a task. If its remaining lanes make no
-//! progress, it ends without them. Later rounds defer the partitions of such a lane until that has
+//! progress, or last long although it must hurry, it ends without them. Later rounds defer the partitions of such a lane until that has
 //! ended, so two lanes never work on one partition. One per shard.
 
 use std::cell::RefCell;
@@ -16,9 +16,10 @@ use crate::partition::{PartitionInner, PartitionLog};
 use crate::types::PartitionIdentity;
 
 /// The times without progress after which rounds go on without a lane, and after which it hangs.
+/// While others need a round or room in the WAL, they count from the beginning of the lane.
 const LEFT_AFTER: Duration = Duration::from_millis(500);
 const HANGS_AFTER: Duration = Duration::from_secs(3);
-/// The WAL may exceed its budget while a hanging disk lacks at most this multiple of `dirty_bytes`.
+/// The WAL may exceed its budget while slow disks lack at most this multiple of `dirty_bytes`.
 const DEFERRED_ROUNDS_MAX: u64 = 16;
 
 /// A disk, or `None` for the partitions that still need their directory.
@@ -34,7 +35,14 @@ struct Running {
     /// By topic and number, because a replica shares directories with its successors.
     members: BTreeSet<([u8; 16], i32)>,
     deferred: Vec<Weak<PartitionInner>>,
+    began: Instant,
     progressed: Instant,
+}
+
+impl Lanes {
+    pub(super) fn is_running(&self, lane: Lane) -> bool {
+        self.running.borrow().contains_key(&lane)
+    }
 }
 
 impl LogContext {
@@ -51,7 +59,7 @@ impl LogContext {
     }
 
     /// The lane that has this partition or its disk.
-    fn running_lane(&self, identity: &PartitionIdentity) -> Option<Lane> {
+    pub(super) fn running_lane(&self, identity: &PartitionIdentity) -> Option<Lane> {
         let has_it = |(lane, running): &(&Lane, &Running)| {
             running.members.contains(&(identity.topic, identity.partition))
                 || **lane == self.files.disk(identity)
@@ -78,11 +86,14 @@ impl LogContext {
                 }
             }
         }
+        self.unflushed.retain(|lane| self.lanes.is_running(*lane));
         for (lane, partitions) in &lanes {
+            self.unflushed.add(*lane, partitions.iter().map(|it| it.unflushed_bytes()).sum());
             let members = partitions.iter().map(|it| (it.identity.topic, it.identity.partition));
             let running = Running {
                 members: members.collect(),
                 deferred: Vec::new(),
+                began: self.shard.now(),
                 progressed: self.shard.now(),
             };
             self.lanes.running.borrow_mut().insert(*lane, running);
@@ -92,11 +103,20 @@ impl LogContext {
 
     pub(super) fn end_lane(&self, lane: Lane) {
         let running = self.lanes.running.borrow_mut().remove(&lane).expect("it has begun");
+        // Whoever waits for a gap between this disk's lanes must wake before the flusher.
+        self.lanes.ended.notify_all();
         for partition in running.deferred.iter().filter_map(Weak::upgrade) {
             partition.is_deferred.set(false);
             partition.note_dirty();
+            // The lane may have found its disk.
+            let next = self.lane_of(&partition.identity);
+            if next != lane {
+                self.unflushed.add(next, partition.unflushed_bytes());
+            }
         }
-        self.lanes.ended.notify_all();
+        if self.has_disk_for_round() {
+            self.bell.notify_one();
+        }
     }
 
     pub(super) async fn await_all_lanes(&self) {
@@ -105,23 +125,30 @@ impl LogContext {
         }
     }
 
-    pub(super) fn note_progress(&self, identity: &PartitionIdentity) {
+    pub(super) fn note_progress(&self, identity: &PartitionIdentity, written_bytes: u64) {
         if let Some(lane) = self.running_lane(identity) {
+            self.unflushed.subtract(lane, written_bytes);
             let mut running = self.lanes.running.borrow_mut();
             running.entry(lane).and_modify(|it| it.progressed = self.shard.now());
         }
     }
 
-    /// Waits until these lanes have ended, or make no progress.
+    /// Waits until these lanes have ended, or must be left behind.
     pub(super) async fn await_lanes(&self, lanes: &[Lane]) {
-        let limit = |lane| Some(self.lanes.running.borrow().get(lane)?.progressed + LEFT_AFTER);
+        let limit = |lane| {
+            let must_hurry = self.present_debt() >= 1.0 || self.has_disk_for_round();
+            let running = self.lanes.running.borrow();
+            let Running { began, progressed, .. } = running.get(lane)?;
+            Some(*if must_hurry { began } else { progressed } + LEFT_AFTER)
+        };
         while let Some(until) = lanes.iter().filter_map(limit).find(|it| *it > self.shard.now()) {
             let _ = self.shard.timeout_at(until, self.lanes.ended.notified()).await;
         }
     }
 
-    fn hangs(&self, lane: &Running) -> bool {
-        self.shard.now() >= lane.progressed + HANGS_AFTER
+    pub(super) fn lane_hangs(&self, lane: Lane) -> bool {
+        let running = self.lanes.running.borrow();
+        running.get(&lane).is_some_and(|it| self.shard.now() >= it.progressed + HANGS_AFTER)
     }
 
     pub(super) fn has_deferred(&self) -> bool {
@@ -133,8 +160,12 @@ impl LogContext {
         let running = self.lanes.running.borrow();
         let deferred = running.values().flat_map(|it| &it.deferred).filter_map(Weak::upgrade);
         let bytes: u64 = deferred.map(|it| it.state.borrow().writable_bytes()).sum();
-        bytes / DEFERRED_ROUNDS_MAX > self.options.dirty_bytes
-            || !running.values().all(|it| self.hangs(it))
+        // Copying records within the WAL would only take time from a lane on the same disk.
+        let is_late = |(lane, running): (&Lane, &Running)| {
+            let since = if self.is_home(*lane) { running.progressed } else { running.began };
+            self.shard.now() >= since + HANGS_AFTER
+        };
+        bytes / DEFERRED_ROUNDS_MAX > self.options.dirty_bytes || !running.iter().all(is_late)
     }
 }
 
@@ -150,20 +181,5 @@ impl PartitionLog {
                 return;
             }
         }
-    }
-
-    /// Whether its disk hangs, and further records would take the WAL from other disks' partitions.
-    pub fn is_stuck(&self) -> bool {
-        let PartitionInner { context, state, is_deferred, identity, .. } = &*self.inner;
-        is_deferred.get()
-            && context.running_lane(identity).is_some_and(|lane| {
-                let lane = &context.lanes.running.borrow()[&lane];
-                let share_bytes = context.options.dirty_bytes / lane.deferred.len().max(1) as u64;
-                // A lane also stands still on a busy disk. One with a move can wait for any disk.
-                context.hangs(lane)
-                    && (0..context.files.disks.count()).any(|disk| context.disk_hangs(disk))
-                    && (context.crowding.is_urgent()
-                        || state.borrow().writable_bytes() > share_bytes)
-            })
     }
 }

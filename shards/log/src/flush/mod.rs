@@ -9,3 +9,4 @@ pub(crate) mod schedule;
 pub(crate) mod segment_flush;
 pub(crate) mod segment_writes;
 pub(crate) mod staged_batches;
+pub(crate) mod unflushed;

@@ -6,7 +6,6 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use rt::disk::Work;
 use rt::Instant;
 
 use crate::context::{DirtyList, LogContext};
@@ -95,17 +94,17 @@ impl LogContext {
             .update(|bytes| bytes.min(dirty.bytes).min(self.behind_max_bytes()));
     }
 
-    /// The next operation of the current round.
-    pub(crate) fn round_work(&self) -> Work {
+    /// The debt of the current round. From 1 on, it must hurry.
+    pub(super) fn present_debt(&self) -> f64 {
         let plan = self.round_debt.plan.get().filter(|_| !self.crowding.is_urgent());
-        let Some((began, time)) = plan else { return Work::flush(1.0) };
+        let Some((began, time)) = plan else { return 1.0 };
         let RoundDebt { behind_bytes, staged_bytes, .. } = &self.round_debt;
         let behind_bytes = behind_bytes.get() + staged_bytes.get() / STAGED_DIVISOR;
         let by_bytes = behind_bytes as f64 / self.behind_max_bytes() as f64;
         let by_time =
             (self.shard.now() - began).as_nanos() as f64 / (2 * time.as_nanos()).max(1) as f64;
         let least = if self.round.has_waiters() { AWAITED_DEBT } else { 0.0 };
-        Work::flush(by_bytes.max(by_time).max(least))
+        by_bytes.max(by_time).max(least)
     }
 
     /// The batches of this round and those that arrive meanwhile must both fit into the cache.

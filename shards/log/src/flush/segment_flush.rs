@@ -198,7 +198,7 @@ impl Flusher {
     }
 
     /// Whether there is nothing to write: the remaining data in the WAL does not fill a block, and
-    /// stays there until its partitions get more data. A few rounds' data for a hanging disk may stay too.
+    /// stays there until its partitions get more data. The data for a slow or hanging disk may stay too.
     pub fn is_idle(&self) -> bool {
         self.context.dirty.borrow().since.is_none()
             && self.context.round.available() > 0
@@ -213,6 +213,9 @@ impl Flusher {
     }
 
     fn due(&self) -> bool {
+        if self.context.has_disk_for_round() {
+            return true;
+        }
         let dirty = self.context.dirty.borrow();
         let Some(due) = self.context.due_at(&dirty) else {
             // Nothing can be written, so another round would change nothing.
@@ -329,7 +332,7 @@ impl Flusher {
             let sink = Rc::clone(&sink);
             async move {
                 let outcome = sync_partition(&partition, written.as_ref(), &*sink).await;
-                partition.context.note_progress(&partition.identity);
+                partition.context.note_progress(&partition.identity, 0);
                 (partition, written, outcome)
             }
         });

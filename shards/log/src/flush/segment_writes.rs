@@ -244,8 +244,8 @@ async fn write_run(
         };
         let (mut chunk, chunk_position, mut unpadded) = (unwritten.split_to(0), position, 0);
         while unwritten.capacity() > 0 {
-            let mut buf =
-                unwritten.split_to(disk.step_bytes(context.round_work()).min(unwritten.capacity()));
+            let mut buf = unwritten
+                .split_to(disk.step_bytes(partition.round_work()).min(unwritten.capacity()));
             let length = buf.capacity();
             while buf.len() < length {
                 if current.is_empty() {
@@ -265,12 +265,12 @@ async fn write_run(
             buf.resize_zeroed(length);
             match target {
                 Target::Disk(_) => {
-                    buf = disk.write(context.round_work(), file, buf, position).await?
+                    buf = disk.write(partition.round_work(), file, buf, position).await?
                 }
                 Target::Cache(_) => give_way(&context.shard).await,
             }
             context.round_debt.written(length as u64);
-            context.note_progress(&partition.identity);
+            context.note_progress(&partition.identity, length as u64);
             chunk.unsplit(buf);
             position += length as u64;
         }
@@ -441,7 +441,7 @@ async fn write_index(
         let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);
         buf.extend_from_slice(block);
         let _turn = context.writes(&partition.identity).acquire(1).await;
-        Disk::of(&context.shard, &file).write(context.round_work(), &file, buf, position).await?;
+        Disk::of(&context.shard, &file).write(partition.round_work(), &file, buf, position).await?;
         end = position + INDEX_BLOCK_BYTES as u64;
     }
     if segment.closed {
@@ -464,7 +464,7 @@ pub(super) async fn sync_partition(
     };
     let context = &partition.context;
     let disk = Disk::of(&context.shard, written.files.values().next().expect("a file was written"));
-    let turn = disk.turn(context.round_work(), 0).await;
+    let turn = disk.turn(partition.round_work(), 0).await;
     let unsynced = context.shard.broken(Mutation::CheckpointBeforeSync);
     for file in written.files.values().filter(|_| !unsynced) {
         partition.syncs.sync(file, written.since).await?;

@@ -37,6 +37,7 @@ async fn broker(
         cache_bytes: 30_000 + dice.below(200_000),
         open_files_max: 3,
         dirty_bytes: 20_000,
+        unflushed_max_bytes: 40_000,
         dirty_age: Duration::from_millis(20),
         writes_in_flight: 2,
         write_bytes: 8192,

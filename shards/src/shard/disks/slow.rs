@@ -210,6 +210,7 @@ fn producers_wait(broker: &Broker) -> bool {
     broker.wal().stats().in_flight.max(logs.staged_in_flight()) >= Some(SAMPLE_INTERVAL)
         || broker.wal().pressure() == Pressure::Refusing
         || logs.held_back() != HeldBack::Nobody
+        || logs.has_disk_at_limit()
 }
 
 /// Runs one replica's part of a task that visits all, so that a hanging disk does not stop it for the

@@ -84,6 +84,7 @@ impl Storage {
         let limits = LogOptions {
             cache_bytes: options.cache_bytes / shares,
             dirty_bytes: dirty_bytes(options, shares),
+            unflushed_max_bytes: unflushed_max_bytes(options, shard.count()),
             staged_min_bytes: options.staged_min_bytes.min(logged_max_bytes),
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
@@ -154,6 +155,14 @@ impl Storage {
 fn dirty_bytes(options: &Options, shards: u64) -> u64 {
     let (log, cache) = (options.wal_budget_bytes / shards, options.cache_bytes / shards);
     (cache / 2).max(DIRTY_MIN_BYTES).min(log / 8).min(DIRTY_MAX_BYTES)
+}
+
+/// What may wait in a shard's log for each disk but its own. A round frees the log only at its end,
+/// so the disks hold up to twice that, which is half of the log.
+fn unflushed_max_bytes(options: &Options, shards: u16) -> u64 {
+    let other_disks = options.more_data_dirs.len().max(1) as u64;
+    let of_log = options.shard_wal_bytes(shards) / 4 / other_disks;
+    of_log.min(2 * dirty_bytes(options, shards.into()))
 }
 
 /// Runs flush rounds as long as the shard runs. After an error, data that is considered durable may
