@@ -35,7 +35,7 @@ type Key = (FileSequence, u64);
 
 pub(crate) struct ReadCache {
     shard: Shard,
-    blocks_max: usize,
+    blocks_max: Cell<usize>,
     /// `blocks.len() == order.len() <= blocks_max`
     blocks: RefCell<BTreeMap<Key, Rc<Block>>>,
     /// Oldest first.
@@ -55,11 +55,17 @@ impl ReadCache {
         let bytes = (budget_bytes / BUDGET_DIVISOR).clamp(MIN_BYTES, MAX_BYTES);
         ReadCache {
             shard: shard.clone(),
-            blocks_max: (bytes / BLOCK_BYTES) as usize,
+            blocks_max: Cell::new((bytes / BLOCK_BYTES) as usize),
             blocks: RefCell::default(),
             order: RefCell::default(),
             used_at: Cell::new(Instant::ZERO),
         }
+    }
+
+    /// Lowers its size to this, but not below one block.
+    pub fn limit(&self, max_bytes: u64) {
+        self.clear();
+        self.blocks_max.update(|blocks| blocks.min((max_bytes / BLOCK_BYTES).max(1) as usize));
     }
 
     /// As [`read_body`]. The record must be durable, and `file` must not be recycled meanwhile.
@@ -103,13 +109,13 @@ impl ReadCache {
         if let Some(block) = blocks.get(&key) {
             return block.clone();
         }
-        if order.len() == self.blocks_max {
+        if order.len() == self.blocks_max.get() {
             blocks.remove(&order.pop_front().expect("the cache has room for a block"));
         }
         let block = Rc::new(Block { reading: Semaphore::new(1), bytes: OnceCell::new() });
         blocks.insert(key, block.clone());
         order.push_back(key);
-        assert!(blocks.len() == order.len() && order.len() <= self.blocks_max);
+        assert!(blocks.len() == order.len() && order.len() <= self.blocks_max.get());
         block
     }
 }

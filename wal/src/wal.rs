@@ -195,6 +195,11 @@ impl Wal {
         self.core.read_cache.trim();
     }
 
+    /// Lowers the size of the cache of blocks with short records.
+    pub fn limit_read_cache(&self, max_bytes: u64) {
+        self.core.read_cache.limit(max_bytes);
+    }
+
     /// Where the record can be read now; `None` if it is not durable yet.
     fn readable(&self, location: Location) -> Result<Option<(LogFile, Location)>, WalError> {
         let state = self.core.state();

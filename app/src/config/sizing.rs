@@ -61,6 +61,8 @@ pub struct Sizing {
     /// Set unless the operator has sized the cache: its part for the newest batches. The rest of
     /// `cache_memory_bytes` is used only while memory is free.
     pub cache_tail_bytes: Option<u64>,
+    /// The memory of the host, or the limit if that is lower.
+    pub memory_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -95,7 +97,7 @@ pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Spac
         memory.text = memory.text.replace("the cache", &growth);
     }
     limits.memory_bytes.into_iter().for_each(|bytes| kept(resolved, bytes));
-    resolved.sizing = Sizing { shards, memory, follows_quota, cache_tail_bytes };
+    resolved.sizing = Sizing { shards, memory, follows_quota, cache_tail_bytes, memory_bytes };
 }
 
 /// Raises the default of the cache to a third of the memory, and returns what it was before.

@@ -16,7 +16,6 @@ use crate::format::{
 };
 use crate::{Catalog, Error, PartitionKey, Store};
 
-const AHEAD_BYTES: u64 = 64 << 20;
 const AHEAD_OBJECTS: usize = 24;
 
 /// What a partition has next.
@@ -216,12 +215,13 @@ fn read_ahead<K: 'static, T: 'static>(
     depth: Depth,
     decode: fn(&[u8]) -> Result<T, FormatError>,
 ) -> impl Stream<Item = (K, Result<(T, Bytes), Error>, Permit)> + '_ {
-    let memory = Semaphore::new(AHEAD_BYTES);
+    let ahead_bytes = store.ahead_bytes();
+    let memory = Semaphore::new(ahead_bytes);
     // In order, so that the object that is needed next never waits for later ones.
     let reserve = move |(label, object): (K, Reference)| {
         let bytes = if depth == Depth::Heads { object.body().start } else { object.body().end };
         let memory = memory.clone();
-        async move { (label, object, memory.acquire(bytes.min(AHEAD_BYTES)).await) }
+        async move { (label, object, memory.acquire(bytes.min(ahead_bytes)).await) }
     };
     let start = move |(label, object, room): (K, Reference, Permit)| {
         let own = store.clone();

@@ -38,6 +38,8 @@ const DOUBLINGS_MAX: u32 = 5;
 const NAME_PAUSE: Duration = Duration::from_millis(1100);
 /// The most keys in one request that deletes.
 const DELETED_AT_ONCE: usize = 250;
+/// The most memory in which a replay reads ahead.
+const AHEAD_MAX_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -69,13 +71,25 @@ struct Inner {
     slots: Semaphore,
     stats: Cell<StoreStats>,
     upload_patience: Cell<Duration>,
+    ahead_bytes: Cell<u64>,
 }
 
 impl Store {
     pub fn new(shard: &Shard, objects: Arc<dyn Objects>) -> Store {
         let (shard, slots) = (shard.clone(), Semaphore::new(REQUESTS_MAX));
         let (stats, upload_patience) = (Cell::default(), Cell::new(PATIENCE));
-        Store(Rc::new(Inner { shard, objects, slots, stats, upload_patience }), RETRY_TIME)
+        let ahead_bytes = Cell::new(AHEAD_MAX_BYTES);
+        let inner = Inner { shard, objects, slots, stats, upload_patience, ahead_bytes };
+        Store(Rc::new(inner), RETRY_TIME)
+    }
+
+    /// Lowers the memory in which a replay reads ahead. It always reads one object.
+    pub fn limit_read_ahead(&self, max_bytes: u64) {
+        self.0.ahead_bytes.update(|bytes| bytes.min(max_bytes.max(1)));
+    }
+
+    pub(crate) fn ahead_bytes(&self) -> u64 {
+        self.0.ahead_bytes.get()
     }
 
     /// The same store with longer retries, for the objects without which finished uploads would be lost.

@@ -41,7 +41,11 @@ pub struct Backup;
 
 impl Feature for Backup {
     fn archive(&self, broker: &Broker) -> Option<Box<dyn Archive>> {
-        Some(Box::new(Bucket::new(broker.shard(), broker.options().bucket.clone()?)))
+        Some(Box::new(Bucket::new(
+            broker.shard(),
+            broker.options().bucket.clone()?,
+            broker.pools(),
+        )))
     }
 
     fn start(&self, broker: &Broker) {

@@ -267,6 +267,9 @@ pub struct Options {
     /// For all shards together: requests and their answers. When it is used up, the broker stops
     /// reading from its connections.
     pub request_memory_bytes: u64,
+    /// The memory of the host, or the limit of the control group if that is lower. The pools that
+    /// have no setting follow it.
+    pub memory_bytes: Option<u64>,
     pub kept: KeptLimits,
     /// The maximum number of connections that the limit of open files allows, independent of
     /// `max.connections`.
@@ -379,6 +382,7 @@ impl Options {
             cache_bytes: 128 << 20,
             staged_min_bytes: 128 << 10,
             request_memory_bytes: 512 << 20,
+            memory_bytes: None,
             kept: KeptLimits::NONE,
             connections_ceiling: u32::MAX,
             open_segments_max: 512,

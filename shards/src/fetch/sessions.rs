@@ -28,7 +28,7 @@ const EVICTION_AGE: Duration = Duration::from_secs(120);
 /// The most partitions of a session. They stay in memory when the connection has ended; with more, clients
 /// send full requests.
 const PARTITIONS_MAX: usize = 100_000;
-/// The memory of all sessions of a shard, and that of a partition without its topic's name.
+/// The most memory of all sessions of a shard, and that of a partition without its topic's name.
 const ALL_MAX_BYTES: usize = 64 << 20;
 const PARTITION_BYTES: usize = 100;
 /// After this time a request reads all partitions, for the changes that set no mark: a follower may
@@ -167,6 +167,7 @@ impl Session {
 /// All sessions of one shard, `slots_max` at most, and those in borrowed slots.
 pub struct Sessions {
     slots_max: usize,
+    max_bytes: usize,
     pool: Pool,
     sessions: BTreeMap<i32, Session>,
 }
@@ -177,7 +178,12 @@ impl Sessions {
     }
 
     pub(crate) fn with_pool(slots_max: usize, pool: Pool) -> Sessions {
-        Sessions { slots_max, pool, sessions: BTreeMap::new() }
+        Sessions { slots_max, max_bytes: ALL_MAX_BYTES, pool, sessions: BTreeMap::new() }
+    }
+
+    /// Lowers the memory of all sessions together.
+    pub(crate) fn limit_memory(&mut self, max_bytes: u64) {
+        self.max_bytes = max_bytes.min(self.max_bytes as u64) as usize;
     }
 
     pub fn len(&self) -> usize {
@@ -360,7 +366,7 @@ impl Sessions {
     /// Whether this many more bytes fit, if need be without the sessions that are old enough to go.
     fn has_memory(&mut self, bytes: usize, now: Instant) -> bool {
         let fits = |all: &Sessions| {
-            all.sessions.values().map(|it| it.bytes).sum::<usize>() + bytes <= ALL_MAX_BYTES
+            all.sessions.values().map(|it| it.bytes).sum::<usize>() + bytes <= all.max_bytes
         };
         if !fits(self) {
             self.sessions.retain(|_, it| now.saturating_since(it.last_used) < EVICTION_AGE);

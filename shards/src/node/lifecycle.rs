@@ -26,7 +26,7 @@ use crate::cluster::membership::{
 };
 use crate::cluster::stops;
 use crate::cluster::throttle;
-use crate::config::{Options, ReplicationOptions};
+use crate::config::Options;
 use crate::metrics::monitoring::Monitoring;
 use crate::node::node_requests::{tell_leaders, NodeRequests};
 use crate::queues::Queues;
@@ -38,6 +38,7 @@ use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{announcements, failover, hearsay, in_sync, leaderships, pulse, reach};
 use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
+use crate::shard::pools::Pools;
 use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
@@ -87,8 +88,7 @@ pub fn start_with(
 async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Broker, StartError> {
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
-    let wal_bytes = options.shard_wal_bytes(shard.count());
-    let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication, wal_bytes));
+    let groups = Groups::new(&shard, wal.clone(), groups_options(&options, shard.count()));
     let capacity = RINGS_MESSAGES / usize::from(shard.count());
     let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), capacity));
     let (router, port) = Router::join(&shard, &mesh);
@@ -120,6 +120,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let broker = Broker::new(parts);
     plug_in_own_features(&broker);
     features.into_iter().for_each(|feature| broker.plug_in(feature));
+    broker.limit_caches();
     connect(&broker);
     groups.start();
     shard.spawn(router.serve(port, broker.clone())).detach();
@@ -204,8 +205,9 @@ fn start_node_tasks(broker: &Broker) {
     }
 }
 
-/// `wal_bytes` is the budget of the shard's write-ahead log.
-fn groups_options(options: &ReplicationOptions, wal_bytes: u64) -> GroupsOptions {
+fn groups_options(all: &Options, shards: u16) -> GroupsOptions {
+    let options = &all.replication;
+    let wal_bytes = all.shard_wal_bytes(shards);
     let usual = DriverOptions::default();
     let tick = options.heartbeat_interval / usual.heartbeat_ticks as u32;
     let election_ticks = options.election_timeout.as_millis().div_ceil(tick.as_millis().max(1));
@@ -221,7 +223,7 @@ fn groups_options(options: &ReplicationOptions, wal_bytes: u64) -> GroupsOptions
         catch_up_bytes_per_second: options.catch_up_bytes_per_second,
         ..usual
     };
-    GroupsOptions { driver, tick }
+    GroupsOptions { driver: Pools::of(all, shards).fit_driver(driver), tick }
 }
 
 /// Lets this shard's groups talk to their replicas on other nodes.

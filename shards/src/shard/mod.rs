@@ -21,6 +21,7 @@ pub(crate) mod leaders;
 pub mod nodes;
 #[doc(hidden)]
 pub mod pace;
+pub mod pools;
 #[doc(hidden)]
 pub mod positions;
 #[doc(hidden)]

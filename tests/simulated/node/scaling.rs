@@ -1,13 +1,13 @@
 //! What one load costs with more shards, partitions and disks. Only counts and virtual time are judged.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
-use rt::sim::{CrashKind, DiskFaults, DiskState, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, DeviceModel, DiskFaults, DiskState, NodeId, World, WorldOptions};
 use shards::config::Options;
 use shards::Broker;
 
@@ -70,6 +70,25 @@ impl Node {
             }
             responses
         })
+    }
+
+    /// Keeps 50 batches of this size in flight to each of these partitions. Counts those that are stored.
+    fn flood(&self, partitions: std::ops::Range<i32>, bytes: usize) -> Rc<Cell<i64>> {
+        let stored = Rc::new(Cell::new(0));
+        for partition in partitions {
+            let (stored, request) = (stored.clone(), request(partition, bytes));
+            begin_client(&self.world, self.address, async move |_, client| {
+                for sent in 1.. {
+                    client.send(&request, PRODUCE_VERSION).await.unwrap();
+                    if sent >= 50 {
+                        let response = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
+                        let (code, _) = requests::produced(&response.unwrap());
+                        stored.update(|count| count + i64::from(code == 0));
+                    }
+                }
+            });
+        }
+        stored
     }
 
     fn restart(&self) {
@@ -189,6 +208,66 @@ fn a_hanging_disk_stops_only_its_own_partitions() {
         assert_eq!(node.produce([1], 1), [(0, next)]);
         node.restart();
         assert_eq!(node.produce([0, 1], 1), [(0, 601), (0, next + 1)]);
+    }
+}
+
+#[test]
+fn a_slow_disk_slows_only_its_own_partitions() {
+    // These batches would fill the WAL, the bookkeeping of unflushed batches, and the staging area.
+    for bytes in [16_000, 10, 140_000] {
+        let node = Node::start(1, 2, |it| {
+            (it.more_data_dirs, it.wal_budget_bytes) = (vec!["/disk2".into()], 4 << 20);
+            it.cache_bytes = 4 << 20;
+        });
+        node.produce([0, 1], 1);
+        node.world.run_for(10 * SECOND);
+        let slow = DeviceModel { bytes_per_second: 30_000, ..DeviceModel::VIRTUAL_DISK };
+        node.world.disk_at(node.id, "/disk2").set_model(slow);
+        let stored = node.flood(1..2, bytes);
+        // It writes three times the size of the WAL.
+        let slowest = run_client(&node.world, node.address, async |shard, client| {
+            let mut slowest = Duration::ZERO;
+            for _ in 0..750 {
+                shard.sleep(SECOND / 25).await;
+                let began = shard.now();
+                let response = client.call(&request(0, 16_000), PRODUCE_VERSION).await.unwrap();
+                assert_eq!(requests::produced(&response).0, 0);
+                slowest = slowest.max(shard.now() - began);
+            }
+            slowest
+        });
+        let (before, wal_bytes) = (stored.get(), node.shards.borrow()[0].wal().stats().file_bytes);
+        println!("{bytes} bytes: {slowest:?}, {before} batches, a WAL of {wal_bytes} bytes");
+        assert!(slowest < 4 * SECOND && wal_bytes < 8 << 20, "{bytes}: {slowest:?}, {wal_bytes}");
+        node.world.run_for(60 * SECOND);
+        assert!(stored.get() > before, "{bytes}: the slow disk still takes records");
+    }
+}
+
+#[test]
+fn the_entries_that_wait_for_a_slow_disk_follow_the_memory() {
+    // With many partitions, the one entry that each may always have would take too much.
+    for (partitions, bytes, most_mib) in [(2, 100_000, 5), (100, 200_000, 13)] {
+        let node = Node::start(1, partitions, |it| {
+            (it.memory_bytes, it.wal_budget_bytes) = (Some(64 << 20), 128 << 20);
+            (it.wal_file_bytes, it.request_memory_bytes) = (Some(1 << 20), 32 << 20);
+        });
+        node.world.disk(node.id).set_state(DiskState::WritesHang);
+        for partition in 0..partitions {
+            let request = request(partition, bytes).with_acks(0);
+            begin_client(&node.world, node.address, async move |shard, client| {
+                for _ in 0..100 / partitions {
+                    client.send(&request, PRODUCE_VERSION).await.unwrap();
+                }
+                shard.sleep(SECOND).await;
+            });
+        }
+        node.world.run_for(SECOND / 2);
+        let broker = node.shards.borrow()[0].clone();
+        let groups = broker.partition_table().storage().partitions().borrow();
+        let statuses = groups.keys().filter_map(|group| broker.groups().status(*group));
+        let held_bytes: u64 = statuses.map(|status| status.uncommitted_bytes).sum();
+        assert!((3 << 20..most_mib << 20).contains(&held_bytes), "{partitions}: {held_bytes}");
     }
 }
 

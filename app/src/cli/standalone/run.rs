@@ -514,6 +514,7 @@ fn broker_options(
         staged_min_bytes: config.staged_min_bytes,
         cache_bytes: attempt.sizing.cache_tail_bytes.unwrap_or(config.cache_memory_bytes),
         request_memory_bytes: config.request_memory_bytes,
+        memory_bytes: attempt.sizing.memory_bytes,
         kept: config.kept,
         connections_ceiling: descriptors.connections,
         open_segments_max: descriptors.segments as usize,

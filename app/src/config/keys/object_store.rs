@@ -108,7 +108,7 @@ pub const KEYS: &[Key] = &[
         Section::ObjectStore,
         "object_store.cache_bytes",
         Kind::Bytes { min: MIB, max: LONG },
-        Default::Unset("64 MiB per shard"),
+        Default::Unset("64 MiB per shard, up to 1/16 of the memory"),
         "The total size, across all shards, of the in-memory cache for reads from tiered storage.",
         |config, value| config.object_store.cache_bytes = Some(value.number()),
     ),

@@ -25,7 +25,7 @@ use crate::Links;
 const RESPONSE_MIN_BYTES: usize = 4 << 10;
 const SHORT_RESPONSE_BYTES: usize = 64 << 10;
 const RESPONSE_MAX_BYTES: usize = 16 << 20;
-/// For the responses of all fetchers of a link on one shard. A single batch may be longer.
+/// For the responses of all fetchers of a link on one shard, if the node has the memory. A single batch may be longer.
 const SHARD_MAX_BYTES: usize = 64 << 20;
 /// Responses grow while they take less than this, and shrink if they take much more.
 const RESPONSE_TIME: Duration = Duration::from_secs(2);
@@ -41,6 +41,7 @@ type Round = Vec<(Rc<Mirrored>, Asked)>;
 /// Runs until it is dropped.
 pub(super) async fn run(broker: Broker, source: Rc<Source>, link: Arc<str>, id: i32) {
     let (links, shard) = (Links::of(&broker), broker.shard());
+    let all_max_bytes = broker.pools().transfer_bytes().min(SHARD_MAX_BYTES as u64) as usize;
     let mut max_bytes = 1 << 20;
     let mut session = FetchSession::default();
     loop {
@@ -63,7 +64,7 @@ pub(super) async fn run(broker: Broker, source: Rc<Source>, link: Arc<str>, id: 
         });
         let of_rate = if rate == 0 { usize::MAX } else { (rate / 4) as usize };
         max_bytes = max_bytes
-            .min(SHARD_MAX_BYTES / fetchers)
+            .min(all_max_bytes / fetchers)
             .min(of_rate)
             .clamp(RESPONSE_MIN_BYTES, RESPONSE_MAX_BYTES);
         let began = shard.now();

@@ -31,9 +31,13 @@ use wal::GroupId;
 use crate::config::BucketOptions;
 use crate::partition::Partition;
 use crate::shard::feature::{Archive, CompactionBounds};
+use crate::shard::pools::Pools;
 use crate::shard::Broker;
 
+/// The default, if the node has the memory.
 const CACHE_BYTES_PER_SHARD: u64 = 64 << 20;
+/// The objects that a shard builds or uploads at once, with their copies.
+const UPLOADED_OBJECTS: u64 = 10;
 
 /// One for each shard of a node that has an object store.
 pub(crate) struct Bucket {
@@ -74,11 +78,17 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    pub fn new(shard: &Shard, options: BucketOptions) -> Bucket {
+    pub fn new(shard: &Shard, mut options: BucketOptions, pools: Pools) -> Bucket {
+        let default_bytes = pools.transfer_bytes().min(CACHE_BYTES_PER_SHARD);
         let cache_bytes =
-            options.cache_bytes.map_or(CACHE_BYTES_PER_SHARD, |all| all / u64::from(shard.count()));
+            options.cache_bytes.map_or(default_bytes, |all| all / u64::from(shard.count()));
+        let sizes = &mut options.sizes;
+        let object_bytes = (pools.transfer_bytes() / UPLOADED_OBJECTS).max(sizes.block_bytes);
+        sizes.object_bytes = sizes.object_bytes.min(object_bytes);
+        let store = Store::new(shard, options.objects.clone());
+        store.limit_read_ahead(pools.cache_bytes());
         Bucket {
-            reader: Reader::new(Store::new(shard, options.objects.clone()), cache_bytes),
+            reader: Reader::new(store, cache_bytes),
             object_bytes: Cell::new(upload::smallest_object(&options.sizes)),
             faults: RefCell::default(),
             inherited: RefCell::default(),
