@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 
 use rustix::process::{kill_process, Pid, Signal};
@@ -18,7 +19,7 @@ struct Unread {
     child: Child,
     port: u16,
     reader: UnixStream,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -43,7 +44,7 @@ impl Unread {
         command.args(["--kafka-port", &port.to_string()]).args(arguments);
         command.arg("--data-dir").arg(directory.path().join("data"));
         command.stdout(OwnedFd::from(writer.try_clone().unwrap())).stderr(OwnedFd::from(writer));
-        Unread { child: command.spawn().unwrap(), port, reader, _directory: directory }
+        Unread { child: command.spawn().unwrap(), port, reader, directory }
     }
 
     fn start(stream: Stream, arguments: &[&str]) -> Unread {
@@ -107,6 +108,14 @@ fn a_start_that_fails_exits_while_nobody_reads() {
     let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let status = Unread::begin(port, Stream::Blocking, &[]).wait_for_exit();
     assert!(status.code().is_some_and(|code| code != 0), "{status}");
+}
+
+#[test]
+fn a_broker_whose_disk_fails_aborts_while_nobody_reads() {
+    let mut broker = Unread::start(Stream::Blocking, &[]);
+    let parent = broker.directory.path();
+    std::fs::rename(parent.join("data"), parent.join("away")).unwrap();
+    assert_eq!(broker.wait_for_exit().signal(), Some(Signal::ABORT.as_raw()));
 }
 
 #[test]
