@@ -8,6 +8,7 @@
 //! step:     0 mark as manual: list<topic id>
 //!           1 cordon: node i32, cordoned u8
 //!           2 begin: list<move>
+//!           3 confirm: list<{topic id, partitions u32}>                    from format level 13 on
 //! move:     group u64, list<node i32 before>, list<node i32 after>, reason str
 //! snapshot: list<topic id>, list<node i32>, list<{move, version in which it began u64, time in ms i64}>
 //! ```
@@ -39,7 +40,7 @@ pub struct Balancing {
     pub moves: Arc<Vec<BegunMove>>,
 }
 
-/// Replaces one replica of a partition, or only chooses another preferred leader.
+/// Replaces or adds replicas of a partition, or only chooses another preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
     pub group: GroupId,
@@ -68,6 +69,10 @@ pub enum BalanceStep {
     /// Skips the moves that the metadata no longer allows.
     Begin {
         moves: Vec<PlannedMove>,
+    },
+    /// The placement of these topics is no longer provisional. Each comes with its number of partitions.
+    Confirm {
+        topics: Vec<(TopicId, u32)>,
     },
 }
 
@@ -126,9 +131,14 @@ impl Balancing {
 }
 
 impl PlannedMove {
-    /// The node that gets a copy, if any does.
+    /// The first node that gets a copy, if any does.
     pub fn target(&self) -> Option<NodeId> {
-        self.to.iter().copied().find(|node| !self.from.contains(node))
+        self.targets().next()
+    }
+
+    /// Only the completion of a provisional placement has more than one.
+    pub fn targets(&self) -> impl Iterator<Item = NodeId> {
+        self.to.iter().copied().filter(|node| !self.from.contains(node))
     }
 
     fn write(&self, out: &mut Writer) {
@@ -164,6 +174,13 @@ impl BalanceStep {
                 out.u8(2);
                 out.list(moves, |out, planned| planned.write(out));
             }
+            BalanceStep::Confirm { topics } => {
+                out.u8(3);
+                out.list(topics, |out, (topic, partitions)| {
+                    out.uuid(topic.0);
+                    out.u32(*partitions);
+                });
+            }
         }
     }
 
@@ -172,6 +189,9 @@ impl BalanceStep {
             0 => BalanceStep::MarkManual { topics: fields.list(read_topic_id)? },
             1 => BalanceStep::Cordon { node: NodeId(fields.i32()?), is_cordoned: fields.bool()? },
             2 => BalanceStep::Begin { moves: fields.list(PlannedMove::read)? },
+            3 => BalanceStep::Confirm {
+                topics: fields.list(|it| Ok::<_, FieldError>((read_topic_id(it)?, it.u32()?)))?,
+            },
             found => return Err(DecodeError::Kind { what: "step of the balancer", found }),
         })
     }
@@ -186,7 +206,13 @@ impl State {
                     let exists = |topic: &TopicId| self.image.topic_by_id(*topic).is_some();
                     balancing.manual = balancing.manual.into_iter().filter(exists).collect();
                 }
+                topics.iter().for_each(|topic| self.forget_provisional(*topic));
                 balancing.manual.extend(topics);
+            }
+            BalanceStep::Confirm { topics } => {
+                for (topic, partitions) in topics {
+                    self.confirm_placement(topic, partitions);
+                }
             }
             BalanceStep::Cordon { node, is_cordoned } => {
                 match is_cordoned && self.image.broker(node).is_some() {
@@ -214,7 +240,7 @@ impl State {
         let is_allowed = self.image.balancing.includes(found.topic)
             && found.partition.moving.is_none()
             && found.partition.wanted_nodes() == planned.from
-            && planned.target().is_none_or(|node| !self.image.balancing.cordoned.contains(&node));
+            && planned.targets().all(|node| !self.image.balancing.cordoned.contains(&node));
         is_allowed.then(|| self.move_replicas(planned.group, planned.to.clone()))?.ok()?;
         Some(BegunMove { planned, began: self.image.version, time_ms })
     }

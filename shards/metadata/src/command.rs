@@ -31,6 +31,7 @@
 //! 24 Restore          step, see `restore.rs`                                            from format level 4 on
 //! 25 MarkBackup       mark, see `backup_mark.rs`                                        from format level 6 on
 //! 26 Link              step, see `links.rs`                                              from format level 8 on
+//! 31 Provisional       see `provisional.rs`                                              from format level 13 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -48,6 +49,7 @@ use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 use super::links::LinkStep;
 use super::log_command::{decode_entry, encode_entry};
+use super::provisional::{self, Provisional};
 use super::restore::RestoreStep;
 use super::shard_choice::ShardChoice;
 
@@ -58,7 +60,7 @@ pub const COMMAND_VERSION: u8 = 1;
 pub type Assignment = Vec<NodeId>;
 
 /// One change of the metadata. Every id and time in it was chosen by its proposer, so that applying
-/// it is deterministic. This type is complete: later commands are in `log_command.rs`.
+/// it is deterministic. Further commands are in `log_command.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// The first command of a cluster, with its founding members. Repeating it with the same id
@@ -120,6 +122,9 @@ pub enum Command {
     MarkBackup { mark: BackupMark },
     /// Changes a link to another cluster, or its mirrors.
     Link { step: LinkStep },
+    /// A command that creates topics, mirrors or partitions, and in the same step marks the topics whose
+    /// placement is to be completed later.
+    Provisional { marks: Vec<(TopicId, Provisional)>, creation: Box<Command> },
 }
 
 /// See [`Command::Drain`].
@@ -204,7 +209,7 @@ impl Command {
     }
 
     /// Decodes an entry's payload into its time and command. Trailing bytes are an error, and so is
-    /// a command that was added after format level 9.
+    /// a command that only `LogCommand` has.
     pub fn decode(bytes: &[u8]) -> Result<(i64, Command), DecodeError> {
         decode_entry(bytes, Command::decode_body)
     }
@@ -237,6 +242,7 @@ impl Command {
             Command::Restore { .. } => 24,
             Command::MarkBackup { .. } => 25,
             Command::Link { .. } => 26,
+            Command::Provisional { .. } => 31,
         }
     }
 
@@ -302,6 +308,9 @@ impl Command {
             Command::Restore { step } => step.write(w),
             Command::MarkBackup { mark } => mark.write(w),
             Command::Link { step } => step.write(w),
+            Command::Provisional { marks, creation } => {
+                provisional::write_command(w, marks, creation)
+            }
         }
     }
 
@@ -363,6 +372,7 @@ impl Command {
             24 => Command::Restore { step: RestoreStep::read(r)? },
             25 => Command::MarkBackup { mark: BackupMark::read(r)? },
             26 => Command::Link { step: LinkStep::read(r)? },
+            31 => provisional::read_command(r)?,
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

@@ -21,6 +21,7 @@ use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::links::Links;
 use super::policy::Policy;
+use super::provisional::Provisional;
 use super::restore::Restore;
 use super::retention::Retention;
 use super::sizes;
@@ -56,6 +57,7 @@ pub struct Image {
     pub(super) links: Arc<Links>,
     pub(super) stops: Arc<Stops>,
     pub(super) balancing: Arc<Balancing>,
+    pub(super) provisional: OrdMap<TopicId, Provisional>,
     pub(super) policy: Arc<Policy>,
     pub(super) retention: Arc<Retention>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
@@ -177,6 +179,7 @@ impl Image {
             links: Arc::default(),
             stops: Arc::default(),
             balancing: Arc::default(),
+            provisional: OrdMap::new(),
             policy: Arc::default(),
             retention: Arc::default(),
             brokers: Arc::default(),

@@ -30,7 +30,8 @@ const ENABLED: [&str; 13] = [
      the order of keys and delay deliveries.",
     "Share groups store only what an acknowledgement changes. Their waits outlast a restart, and a busy key lets \
      others pass.",
-    "The cluster stores its defaults for retention, so one node's settings delete nothing that the others keep.",
+    "The cluster stores its defaults for retention, so one node's settings delete nothing that the others keep. \
+     Topics that are created with too few nodes or racks are completed later.",
 ];
 
 /// The level from which on the cluster heals.
@@ -114,6 +115,7 @@ impl Command {
             Command::Restore { .. } => BUCKET_LEVEL,
             Command::MarkBackup { .. } => OWNERSHIP_LEVEL,
             Command::Link { .. } => LINKS_LEVEL,
+            Command::Provisional { .. } => SAFE_DEFAULTS_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }

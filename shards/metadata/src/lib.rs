@@ -25,6 +25,7 @@ mod links;
 mod log_command;
 #[doc(hidden)]
 pub mod policy;
+mod provisional;
 mod restore;
 pub mod retention;
 mod shard_choice;
@@ -56,6 +57,7 @@ pub use level::{
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use log_command::LogCommand;
+pub use provisional::Provisional;
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use snapshot::SNAPSHOT_VERSION;

@@ -1,8 +1,7 @@
 //! Every command that the log of `__meta` can hold. Plain values, any shard.
 //!
-//! Programs match on all variants of [`Command`], so that type never grows. A new command is a
-//! variant of [`LogCommand`], with the next kind and a new format level (CONTRIBUTING.md). All code
-//! that reads the log decodes this type. `command.rs` has the encoding of an entry.
+//! A new command takes the next kind and a new format level (CONTRIBUTING.md). All code that reads
+//! the log decodes [`LogCommand`]. `command.rs` has the encoding of an entry.
 
 use bytes::Bytes;
 use wal::Fields;
@@ -31,7 +30,7 @@ const RETENTION: u8 = 30;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogCommand {
-    /// The commands up to format level 9, which have the kinds 1 to 26.
+    /// The commands that have the kinds 1 to 26, and 31.
     Base(Command),
     Stop(StopStep),
     Balance(BalanceStep),
@@ -45,6 +44,7 @@ impl LogCommand {
         match self {
             LogCommand::Base(command) => command.format_level(),
             LogCommand::Stop(_) => STOPS_LEVEL,
+            LogCommand::Balance(BalanceStep::Confirm { .. }) => SAFE_DEFAULTS_LEVEL,
             LogCommand::Balance(_) => BALANCING_LEVEL,
             LogCommand::Policy(_) => POLICY_LEVEL,
             LogCommand::Retention(_) => SAFE_DEFAULTS_LEVEL,

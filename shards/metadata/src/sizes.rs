@@ -54,6 +54,7 @@ impl Sizes {
                 }
             }
             Command::OnShards { command, .. } => return Sizes::added_by(command, image),
+            Command::Provisional { creation, .. } => return Sizes::added_by(creation, image),
             Command::CreatePartitions { topics } => {
                 topics.iter().for_each(|more| sizes.add_partitions(&more.added));
             }

@@ -25,6 +25,7 @@
 //!   manual topics, cordoned nodes and recent moves (balancing.rs)           from version 10 on
 //!   strictness and groups of users (policy.rs)                              from version 11 on
 //!   defaults for retention (retention.rs)                                   from version 12 on
+//!   topics with a provisional placement (provisional.rs)                    from version 13 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -49,6 +50,7 @@ use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
 use super::policy::Policy;
+use super::provisional::{read_marks, write_marks};
 use super::restore::Restore;
 use super::retention::Retention;
 use super::state::State;
@@ -56,7 +58,7 @@ use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 12;
+pub const SNAPSHOT_VERSION: u32 = 13;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -80,6 +82,8 @@ const HAS_BALANCING: u32 = 10;
 const HAS_POLICY: u32 = 11;
 /// It is written once a member has declared its [`Retention`], which needs format level 13.
 const HAS_RETENTION: u32 = 12;
+/// It is written while a topic has a provisional placement, which also needs format level 13.
+const HAS_PROVISIONAL: u32 = 13;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -90,6 +94,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if !self.image.provisional.is_empty() => HAS_PROVISIONAL,
             _ if *self.image.retention != Retention::default() => HAS_RETENTION,
             _ if *self.image.policy != Policy::default() => HAS_POLICY,
             _ if *self.image.balancing != Balancing::default() => HAS_BALANCING,
@@ -133,6 +138,9 @@ impl State {
         }
         if version >= HAS_RETENTION {
             self.image.retention.write(&mut body);
+        }
+        if version >= HAS_PROVISIONAL {
+            write_marks(&mut body, &Vec::from_iter(self.image.provisional.clone()));
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -306,6 +314,9 @@ fn decode_operations(
     }
     if version >= HAS_RETENTION {
         image.retention = Arc::new(Retention::read(r)?);
+    }
+    if version >= HAS_PROVISIONAL {
+        image.provisional = read_marks(r)?.into_iter().collect();
     }
     Ok(())
 }

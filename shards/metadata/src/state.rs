@@ -152,6 +152,9 @@ impl State {
             Command::Restore { step } => self.take_restore_step(step),
             Command::MarkBackup { mark } => Ok(self.mark_backup(mark)),
             Command::Link { step } => self.take_link_step(step, now_ms),
+            Command::Provisional { marks, creation } => {
+                self.create_provisional(marks, *creation, now_ms)
+            }
         }
     }
 
@@ -426,6 +429,7 @@ impl State {
         topic.partitions.iter().for_each(|partition| self.forget_ruler(partition.group));
         self.end_restore_of(id);
         self.forget_mirror(id);
+        self.forget_provisional(id);
         self.pass_epochs();
         Ok(())
     }

@@ -276,6 +276,7 @@ fn growing_topics(command: &Command) -> Vec<TopicId> {
     match command {
         Command::CreateTopics { topics } => topics.iter().map(|topic| topic.id).collect(),
         Command::CreatePartitions { topics } => topics.iter().map(|more| more.topic).collect(),
+        Command::Provisional { creation, .. } => growing_topics(creation),
         _ => Vec::new(),
     }
 }

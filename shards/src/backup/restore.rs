@@ -3,6 +3,7 @@
 //! Each step follows from the metadata and the catalog, so another leader goes on where this one has stopped. Commands
 //! are proposed only here and never passed on, or a deposed leader could repeat one after the end.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::api::topics::replica_assignment::placer;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{calls, Bucket};
 use crate::cluster::membership::decides;
+use crate::cluster::placement::provisional;
 use crate::shard::audit::Entries;
 use crate::shard::Broker;
 
@@ -245,6 +247,12 @@ impl Proposer<'_> {
             .image
             .topic(OFFSETS_TOPIC)
             .filter(|_| self.restore.with_offsets && image.topic(OFFSETS_TOPIC).is_none());
+        // The new cluster may still lack nodes or racks.
+        let full_factor = |old: &Topic| {
+            let owed = source.image.provisional().get(&old.id).map_or(0, |it| it.replicas as i16);
+            old.replication_factor().max(owed)
+        };
+        let mut factors = BTreeMap::new();
         let (mut topics, mut count) = (Vec::new(), 0);
         for (id, name, old) in
             wanted.chain(offsets.map(|old| (new_topic_id(broker, &image), OFFSETS_TOPIC, old)))
@@ -257,6 +265,7 @@ impl Proposer<'_> {
                     let configs =
                         configs.map(|(name, value)| (name.clone(), value.clone())).collect();
                     count += partitions.len();
+                    factors.insert(id, full_factor(old));
                     topics.push(NewTopic { id, name: name.to_owned(), partitions, configs });
                 }
                 Some(has) if has < old.partitions.len() && topics.is_empty() => {
@@ -265,11 +274,14 @@ impl Proposer<'_> {
                         expected: has as u32,
                         added: place(old, old.partitions.len() - has)?,
                     };
-                    return Ok(Some(Command::CreatePartitions { topics: vec![more] }));
+                    let creation = Command::CreatePartitions { topics: vec![more] };
+                    let factor = Some(full_factor(old));
+                    return Ok(Some(provisional::marked(&image, creation, |_| factor)));
                 }
                 Some(_) => {}
             }
         }
-        Ok((!topics.is_empty()).then_some(Command::CreateTopics { topics }))
+        let creation = (!topics.is_empty()).then_some(Command::CreateTopics { topics });
+        Ok(creation.map(|it| provisional::marked(&image, it, |id| factors.get(&id).copied())))
     }
 }

@@ -12,8 +12,10 @@
 
 use std::collections::BTreeMap;
 
+use metadata::balancing::BalanceStep;
 use metadata::{
-    Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
+    Assignment, Command, GroupId, Image, LogCommand, Outcome, StandByStep, SubmitError, TopicId,
+    HEALING_LEVEL,
 };
 use net::audit::Origin;
 use net::{HttpAnswer, HttpRequest};
@@ -100,15 +102,38 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         {
             broker.submit(Command::LimitMoves { bytes_per_second }).await?;
         }
+        if let Some(replicas) = asked.replicas {
+            confirm_factor(broker, &image, &moves, replicas).await?;
+        }
         submit(broker, &moves).await?;
         if asked.replicas > Some(SHOWN_REPLICAS) {
             while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
-                broker.submit_for(Origin::Request, metadata::LogCommand::Base(command)).await?;
+                broker.submit_for(Origin::Request, LogCommand::Base(command)).await?;
             }
         }
     }
     let status = if leaders.failed.is_empty() { 200 } else { 503 };
     Ok(json(status, &json!(Rebalance { leaders, replicas, excluded_from_balancer })))
+}
+
+/// The user has now chosen the replication factor of the topics that move, so they are owed no higher one.
+async fn confirm_factor(
+    broker: &Broker,
+    image: &Image,
+    moves: &Moves,
+    replicas: usize,
+) -> Result<(), SubmitError> {
+    let is_owed_more = |topic: &TopicId| {
+        image.provisional().get(topic).is_some_and(|mark| usize::from(mark.replicas) > replicas)
+    };
+    let moved = moves.iter().filter_map(|(group, _)| Some(image.partition_by_group(*group)?.topic));
+    let moved = moved.filter(|topic| is_owed_more(&topic.id));
+    let topics = BTreeMap::from_iter(moved.map(|it| (it.id, it.partitions.len() as u32)));
+    for some in Vec::from_iter(topics).chunks(MOVED_PARTITIONS_MAX) {
+        let step = BalanceStep::Confirm { topics: some.to_vec() };
+        broker.submit_any(LogCommand::Balance(step)).await?;
+    }
+    Ok(())
 }
 
 /// The bytes of the partitions that have a leader, and the room for them. Older releases tell neither.

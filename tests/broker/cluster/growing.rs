@@ -1,6 +1,7 @@
 //! A cluster without a list, as an operator builds it up and mends it with the commands.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -95,7 +96,7 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
         &[&own_flags(&first.to_string())[..], &["--node-id", &id, "--bootstrap"]].concat(),
     );
     assert!(succeeds(first, "topic create early").contains("1 replica"));
-    one.wait_for_line("cluster rebalance --replication-factor 3");
+    one.wait_for_line("topic early has 1 replica(s) for now, and gets 3");
 
     let mut others = [second, third].map(|port| node(port, &["--join", &join]));
     others.iter_mut().for_each(Broker::wait_until_ready);
@@ -139,6 +140,29 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
     eventually("all are refilled", || json(fourth, "/cluster/moves")["partitions"] == 0);
     assert_eq!([records(first, "orders"), records(first, "pairs")], [3, 3]);
     produce(first, "singles");
+}
+
+#[test]
+fn a_topic_that_a_seed_creates_on_first_use_gets_its_replicas_when_nodes_join() {
+    let [first, second, third] = [(); 3].map(|()| reserve_pair());
+    let mut seed = node(first, &["--node-id", "1", "--bootstrap"]);
+    seed.wait_until_ready();
+    let in_sync = || {
+        let mut shown = Wire::connect(first).request(12, &requests::metadata(&["early"]));
+        shown.topics.remove(0).partitions.iter().map(|it| it.isr_nodes.len()).min()
+    };
+    eventually("the topic is created", || in_sync() == Some(1));
+    produce(first, "early");
+    let join = raft_address(first);
+    let mut others = [("2", second), ("3", third)]
+        .map(|(id, port)| node(port, &["--node-id", id, "--join", &join]));
+    others.iter_mut().for_each(Broker::wait_until_ready);
+    // The balancer first waits for half a minute without a fault.
+    std::thread::sleep(Duration::from_secs(30));
+    eventually("the topic has three replicas", || in_sync() == Some(3));
+    eventually("its moves have ended", || json(first, "/cluster/moves")["partitions"] == 0);
+    seed.kill();
+    assert_eq!(records(second, "early"), 3);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The balancer's throttle and dry run, and cordoned nodes. The simulated operator adds faults.
 
+mod provisional;
+
 use std::time::Duration;
 
 use net::builder::BatchBuilder;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_partitions_response::{
     CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
-use metadata::{Assignment, Command, Configs, Image, MorePartitions, NodeId};
+use metadata::{Assignment, Configs, Image, MorePartitions, NodeId};
 use net::ErrorCode;
 
 use super::create_topics::{Plan, Whole};
@@ -21,7 +21,7 @@ use super::replica_assignment;
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::items;
-use crate::cluster::placement::Placer;
+use crate::cluster::placement::{provisional, Placer};
 use crate::config::spare_replicas::{is_marked, is_wanted, shown};
 use crate::config::{topic_rules, BrokerView};
 
@@ -29,7 +29,8 @@ pub async fn handle<A: Admin>(
     admin: &A,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let mut planned = plan(admin, &admin.image(), &request);
+    let image = admin.image();
+    let mut planned = plan(admin, &image, &request);
     if !request.validate_only {
         let manual = request.topics.iter().filter(|topic| topic.assignments.is_some());
         let manual = BTreeSet::from_iter(manual.map(|topic| &topic.name));
@@ -38,7 +39,8 @@ pub async fn handle<A: Admin>(
         replica_assignment::mark_manual(admin, items, |more| Some(more.topic)).await;
         let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
         let topics = planned.iter_mut().map(|(_, more)| more);
-        items::submit(admin, topics, timeout, |topics| Command::CreatePartitions { topics }).await;
+        let command = |topics| provisional::more_partitions(&image, topics);
+        items::submit(admin, topics, timeout, command).await;
     }
     let results = planned.into_iter().map(|(name, planned)| {
         let result =

@@ -23,7 +23,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{check_topic_name, text, METADATA_LOG};
 use crate::api::steps;
-use crate::cluster::placement::Placer;
+use crate::cluster::placement::{provisional, Placer};
 use crate::config::spare_replicas::{self, SHOWN_REPLICAS};
 use crate::config::{topic, topic_rules, BrokerConfig, BrokerView, ConfigError};
 
@@ -52,7 +52,12 @@ pub(crate) async fn handle_for<A: Admin>(
         let manual = BTreeSet::from_iter(manual.map(|topic| &topic.name));
         let items = plan.iter_mut().filter(|(name, _)| manual.contains(name)).map(|(_, item)| item);
         replica_assignment::mark_manual(admin, items, |topic| Some(topic.id)).await;
-        submit(admin, origin, &mut plan, timeout).await;
+        let unchosen = request.topics.iter().filter(|topic| topic.replication_factor == -1);
+        let unchosen = unchosen.filter(|topic| topic.assignments.is_empty());
+        let unchosen = BTreeSet::from_iter(unchosen.map(|topic| topic.name.as_str()));
+        let default = BrokerConfig::resolve(admin.settings(), &image).default_replication_factor;
+        let full_factor = |name: &str| unchosen.contains(name).then_some(default);
+        submit(admin, origin, &mut plan, timeout, full_factor).await;
     }
     let topics = plan.into_iter().map(|(name, planned)| match planned {
         Ok(topic) => created(admin, version, topic),
@@ -296,17 +301,55 @@ pub(crate) fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
     }
 }
 
-/// Creates the planned topics. If `__meta` refuses one, the plan contains the reason.
-async fn submit<A: Admin>(admin: &A, origin: Origin, plan: &mut Plan<NewTopic>, timeout: Duration) {
+/// Creates the planned topics. If `__meta` refuses one, the plan contains the reason. `full_factor` is
+/// the replication factor that a topic is owed, or none if the user has chosen its factor or its replicas.
+async fn submit<A: Admin>(
+    admin: &A,
+    origin: Origin,
+    plan: &mut Plan<NewTopic>,
+    timeout: Duration,
+    full_factor: impl Fn(&str) -> Option<i16>,
+) {
+    let command = |mut topics: Vec<NewTopic>| {
+        let image = admin.image();
+        let view = BrokerView::new(admin.settings(), &image);
+        let mut factors = BTreeMap::new();
+        for topic in &mut topics {
+            let Some(factor) = full_factor(&topic.name) else { continue };
+            factors.insert(topic.id, factor);
+            if factor as usize == SHOWN_REPLICAS && shown_replicas(topic) < SHOWN_REPLICAS {
+                promise_spares(topic, &view);
+            }
+        }
+        let creation = Command::CreateTopics { topics };
+        provisional::marked(&image, creation, |topic| factors.get(&topic).copied())
+    };
     let topics = plan.iter_mut().map(|(_, topic)| topic);
-    items::submit_for(admin, origin, topics, timeout, |topics| Command::CreateTopics { topics })
-        .await;
-    let default =
-        BrokerConfig::resolve(admin.settings(), &admin.image()).default_replication_factor;
-    let nodes = admin.image().staying().count();
+    items::submit_for(admin, origin, topics, timeout, command).await;
+    log_shortfalls(admin, plan);
+}
+
+/// The controller adds the spares of such a topic when it has its two replicas, and there is a third node.
+fn promise_spares(topic: &mut NewTopic, view: &BrokerView<'_>) {
+    let mut configs: Configs = std::mem::take(&mut topic.configs).into_iter().collect();
+    if !spare_replicas::is_refused(&configs, view) {
+        spare_replicas::mark(&mut configs);
+    }
+    topic.configs = configs.into_iter().collect();
+}
+
+fn log_shortfalls<A: Admin>(admin: &A, plan: &Plan<NewTopic>) {
+    let image = admin.image();
+    let default = BrokerConfig::resolve(admin.settings(), &image).default_replication_factor;
+    let nodes = image.staying().count();
     for topic in plan.iter().filter_map(|(_, topic)| topic.as_ref().ok()) {
         let (name, replicas) = (&topic.name, topic.partitions.first().map_or(0, Vec::len));
-        if replicas == nodes && (replicas as i16) < default && !metadata::is_internal(name) {
+        let owed = image.provisional().get(&topic.id).map_or(0, |it| usize::from(it.replicas));
+        if replicas < owed {
+            tracing::info!(
+                "topic {name} has {replicas} replica(s) for now, and gets {owed} when as many nodes have joined"
+            );
+        } else if replicas == nodes && (replicas as i16) < default && !metadata::is_internal(name) {
             tracing::warn!(
                 "topic {name} has {replicas} replica(s), because the cluster has no more nodes: when more have \
                  joined, run `chronik-server cluster rebalance --replication-factor {default}`"
@@ -379,7 +422,11 @@ pub(crate) async fn ensure<A: Admin>(
         };
         plan.push((TopicName(text(name)), topic));
     }
-    submit(admin, origin, &mut plan, SUBMIT_TIMEOUT).await;
+    let full_factor = |name: &str| {
+        let internal = internal_shape(admin, &config, name);
+        Some(internal.map_or(config.default_replication_factor, |(_, replicas)| replicas))
+    };
+    submit(admin, origin, &mut plan, SUBMIT_TIMEOUT, full_factor).await;
     let exists = |code| code == ErrorCode::TopicAlreadyExists;
     plan.into_iter()
         .map(|(_, result)| match result {
@@ -398,9 +445,7 @@ fn default_topic<A: Admin>(
     name: &str,
 ) -> Result<NewTopic, Refusal> {
     check_new_name(image, name)?;
-    let of_feature =
-        || admin.setting_that_uses(name).map(|_| (1, config.offsets_topic_replication_factor));
-    let internal = config.internal_topic(name).or_else(of_feature);
+    let internal = internal_shape(admin, config, name);
     let (partitions, replicas, configs) = match internal {
         // It gets the other replicas when more nodes have joined (`cluster/membership/growth.rs`).
         Some((partitions, replicas)) => {
@@ -428,6 +473,13 @@ fn default_topic<A: Admin>(
     }
     let configs = configs.into_iter().collect();
     Ok(NewTopic { id: new_topic_id(admin, image), name: name.to_owned(), partitions, configs })
+}
+
+/// The partitions and replicas of a topic that the broker or one of its features writes.
+fn internal_shape<A: Admin>(admin: &A, config: &BrokerConfig, name: &str) -> Option<(i32, i16)> {
+    let of_feature =
+        || admin.setting_that_uses(name).map(|_| (1, config.offsets_topic_replication_factor));
+    config.internal_topic(name).or_else(of_feature)
 }
 
 /// The configurations that Kafka sets on the topics of its coordinators.

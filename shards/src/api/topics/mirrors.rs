@@ -11,6 +11,7 @@ use crate::api::admin::SUBMIT_TIMEOUT;
 use crate::api::errors::Refusal;
 use crate::api::groups::find_coordinator::ensure_topic;
 use crate::api::items;
+use crate::cluster::placement::provisional;
 use crate::shard::Broker;
 
 /// Creates mirrors, or only checks them. Each topic has a distinct name, and comes with its id in the source.
@@ -27,7 +28,10 @@ pub async fn create(
     let command = |planned: Vec<(TopicId, NewTopic)>| {
         let (sources, topics) = planned.into_iter().unzip();
         let creation = Box::new(Command::CreateTopics { topics });
-        Command::Link { step: LinkStep::Create { link: link.to_owned(), sources, creation } }
+        let step = LinkStep::Create { link: link.to_owned(), sources, creation };
+        // The link has asked for no more replicas than there are nodes.
+        let default = broker.config().default_replication_factor;
+        provisional::marked(&broker.image(), Command::Link { step }, |_| Some(default))
     };
     if !only_checks {
         items::submit_for(
@@ -49,7 +53,7 @@ pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), Str
         .place(&topic.partitions, more, topic.replication_factor())
         .map_err(Into::into);
     let mut plan = added.map(|added| MorePartitions { topic: topic.id, expected, added });
-    let command = |topics| Command::CreatePartitions { topics };
+    let command = |topics| provisional::more_partitions(&image, topics);
     let origin =
         image.mirror(topic.id).map_or(Origin::Cluster, |it| Origin::Link(it.link.to_string()));
     items::submit_for(broker, origin, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;

@@ -34,6 +34,10 @@ pub(crate) fn pack(command: Command, image: &Image, shards: u16, pack_max: usize
             let (link, sources) = (link.clone(), sources.clone());
             return Command::Link { step: LinkStep::Create { link, sources, creation } };
         }
+        Command::Provisional { marks, creation } => {
+            let creation = Box::new(pack(Command::clone(creation), image, shards, pack_max));
+            return Command::Provisional { marks: marks.clone(), creation };
+        }
         _ => return command,
     };
     let mut loads = None;

@@ -1,4 +1,5 @@
 //! The balancer: with `auto.balance.enable`, the controller evens out replicas and leaders in steps.
+//! Also without it, such steps complete the topics that were placed provisionally (`completion`).
 //!
 //! `obstacles` says when it must wait, `meter` measures the partitions, `placement/planner`
 //! plans, and the leaders carry the moves out as ordinary reassignments, under `cluster/throttle`. A step
@@ -9,6 +10,7 @@
 //! call 64  response: the controller's BalancerStatus as JSON
 //! ```
 
+mod completion;
 mod meter;
 mod obstacles;
 mod status;
@@ -23,6 +25,7 @@ use rt::{Instant, Semaphore};
 use super::membership::decides;
 pub use super::placement::planner::BENCH_PREFIX;
 use super::placement::planner::{self, Facts, Goal, Pace, Planned};
+use super::placement::provisional::{self, StepLimits};
 use super::placement::Budget;
 use super::throttle::settings::balancer_rate;
 use crate::config::balancing::ENABLE;
@@ -32,6 +35,7 @@ use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls;
 use crate::shard::nodes::view::NodeView;
 use crate::shard::{Broker, META_SHARD};
+use completion::Demand;
 use meter::Meter;
 pub use status::{BalancerMove, BalancerState, BalancerStatus, ExcludedTopic, ExcludedTopics};
 
@@ -109,10 +113,14 @@ pub(crate) async fn dry_run(broker: &Broker) -> BalancerStatus {
         if let Some(obstacle) = obstacles::thorough(&broker).await {
             return BalancerStatus::waiting(obstacle).with(&broker.image(), [].iter());
         }
+        let limits = StepLimits { moves_max: DRY_RUN_MOVES_MAX, bytes_max: u64::MAX };
+        if let Some((status, moves)) = completion::plan(&broker, limits).await {
+            return status.with(&broker.image(), moves.iter());
+        }
         let mut meter = Meter::brief();
         meter.measure(&broker).await;
         broker.shard().sleep(DRY_RUN_MEASURES_FOR).await;
-        let (status, moves) = plan(&broker, &mut meter, DRY_RUN_MOVES_MAX, u64::MAX).await;
+        let (status, moves) = plan(&broker, &mut meter, limits).await;
         status.with(&broker.image(), moves.iter())
     });
     running.await
@@ -124,6 +132,13 @@ fn is_enabled(broker: &Broker) -> bool {
 
 fn own_status(broker: &Broker) -> BalancerStatus {
     match Balancer::of(broker).status.borrow().clone() {
+        status if !is_enabled(broker) && provisional::has_work(&broker.image()) => {
+            let step = status.map(|it| format!(": {}", it.reason)).unwrap_or_default();
+            let reason = format!(
+                "{ENABLE} is false, so it only completes topics that were created with too few nodes or racks{step}"
+            );
+            BalancerStatus::new(BalancerState::Off, reason)
+        }
         _ if !is_enabled(broker) => {
             BalancerStatus::new(BalancerState::Off, format!("{ENABLE} is false"))
         }
@@ -145,10 +160,11 @@ struct Run {
 /// Runs for as long as the shard lives.
 async fn follow(broker: Broker) {
     let balancer = Balancer::of(&broker);
+    let mut demand = Demand::default();
     loop {
         let now = broker.shard().now();
         let mut run = Run { meter: Meter::new(), calm_since: now, step_at: now };
-        while is_enabled(&broker) && decides(&broker) {
+        while decides(&broker) && (is_enabled(&broker) || demand.has_work(&broker.image())) {
             if let Some(status) = run.advance(&broker).await {
                 balancer.status.replace(Some(status));
             }
@@ -179,7 +195,14 @@ impl Run {
         let partitions = image.tally().leads.values().sum::<usize>();
         let moves_max = (partitions / 10).clamp(STEP_MOVES_MIN, STEP_MOVES_MAX);
         let bytes_max = balancer_rate(broker, &image).saturating_mul(STEP_SECONDS);
-        let (status, moves) = plan(broker, &mut self.meter, moves_max, bytes_max).await;
+        let limits = StepLimits { moves_max, bytes_max };
+        let completing = completion::plan(broker, limits).await;
+        let completes = completing.is_some();
+        let (status, moves) = match completing {
+            Some(planned) => planned,
+            None if is_enabled(broker) => plan(broker, &mut self.meter, limits).await,
+            None => (BalancerStatus::waiting("no node has room for a copy"), Vec::new()),
+        };
         // This comes last, so that it is as fresh as it can be when the moves begin.
         if let Some(obstacle) = obstacles::thorough(broker).await {
             return Some(self.wait(broker, obstacle));
@@ -191,7 +214,10 @@ impl Run {
             );
             return Some(BalancerStatus::waiting(reason));
         }
-        if moves.is_empty() || !is_enabled(broker) || !decides(broker) {
+        if !completes {
+            completion::confirm(broker).await;
+        }
+        if moves.is_empty() || !(completes || is_enabled(broker)) || !decides(broker) {
             self.step_at = self.step_at + IDLE_PER_PARTITION * partitions as u32;
             return Some(status);
         }
@@ -222,8 +248,7 @@ impl Run {
 async fn plan(
     broker: &Broker,
     meter: &mut Meter,
-    moves_max: usize,
-    bytes_max: u64,
+    StepLimits { moves_max, bytes_max }: StepLimits,
 ) -> (BalancerStatus, Vec<PlannedMove>) {
     let Some(loads) = meter.measure(broker).await else {
         return (BalancerStatus::waiting("a leader has not reported its partitions"), Vec::new());

@@ -91,7 +91,7 @@ pub(crate) async fn follow(broker: Broker) {
 async fn cancel_balancing(broker: &Broker, delay: Duration) {
     let (image, now) = (broker.image(), broker.shard().now());
     let is_dead = |node| broker.nodes().silent_for(node, now) >= delay.max(INTERVAL);
-    let stuck = image.balancing().running(&image).filter(|it| it.target().is_some_and(is_dead));
+    let stuck = image.balancing().running(&image).filter(|it| it.targets().any(is_dead));
     let moves = Vec::from_iter(stuck.map(|planned| (planned.group, Assignment::new())));
     let count = counted(moves.len(), "reassignment");
     if !moves.is_empty() && submission::reassign(broker, moves).await.is_ok() {

@@ -86,10 +86,13 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
                 .iter()
                 .any(|partition| partition.wanted().len() == SHOWN_REPLICAS + 1)
     };
+    // A topic that is owed three replicas gets them from the balancer, and shows them all.
+    let owed =
+        |topic: &Topic| image.provisional().get(&topic.id).map_or(0, |it| usize::from(it.replicas));
     let lacks_spares = |topic: &Topic| {
         spare_replicas::is_wanted(&topic.configs, &view)
             && !shows_three(topic)
-            && replicas(&topic.name) <= SHOWN_REPLICAS
+            && replicas(&topic.name).max(owed(topic)) <= SHOWN_REPLICAS
             && topic
                 .partitions
                 .iter()

@@ -1,7 +1,8 @@
 //! Partitions that are in fewer racks than they could be, because a rack was down or missing when they were placed.
 //!
 //! A metric counts them. With `rack.repair`, the leader of `__meta` moves their replicas to racks that have been up
-//! for five minutes. That is not the default, since it would undo assignments that an operator has chosen.
+//! for five minutes. That is not the default, since it would undo assignments that an operator has chosen. The
+//! balancer always spreads those that nobody has chosen (`balancer/completion.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,18 +20,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// For so long a node must have been up before it gets such a replica.
 const SETTLED_AFTER: Duration = Duration::from_secs(300);
 
-/// The partitions that could be in more racks. With three racks or more, also those with most replicas in one: a record
-/// that they acknowledge may be in that rack alone.
+/// The partitions that could be in more racks, or have most replicas in one.
 pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
     let racks = Racks::of(image);
     let all = racks.count(&image.staying().map(|broker| broker.id).collect::<Vec<_>>());
     let has_racks = !racks.is_empty();
     let partitions = image.topics().filter(move |_| has_racks).flat_map(|topic| &topic.partitions);
-    partitions.filter(move |partition| {
-        let nodes = partition.wanted_nodes();
-        racks.count(&nodes) < nodes.len().min(all)
-            || nodes.len().min(all) >= 3 && racks.has_majority(&nodes)
-    })
+    partitions.filter(move |partition| racks.is_concentrated(&partition.wanted_nodes(), all))
 }
 
 /// Runs on shard 0 for as long as it lives.

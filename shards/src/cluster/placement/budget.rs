@@ -36,6 +36,16 @@ impl Budget {
         self.rooms.get(&node).is_some_and(|room| !room.after(bytes).keeps(Margin::Preferred))
     }
 
+    /// Whether a node's replicas, with a copy of this partition, take at most this part of its space.
+    pub(super) fn stays_within(&self, fill_max: f64, group: GroupId, node: NodeId) -> bool {
+        let bytes = self.sizes.get(&group).copied().unwrap_or(0);
+        let fits = |room: &Room| {
+            let capacity = room.held_bytes as f64 + room.spare_bytes as f64;
+            room.after(bytes).held_bytes as f64 <= fill_max * capacity
+        };
+        bytes == 0 || self.rooms.get(&node).is_none_or(fits)
+    }
+
     pub(super) fn take(&mut self, group: GroupId, node: NodeId) {
         let bytes = self.sizes.get(&group).copied().unwrap_or(0);
         self.rooms.entry(node).and_modify(|room| *room = room.after(bytes));

@@ -41,6 +41,13 @@ impl<'a> Racks<'a> {
         nodes.iter().any(|node| 2 * self.beside(*node, nodes) > nodes.len())
     }
 
+    /// Whether a partition on these nodes could be in more of a cluster's racks. With three racks or more, also
+    /// whether most of its replicas are in one: a record that it acknowledges may be in that rack alone.
+    pub fn is_concentrated(&self, nodes: &[NodeId], rack_count: usize) -> bool {
+        let possible = nodes.len().min(rack_count);
+        self.count(nodes) < possible || possible >= 3 && self.has_majority(nodes)
+    }
+
     /// In how many racks these nodes are.
     pub fn count(&self, nodes: &[NodeId]) -> usize {
         (0..nodes.len()).filter(|at| self.beside(nodes[*at], &nodes[..*at]) == 0).count()

@@ -35,6 +35,7 @@ pub(super) fn events(command: &LogCommand, image: &Image) -> Vec<Option<Event>> 
 fn of_base(command: &Command, image: &Image) -> Vec<Option<Event>> {
     let event = match command {
         Command::OnShards { command, .. } => return of_base(command, image),
+        Command::Provisional { creation, .. } => return of_base(creation, image),
         Command::Link { step } => return of_link(step, image),
         Command::ChangeAccess { changes } => {
             // This key grants nothing, and always comes with a user.

@@ -77,6 +77,7 @@ fn samples() -> Vec<(LogCommand, &'static str)> {
         (Command::Restore { step: RestoreStep::Finish(1) }, "FinishRestore"),
         (Command::MarkBackup { mark: BackupMark::default() }, ""),
         (Command::Link { step: mirrors }, "CreateTopics"),
+        (Command::Provisional { marks: vec![], creation: Box::new(creation()) }, "CreateTopics"),
     ];
     let later = [
         (LogCommand::Stop(StopStep::Expire { node, version: 1 }), ""),

@@ -22,7 +22,7 @@ use crate::config::spare_replicas::{demandable, is_spare};
 use crate::config::{BrokerView, LeaderRacks, Settings, TopicConfig};
 use amounts::Amounts;
 pub use rules::BENCH_PREFIX;
-pub(crate) use rules::{exclusion, Exclusion};
+pub(crate) use rules::{exclusion, Exclusion, FILL_MAX};
 
 /// What is known of the cluster.
 pub(crate) struct Facts<'a> {

@@ -16,7 +16,7 @@ use crate::cluster::placement::Racks;
 pub const BENCH_PREFIX: &str = "chronik-bench-";
 /// The balancer fills this part of a node's disks, unless the others are fuller. The rest is for growth
 /// and for the replicas of a dead node. With less, nodes with small disks would carry less.
-pub(super) const FILL_MAX: f64 = 0.7;
+pub(crate) const FILL_MAX: f64 = 0.7;
 /// Nothing returns to a node within this time, so a load that alternates causes one move an hour.
 pub(super) const NO_RETURN_MS: i64 = 3_600_000;
 /// Balancing counts as continuing for this long after a move, which spans the pause between two steps.
