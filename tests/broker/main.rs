@@ -27,6 +27,7 @@ mod kept_files;
 mod kill;
 mod load;
 mod log_reader;
+mod lost_markers;
 mod manual;
 mod memory;
 mod metrics;

@@ -34,7 +34,7 @@ pub fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     found
 }
 
-fn repair(broker: &Broker, flags: &[&str]) -> (Option<i32>, String) {
+pub fn repair(broker: &Broker, flags: &[&str]) -> (Option<i32>, String) {
     let Output { status, stdout, stderr } =
         output(chronik().arg("repair").arg("--data-dir").arg(broker.data_dir()).args(flags));
     (status.code(), String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned())
@@ -151,7 +151,9 @@ fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
     drop(producer);
     let committed: Vec<i64> = (0..=ROUNDS).filter(commits).map(|round| 2 * round).collect();
     assert_eq!(read(&broker, "mixed", 2 * ROUNDS), committed);
-    for damage in [|state: &Path| fs::remove_file(state).unwrap(), damage_marker] {
+    let remove: fn(&Path) = |state| fs::remove_file(state).unwrap();
+    // In the end, neither the state file nor the log has the outcome of one transaction.
+    for damage in [remove, damage_marker, remove] {
         assert!(broker.terminate().success());
         damage(&files(&broker.data_dir().join("topics"), ".state")[0]);
         let (code, said) = repair(&broker, &["--yes"]);

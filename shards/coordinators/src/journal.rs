@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::batch::{Batch, Batches};
-use net::builder::BatchBuilder;
+use net::builder::{BatchBuilder, Marker};
 use net::records::DecompressedRecords;
 use net::LocalFuture;
 use rt::{Notify, Shard};
@@ -55,6 +55,12 @@ pub trait CoordinatorLog {
     /// Whether this replica still leads. If so, everything that any leader has committed before this call
     /// was given to it: a leader that was paused or cut off may have been replaced without knowing it.
     fn is_leader(&self) -> LocalFuture<bool>;
+
+    /// How the transaction has ended that has this producer's batch at this offset; None if it is open.
+    /// The partition knows that even if a repair has lost the marker.
+    fn outcome(&self, _producer_id: i64, _offset: i64) -> Option<Marker> {
+        None
+    }
 
     /// The first offset that is not deleted.
     fn log_start(&self) -> i64;

@@ -16,6 +16,15 @@ use rt::{Instant, Shard};
 
 pub use wire::by_topic;
 
+/// Every recovery that may lose entries of a Raft group skips this many terms. No lost replica has seen so
+/// many elections, and the skip shows in the log where entries may be missing.
+pub const TERMS_SKIPPED: u64 = 1_000;
+
+/// Whether a recovery may lie between two leader epochs of a partition.
+pub fn follows_recovery(earlier_epoch: i32, later_epoch: i32) -> bool {
+    i64::from(later_epoch) - i64::from(earlier_epoch) >= TERMS_SKIPPED as i64
+}
+
 /// The time of an event: monotonic for sessions and rebalances, wall clock for what is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {

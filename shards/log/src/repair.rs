@@ -11,7 +11,6 @@ pub(crate) mod kept_index;
 mod placeholder;
 mod rewrite;
 mod scan;
-mod transactions;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,8 +41,7 @@ use crate::types::{
 use rewrite::{FoundSegment, Workshop};
 use scan::{begins_with, follow, scan, Expected};
 
-pub use placeholder::{is_placeholder, placeholder, PLACEHOLDER_OFFSETS_MAX};
-pub use transactions::Uncommitted;
+pub use placeholder::{is_placeholder, placeholder, PLACEHOLDER_OFFSETS_MAX, RESERVED_OFFSETS};
 
 /// The segments of one partition, up to what its checkpoint says.
 pub struct LogSurvey {
@@ -58,8 +56,8 @@ pub struct LogSurvey {
     /// Why the partition cannot be opened from its checkpoint, if it is not for the segment that was
     /// being written.
     refusal: Option<String>,
-    /// Epochs and producers are lost.
-    is_state_lost: bool,
+    /// The pieces of the producer states; None if they and the epochs are lost.
+    producers: Option<Vec<Bytes>>,
     /// Compaction may have replaced the segments below this offset.
     compacted_end: Offset,
 }
@@ -140,14 +138,14 @@ impl LogSurvey {
         let bytes = checkpoint;
         let checkpoint = LogCheckpoint::decode(bytes, Some(identity))?;
         let identity = &PartitionIdentity { generation: checkpoint.generation, ..*identity };
-        let (epochs, refusal) = match state_file::restore(context, identity, &checkpoint).await {
-            Ok((epochs, _)) => (epochs, None),
+        let (epochs, producers) = match state_file::restore(context, identity, &checkpoint).await {
+            Ok((epochs, producers)) => (epochs, Ok(producers)),
             Err(fault @ OpenError::StateFile { .. }) => {
-                (checkpoint.epochs.clone(), Some(fault.to_string()))
+                (checkpoint.epochs.clone(), Err(fault.to_string()))
             }
             Err(error) => return Err(error),
         };
-        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, refusal);
+        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, producers);
         survey.look().await?;
         if !survey.needs_checkpoint() {
             // Judged as a start would.
@@ -168,6 +166,18 @@ impl LogSurvey {
         LogSurvey::guess(context, identity, index, Offset(0), "the checkpoint is lost").await
     }
 
+    /// Of a partition that has never been flushed. Its first entry follows this one.
+    pub fn of_new_log(
+        context: &Rc<LogContext>,
+        identity: &PartitionIdentity,
+        index: Index,
+        flushed_term: Term,
+    ) -> LogSurvey {
+        let checkpoint =
+            LogCheckpoint { flushed_term, ..without_segments(identity, index, Offset(0)) };
+        LogSurvey::new(context, identity, checkpoint, EpochList::new(), Ok(Vec::new()))
+    }
+
     async fn guess(
         context: &Rc<LogContext>,
         identity: &PartitionIdentity,
@@ -176,22 +186,22 @@ impl LogSurvey {
         refusal: &str,
     ) -> io::Result<LogSurvey> {
         let (checkpoint, epochs) = (without_segments(identity, index, log_start), EpochList::new());
-        let refusal = Some(refusal.to_owned());
-        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, refusal);
+        let producers = Err(refusal.to_owned());
+        let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, producers);
         survey.guess_checkpoint().await?;
         survey.look().await?;
         survey.checkpoint.flushed_term = term_of(survey.epochs.last_epoch());
         Ok(survey)
     }
 
-    /// Before anything is read. `refusal`: why the state that a checkpoint has beside the segments is
-    /// lost.
+    /// Before anything is read. An error in `producers` says why the state that a checkpoint has beside the
+    /// segments is lost.
     fn new(
         context: &Rc<LogContext>,
         identity: &PartitionIdentity,
         checkpoint: LogCheckpoint,
         epochs: EpochList,
-        refusal: Option<String>,
+        producers: Result<Vec<Bytes>, String>,
     ) -> LogSurvey {
         LogSurvey {
             context: Rc::clone(context),
@@ -200,9 +210,9 @@ impl LogSurvey {
             epochs,
             damaged: Vec::new(),
             active: None,
-            is_state_lost: refusal.is_some(),
             compacted_end: Offset(0),
-            refusal,
+            refusal: producers.as_ref().err().cloned(),
+            producers: producers.ok(),
         }
     }
 
@@ -296,64 +306,65 @@ impl LogSurvey {
         Ok(())
     }
 
+    /// The pieces of the checkpoint's producer states; None if they are lost.
+    pub fn producers(&self) -> Option<&[Bytes]> {
+        self.producers.as_deref()
+    }
+
     /// Makes the damaged segments whole; `aside` is where files that are replaced get a second name.
-    /// With `close` the segment that was being written is closed, and the checkpoint that must follow is
-    /// given: without it the partition cannot be opened any more. If the producers are lost,
-    /// `producers` makes new ones, in the form of `CheckpointSink::producers`.
-    pub async fn repair<P: Fn(Index, usize) -> ProducerChanges>(
-        &self,
-        aside: Option<&Dir>,
-        close: bool,
-        producers: impl FnOnce(Uncommitted) -> P,
-    ) -> io::Result<Option<Bytes>> {
+    /// With `close` the segment that was being written is closed, and [`LogSurvey::checkpoint`] must follow:
+    /// without it the partition cannot be opened any more.
+    pub async fn repair(&self, aside: Option<&Dir>, close: bool) -> io::Result<()> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let workshop = Workshop { context, identity, epochs, aside };
         self.link_kept().await?;
-        for segment in &self.damaged {
+        for segment in self.damaged.iter().chain(self.active.iter().filter(|_| close)) {
             segment.mend(&workshop).await?;
         }
-        if !close {
-            return Ok(None);
-        }
-        if let Some(active) = &self.active {
-            active.mend(&workshop).await?;
-        }
+        Ok(())
+    }
+
+    /// The checkpoint of the repaired and closed segments. `producers` replace the stored ones, in the form of
+    /// `CheckpointSink::producers`.
+    ///
+    /// # Panics
+    /// If the stored producers are lost, and no others are given.
+    pub async fn checkpoint(
+        &self,
+        producers: Option<&dyn Fn(Index, usize) -> ProducerChanges>,
+    ) -> io::Result<Bytes> {
+        assert!(producers.is_some() || self.producers.is_some(), "a checkpoint has producers");
         // A placeholder is not the entry that was there: none is read back from segments.
         let entries_start = self.checkpoint.flushed_index;
         let mut checkpoint =
             LogCheckpoint { active: None, entries_start, ..self.checkpoint.clone() };
-        if self.is_state_lost {
-            let mut state = LogState::restore(&checkpoint, epochs.clone(), context.shard.wall_ms());
+        if let Some(producers) = producers {
+            let now_ms = self.context.shard.wall_ms();
+            let mut state = LogState::restore(&checkpoint, self.epochs.clone(), now_ms);
             state.state_file = None;
             let (flushed, strays) = (state.flushed, Strays::These(Vec::new()));
-            let log = PartitionLog::with(
-                &self.context,
-                *identity,
-                SegmentConfig::default(),
-                state,
-                strays,
-            );
-            let kept = state_file::keep(&log.inner, &producers(self.uncommitted().await?), flushed)
-                .await?;
+            let config = SegmentConfig::default();
+            let log = PartitionLog::with(&self.context, self.identity, config, state, strays);
+            let kept = state_file::keep(&log.inner, producers, flushed).await?;
             (checkpoint.state_file, checkpoint.epochs, checkpoint.producers) =
                 (kept.file, kept.epochs, kept.producers);
         }
-        Ok(Some(checkpoint.encode(identity).into()))
+        Ok(checkpoint.encode(&self.identity).into())
     }
 
-    /// Reads all segments again, which must be whole and closed.
-    async fn uncommitted(&self) -> io::Result<Uncommitted> {
-        let (files, mut found) = (&self.context.files, Uncommitted::default());
+    /// Reads all segments again, which must be whole and closed. `each` is given the first bytes of every
+    /// batch, which are enough for a marker.
+    pub async fn for_each_batch(&self, mut each: impl FnMut(&[u8])) -> io::Result<()> {
+        let files = &self.context.files;
         for (offsets, _) in
             self.closed(&files.list(&self.identity).await?, self.checkpoint.next_offset)
         {
             // The file may have been replaced.
             files.forget_segment(&self.identity, offsets.start);
             let file = files.reader(&self.identity, offsets.start).await?;
-            follow(&self.context, &file, (0, offsets.start), 0, |_, _, bytes| found.take(bytes))
-                .await?;
+            follow(&self.context, &file, (0, offsets.start), 0, |_, _, bytes| each(bytes)).await?;
         }
-        Ok(found)
+        Ok(())
     }
 
     async fn look(&mut self) -> io::Result<()> {
@@ -392,7 +403,7 @@ impl LogSurvey {
             }
         }
         self.damaged.reverse();
-        if self.is_state_lost {
+        if self.producers.is_none() {
             let starts = starts.into_iter().map(|(epoch, start)| EpochStart { epoch, start });
             self.epochs = EpochList::from_history(starts).unwrap_or_default();
         }

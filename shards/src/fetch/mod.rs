@@ -7,6 +7,8 @@ mod remote;
 pub mod sessions;
 pub(crate) mod waves;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use log::{AbortedTransaction, Offset, PartitionLog, ReadAnswer, ReadError, ReadRequest};
 use metadata::NodeId;
@@ -105,7 +107,8 @@ impl FetchedPartition {
 
     /// Whether no records may follow; see [`end_at_lost_marker`].
     pub(crate) fn has_lost_marker(&self) -> bool {
-        self.records.last().is_some_and(|last| hides_marker(last, &self.aborted))
+        let last = self.records.last().filter(|_| !self.aborted.is_empty());
+        last.is_some_and(|last| lost_marker_end(last, &by_marker(&self.aborted)).is_some())
     }
 
     /// The offset after the last record.
@@ -490,20 +493,41 @@ fn batch_length(bytes: &[u8]) -> Option<usize> {
 }
 
 /// A consumer drops an aborted producer's batches up to its marker, or to the end of the answer. So the
-/// answer ends where a repair has put a placeholder instead of that marker.
-fn end_at_lost_marker(batches: &mut Vec<Bytes>, aborted: &[log::AbortedTransaction]) {
-    if !aborted.is_empty() {
-        let last = batches.iter().position(|batch| hides_marker(batch, aborted));
-        batches.truncate(last.map_or(usize::MAX, |last| last + 1));
+/// answer ends with the batch that stands where a repair has lost that marker.
+fn end_at_lost_marker(slices: &mut Vec<Bytes>, aborted: &[AbortedTransaction]) {
+    if aborted.is_empty() {
+        return;
+    }
+    let markers = by_marker(aborted);
+    let mut places = slices.iter().enumerate();
+    if let Some((place, end)) =
+        places.find_map(|(at, it)| Some((at, lost_marker_end(it, &markers)?)))
+    {
+        slices.truncate(place + 1);
+        slices[place].truncate(end);
     }
 }
 
-fn hides_marker(batch: &[u8], aborted: &[AbortedTransaction]) -> bool {
-    let Ok(header) = BatchHeader::parse(batch) else { return false };
-    let offsets = header.base_offset..header.next_offset();
-    header.is_control()
-        && !header.has_producer()
-        && aborted.iter().any(|it| offsets.contains(&it.marker_offset))
+/// Producer ids by the offset of their abort markers.
+fn by_marker(aborted: &[AbortedTransaction]) -> BTreeMap<i64, i64> {
+    aborted.iter().map(|it| (it.marker_offset, it.producer_id)).collect()
+}
+
+/// The position after the first batch of a slice that has the offset of a marker, and is not that marker.
+fn lost_marker_end(slice: &[u8], markers: &BTreeMap<i64, i64>) -> Option<usize> {
+    let mut end = 0;
+    loop {
+        let header = BatchHeader::parse(slice.get(end..)?).ok()?;
+        end += header.size_bytes();
+        let mut within = markers.range(header.base_offset..);
+        let is_lost = within.next().is_some_and(|(offset, producer_id)| {
+            *offset < header.next_offset()
+                && !(header.is_control() && header.producer_id == *producer_id)
+        });
+        if is_lost {
+            return Some(end);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@
 //! call 67, 69   which clients violate a topic's schema rules (`metrics/violations.rs`)
 //! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
 //! call 70, 0x8015  for the metrics of clients (`metrics/telemetry/mod.rs`)
+//! call 71, 72   how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
 //! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
@@ -43,6 +44,7 @@
 use bytes::Bytes;
 use metadata::META_GROUP;
 
+use crate::cluster::healing::outcomes;
 use crate::cluster::membership::dead_nodes;
 use crate::cluster::{node_tls, stops};
 use crate::shard::controller::decided::DECIDED;
@@ -50,6 +52,7 @@ use crate::shard::controller::levels::{Release, RELEASE};
 use crate::shard::controller::submission::{encode_placed, propose_here, Caller, PROPOSE};
 use crate::shard::controller::{self, quorum, rebuild};
 use crate::shard::coordination::leader_calls::{self, ADMIT, MARK};
+use crate::shard::coordination::lost_markers;
 use crate::shard::disks::log_starts;
 use crate::shard::feature::{Call, Feature};
 use crate::shard::health::{self, Problem};
@@ -72,6 +75,8 @@ impl Feature for Core {
             reach::REACH, Meta => reach::answer(&broker, &body).await;
             ADMIT, Any => leader_calls::answer(&broker, ADMIT, &body).await;
             MARK, Any => leader_calls::answer(&broker, MARK, &body).await;
+            lost_markers::INQUIRE, Any => lost_markers::respond(&broker, &body).await;
+            outcomes::LEARN, Any => outcomes::respond(&broker, &body).await;
             compaction::PROGRESS, Any => compaction::answer(&broker, &body);
             RELEASE, Any => Some(Release::own().encode());
             survey::SURVEY, Any => survey::answer(&broker, &body).await;

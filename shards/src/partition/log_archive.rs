@@ -95,7 +95,7 @@ impl Successors {
     }
 
     /// The producers of another replica, as of the entry `upto` or a later one.
-    async fn fetch_producers(&self, of: Owner, upto: Index) -> Result<ProducerStates, String> {
+    pub async fn fetch_producers(&self, of: Owner, upto: Index) -> Result<ProducerStates, String> {
         let (mut pieces, mut after) = (Vec::new(), Index(0));
         loop {
             let Changes { bytes, up_to, complete } = self.replicas.producers(of, after).await?;

@@ -198,6 +198,7 @@ impl Partition {
             if first_index <= self.committed_index || serves_early {
                 self.leadership = Leadership::Leader { term };
                 self.leads_since = self.groups.shard().now();
+                self.doubt_open_transactions();
                 self.waiters.leads();
                 self.note_election();
             }

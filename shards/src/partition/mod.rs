@@ -16,6 +16,7 @@
 mod append;
 pub mod backlog;
 pub mod control;
+pub(crate) mod doubts;
 pub mod elections;
 mod expiry;
 pub mod failed_batches;
@@ -110,6 +111,7 @@ pub struct Partition {
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
+    learned: doubts::Learned,
     /// Only while this replica leads, and another one may have led before it.
     latecomers: Option<Latecomers>,
     open_since: OpenSince,
@@ -194,6 +196,7 @@ impl Partition {
             committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
+            learned: Default::default(),
             latecomers: None,
             open_since: OpenSince::default(),
             successors: None,

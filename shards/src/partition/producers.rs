@@ -28,6 +28,7 @@ mod transactions;
 use transactions::AbortedList;
 
 pub use snapshot::{Changes, SnapshotError, PIECE_MIN_BYTES};
+pub use transactions::{KnownTransactions, OpenTransaction};
 
 /// How many batches of each producer are remembered. A client may have as many requests in flight
 /// (`max.in.flight.requests.per.connection` <= 5), so a retry is always within the window.

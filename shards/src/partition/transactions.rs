@@ -15,6 +15,7 @@ use net::builder::BatchBuilder;
 use rt::{Instant, Mutation};
 use wal::{Index, Term};
 
+use super::doubts::Doubt;
 use super::expiry::GRACE;
 use super::producers::{BatchInfo, Kind};
 use super::{AppendError, Partition, Wait};
@@ -46,6 +47,7 @@ pub(super) struct Admissions {
     search_due: Option<Instant>,
     /// How many markers a mirror has not written. Each voids all tickets.
     omitted: u64,
+    pub doubts: BTreeMap<i64, Doubt>,
 }
 
 impl Partition {
@@ -136,8 +138,8 @@ impl Partition {
         }
         let is_open =
             status.is_some_and(|it| it.open_since.is_some() && it.epoch == producer.epoch);
-        let may_write =
-            is_open || self.admissions.admitted.get(&producer.id) == Some(&producer.epoch);
+        let is_admitted = self.admissions.admitted.get(&producer.id) == Some(&producer.epoch);
+        let may_write = (is_open || is_admitted) && !self.may_lack_marker_of(producer.id);
         let omitted = self.admissions.omitted;
         Ok((!may_write).then(|| Ticket { term, index: self.producers.last_index(), omitted }))
     }
@@ -149,7 +151,13 @@ impl Partition {
             && ticket.omitted == self.admissions.omitted
             && !self.producers.has_changed_since(producer.id, ticket.index)
         {
-            self.admissions.admitted.insert(producer.id, producer.epoch);
+            match self.producers.status(producer.id) {
+                // The coordinator admits a new epoch only when it has no marker left to send.
+                Some(it) if it.open_since.is_some() && it.epoch < producer.epoch => {
+                    self.note_missing_marker(producer.id)
+                }
+                _ => _ = self.admissions.admitted.insert(producer.id, producer.epoch),
+            }
         }
     }
 
@@ -202,6 +210,9 @@ impl Partition {
             }
             _ => {}
         }
+        if serial > 0 && self.may_lack_marker_of(producer.id) {
+            return Err(MarkerError::Unavailable);
+        }
         // Before KIP-890 the next transaction has the same epoch, and a late repetition would end it.
         let last = self.admissions.decided.get(&producer.id).map(|(decision, _)| *decision);
         if serial > 0 && last >= Some((coordinator_epoch, serial)) {
@@ -211,7 +222,8 @@ impl Partition {
             BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
         self.append_of_client(&batch.expect("a marker has one short record"))
             .map_err(|_| MarkerError::Unavailable)?;
-        let Admissions { admitted, from_zero, decided, .. } = &mut self.admissions;
+        let Admissions { admitted, from_zero, decided, doubts, .. } = &mut self.admissions;
+        doubts.remove(&producer.id);
         admitted.remove(&producer.id);
         from_zero.remove(&producer.id);
         let now = self.groups.shard().now();

@@ -8,6 +8,7 @@
 //! they could decide without this one.
 
 use ::metadata::{Command, GroupId, LogCommand, NodeId, Outcome, META_GROUP};
+use coordinators::TERMS_SKIPPED;
 use net::audit::Origin;
 use raft::{Descriptor, EntryKind};
 use wal::repair::SurvivingReplica;
@@ -16,9 +17,6 @@ use wal::{HardState, Index, Owner, RecordRef, ReplicaId, Term, Wal, WalOptions};
 use super::{close_log, unreadable, RepairError, Site};
 use crate::shard::audit::Entries;
 use crate::shard::controller::COMMAND;
-
-/// No cluster has had so many elections since this node has last heard of one.
-const TERMS_SKIPPED: u64 = 1_000;
 
 /// What is left of a cluster on one of its nodes.
 #[derive(Debug)]

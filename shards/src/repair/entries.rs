@@ -7,10 +7,8 @@
 
 use std::ops::Range;
 
+use log::repair::RESERVED_OFFSETS;
 use wal::{Index, Term};
-
-/// More records than any log can have lost behind its end.
-pub(super) const RESERVED_OFFSETS: i64 = 10_000_000;
 
 /// The last entry that a checkpoint has passed, and the offset after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

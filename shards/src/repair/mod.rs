@@ -9,6 +9,8 @@ mod alone;
 mod entries;
 mod metadata;
 mod partition;
+mod producers;
+mod transactions;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -30,6 +32,7 @@ use crate::shard::replicas::storage;
 pub use self::metadata::MendedMetadata;
 pub use alone::Survey;
 pub use partition::{DamagedPartition, Loss, Plan, Remedy};
+pub use transactions::AbortedRecords;
 
 const MISSING: &str = "its replica is missing from the write-ahead log";
 
@@ -58,6 +61,15 @@ pub struct OfflinePartition {
     pub topic: Arc<str>,
     pub partition: i32,
     pub reason: String,
+}
+
+/// What a repair has done besides its plans.
+#[derive(Debug, Default)]
+pub struct Repaired {
+    /// The directory with the damaged files, below the data directory that had them, if there are any.
+    pub aside: Option<String>,
+    /// By the replica that has them.
+    pub aborted: BTreeMap<Owner, Vec<AbortedRecords>>,
 }
 
 /// How far a long part of the work is.
@@ -252,13 +264,12 @@ impl Site {
         known || self.log_of(owner).lost.is_some()
     }
 
-    /// Repairs what can be repaired, the metadata first. `options` are those of each shard's log. Answers the folder in
-    /// which the damaged files are, below the data folder that had them, if there are any.
+    /// Repairs what can be repaired, the metadata first. `options` are those of each shard's log.
     pub async fn repair(
         &self,
         damaged: &[DamagedPartition],
         options: WalOptions,
-    ) -> Result<Option<String>, RepairError> {
+    ) -> Result<Repaired, RepairError> {
         let shard_of =
             |partition: &DamagedPartition| shard_of(partition.owner.group, self.layout.shards);
         let mut by_shard: BTreeMap<ShardId, Vec<&Plan>> = BTreeMap::new();
@@ -274,6 +285,7 @@ impl Site {
             segments.link_kept().await?;
         }
         let aside = Aside::new(&self.folders, self.shard.wall_ms()).await?;
+        let mut aborted = BTreeMap::new();
         for (number, plans) in by_shard {
             let metadata = self.mended.as_ref().filter(|_| number == crate::META_SHARD);
             let needs_log = metadata.is_some() || plans.iter().any(|plan| plan.needs_log());
@@ -291,9 +303,9 @@ impl Site {
                 }
                 close_log(wal).await?;
             }
-            outcome?;
+            aborted.extend(outcome?);
         }
-        Ok(aside.used())
+        Ok(Repaired { aside: aside.used(), aborted })
     }
 
     /// A repair puts staged batches into the log, and they may be longer than its files.
@@ -327,10 +339,11 @@ impl Site {
         plans: &[&Plan],
         wal: Option<&Wal>,
         aside: &Aside,
-    ) -> Result<(), RepairError> {
+    ) -> Result<Vec<(Owner, Vec<AbortedRecords>)>, RepairError> {
         if let (Some(metadata), Some(wal)) = (metadata, wal) {
             metadata.write(self.folders.first(), wal).await?;
         }
+        let mut aborted = Vec::new();
         for plan in plans {
             // The files get a second name, which must be on their own disk.
             let data =
@@ -339,9 +352,10 @@ impl Site {
                 true => Some(aside.folder(data, plan.identity()).await?),
                 false => None,
             };
-            self.carry_out(plan, wal, folder.as_ref()).await?;
+            let records = self.carry_out(plan, wal, folder.as_ref()).await?;
+            aborted.push((plan.identity().owner, records));
         }
-        Ok(())
+        Ok(aborted)
     }
 
     /// How many shards the logs are of: each has its share of the budget.

@@ -8,9 +8,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinators::TERMS_SKIPPED;
 use log::repair::{
     is_placeholder, placeholder, read_staged, read_unsealed, term_of, unsealed_batches, LogSurvey,
-    UnsealedBatch,
+    UnsealedBatch, RESERVED_OFFSETS,
 };
 use log::{LogContext, Offset, PartitionIdentity, PartitionLog, SegmentConfig};
 use net::batch::BatchHeader;
@@ -25,11 +26,12 @@ use wal::{
 };
 
 use super::entries::{mend, Base, Content, Entry, FoundBatch, Mended, Restated, Staged};
-use super::{RepairError, Site};
+use super::producers::MendedLog;
+use super::{AbortedRecords, RepairError, Site};
 use crate::partition::control::Control;
 use crate::partition::log_archive::changes;
 use crate::partition::log_staging::staged_at;
-use crate::partition::producers::{Expiry, ProducerStates};
+use crate::partition::producers::Expiry;
 use crate::shard::replicas::storage::FIRST_INDEX;
 
 /// So much is written to the log before its durability is awaited.
@@ -78,6 +80,9 @@ pub struct Plan {
     head: Bytes,
     restated: Vec<Restated>,
     found: Vec<Place>,
+    log: MendedLog,
+    /// An earlier repair may have ended before its checkpoint.
+    may_be_resumed: bool,
     /// It was fenced before.
     is_fenced: bool,
     /// The term that the replica begins.
@@ -109,7 +114,7 @@ impl Plan {
     /// The segment that was being written is closed: another entry may follow its last batch now.
     fn closes(&self) -> bool {
         let needed = self.segments.as_ref().is_some_and(must_close);
-        needed || !self.restated.is_empty()
+        needed || self.may_be_resumed || !self.restated.is_empty()
     }
 }
 
@@ -411,7 +416,12 @@ impl Site {
         let keeps_entries =
             matches!(damaged, None | Some(Damage::UnderRepair)) && !mended.changes_entries();
         let only_closed = damaged.is_none() && !needs_checkpoint && !mended.changes_entries();
-        if needs_checkpoint || mended.changes_entries() {
+        let is_placeholder = |entry: &RecoveredEntry| {
+            entry.prefix.get(HEAD_BYTES..).is_some_and(|batch| is_placeholder(&identity, batch))
+        };
+        let may_be_resumed =
+            damaged.is_some() && surviving.replica.entries.iter().any(is_placeholder);
+        if needs_checkpoint || may_be_resumed || mended.changes_entries() {
             mended.restate_staged(&entries);
         }
         if let Some((start, last)) = log_start.zip(mended.restated.last()) {
@@ -431,7 +441,8 @@ impl Site {
         // Above every term that the replica may have been in, and every epoch that clients may have
         // seen: Raft's promises may be among what is lost.
         let terms = [own, last, restated, in_head, self.metadata.image.epochs_max()];
-        let term = terms.into_iter().max().unwrap_or_default().next();
+        let term = Term(terms.into_iter().max().unwrap_or_default().0 + TERMS_SKIPPED);
+        let log = MendedLog::of(base.index, &entries, &mended.restated);
         let is_fenced = damaged.is_some();
         let restated = mended.restated;
         let plan = Plan {
@@ -443,6 +454,8 @@ impl Site {
             head,
             restated,
             found,
+            log,
+            may_be_resumed,
             is_fenced,
             term,
         };
@@ -450,23 +463,19 @@ impl Site {
     }
 
     /// Repairs a partition; `wal` is the log of its shard, unless that is not needed, and `aside` the
-    /// folder for its damaged files, if some are replaced.
+    /// folder for its damaged files, if some are replaced. Returns the records that it has had to abort.
     pub(super) async fn carry_out(
         &self,
         plan: &Plan,
         wal: Option<&Wal>,
         aside: Option<&Dir>,
-    ) -> Result<(), RepairError> {
+    ) -> Result<Vec<AbortedRecords>, RepairError> {
         let owner = plan.identity.owner;
-        let producers = |found| {
-            let states = ProducerStates::of_transactions(plan.base.index, &found);
-            move |after, bytes_max| changes(&states, after, bytes_max)
-        };
         let Some(wal) = wal.filter(|_| plan.needs_log()) else {
             if let Some(segments) = &plan.segments {
-                segments.repair(aside, false, producers).await?;
+                segments.repair(aside, false).await?;
             }
-            return Ok(());
+            return Ok(Vec::new());
         };
         let close = plan.closes();
         if close && !plan.is_fenced {
@@ -475,17 +484,35 @@ impl Site {
         }
         self.restate(plan, wal).await?;
         if let Some(segments) = &plan.segments {
-            let checkpoint = segments.repair(aside, close, producers).await?;
-            if let Some(app) = checkpoint {
-                let (index, term) = (plan.base.index, plan.base.term);
-                let body: &[&[u8]] = &[&plan.head, &app];
-                wal.append(RecordRef::Checkpoint { owner, index, term, body })?;
-            }
+            segments.repair(aside, close).await?;
         }
+        let aborted = if close { self.write_checkpoint(plan, wal).await? } else { Vec::new() };
         let accepted = wal.accept_damage(owner, plan.term)?;
         wal.wait_durable(accepted.frame).await?;
         wal.discard_frames();
-        Ok(())
+        Ok(aborted)
+    }
+
+    async fn write_checkpoint(
+        &self,
+        plan: &Plan,
+        wal: &Wal,
+    ) -> Result<Vec<AbortedRecords>, RepairError> {
+        let Base { index, term, .. } = plan.base;
+        let new_log = LogSurvey::of_new_log(&self.context, &plan.identity, index, term);
+        let segments = plan.segments.as_ref().unwrap_or(&new_log);
+        let producers = self.new_producers(segments, &plan.log, wal).await?;
+        let app = match &producers {
+            Some(new) => {
+                let changes = |after, bytes_max| changes(&new.states, after, bytes_max);
+                segments.checkpoint(Some(&changes)).await?
+            }
+            None if plan.segments.is_some() => segments.checkpoint(None).await?,
+            None => return Ok(Vec::new()),
+        };
+        let body: &[&[u8]] = &[&plan.head, &app];
+        wal.append(RecordRef::Checkpoint { owner: plan.identity.owner, index, term, body })?;
+        Ok(producers.map(|new| new.aborted).unwrap_or_default())
     }
 
     /// The lengths of the entries that these repairs put into the log.
@@ -567,7 +594,7 @@ impl Site {
 
 impl Site {
     /// The records of an entry that is in the log.
-    async fn logged(
+    pub(super) async fn logged(
         &self,
         identity: &PartitionIdentity,
         wal: &Wal,
@@ -628,8 +655,7 @@ pub(super) fn is_data(entry: &RecoveredEntry) -> bool {
 
 /// Whether an entry skips offsets behind an end that was in doubt.
 fn is_reserved(identity: &PartitionIdentity, entry: &RecoveredEntry) -> bool {
-    let many = raft::head_of(entry).is_some_and(|(_, descriptor)| {
-        i64::from(descriptor.records) == super::entries::RESERVED_OFFSETS
-    });
+    let many = raft::head_of(entry)
+        .is_some_and(|(_, descriptor)| i64::from(descriptor.records) == RESERVED_OFFSETS);
     many && !entry.pointer && is_placeholder(identity, &entry.prefix[HEAD_BYTES..])
 }

@@ -35,6 +35,7 @@ mod large;
 mod late;
 mod leaving;
 mod links;
+mod lost_markers;
 mod members;
 mod mirrors;
 mod monitoring;

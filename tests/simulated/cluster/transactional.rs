@@ -225,6 +225,8 @@ pub struct Producer {
     pub bumps: bool,
     /// It sends late copies of some requests.
     pub copies: bool,
+    /// Of its transactions, from the next [`Producer::init`] on.
+    pub timeout: Duration,
     /// The topic of each record that was written in this epoch.
     written: Vec<&'static str>,
     /// Requests of this epoch that may still arrive, and that would change a later transaction of
@@ -248,14 +250,20 @@ impl Producer {
             epoch: -1,
             bumps,
             copies: false,
+            timeout: TIMEOUT,
             written: Vec::new(),
             strays: Cell::new(0),
         }
     }
 
+    /// The same instance in a later job.
+    pub fn on(self, client: &ClusterClient) -> Producer {
+        Producer { client: client.clone(), ..self }
+    }
+
     /// Gets a new epoch. A producer that has one says which it expects (KIP-360).
     pub async fn init(&mut self) -> Result<(), i16> {
-        let request = requests::init_producer(Some(&self.name), TIMEOUT.as_millis() as i32)
+        let request = requests::init_producer(Some(&self.name), self.timeout.as_millis() as i32)
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch);
         let answer = self.call(&[request], 5, |answer| answer.error_code, &Cell::new(0)).await?;

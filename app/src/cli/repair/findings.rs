@@ -1,11 +1,13 @@
 //! What a repair has found and done, as text and as JSON.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use serde_json::{json, Value};
-use shards::repair::{DamagedPartition, Loss, MendedMetadata, Remedy};
+use shards::repair::{AbortedRecords, DamagedPartition, Loss, MendedMetadata, Remedy};
+use wal::Owner;
 
 #[derive(Default)]
 pub struct Findings<'a> {
@@ -13,6 +15,8 @@ pub struct Findings<'a> {
     pub partitions: &'a [DamagedPartition],
     /// Once the repair is done: the folders that have the damaged files.
     pub repaired: Option<Vec<PathBuf>>,
+    /// By replica: the records that the repair has aborted.
+    pub aborted: BTreeMap<Owner, Vec<AbortedRecords>>,
 }
 
 impl Findings<'_> {
@@ -30,7 +34,10 @@ impl Findings<'_> {
     /// The text that follows [`Findings::damage`].
     pub fn outcome(&self) -> String {
         match &self.repaired {
-            Some(places) => done(self.repairable(), places),
+            Some(places) => {
+                let aborted = self.aborted().map(|(it, records)| describe_aborted(it, records));
+                aborted.chain([done(self.repairable(), places)]).collect()
+            }
             None if self.metadata.is_some() || !self.partitions.is_empty() => String::new(),
             None => "no partition needs a repair\n".to_owned(),
         }
@@ -41,13 +48,41 @@ impl Findings<'_> {
             json!({ "damage": damaged.fault, "changes_may_be_lost": damaged.are_changes_in_doubt })
         });
         let folders = self.repaired.iter().flatten().map(|path| path.to_string_lossy());
+        let aborted = self.aborted().map(|(damaged, records)| {
+            json!({
+                "topic": &*damaged.topic,
+                "partition": damaged.partition,
+                "producer_id": records.producer_id,
+                "first_offset": records.offsets.start,
+                "last_offset": records.offsets.end - 1,
+            })
+        });
         json!({
             "metadata": metadata,
             "partitions": self.partitions.iter().map(partition_json).collect::<Value>(),
             "repaired": self.repaired.is_some(),
             "damaged_files_in": folders.collect::<Value>(),
+            "aborted_transactions": aborted.collect::<Value>(),
         })
     }
+
+    fn aborted(&self) -> impl Iterator<Item = (&DamagedPartition, &AbortedRecords)> {
+        self.partitions.iter().flat_map(|damaged| {
+            let all = self.aborted.get(&damaged.owner).into_iter().flatten();
+            all.map(move |records| (damaged, records))
+        })
+    }
+}
+
+fn describe_aborted(damaged: &DamagedPartition, records: &AbortedRecords) -> String {
+    format!(
+        "\ntopic {} partition {}: the records of producer {} at {} are aborted, because their \
+         transaction's marker may be lost; it may have committed in other partitions\n",
+        damaged.topic,
+        damaged.partition,
+        records.producer_id,
+        offsets(&records.offsets)
+    )
 }
 
 fn partition_json(damaged: &DamagedPartition) -> Value {

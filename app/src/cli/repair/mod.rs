@@ -14,7 +14,7 @@ use bootstrap::Identity;
 use clap::{ArgMatches, Command};
 use rt::{Either, Shard};
 use shards::metadata::NodeId;
-use shards::repair::{DamagedPartition, Progress, RepairError, Site};
+use shards::repair::{Progress, RepairError, Site};
 use wal::folders::Folders;
 use wal::WalOptions;
 
@@ -97,16 +97,13 @@ impl Job {
             return Ok(());
         };
         let damaged = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;
-        let mut findings =
-            Findings { metadata: site.damaged_metadata(), partitions: &damaged, repaired: None };
+        let metadata = site.damaged_metadata();
+        let mut findings = Findings { metadata, partitions: &damaged, ..Findings::default() };
         self.format.preview(&findings.damage());
         let repairable = findings.repairable();
         let repaired = match repairable == Repairable::default() {
             true => Ok(()),
-            false => {
-                let places = self.repair(shard, &site, &damaged, repairable).await;
-                places.map(|places| findings.repaired = Some(places))
-            }
+            false => self.repair(shard, &site, &mut findings).await,
         };
         self.format.show(&findings.outcome(), &findings.json());
         repaired?;
@@ -121,21 +118,22 @@ impl Job {
         }
     }
 
-    /// Repairs if that is confirmed. Returns the folders that have the damaged files.
+    /// Repairs if that is confirmed. Adds what it has done to the findings.
     async fn repair(
         &self,
         shard: &Shard,
         site: &Site,
-        damaged: &[DamagedPartition],
-        repairable: Repairable,
-    ) -> Result<Vec<PathBuf>, Failure> {
-        self.confirm(repairable)?;
+        findings: &mut Findings<'_>,
+    ) -> Result<(), Failure> {
+        self.confirm(findings.repairable())?;
         let options = WalOptions::for_shards(self.budget_bytes, site.shards());
-        let repairing = site.repair(damaged, options);
-        let aside = watched(shard, site, Step::Repair, repairing).await.map_err(failed)?;
+        let repairing = site.repair(findings.partitions, options);
+        let repaired = watched(shard, site, Step::Repair, repairing).await.map_err(failed)?;
         let folders = [&self.folder].into_iter().chain(&self.more);
-        let places = folders.filter_map(|folder| Some(folder.join(aside.as_ref()?)));
-        Ok(places.filter(|place| place.is_dir()).collect())
+        let places = folders.filter_map(|folder| Some(folder.join(repaired.aside.as_ref()?)));
+        findings.repaired = Some(places.filter(|place| place.is_dir()).collect());
+        findings.aborted = repaired.aborted;
+        Ok(())
     }
 
     /// Goes on if that is asked for.

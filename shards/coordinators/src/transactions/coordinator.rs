@@ -1,11 +1,13 @@
 //! The transactional ids of one partition of `__transaction_state`: a synchronous state machine.
 //!
-//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `give_way`. After
+//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`, `give_way`, and those of `recovery`. After
 //! each one the owner takes `records` for the log, and `decided` to write markers once these records are
 //! committed. State changes before its record is in the log, so every answer must wait for that too.
 //!
 //! An event that lacks a new producer id changes nothing and fails with `Unavailable`. The owner then
 //! sets `spare_id` and repeats it.
+
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use net::builder::Marker;
 use rt::Instant;
 
 use super::idle::{IdleIds, NodeIds, Origin, Usage, User};
+use super::outcomes::{History, LogPosition};
 use super::{records, Producer, State, TopicPartition, Transaction, TransactionError};
 use crate::journal::{max_bytes, RawRecord};
 use crate::Now;
@@ -32,6 +35,8 @@ pub(super) struct Coordinator {
     pub records: Vec<RawRecord>,
     /// The ids whose transactions need markers.
     pub decided: Vec<String>,
+    /// The ids whose transactions were ongoing when a recovery may have cut the coordinator's log.
+    pub recovered: BTreeSet<String>,
     /// The memory of `transactions`.
     kept: Share,
     idle: IdleIds,
@@ -141,6 +146,11 @@ impl Coordinator {
                 (Producer { epoch: known.producer.epoch + 1, ..known.producer }, known.former_id)
             }
         };
+        let known = self.transactions.get(id);
+        let mut history = known.map(|it| it.history.clone()).unwrap_or_default();
+        if known.is_some_and(|it| it.producer.id != producer.id) {
+            history.restart_epochs();
+        }
         let empty = Transaction {
             producer,
             timeout_ms,
@@ -151,6 +161,7 @@ impl Coordinator {
             former_id,
             next_id: None,
             allows_retry: expected.is_some(),
+            history,
         };
         let usage = match self.transactions.contains_key(id) {
             true => Usage::Repeated,
@@ -180,7 +191,8 @@ impl Coordinator {
             (next.state, next.started_ms, next.allows_retry) = (State::Ongoing, now.wall_ms, false);
         }
         next.partitions.extend(partitions.iter().cloned());
-        if max_bytes(&self.record(id, &next)) > batch_max_bytes {
+        let growth_bytes = History::growth_max_bytes(next.partitions.len());
+        if max_bytes(&self.record(id, &next)) + growth_bytes > batch_max_bytes {
             return Err(TransactionError::TooLarge);
         }
         let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
@@ -276,11 +288,18 @@ impl Coordinator {
         self.decide(now, id, known, Marker::Abort, true).map(drop)
     }
 
-    /// A partition has its marker. This is not stored: the next coordinator writes all markers again.
-    pub fn marked(&mut self, id: &str, partition: &TopicPartition) {
-        if self.transactions.get_mut(id).expect("it is ending").partitions.remove(partition) {
-            self.kept.set(self.kept.amount() - partition_bytes(partition));
+    /// A partition has its marker, and may have reported where the transaction began there. This is stored
+    /// only by `complete`: before that, the next coordinator writes all markers again.
+    pub fn marked(&mut self, id: &str, partition: &TopicPartition, start: Option<LogPosition>) {
+        let known = self.transactions.get_mut(id).expect("it is ending");
+        if !known.partitions.remove(partition) {
+            return;
         }
+        let freed_bytes = partition_bytes(partition) + known.history.kept_bytes();
+        let marker =
+            if known.state == State::PrepareCommit { Marker::Commit } else { Marker::Abort };
+        known.history.note(partition, start, marker, known.epoch_above_batches());
+        self.kept.set(self.kept.amount() + known.history.kept_bytes() - freed_bytes);
     }
 
     /// All partitions have their markers.
@@ -294,6 +313,7 @@ impl Coordinator {
         };
         if let Some(id) = next.next_id.take() {
             (next.former_id, next.producer) = (Some(next.producer.id), Producer { id, epoch: 0 });
+            next.history.restart_epochs();
         }
         self.store(now, id, next);
     }
@@ -369,6 +389,7 @@ impl Coordinator {
 
     fn store(&mut self, now: Now, id: &str, mut next: Transaction) {
         next.updated_ms = now.wall_ms;
+        self.recovered.remove(id);
         self.records.push(self.record(id, &next));
         self.idle.used(id, now.wall_ms, next.state.is_idle());
         self.apply(now, id, next);
@@ -408,7 +429,13 @@ fn partition_bytes((topic, _): &TopicPartition) -> usize {
 impl Transaction {
     /// An estimate of its memory.
     fn kept_bytes(&self, id: &str) -> usize {
-        id_bytes(id) + self.partitions.iter().map(partition_bytes).sum::<usize>()
+        let partitions: usize = self.partitions.iter().map(partition_bytes).sum();
+        id_bytes(id) + partitions + self.history.kept_bytes()
+    }
+
+    /// Of a decided transaction. If its decision allows a retry, it has raised the epoch.
+    fn epoch_above_batches(&self) -> i16 {
+        self.producer.epoch.saturating_add((!self.allows_retry).into())
     }
 
     /// The producer before the last change of the epoch.

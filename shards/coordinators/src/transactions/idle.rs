@@ -327,7 +327,7 @@ fn parts(id: &str) -> Vec<(&[u8], bool)> {
 }
 
 /// FNV-1a with 64 bits.
-fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
+pub(super) fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, it| {
         (hash ^ u64::from(it)).wrapping_mul(0x100_0000_01b3)
     })

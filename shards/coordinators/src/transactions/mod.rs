@@ -5,10 +5,11 @@
 //! partitions a transaction writes to, and then the decision. Once the decision is committed, it
 //! writes a *marker* to each of these partitions, and so does every later leader until all have one.
 //! `coordinator` holds the rules, [`records`] the bytes of the topic, and [`runtime`] the I/O. `idle`
-//! chooses the ids that expire early.
+//! chooses the ids that expire early, and [`outcomes`] serves partitions that have lost a marker.
 
 mod coordinator;
 mod idle;
+pub mod outcomes;
 mod pause;
 pub mod records;
 pub mod runtime;
@@ -87,6 +88,7 @@ pub struct Transaction {
     pub next_id: Option<i64>,
     /// Whether a request with the previous epoch is a retry. If not, that producer is fenced.
     pub allows_retry: bool,
+    pub history: outcomes::History,
 }
 
 /// Why a coordinator refuses a request. Nodes send these to each other by their numbers.

@@ -4,6 +4,7 @@
 //! Unlike Kafka 4.1, the value has all that a retry after a fail-over needs (KAFKA-20310). Pure.
 
 use super::idle::{Origin, Usage, User};
+use super::outcomes::History;
 use super::{Producer, State, Transaction};
 use crate::journal::RawRecord;
 use crate::wire::{by_topic, exactly, Reader, RecordError, Writer};
@@ -18,6 +19,8 @@ const ALLOWS_RETRY_TAG: u32 = 10_000;
 const USER_TAG: u32 = 10_001;
 /// When the id was created, or no bytes if it is in repeated use. Older releases skip it.
 const USAGE_TAG: u32 = 10_002;
+/// See [`History::encode`]. Older releases skip it, and drop it when they rewrite the id.
+const HISTORY_TAG: u32 = 10_003;
 
 /// The record of a transactional id.
 pub fn encode(id: &str, transaction: Option<&Transaction>) -> RawRecord {
@@ -60,6 +63,7 @@ fn encode_value(value: &Transaction, Origin { user, usage }: Origin) -> bytes::B
         Usage::Single { created_ms } => Some(created_ms.to_be_bytes()),
         Usage::Unknown | Usage::Repeated => None,
     };
+    let history = value.history.encode();
     let tagged = [
         former.as_ref().map(|id| (FORMER_ID_TAG, &id[..])),
         next.as_ref().map(|id| (NEXT_ID_TAG, &id[..])),
@@ -67,6 +71,7 @@ fn encode_value(value: &Transaction, Origin { user, usage }: Origin) -> bytes::B
         user.as_ref().map(|user| (USER_TAG, &user[..])),
         created.as_ref().map(|time| (USAGE_TAG, &time[..])),
         (usage == Usage::Repeated).then_some((USAGE_TAG, &[][..])),
+        Some((HISTORY_TAG, &history[..])),
     ];
     out.tagged(&tagged.into_iter().flatten().collect::<Vec<_>>());
     out.finish()
@@ -107,6 +112,7 @@ fn decode_value(bytes: &[u8]) -> Result<(Transaction, Origin), RecordError> {
         reader.skip_tags()?;
         Ok(numbers.into_iter().map(move |number| (topic.clone(), number)))
     })?;
+    let has_used_epoch = state != State::Empty as u8;
     let mut value = Transaction {
         producer,
         timeout_ms,
@@ -117,6 +123,7 @@ fn decode_value(bytes: &[u8]) -> Result<(Transaction, Origin), RecordError> {
         former_id: None,
         next_id: None,
         allows_retry: false,
+        history: History::from_epoch(producer.epoch.saturating_add(has_used_epoch.into())),
     };
     // A single use raises the epoch at most once, which helps if an older release has written the record.
     let is_repeated = producer.epoch > 1 || (producer.epoch == 1 && value.state == State::Empty);
@@ -135,6 +142,7 @@ fn decode_value(bytes: &[u8]) -> Result<(Transaction, Origin), RecordError> {
                 usage =
                     Usage::Single { created_ms: i64::from_be_bytes(exactly(bytes, "creation")?) }
             }
+            HISTORY_TAG => value.history = History::decode(bytes)?,
             _ => {}
         }
         Ok(())

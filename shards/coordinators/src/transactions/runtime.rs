@@ -5,7 +5,7 @@
 //! producer with a wrong error, or admit a write to a transaction that has ended.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use rt::{AnyMutation, Instant, Mutation, Notify, Shard};
 
 use super::coordinator::Coordinator;
 use super::idle::{Expired, NodeIds, User};
+use super::outcomes::{Fate, Inquiry, LogPosition};
 use super::pause::Pause;
 use super::{
     records, Producer, State, TopicPartition, Transaction, TransactionError, TRANSACTIONS_TOPIC,
 };
 use crate::journal::{read_all, CoordinatorLog, Journal};
 use crate::led::{Absent, Led, Running};
-use crate::Now;
+use crate::{follows_recovery, Now};
 
 #[cfg(test)]
 mod tests;
@@ -53,7 +54,7 @@ pub struct Decision {
     /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
     /// Rises with each decision, so that a partition recognises a late repetition. Its high bits repeat
-    /// the epoch, since an operator's marker can force another one on the field above. 0 if an operator has decided.
+    /// the epoch, since an operator's marker can force another one on the field above. 0 if no coordinator has sent it.
     pub serial: u64,
 }
 
@@ -73,7 +74,8 @@ pub trait Cluster {
     /// A producer id that was never used; `None` if there is none at the moment.
     fn producer_id(&self) -> LocalFuture<Option<i64>>;
 
-    /// Makes one attempt. Succeeds when the marker is committed, or if the topic is deleted.
+    /// Makes one attempt. Succeeds when the marker is committed, or if the topic is deleted. The partition
+    /// may report where the transaction began in its log.
     ///
     /// Nothing is sent before the future is polled. The marker has an effect only on the topic and
     /// in the leader epoch that the partition has had at this call.
@@ -81,7 +83,7 @@ pub trait Cluster {
         &self,
         partition: &TopicPartition,
         decision: Decision,
-    ) -> LocalFuture<Result<(), MarkerError>>;
+    ) -> LocalFuture<Result<Option<LogPosition>, MarkerError>>;
 }
 
 /// A request that partitions belong to a transaction.
@@ -149,7 +151,7 @@ impl Transactions {
             (self.shard.clone(), self.config.clone(), self.serial.clone());
         let (pause, markers_wait) = (self.pause.clone(), self.markers_wait);
         self.led.lead(partition, log, async move |journal| {
-            let coordinator = RefCell::new(load(&shard, journal.log()).await?);
+            let coordinator = RefCell::new(load(&shard, journal.log(), epoch).await?);
             let running = Rc::new(PartitionTransactions {
                 shard: shard.clone(),
                 epoch,
@@ -231,17 +233,25 @@ impl Transactions {
         NodeIds::of(&self.shard).expired()
     }
 
-    /// AddPartitionsToTxn, AddOffsetsToTxn, and the first write to a partition.
+    /// AddPartitionsToTxn and AddOffsetsToTxn.
     pub async fn add(&self, partition: i32, addition: Addition) -> Result<(), TransactionError> {
+        self.led.wait_for(partition).await?.add(&addition, true).await
+    }
+
+    /// The first write to a partition.
+    pub async fn admit(&self, partition: i32, addition: Addition) -> Result<(), TransactionError> {
+        self.led.wait_for(partition).await?.add(&addition, false).await
+    }
+
+    /// The fate of each transaction, in the same order.
+    pub async fn inquire(
+        &self,
+        partition: i32,
+        inquiries: &[Inquiry],
+    ) -> Result<Vec<Fate>, TransactionError> {
         let running = self.led.wait_for(partition).await?;
-        let Addition { id, producer, partitions, verify_only } = &addition;
-        let (producer, max_bytes) =
-            (running.as_seen(id, *producer), running.journal.batch_max_bytes());
-        let event = |coordinator: &mut Coordinator, now| match verify_only {
-            true => coordinator.verify(id, producer, partitions),
-            false => coordinator.add(now, (id, producer), partitions, max_bytes),
-        };
-        running.request(id, event).await
+        // No id is empty, so the request waits for no markers. They may be waiting for its response.
+        running.request("", |coordinator, now| coordinator.inquire(now, inquiries)).await
     }
 
     /// EndTxn; `bumps` from version 5 on. Resolves when the decision is committed, with the producer of
@@ -300,13 +310,24 @@ impl Transactions {
     }
 }
 
-async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, String> {
+async fn load(shard: &Shard, log: &dyn CoordinatorLog, epoch: i32) -> Result<Coordinator, String> {
     let mut transactions = BTreeMap::new();
+    let mut recovered = BTreeSet::new();
     let reading = read_all(shard, log, |batch, record| {
         match records::decode_with_origin(record.key.unwrap_or_default(), record.value) {
             _ if batch.header.is_control() => {}
-            Ok((id, Some(found))) => drop(transactions.insert(id, found)),
-            Ok((id, None)) => drop(transactions.remove(&id)),
+            Ok((id, Some(found))) => {
+                let is_ongoing = found.0.state == State::Ongoing;
+                match is_ongoing && follows_recovery(batch.header.partition_leader_epoch, epoch) {
+                    true => recovered.insert(id.clone()),
+                    false => recovered.remove(&id),
+                };
+                transactions.insert(id, found);
+            }
+            Ok((id, None)) => {
+                recovered.remove(&id);
+                transactions.remove(&id);
+            }
             Err(error) => {
                 tracing::error!(record.offset, "skipped a record of {TRANSACTIONS_TOPIC}: {error}")
             }
@@ -314,6 +335,7 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, St
     });
     reading.await?;
     let mut coordinator = Coordinator::restore(Now::on(shard), transactions);
+    coordinator.recovered = recovered;
     coordinator.count_in(&Allowances::of(shard).transactions);
     if !shard.is_mutated(AnyMutation::KeepEndedIds) {
         coordinator.give_way_in(NodeIds::of(shard));
@@ -351,6 +373,27 @@ impl Running for PartitionTransactions {
 }
 
 impl PartitionTransactions {
+    /// `is_explicit`: the client has asked for it in a request of its own, as before KIP-890.
+    async fn add(
+        self: &Rc<Self>,
+        addition: &Addition,
+        is_explicit: bool,
+    ) -> Result<(), TransactionError> {
+        let Addition { id, producer, partitions, verify_only } = addition;
+        let producer = self.as_seen(id, *producer);
+        let max_bytes = self.journal.batch_max_bytes();
+        let event = |coordinator: &mut Coordinator, now| {
+            if *verify_only {
+                return coordinator.verify(id, producer, partitions);
+            }
+            if is_explicit {
+                coordinator.check_not_recovered(now, id, producer)?;
+            }
+            coordinator.add(now, (id, producer), partitions, max_bytes)
+        };
+        self.request(id, event).await
+    }
+
     async fn request<T>(
         self: &Rc<Self>,
         id: &str,
@@ -471,8 +514,9 @@ impl PartitionTransactions {
                 false => self.journal.log().is_leader().await,
             };
             match if leads { attempt.await } else { Err(MarkerError::Unavailable) } {
-                Ok(()) | Err(MarkerError::ProducerFenced) => {
-                    return self.coordinator.borrow_mut().marked(id, partition)
+                Ok(start) => return self.coordinator.borrow_mut().marked(id, partition, start),
+                Err(MarkerError::ProducerFenced) => {
+                    return self.coordinator.borrow_mut().marked(id, partition, None)
                 }
                 // If the next attempt is sent, there is no later coordinator: an operator has
                 // written that marker.

@@ -181,7 +181,7 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
                 expected
             );
             let aside = shard.create_dir("/data/damaged").await.unwrap();
-            found.repair(Some(&aside), false, |_| |_, _| unreachable!()).await.unwrap();
+            found.repair(Some(&aside), false).await.unwrap();
             assert!(aside.exists(&holes_name(Offset(13))).await.unwrap());
             assert_eq!(survey().await.faults(), [""; 0]);
             let repaired = stopped().await.open(0, small_segments()).await;

@@ -102,7 +102,7 @@ async fn write(
     }
     let written =
         broker.shard().timeout(PATIENCE, markers::write(&broker, &partition, decision)).await;
-    written.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(|error| match error {
+    written.map_err(|_| ErrorCode::RequestTimedOut)?.map(drop).map_err(|error| match error {
         MarkerError::Unavailable => ErrorCode::NotLeaderOrFollower,
         MarkerError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         MarkerError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,

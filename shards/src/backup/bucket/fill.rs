@@ -15,13 +15,17 @@ use backup::replay::{replay, Depth, Found};
 use backup::{history, Catalog, Error, PartitionKey};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::partition_of;
+use log::repair::RESERVED_OFFSETS;
 use metadata::{Restore, TopicId};
+use net::batch::{Batch, BatchHeader};
+use net::builder::{BatchBuilder, Marker};
 use wal::{GroupId, Term};
 
 use super::offsets::{self, Offsets};
 use super::Bucket;
 use crate::config::TopicConfig;
 use crate::partition::control::Control;
+use crate::partition::producers::ActiveProducer;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::import::Import;
@@ -65,6 +69,13 @@ pub(crate) fn must_download(config: &TopicConfig) -> bool {
 /// The settings of one topic may change during its restore, so its order has decided.
 fn downloads(restore: &Restore, config: &TopicConfig) -> bool {
     restore.download || (restore.topic.is_none() && must_download(config))
+}
+
+/// Whether a batch is a repair's placeholder in the middle of a log. Behind the one that ends a cut log, the leader
+/// has written the missing markers.
+fn may_hide_markers(header: &BatchHeader) -> bool {
+    let offsets = header.next_offset() - header.base_offset;
+    header.is_control() && !header.has_producer() && offsets != RESERVED_OFFSETS
 }
 
 /// Runs for as long as the shard lives.
@@ -122,7 +133,8 @@ async fn round(
     };
     // An earlier leader may have finished, and clients may have written since.
     serve_decided(broker).await;
-    let mut fill = Fill { broker, bucket, restore, source: &source, problem: None };
+    let unended = BTreeSet::new();
+    let mut fill = Fill { broker, bucket, restore, source: &source, problem: None, unended };
     if fill.goes_on() {
         bucket.progress.borrow_mut().all_bytes = fill.all_bytes();
         fill.run(led).await?;
@@ -136,6 +148,8 @@ struct Fill<'a> {
     restore: &'a Restore,
     source: &'a Catalog,
     problem: Option<String>,
+    /// Partitions and producer ids of transactions that had no room for an abort marker among lost offsets.
+    unended: BTreeSet<(PartitionKey, i64)>,
 }
 
 /// A partition that this shard leads, and what it is to get.
@@ -151,6 +165,10 @@ impl Target {
     fn import<'a>(&'a self, broker: &'a Broker) -> Import<'a> {
         let (partition, term, patience) = (&self.partition, self.term, Duration::MAX);
         Import { broker, partition, term, goes_on: &|it| it.config().is_restoring, patience }
+    }
+
+    fn open_transactions(&self) -> Vec<ActiveProducer> {
+        self.partition.borrow().producers().active().filter(|it| it.txn_start_offset >= 0).collect()
     }
 
     fn name(&self) -> String {
@@ -253,7 +271,10 @@ impl Fill<'_> {
             } else if let Err(error) = batch.check_crc() {
                 // Releases before 0.7.0 have uploaded such batches in intact blocks.
                 self.lose(target, base..end, &error).await?;
+            } else if may_hide_markers(&batch.header) {
+                self.skip_lost(target, base..end).await?;
             } else {
+                let batch = self.aborting_unended(target, batch);
                 self.check(target, import.append(&batch).await)?;
                 self.bucket.progress.borrow_mut().bytes += batch.bytes.len() as u64;
             }
@@ -268,12 +289,44 @@ impl Fill<'_> {
         offsets: Range<i64>,
         error: &dyn Display,
     ) -> Option<()> {
-        let import = target.import(self.broker);
         self.accepts(&target.name(), &offsets, error).then_some(())?;
+        self.skip_lost(target, offsets).await
+    }
+
+    /// Aborts the open transactions. Their markers may be among these offsets, and the next marker of the same
+    /// producer would decide for them.
+    async fn skip_lost(&mut self, target: &Target, offsets: Range<i64>) -> Option<()> {
+        let import = target.import(self.broker);
         self.check(target, import.skip_to(offsets.start).await)?;
-        // Their markers may be lost, and the next marker of the same producer would decide for them.
+        self.check(target, import.committed().await)?;
+        for open in target.open_transactions() {
+            self.note(format!(
+                "the transaction of producer {} from offset {} of {} is aborted, because its marker may \
+                 be lost; it may have committed in other partitions",
+                open.producer_id,
+                open.txn_start_offset,
+                target.name()
+            ));
+        }
         self.check(target, import.abort_open(offsets.end).await)?;
+        self.check(target, import.committed().await)?;
+        let key = target.partition.borrow().key();
+        self.unended.extend(target.open_transactions().iter().map(|it| (key, it.producer_id)));
         self.check(target, import.skip_to(offsets.end).await)
+    }
+
+    /// Turns the next marker of such a transaction into an abort.
+    fn aborting_unended(&mut self, target: &Target, batch: Batch) -> Batch {
+        let BatchHeader { producer_id, producer_epoch, max_timestamp, .. } = batch.header;
+        let Some((_, epoch)) = Marker::read(&batch.header, &batch.bytes) else { return batch };
+        if !self.unended.remove(&(target.partition.borrow().key(), producer_id)) {
+            return batch;
+        }
+        let abort =
+            BatchBuilder::marker(Marker::Abort, producer_id, producer_epoch, epoch, max_timestamp);
+        let mut abort = abort.expect("a marker has one short record");
+        abort.header.place(batch.header.base_offset, 0);
+        abort
     }
 
     /// `None` if a step has failed. That is no problem if the restore or the term has ended.

@@ -3,6 +3,7 @@
 //! The metadata do not know which replicas are healthy, so every decision begins with a survey of them.
 
 pub(crate) mod failed_reads;
+pub(crate) mod outcomes;
 pub(crate) mod refill;
 pub mod replacement;
 pub mod revival;

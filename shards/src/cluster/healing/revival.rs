@@ -8,9 +8,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinators::TERMS_SKIPPED;
 use metadata::{Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL};
 use wal::{GroupId, Term};
 
+use super::outcomes;
 use crate::cluster::placement::{Budget, Spread};
 use crate::shard::nodes::view::NodeView;
 use crate::shard::replicas::survey::Survey;
@@ -20,8 +22,6 @@ use crate::shard::Broker;
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.
 pub const PATIENCE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(250);
-/// Added to the highest known term, so that the new term is above any that a lost replica may have reached.
-const TERMS_SKIPPED: u64 = 1_000;
 /// Partitions in one command, so that it is never too long.
 const PARTITIONS_MAX: usize = 500;
 
@@ -143,6 +143,7 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
+        rt::join_all(Vec::from_iter(some.iter().map(|it| outcomes::pass_on(broker, it)))).await;
         let able = broker.nodes_that(NodeView::may_store);
         let tight = able.iter().filter(|node| {
             let view = broker.view_of(**node);

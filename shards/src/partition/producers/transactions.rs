@@ -3,13 +3,29 @@
 //! A transaction ends for readers when its marker is committed. An aborted one stays in memory, with
 //! 32 bytes, until retention or compaction has removed its records from this replica. Pure.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use log::repair::Uncommitted;
 use log::{AbortedTransaction, Transactions};
+use net::builder::Marker;
 use wal::Index;
 
 use super::{BatchInfo, Committed, Kind, Producer, ProducerStates, Status};
+
+/// The transactions of a log that are not committed.
+#[derive(Debug)]
+pub struct KnownTransactions {
+    /// In the order of their markers.
+    pub aborted: Vec<AbortedTransaction>,
+    /// By producer id.
+    pub open: BTreeMap<i64, OpenTransaction>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct OpenTransaction {
+    pub epoch: i16,
+    pub first_offset: i64,
+    pub last_sequence: i32,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct AbortedList {
@@ -94,6 +110,23 @@ impl ProducerStates {
         found
     }
 
+    /// How the transaction has ended that has this producer's batch at this offset; None if it is open.
+    /// Below [`Self::aborted_floor`], that holds only for a batch that this replica still has.
+    pub fn outcome(&self, producer_id: i64, offset: i64) -> Option<Marker> {
+        let committed = self.producers.get(&producer_id).and_then(|it| it.committed.as_ref());
+        if committed.and_then(|it| it.status.open_since).is_some_and(|first| first <= offset) {
+            return None;
+        }
+        let aborted = self.aborted_between(offset, offset + 1);
+        let is_aborted = aborted.iter().any(|it| it.producer_id == producer_id);
+        Some(if is_aborted { Marker::Abort } else { Marker::Commit })
+    }
+
+    /// Aborted transactions that end below this offset are forgotten.
+    pub fn aborted_floor(&self) -> i64 {
+        self.aborted.floor
+    }
+
     /// This replica has no aborted records below this offset any more.
     pub fn forget_aborted(&mut self, below: i64) {
         let list = &mut self.aborted;
@@ -110,18 +143,19 @@ impl ProducerStates {
     pub fn reset(&self, index: Index, end: i64) -> ProducerStates {
         let all = self.aborted.entries.iter().map(|(_, aborted)| *aborted);
         let (aborted, cut): (Vec<_>, Vec<_>) = all.partition(|it| it.marker_offset < end);
-        let open =
-            self.producers.iter().filter_map(|(id, it)| Some((*id, it.status()?.open_since?)));
-        let open = open.chain(cut.iter().map(|it| (it.producer_id, it.first_offset)));
-        let open =
-            open.filter(|(_, first)| *first < end).map(|(id, first)| (id, (0, first))).collect();
-        ProducerStates::of_transactions(index, &Uncommitted { aborted, open })
+        // Their sequences are unknown. The one after the highest is 0.
+        let since =
+            |epoch, first_offset| OpenTransaction { epoch, first_offset, last_sequence: i32::MAX };
+        let open = self.active().map(|it| (it.producer_id, since(it.epoch, it.txn_start_offset)));
+        let open = open.chain(cut.iter().map(|it| (it.producer_id, since(0, it.first_offset))));
+        let open = open.filter(|(_, it)| (0..end).contains(&it.first_offset)).collect();
+        ProducerStates::of_transactions(index, &KnownTransactions { aborted, open })
     }
 
-    /// A state as of this entry that knows these transactions, and no sequences.
+    /// A state as of this entry that knows these transactions, and no other producers.
     pub fn of_transactions(
         index: Index,
-        Uncommitted { aborted, open }: &Uncommitted,
+        KnownTransactions { aborted, open }: &KnownTransactions,
     ) -> ProducerStates {
         // Their own indexes are unknown, but each has had an entry.
         let mut states =
@@ -130,10 +164,11 @@ impl ProducerStates {
             states.committed(states.last_index.next());
             states.aborted.push(states.last_index, *aborted);
         }
-        for (&id, &(epoch, first_offset)) in open {
-            // The sequence after the highest one is 0.
-            let info =
-                BatchInfo { kind: Kind::Transactional, ..BatchInfo::new(id, epoch, i32::MAX, 0) };
+        for (&id, &OpenTransaction { epoch, first_offset, last_sequence }) in open {
+            let info = BatchInfo {
+                kind: Kind::Transactional,
+                ..BatchInfo::new(id, epoch, last_sequence, 0)
+            };
             states.appended(&info, first_offset, states.last_index.next(), -1);
         }
         states.committed(index);

@@ -21,6 +21,7 @@ use rt::local::oneshot;
 use wal::{FieldError, Fields, GroupId};
 
 use super::leader_calls::{ask, home_of, ADMIT};
+use super::lost_markers;
 use crate::partition::backlog::Begun;
 use crate::partition::failed_batches::Boundary;
 use crate::partition::{AppendError, PartitionRef};
@@ -118,6 +119,12 @@ pub async fn admit(
     let (id, group) = (&*claim.transactional_id, partition.borrow().identity().owner.group);
     // The marker of the previous transaction often arrives after the first ticket was taken.
     loop {
+        if partition.borrow().may_lack_marker_of(producer.id) {
+            lost_markers::settle(broker, std::slice::from_ref(partition)).await;
+            if partition.borrow().may_lack_marker_of(producer.id) {
+                return Err(TransactionError::Unavailable.into());
+            }
+        }
         let Some(ticket) = partition.borrow().ticket(producer)? else { return Ok(()) };
         if id.is_empty() {
             return Err(TransactionError::InvalidId.into());
@@ -159,7 +166,7 @@ pub(crate) async fn answer(
         Some(named) => {
             broker
                 .transactions()
-                .add(number, Addition { id, producer, partitions: vec![named], verify_only })
+                .admit(number, Addition { id, producer, partitions: vec![named], verify_only })
                 .await
         }
         None => Err(TransactionError::Unavailable),

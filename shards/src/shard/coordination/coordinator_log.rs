@@ -15,6 +15,7 @@ use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, ReadRequest};
 use metadata::{ConfigResource, Image, TopicId, FIRST_TERM};
 use net::batch::Batch;
+use net::builder::Marker;
 use net::LocalFuture;
 use rt::Shard;
 use uuid::Uuid;
@@ -92,6 +93,10 @@ impl CoordinatorLog for InternalPartition {
         Box::pin(
             async move { confirm_leader(&partition).await && partition.borrow().term() == term },
         )
+    }
+
+    fn outcome(&self, producer_id: i64, offset: i64) -> Option<Marker> {
+        self.partition.borrow().producers().outcome(producer_id, offset)
     }
 
     fn log_start(&self) -> i64 {

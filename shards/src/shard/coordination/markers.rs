@@ -1,10 +1,11 @@
 //! Carries the decision of a transaction from its coordinator to a partition.
 //!
 //! ```text
-//! question: producer id i64, epoch i16, commits u8, coordinator epoch i32, serial u64
-//! answer:   0 written | 1 producer fenced | 2 coordinator fenced, its epoch i32 | 3 try again
+//! question: producer id i64, epoch i16, commits u8, coordinator epoch i32, serial u64, 1
+//! answer:   0 written, with leader epoch i32 and offset i64 of the transaction's start | 1 producer fenced | 2 coordinator fenced, its epoch i32 | 3 try again
 //! ```
-//! Numbers are little-endian; `leader_calls` adds the partition.
+//! Numbers are little-endian; `leader_calls` adds the partition. Releases before 0.8.0 neither send nor read
+//! the final 1, and the start is reported only with it.
 
 use std::future::ready;
 use std::rc::{Rc, Weak};
@@ -12,6 +13,7 @@ use std::rc::{Rc, Weak};
 use bytes::Bytes;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::journal::Committing;
+use coordinators::transactions::outcomes::LogPosition;
 use coordinators::transactions::runtime::{Cluster, Decision, MarkerError};
 use coordinators::transactions::{Producer, TopicPartition};
 use net::builder::Marker;
@@ -47,7 +49,7 @@ impl Cluster for Markers {
         &self,
         partition: &TopicPartition,
         decision: Decision,
-    ) -> LocalFuture<Result<(), MarkerError>> {
+    ) -> LocalFuture<Result<Option<LogPosition>, MarkerError>> {
         match self.broker() {
             Some(broker) => send(&broker, partition, decision),
             None => Box::pin(ready(Err(MarkerError::Unavailable))),
@@ -59,24 +61,25 @@ fn send(
     broker: &Broker,
     (topic, number): &TopicPartition,
     decision: Decision,
-) -> LocalFuture<Result<(), MarkerError>> {
+) -> LocalFuture<Result<Option<LogPosition>, MarkerError>> {
     // This shard has known every partition that has admitted the producer, so this one is deleted.
     let Some(group) = broker.image().topic(topic).and_then(|it| Some(it.partition(*number)?.group))
     else {
-        return Box::pin(ready(Ok(())));
+        return Box::pin(ready(Ok(None)));
     };
     let Decision { producer, marker, coordinator_epoch, serial } = decision;
-    let fields: [&[u8]; 5] = [
+    let fields: [&[u8]; 6] = [
         &producer.id.to_le_bytes(),
         &producer.epoch.to_le_bytes(),
         &[marker as u8],
         &coordinator_epoch.to_le_bytes(),
         &serial.to_le_bytes(),
+        &[1],
     ];
     let asking = ask(broker, group, MARK, &fields);
     Box::pin(async move {
         match asking.await.as_deref() {
-            Some([0]) => Ok(()),
+            Some([0, start @ ..]) => Ok(read_start(Fields::new(start)).ok()),
             Some([1]) => Err(MarkerError::ProducerFenced),
             Some([2, epoch @ ..]) => Err(Fields::new(epoch)
                 .i32()
@@ -84,6 +87,10 @@ fn send(
             _ => Err(MarkerError::Unavailable),
         }
     })
+}
+
+fn read_start(mut fields: Fields<'_>) -> Result<LogPosition, FieldError> {
+    Ok(LogPosition { leader_epoch: fields.i32()?, offset: fields.i64()? })
 }
 
 pub(crate) async fn answer(
@@ -98,29 +105,36 @@ pub(crate) async fn answer(
         serial: fields.u64()?,
     };
     Ok(Bytes::from(match write(broker, partition, decision).await {
-        Ok(()) => vec![0],
+        Ok(LogPosition { leader_epoch, offset }) if fields.remaining() > 0 => {
+            [&[0][..], &leader_epoch.to_le_bytes(), &offset.to_le_bytes()].concat()
+        }
+        Ok(_) => vec![0],
         Err(MarkerError::ProducerFenced) => vec![1],
         Err(MarkerError::CoordinatorFenced(epoch)) => [&[2][..], &epoch.to_le_bytes()].concat(),
         Err(MarkerError::Unavailable) => vec![3],
     }))
 }
 
-/// Appends a marker to a partition of this shard, and waits until it is committed.
+/// Appends a marker to a partition of this shard, and waits until it is committed. Returns where its
+/// transaction began, or the last offset of the log if none was open.
 pub async fn write(
     broker: &Broker,
     partition: &PartitionRef,
     decision: Decision,
-) -> Result<(), MarkerError> {
+) -> Result<LogPosition, MarkerError> {
     let (identity, mut outcome) = (partition.borrow().identity().clone(), None);
     let is_commit = decision.marker == Marker::Commit;
     let mut append = || {
         let mut partition = partition.borrow_mut();
+        let start = partition.start_of_transaction(decision.producer.id);
         let appended = partition.append_marker(decision, broker.shard().wall_ms());
+        let last =
+            LogPosition { leader_epoch: partition.leader_epoch(), offset: partition.log_end() - 1 };
         if let Some(archive) = broker.archive().filter(|_| appended == Ok(true) && is_commit) {
             archive.note_commit_marker(&partition);
         }
         outcome = (appended != Err(MarkerError::Unavailable))
-            .then(|| (appended, partition.wait_for_producers()));
+            .then(|| (appended.map(|_| start.unwrap_or(last)), partition.wait_for_producers()));
         appended == Ok(true)
     };
     if &*identity.topic == OFFSETS_TOPIC {
@@ -139,9 +153,9 @@ pub async fn write(
     } else {
         append();
     }
-    let (appended, commit) = outcome.ok_or(MarkerError::Unavailable)?;
+    let (start, commit) = outcome.ok_or(MarkerError::Unavailable)?;
     if commit.await == Outcome::Done {
-        appended.map(drop)
+        start
     } else {
         Err(MarkerError::Unavailable)
     }

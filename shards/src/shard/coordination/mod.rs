@@ -5,4 +5,5 @@ pub mod admission;
 pub(crate) mod coordinator_log;
 pub(crate) mod elections;
 pub mod leader_calls;
+pub(crate) mod lost_markers;
 pub mod markers;

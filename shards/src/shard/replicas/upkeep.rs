@@ -7,6 +7,7 @@ use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
 use crate::config::retention_config;
 use crate::partition::control::Control;
 use crate::partition::{is_nearly_full, PartitionRef, Remote};
+use crate::shard::coordination::lost_markers;
 use crate::shard::disks::{cordons, moves, probe, slow, space};
 use crate::shard::{Broker, META_SHARD};
 
@@ -27,6 +28,7 @@ pub fn start(broker: &Broker) {
     broker.shard().spawn(retention(broker.clone())).detach();
     broker.shard().spawn(super::compaction::follow(broker.clone())).detach();
     broker.shard().spawn(producers(broker.clone())).detach();
+    broker.shard().spawn(lost_markers::follow(broker.clone())).detach();
     // An offline directory may have a part of an earlier move.
     if broker.data_folders().nth(1).is_some() && broker.options().offline_data_dirs.is_empty() {
         broker.shard().spawn(moves::follow(broker.clone())).detach();

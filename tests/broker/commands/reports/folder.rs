@@ -73,7 +73,10 @@ fn inspect(site: &Site, folder: &str) {
 
 fn repair(site: &Site, folder: &str) {
     let unconfirmed = site.json(&format!("repair {folder}"), 1);
-    assert_fields(&unconfirmed, "metadata partitions repaired damaged_files_in");
+    assert_fields(
+        &unconfirmed,
+        "metadata partitions repaired damaged_files_in aborted_transactions",
+    );
     let partition = &unconfirmed["partitions"][0];
     assert_fields(partition, "topic partition damage repairable obstacle kept lost may_be_lost");
     assert!(
@@ -89,6 +92,6 @@ fn repair(site: &Site, folder: &str) {
     let repaired = terminal.result();
     assert_eq!(repaired["partitions"], unconfirmed["partitions"]);
     assert!(repaired["repaired"] == true && repaired["damaged_files_in"][0].is_string());
-    let nothing = json!({ "metadata": Value::Null, "partitions": [], "repaired": false, "damaged_files_in": [] });
+    let nothing = json!({ "metadata": Value::Null, "partitions": [], "repaired": false, "damaged_files_in": [], "aborted_transactions": [] });
     assert_eq!(site.json(&format!("repair {folder}"), 0), nothing);
 }

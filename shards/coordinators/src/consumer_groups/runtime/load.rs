@@ -1,6 +1,8 @@
 //! Loads a coordinator from the partition's log. Runs on the partition's shard.
 
-use net::batch::Batch;
+use std::collections::BTreeMap;
+
+use net::batch::{Batch, BatchHeader};
 use net::builder::Marker;
 use rt::Shard;
 
@@ -15,9 +17,34 @@ pub(super) async fn load(
     log: &dyn CoordinatorLog,
     coordinator: &mut Coordinator,
 ) -> Result<(), String> {
-    read_all(shard, log, |batch, record| replay(coordinator, batch, record)).await?;
+    let mut open = BTreeMap::new();
+    let reading = read_all(shard, log, |batch, record| {
+        end_at_lost_markers(coordinator, log, &mut open, &batch.header);
+        replay(coordinator, batch, record);
+    });
+    reading.await?;
     coordinator.loaded(Now::on(shard));
     Ok(())
+}
+
+/// A repair's placeholder may stand for markers, so the transactions that are open there end as the partition
+/// knows it. `open` has the offset of each one's last batch, by producer id.
+fn end_at_lost_markers(
+    coordinator: &mut Coordinator,
+    log: &dyn CoordinatorLog,
+    open: &mut BTreeMap<i64, i64>,
+    header: &BatchHeader,
+) {
+    match (header.is_transactional(), header.is_control()) {
+        (true, false) => _ = open.insert(header.producer_id, header.base_offset),
+        (true, true) => _ = open.remove(&header.producer_id),
+        (false, false) => {}
+        (false, true) => open.retain(|producer_id, offset| {
+            let Some(marker) = log.outcome(*producer_id, *offset) else { return true };
+            coordinator.end_transaction(*producer_id, marker);
+            false
+        }),
+    }
 }
 
 /// A record that cannot be decoded is skipped, so that all other groups remain available.

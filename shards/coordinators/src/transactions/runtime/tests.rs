@@ -24,11 +24,11 @@ impl Cluster for OnePartition {
         &self,
         _: &TopicPartition,
         decision: Decision,
-    ) -> LocalFuture<Result<(), MarkerError>> {
+    ) -> LocalFuture<Result<Option<LogPosition>, MarkerError>> {
         let (sent, answer) = (self.sent.clone(), self.answer.get());
         Box::pin(async move {
             sent.borrow_mut().push(decision);
-            answer
+            answer.map(|()| None)
         })
     }
 }
