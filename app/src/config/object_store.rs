@@ -49,7 +49,7 @@ impl Config {
         let client = client.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
         Ok(Some(BucketOptions {
             interval,
-            history: history.unwrap_or(Duration::from_secs(86_400)),
+            history,
             cache_bytes,
             upload_bytes_per_s,
             scrub_bytes_per_s,

@@ -107,7 +107,7 @@ fn a_bucket_gets_the_options_and_by_default_the_name_of_the_cluster() {
     };
     let plain = open(&[]);
     assert!(plain.objects.url().trim_end_matches('/').ends_with("/mine"), "{plain:?}");
-    assert_eq!((plain.interval.as_secs(), plain.history.as_secs()), (5, 86_400));
+    assert_eq!((plain.interval.as_secs(), plain.history), (5, None));
     assert_eq!((plain.cache_bytes, plain.upload_bytes_per_s), (None, None));
     let set = open(&[
         ("object_store.prefix", "old"),
@@ -117,7 +117,7 @@ fn a_bucket_gets_the_options_and_by_default_the_name_of_the_cluster() {
         ("object_store.upload_bytes_per_s", "3MiB"),
     ]);
     assert!(set.objects.url().trim_end_matches('/').ends_with("/old"), "{set:?}");
-    assert_eq!((set.interval.as_secs(), set.history.as_secs()), (1, 60));
+    assert_eq!((set.interval.as_secs(), set.history.unwrap().as_secs()), (1, 60));
     assert_eq!((set.cache_bytes, set.upload_bytes_per_s), (Some(2 << 20), Some(3 << 20)));
     assert!(resolve(&sources(&[], &[])).unwrap().config.open_bucket().unwrap().is_none());
 }
@@ -340,4 +340,30 @@ fn options_of_kafka_do_what_the_reference_says() {
         }
     }
     assert_eq!(options, 96);
+}
+
+#[test]
+fn only_misspelt_variables_that_protect_data_stop_a_new_node() {
+    let findings = |name, text| {
+        let resolved = resolve(&sources(&[], &[(name, text)])).unwrap();
+        (resolved.unmet.len(), resolved.warnings.len())
+    };
+    for name in [
+        "CHRONIK_LOG_RETENTION",
+        "CHRONIK_RETENTION_DAYS",
+        "CHRONIK_LOG_RETENSION_MS",
+        "CHRONIK_LOG_CLEANUP",
+        "CHRONIK_ACL_ENABLED",
+        "CHRONIK_SSL",
+        "CHRONIC_LOG_RETENTION_MS",
+        "chronik_security_profile",
+    ] {
+        assert_eq!(findings(name, "1"), (1, 0), "{name}");
+    }
+    assert_eq!(findings("CHRONIK_LOG_RETENTION", ""), (0, 1));
+    assert_eq!(findings("CHRONIK_VERSION", "1"), (0, 1));
+    assert_eq!(findings("CHRONIC_SSL_THING", "1"), (0, 0));
+    assert_eq!(findings("CHRONIK_TLS_PORT", "tcp://10.0.0.1:9093"), (0, 0));
+    assert_eq!(findings("CHRONIK_TLS_SERVICE_HOST", "10.0.0.1"), (0, 0));
+    assert_eq!(findings("CHRONIK_SASL_PORT_9094_TCP_ADDR", "10.0.0.1"), (0, 0));
 }

@@ -14,7 +14,7 @@ pub struct BucketOptions {
     /// Between two points.
     pub interval: Duration,
     /// For how long points and deleted data are kept, if the operator has set it. `BrokerConfig` has the cluster's value.
-    pub history: Duration,
+    pub history: Option<Duration>,
     /// For the remote reads of all shards together. None: 64 MiB for each.
     pub cache_bytes: Option<u64>,
     /// For the remote segments of all shards together.
@@ -49,7 +49,7 @@ impl BucketOptions {
         BucketOptions {
             objects,
             interval: Duration::from_secs(5),
-            history: Duration::from_secs(86_400),
+            history: None,
             cache_bytes: None,
             upload_bytes_per_s: None,
             scrub_bytes_per_s: 1 << 20,
@@ -61,7 +61,7 @@ impl BucketOptions {
 impl Options {
     pub fn with_bucket(mut self, bucket: Option<BucketOptions>) -> Options {
         self.settings.has_bucket = bucket.is_some();
-        match bucket.as_ref().map(|it| it.history).filter(|it| it.as_secs() != 86_400) {
+        match bucket.as_ref().and_then(|it| it.history) {
             Some(history) => {
                 self.settings.set.insert(HISTORY.to_owned(), history.as_millis().to_string())
             }

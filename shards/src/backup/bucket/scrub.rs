@@ -60,7 +60,13 @@ pub(crate) fn start(broker: &Broker, bucket: &Bucket) {
     if options.scrub_bytes_per_s > 0 {
         let pause = PASS_INTERVALS * options.interval;
         shard.spawn(follow(broker.clone(), Depth::Heads, pause)).detach();
-        shard.spawn(follow(broker.clone(), Depth::Batches, pause.max(options.history))).detach();
+        shard
+            .spawn(follow(
+                broker.clone(),
+                Depth::Batches,
+                pause.max(broker.config().backup_history),
+            ))
+            .detach();
     }
 }
 

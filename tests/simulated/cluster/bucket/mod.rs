@@ -80,7 +80,7 @@ impl Plan {
             let defaults = BucketOptions::new(Arc::new(objects[node - 1].clone()));
             let bucket = BucketOptions {
                 interval: INTERVAL,
-                history,
+                history: Some(history),
                 sizes: SIZES,
                 scrub_bytes_per_s: 64 << 20,
                 ..defaults

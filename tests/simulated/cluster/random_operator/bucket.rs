@@ -43,7 +43,8 @@ pub(super) fn with_bucket(options: Options, bucket: &Bucket) -> Options {
         seal_after: Duration::from_secs(20),
         page_entries: 4,
     };
-    let (history, usual) = (Duration::from_secs(60), BucketOptions::new(Arc::new(bucket.client())));
+    let (history, usual) =
+        (Some(Duration::from_secs(60)), BucketOptions::new(Arc::new(bucket.client())));
     options.with_bucket(Some(BucketOptions { interval: INTERVAL, history, sizes, ..usual }))
 }
 
