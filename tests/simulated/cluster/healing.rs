@@ -25,7 +25,7 @@ fn with_partition(seed: u64, nodes: usize, on: &'static [i32], tune: Tune) -> Cl
     cluster.await_starts(1);
     cluster.client(move |client| async move {
         client.acquainted(nodes).await;
-        client.shows(1, "/cluster/status", r#""format_level":12"#).await;
+        client.shows(1, "/cluster/status", r#""format_level":13"#).await;
         assert_eq!(client.create(1, "spread", 1, 1).await, 0);
         client.assign(1, "spread", 0, on).await;
         client.moved(1, on).await;

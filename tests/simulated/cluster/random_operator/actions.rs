@@ -39,6 +39,7 @@ impl Operator {
                 self.stage.cluster.crash(node, CrashKind::Kill);
                 self.stage.cluster.world.set_shards(self.stage.cluster.node(node), shards);
             }
+            Kind::ChangeSettings => self.change_settings(node),
             Kind::RecreateTopic => self.create_or_delete(),
             Kind::Rebalance => {
                 let queries = [
@@ -137,6 +138,7 @@ impl Operator {
         }
         self.give_replicas(nodes)?;
         self.ledger.borrow_mut().replicas_min.fill(1);
+        self.remove_short_retention();
         let (survivor, cluster) = (self.any_node(), &self.stage.cluster);
         self.note(format!("node {survivor} goes on alone"));
         cluster.crash(survivor, CrashKind::Kill);

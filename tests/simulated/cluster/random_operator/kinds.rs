@@ -70,12 +70,14 @@ pub(super) enum Kind {
     Balance,
     /// Bits flip in the batches that a node has in memory.
     FlippedMemory,
+    /// Nodes have differing and missing settings for retention.
+    ChangeSettings,
 }
 
 use Kind::*;
 
 /// What the operator does, and what changes disks for good.
-pub(super) const ACTIONS: [Kind; 19] = [
+pub(super) const ACTIONS: [Kind; 20] = [
     Reassign,
     Decommission,
     Rebalance,
@@ -95,6 +97,7 @@ pub(super) const ACTIONS: [Kind; 19] = [
     FailedDisk,
     Maintenance,
     FlippedMemory,
+    ChangeSettings,
 ];
 
 /// The faults that end.

@@ -30,6 +30,7 @@ mod memberships;
 mod migration;
 mod mutations;
 mod neighbours;
+mod retention;
 mod returned;
 mod service;
 mod space;
@@ -106,6 +107,7 @@ struct Settings {
     has_link: bool,
     has_registry: bool,
     keeps_files: bool,
+    retentions: retention::Retentions,
 }
 
 impl Settings {
@@ -127,6 +129,10 @@ impl Settings {
             has_link: kinds.contains(&Kind::Link) && nodes >= 3,
             keeps_files: seed % 2 == 1,
             has_registry: kinds.contains(&Kind::Schemas),
+            retentions: match kinds.contains(&Kind::ChangeSettings) {
+                true => retention::first_retentions(seed, nodes),
+                false => BTreeMap::new(),
+            },
         }
     }
 
@@ -161,6 +167,10 @@ impl Settings {
         }
         for key in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
             options.settings = options.settings.with(key, "700").expect("a known setting");
+        }
+        if let Some(ms) = self.retentions.get(&node) {
+            options.settings =
+                options.settings.with("log.retention.ms", ms).expect("a known setting");
         }
         if self.keeps_files {
             options.settings =
@@ -306,6 +316,9 @@ impl Operator {
         let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;
+        }
+        if self.kinds.contains(&Kind::ChangeSettings) {
+            self.check_retention()?;
         }
         self.stage.cluster.id();
         self.stage
@@ -463,6 +476,8 @@ fn an_upload_keeps_the_remote_segments_on_which_local_retention_relies() {
     let seed = 3_184_551_216;
     let mut kinds = kinds::of_seed(seed);
     // These would change its course.
-    kinds.retain(|kind| ![Kind::Racks, Kind::Maintenance, Kind::FlippedMemory].contains(kind));
+    kinds.retain(|kind| {
+        ![Kind::Racks, Kind::Maintenance, Kind::FlippedMemory, Kind::ChangeSettings].contains(kind)
+    });
     run(seed, 1, kinds, None).unwrap_or_else(|what| panic!("{what}"));
 }
