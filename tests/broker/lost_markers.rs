@@ -173,10 +173,13 @@ fn offsets_keep_their_outcome_if_a_segment_loses_their_marker() {
         let group = config.create::<BaseConsumer>().unwrap().group_metadata().unwrap();
         let offset_of = |topic| {
             let mut offsets = TopicPartitionList::new();
-            offsets.add_partition_offset(topic, 0, Offset::Offset(7)).unwrap();
+            let mut offset = offsets.add_partition(topic, 0);
+            offset.set_offset(Offset::Offset(7)).unwrap();
+            // Segments get only whole blocks.
+            offset.set_metadata(".".repeat(3_000));
             offsets
         };
-        for (topic, commits) in [(TOPIC, commits), (OTHER, !commits)] {
+        for (topic, commits) in [(TOPIC, commits), (OTHER, !commits), (OTHER, !commits)] {
             application.0.begin_transaction().unwrap();
             application.0.send_offsets_to_transaction(&offset_of(topic), &group, PATIENCE).unwrap();
             application.end(commits).unwrap();

@@ -9,7 +9,7 @@ use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 use crate::cluster::operators::UNCLEAN;
-use crate::cluster::transactional::Producer;
+use crate::cluster::transactional::{Producer, Record};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TOPIC: &str = "spread";
@@ -63,7 +63,7 @@ impl Stage {
             let mut producer = producer.on(&client);
             for step in steps {
                 let outcome = match step {
-                    Send(key) => producer.send(TOPIC, &[(key.to_owned(), None)]).await,
+                    Send(key) => producer.send(TOPIC, &[record(key)]).await,
                     Commit => producer.end(true).await,
                     Abort => producer.end(false).await,
                     Restart => {
@@ -112,6 +112,11 @@ impl Stage {
             (keys.join(" "), read.last_stable_offset < read.high_watermark)
         })
     }
+}
+
+/// Two of them fill a block of a segment.
+fn record(key: &str) -> Record {
+    (key.to_owned(), Some(".".repeat(3_000)))
 }
 
 async fn started(client: &ClusterClient, bumps: bool) -> Producer {
