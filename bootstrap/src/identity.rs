@@ -207,12 +207,12 @@ impl Identity {
 /// Whether the directory has anything that a node writes only after its identity. A new node would
 /// delete the segments, because its metadata lacks their topics.
 async fn has_logs(data: &Dir) -> io::Result<bool> {
-    for name in [shards::storage::FOLDER, shards::shard::controller::FOLDER] {
-        if data.exists(name).await? && !data.open_subdir(name).await?.list().await?.is_empty() {
+    for name in [WAL_FOLDER, shards::storage::FOLDER, shards::shard::controller::FOLDER] {
+        if data.exists(name).await? {
             return Ok(true);
         }
     }
-    data.exists(WAL_FOLDER).await
+    Ok(false)
 }
 
 /// A random UUID whose text form does not start with `-`, which tools would take for an option.
