@@ -99,7 +99,7 @@ fn no_point_is_consistent_while_a_loss_lasts_whoever_leads() {
         // A new leader has no fault to check again, only the stored offsets.
         (1..=nodes).for_each(|node| site.stage.cluster.crash(node, CrashKind::Kill));
         objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
-        (1..=nodes).for_each(|node| site.stage.cluster.revive(node));
+        (1..=nodes).for_each(|node| site.stage.cluster.restart(node));
         site.restored_whole().unwrap().compare(TIERED).unwrap();
     }
 }
