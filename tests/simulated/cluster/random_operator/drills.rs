@@ -3,6 +3,8 @@
 //! A drill starts from a healthy cluster under load, with whatever assignments, disks and shard counts the seed has
 //! left. Other faults would give the cluster good reasons for the actions that are forbidden here.
 
+mod rack_outage;
+
 use rt::sim::{CrashKind, DiskFaults};
 
 use super::commands::{Placed, View};
@@ -24,7 +26,10 @@ impl Operator {
         let chosen: Vec<Kind> =
             self.kinds.iter().copied().filter(|it| DRILLS.contains(it)).collect();
         let kind = self.pick(&chosen).filter(|_| self.nodes().len() >= 3);
-        let Some(kind) = kind.filter(|_| self.stage.below(0, 1) == 0) else { return Ok(0) };
+        let Some(kind) = kind.filter(|_| self.stage.below(0, 1) == 0) else {
+            // This one needs no kind of its own, because it suits only seeds with `Kind::Racks`.
+            return self.rack_outage().map(u64::from);
+        };
         self.note(format!("{kind:?}"));
         match kind {
             Kind::TightDisks => self.with_reassignment(Operator::tight_disks)?,
