@@ -122,12 +122,16 @@ fn a_follower_stays_in_sync_on_its_healthy_disk() {
     produce_for(&cluster, 1, 10, 4_500);
     cluster.ask(async |client| client.settled(1).await);
     let second = cluster.world.disk_at(cluster.node(3), SECOND);
-    second.set_model(DeviceModel { bytes_per_second: 5_000, ..DeviceModel::VIRTUAL_DISK });
-    produce_for(&cluster, 1, 90, 4_500);
+    second.set_model(DeviceModel { bytes_per_second: 15_000, ..DeviceModel::VIRTUAL_DISK });
+    for _ in 0..2 {
+        produce_for(&cluster, 1, 40, 4_500);
+    }
     let partitions = cluster.ask(async |client| client.partitions(1, TOPIC).await);
     let in_sync = partitions.iter().filter(|it| it.isr_nodes.len() == 3).count();
     assert!((1..PARTITIONS).contains(&in_sync), "{partitions:?}");
     second.set_model(DeviceModel::VIRTUAL_DISK);
+    // The write in flight, of up to 1 MiB, keeps the time that the old model gave it.
+    cluster.world.run_for(Duration::from_secs(70));
     cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2, 3]).await);
 }
 

@@ -77,13 +77,16 @@ impl Node {
         let stored = Rc::new(Cell::new(0));
         for partition in partitions {
             let (stored, request) = (stored.clone(), request(partition, bytes));
-            begin_client(&self.world, self.address, async move |_, client| {
+            begin_client(&self.world, self.address, async move |shard, client| {
                 for sent in 1.. {
                     client.send(&request, PRODUCE_VERSION).await.unwrap();
                     if sent >= 50 {
                         let response = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
                         let (code, _) = requests::produced(&response.unwrap());
-                        stored.update(|count| count + i64::from(code == 0));
+                        match code {
+                            0 => stored.update(|count| count + 1),
+                            _ => shard.sleep(SECOND / 10).await,
+                        }
                     }
                 }
             });
@@ -214,21 +217,22 @@ fn a_hanging_disk_stops_only_its_own_partitions() {
 #[test]
 fn a_slow_disk_slows_only_its_own_partitions() {
     // These batches would fill the WAL, the bookkeeping of unflushed batches, and the staging area.
-    for bytes in [16_000, 10, 140_000] {
+    // No write takes so long that the disk counts as hanging.
+    for (bytes, bytes_per_second) in [(16_000, 500_000), (10, 80_000), (140_000, 500_000)] {
         let node = Node::start(1, 2, |it| {
             (it.more_data_dirs, it.wal_budget_bytes) = (vec!["/disk2".into()], 4 << 20);
             it.cache_bytes = 4 << 20;
         });
         node.produce([0, 1], 1);
         node.world.run_for(10 * SECOND);
-        let slow = DeviceModel { bytes_per_second: 30_000, ..DeviceModel::VIRTUAL_DISK };
+        let slow = DeviceModel { bytes_per_second, ..DeviceModel::VIRTUAL_DISK };
         node.world.disk_at(node.id, "/disk2").set_model(slow);
         let stored = node.flood(1..2, bytes);
-        // It writes three times the size of the WAL.
+        // It writes more than the WAL holds.
         let slowest = run_client(&node.world, node.address, async |shard, client| {
             let mut slowest = Duration::ZERO;
-            for _ in 0..750 {
-                shard.sleep(SECOND / 25).await;
+            for _ in 0..400 {
+                shard.sleep(SECOND / 100).await;
                 let began = shard.now();
                 let response = client.call(&request(0, 16_000), PRODUCE_VERSION).await.unwrap();
                 assert_eq!(requests::produced(&response).0, 0);
@@ -239,7 +243,7 @@ fn a_slow_disk_slows_only_its_own_partitions() {
         let (before, wal_bytes) = (stored.get(), node.shards.borrow()[0].wal().stats().file_bytes);
         println!("{bytes} bytes: {slowest:?}, {before} batches, a WAL of {wal_bytes} bytes");
         assert!(slowest < 4 * SECOND && wal_bytes < 8 << 20, "{bytes}: {slowest:?}, {wal_bytes}");
-        node.world.run_for(60 * SECOND);
+        node.world.run_for(3 * SECOND);
         assert!(stored.get() > before, "{bytes}: the slow disk still takes records");
     }
 }
