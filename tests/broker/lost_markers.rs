@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::disks::Topic;
 use crate::repair::{files, repair};
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{eventually, http, run, Broker, PATIENCE};
 
 const TOPIC: &str = "payments";
 const OTHER: &str = "other";
@@ -32,8 +32,12 @@ struct Application(BaseProducer);
 
 impl Application {
     fn start(addresses: &str) -> Application {
+        Application::with_id(addresses, "t")
+    }
+
+    fn with_id(addresses: &str, id: &str) -> Application {
         let mut config = client(addresses);
-        config.set("transactional.id", "t").set("transaction.timeout.ms", "600000");
+        config.set("transactional.id", id).set("transaction.timeout.ms", "600000");
         let producer: BaseProducer = config.create().unwrap();
         producer.init_transactions(PATIENCE).unwrap();
         Application(producer)
@@ -151,6 +155,37 @@ fn a_transaction_whose_marker_is_lost_in_the_middle_is_aborted_and_reported() {
     }
 }
 
+/// The one lost offset may have been the marker of either producer, and has room for only one.
+#[test]
+fn records_before_a_gap_stay_aborted_after_a_restore() {
+    let (mut broker, application) = started();
+    let second = Application::with_id(&broker.address(), "second");
+    second.begin(TOPIC, "across").unwrap();
+    application.transact(TOPIC, "doubt", false);
+    application.transact(TOPIC, "next", true);
+    second.end(true).unwrap();
+    second.transact(TOPIC, "last", true);
+    assert_eq!(committed(&broker.address()), "first across next last");
+    let bucket = tempfile::tempdir().unwrap();
+    let path = format!("--object-store-path={}", bucket.path().display());
+    let flags = ["--shards=1", &path, "--object-store-interval-ms=100"];
+    broker.set_arguments(&flags);
+    let said = lose(&mut broker, "doubt", &marker(false));
+    assert_eq!(said.matches("are aborted").count(), 2, "{said}");
+    assert_eq!(committed(&broker.address()), "first next last");
+    eventually("a restore point has the records", || {
+        let status = http::get(broker.port(), "/backup/status").body;
+        serde_json::from_str::<serde_json::Value>(&status)
+            .is_ok_and(|it| it["consistent"].is_object())
+    });
+    assert!(broker.terminate().success());
+    let successor = Broker::start_with(&flags);
+    let restored = run(&["backup", "restore", "--take-over", "-b", &successor.address()]);
+    assert!(restored.status.success(), "{restored:?}");
+    assert_eq!(committed(&successor.address()), "first next last");
+    successor.wait_for_line("from offset 3 of payments-0 is aborted");
+}
+
 #[test]
 fn a_repair_leaves_an_ongoing_transaction_alone() {
     let (mut broker, application) = started();
@@ -213,7 +248,8 @@ fn a_forced_bootstrap_commits_no_aborted_record() {
     cluster.node(3).move_to(Box::new(move |command| {
         command.arg("--force-bootstrap").stdin(File::open(&typed).unwrap());
     }));
-    cluster.node(3).restart();
+    // The test's relay to a dead node accepts one more connection, which counts as a response.
+    eventually("it continues alone", || cluster.node(3).try_restart().is_none());
     // Its coordinator takes the aborted transaction for ongoing, and refuses to extend it.
     let _ = application.begin(TOPIC, "next").and_then(|()| application.end(true));
     Application::start(&cluster.address(3)).transact(TOPIC, "last", true);

@@ -32,7 +32,7 @@
 //! call 67, 69   which clients violate a topic's schema rules (`metrics/violations.rs`)
 //! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
 //! call 70, 0x8015  for the metrics of clients (`metrics/telemetry/mod.rs`)
-//! call 71, 72   how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
+//! call 71 to 73 how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
 //! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
@@ -76,7 +76,8 @@ impl Feature for Core {
             ADMIT, Any => leader_calls::answer(&broker, ADMIT, &body).await;
             MARK, Any => leader_calls::answer(&broker, MARK, &body).await;
             lost_markers::INQUIRE, Any => lost_markers::respond(&broker, &body).await;
-            outcomes::LEARN, Any => outcomes::respond(&broker, &body).await;
+            outcomes::DESCRIBE, Any => outcomes::describe(&broker, &body);
+            outcomes::LEARN, Any => outcomes::learn(&broker, &body).await;
             compaction::PROGRESS, Any => compaction::answer(&broker, &body);
             RELEASE, Any => Some(Release::own().encode());
             survey::SURVEY, Any => survey::answer(&broker, &body).await;

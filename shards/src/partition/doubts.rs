@@ -5,19 +5,15 @@
 //! finds the transactions that were open across one without any stored state. Their producers wait until
 //! `shard/coordination/lost_markers.rs` has settled the doubt.
 
-use std::collections::BTreeMap;
-
 use coordinators::follows_recovery;
 use coordinators::transactions::outcomes::LogPosition;
 use coordinators::transactions::Producer;
-use log::Offset;
+use log::{EpochStart, Offset};
 use net::builder::Marker;
-use wal::{Owner, ReplicaId};
+use wal::{Index, Owner, ReplicaId};
 
+use super::producers::ProducerStates;
 use super::{Partition, PartitionRef};
-
-/// The markers that a replica has had before a recovery gave it up, by their transactions' first offsets.
-pub(super) type Learned = BTreeMap<i64, Marker>;
 
 /// A transaction that may never get its own marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,17 +22,38 @@ pub(crate) struct Doubt {
     pub start: LogPosition,
     /// This log may have lost the marker. It takes no batch or marker of the producer meanwhile.
     pub may_lack_marker: bool,
+    /// The marker that another replica had.
+    pub learned: Option<Marker>,
+}
+
+/// Which batches another replica has committed.
+pub(crate) struct CommittedLog {
+    pub replica: ReplicaId,
+    pub high_watermark: i64,
+    pub epochs: Vec<EpochStart>,
+}
+
+/// A replica that a recovery gives up although it is ahead of this one.
+pub(super) struct Donor {
+    log: CommittedLog,
+    /// They reflect at least that log.
+    producers: ProducerStates,
 }
 
 impl Partition {
     /// Puts all open transactions in doubt. Those of a mirror or a restore have no coordinator here.
     pub(crate) fn doubt_open_transactions(&mut self) {
-        if !self.is_leader() || self.is_imported || self.producers.open_offsets().is_empty() {
+        if !self.is_leader() {
+            return;
+        }
+        let donor = self.donor.take();
+        if self.is_imported || self.producers.open_offsets().is_empty() {
             return;
         }
         let open = self.producers.active().filter_map(|it| self.doubt_about(it.producer_id));
         for doubt in Vec::from_iter(open) {
-            self.admissions.doubts.entry(doubt.producer.id).or_insert(doubt);
+            let learned = donor.as_ref().and_then(|donor| donor.marker_of(doubt));
+            self.admissions.doubts.entry(doubt.producer.id).or_insert(Doubt { learned, ..doubt });
         }
     }
 
@@ -61,10 +78,6 @@ impl Partition {
         self.admissions.doubts.remove(&doubt.producer.id);
     }
 
-    pub(crate) fn learned_marker(&self, doubt: Doubt) -> Option<Marker> {
-        self.learned.get(&doubt.start.offset).copied()
-    }
-
     pub(crate) fn may_lack_marker_of(&self, producer_id: i64) -> bool {
         self.admissions.doubts.get(&producer_id).is_some_and(|doubt| doubt.may_lack_marker)
     }
@@ -85,25 +98,27 @@ impl Partition {
             producer: Producer { id: producer_id, epoch },
             start,
             may_lack_marker: follows_recovery(start.leader_epoch, self.leader_epoch()),
+            learned: None,
         })
     }
 }
 
-/// Asks a replica that has committed more than this one how the open transactions have ended. Their first
-/// batches are committed here, so their offsets name the same transactions there.
-pub(crate) async fn learn_outcomes(partition: &PartitionRef, replica: ReplicaId) {
-    let (successors, owner, committed, open) = {
-        let own = partition.borrow();
-        let offsets = own.producers.open_offsets();
-        let open = own.producers.active().filter(|it| offsets.contains(&it.txn_start_offset));
-        let owner = Owner { replica, ..own.identity.owner };
-        (own.successors.clone(), owner, own.producers.committed_index(), Vec::from_iter(open))
-    };
-    let Some(successors) = successors.filter(|_| !open.is_empty()) else { return };
-    let Ok(other) = successors.fetch_producers(owner, committed).await else { return };
-    let remembered = open.iter().filter(|it| it.txn_start_offset >= other.aborted_floor());
-    let ended = remembered.filter_map(|it| {
-        Some((it.txn_start_offset, other.outcome(it.producer_id, it.txn_start_offset)?))
-    });
-    partition.borrow_mut().learned = ended.collect();
+impl Donor {
+    fn marker_of(&self, Doubt { producer, start, .. }: Doubt) -> Option<Marker> {
+        // A leader epoch has one leader, so with an offset it names the same batch in every log.
+        let epoch = self.log.epochs.iter().rfind(|it| it.start.0 <= start.offset)?.epoch;
+        let known = self.producers.aborted_floor()..self.log.high_watermark;
+        let has_start = epoch == start.leader_epoch && known.contains(&start.offset);
+        self.producers.outcome(producer.id, start.offset).filter(|_| has_start)
+    }
+}
+
+/// Fetches another replica's producer states, and keeps them until this one leads. Only then does it know which
+/// transactions are open in its own log.
+pub(crate) async fn learn_from(partition: &PartitionRef, log: CommittedLog) {
+    let Some(successors) = partition.borrow().successors.clone() else { return };
+    let owner = Owner { replica: log.replica, ..partition.borrow().identity.owner };
+    if let Ok(producers) = successors.fetch_producers(owner, Index(0)).await {
+        partition.borrow_mut().donor = Some(Box::new(Donor { log, producers }));
+    }
 }

@@ -111,7 +111,7 @@ pub struct Partition {
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
-    learned: doubts::Learned,
+    donor: Option<Box<doubts::Donor>>,
     /// Only while this replica leads, and another one may have led before it.
     latecomers: Option<Latecomers>,
     open_since: OpenSince,
@@ -196,7 +196,7 @@ impl Partition {
             committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
-            learned: Default::default(),
+            donor: None,
             latecomers: None,
             open_since: OpenSince::default(),
             successors: None,

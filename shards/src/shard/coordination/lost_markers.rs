@@ -91,7 +91,7 @@ pub(crate) async fn settle(broker: &Broker, partitions: &[PartitionRef]) {
     for some in doubts.chunks(INQUIRIES_MAX) {
         let fates = inquire(broker, some).await;
         let known = some.iter().zip(fates).filter_map(|((partition, doubt), fate)| {
-            let fate = match partition.borrow().learned_marker(*doubt) {
+            let fate = match doubt.learned {
                 Some(Marker::Commit) => Some(Fate::Committed),
                 Some(Marker::Abort) => Some(Fate::Aborted),
                 None => fate,
@@ -174,7 +174,7 @@ async fn carry_out(broker: &Broker, partition: &PartitionRef, doubt: Doubt, fate
 
 fn encode(doubts: &[(PartitionRef, Doubt)]) -> Vec<u8> {
     let mut out = (doubts.len() as u32).to_le_bytes().to_vec();
-    for (partition, Doubt { producer, start, may_lack_marker }) in doubts {
+    for (partition, Doubt { producer, start, may_lack_marker, .. }) in doubts {
         out.put_u64_le(partition.borrow().identity().owner.group.0);
         out.put_i64_le(producer.id);
         out.put_i16_le(producer.epoch);
