@@ -94,33 +94,47 @@ impl Wish {
     }
 }
 
+/// What a new node adds to its question, once a member has demanded it.
+#[derive(Default)]
+struct Marks {
+    is_strict: bool,
+    retention: Configs,
+    /// The addresses of the members that have asked for the defaults for retention.
+    requesting: BTreeSet<String>,
+}
+
+impl Marks {
+    fn encode(&self, question: &Message, address: &str) -> Bytes {
+        let encoded = profile::marked(question.encode(), self.is_strict);
+        match self.requesting.contains(address) {
+            true => retention::marked(&encoded, &self.retention),
+            false => encoded,
+        }
+    }
+}
+
 /// Asks the other nodes, one after the other, until one says that the cluster has admitted this one.
 pub async fn ask(
     (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
-    (mut question, wish, defaults): (Message, Wish, Configs),
+    (mut question, wish, retention): (Message, Wish, Configs),
     waiting: &Reason,
 ) -> Result<Admitted, FormationError> {
     let own = question.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
-    let (mut taken, mut is_marked) = (Taken::default(), false);
+    let mut taken = Taken::default();
+    let mut marks = Marks { retention, ..Marks::default() };
     question.body = wish.question(false);
-    // The members that have asked for the defaults for retention.
-    let mut requesting = BTreeSet::new();
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
-            let encoded = profile::marked(question.encode(), is_marked);
-            let encoded = match requesting.contains(address) {
-                true => retention::marked(&encoded, &defaults),
-                false => encoded,
-            };
+            let encoded = marks.encode(&question, address);
             let reason = match network.ask(address, encoded, ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Waits { reason }) if reason == retention::REQUEST => {
-                        requesting.insert(address.clone());
+                        marks.requesting.insert(address.clone());
                         reasons.push(format!("{address}: {reason}"));
                         break;
                     }
@@ -135,7 +149,7 @@ pub async fn ask(
                     }
                     Ok(Body::OtherUuid { .. }) if is_duplicate => continue,
                     Ok(Body::Waits { reason }) => {
-                        is_marked |=
+                        marks.is_strict |=
                             reason == profile::REASON && Profile::of(shard).fits_strict_cluster;
                         (waits, taken) = (Some(reason), Taken::default());
                         break;
@@ -238,36 +252,10 @@ async fn admit(
             _ => None,
         };
     }
-    // A listed node may start after the founding. Members connect only to the address in their list.
-    let is_awaited =
-        broker.image().member(node).is_none() && listed(broker).any(|peer| peer.node == node);
-    if !known
-        && !is_awaited
-        && !shown.handshake.has_tls
-        && broker.options().security.distrusts_peers()
-    {
-        if broker.network().refusal_lines.allows(broker.shard().now()) {
-            tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
-        }
-        note_refused_node(node, &from.address.host, UNTRUSTED);
-        return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
-    }
-    if !known && !shown.is_marked && profile::is_demanded(broker) {
-        note_refused_node(node, &from.address.host, profile::REASON);
-        return Some(Body::Waits { reason: profile::REASON.to_owned() });
-    }
-    // A new cluster has nothing to lose, and raises its format level once the listed nodes are members.
-    let is_founder = is_awaited && broker.image().topics().all(|topic| topic.is_internal());
-    if !known && !is_founder {
-        let level_max = shown.handshake.format_level_max;
-        if let Some(reason) = retention::objection(broker, shown.retention.as_ref(), level_max) {
-            if reason != retention::REQUEST {
-                note_refused_node(node, &from.address.host, &reason);
-            }
+    if !known {
+        if let Some(reason) = objection(broker, from, &shown) {
             return Some(Body::Waits { reason });
         }
-    }
-    if !known {
         if let Some(refusal) = make_room(broker, applicants, from, wish).await {
             return Some(refusal);
         }
@@ -294,6 +282,33 @@ async fn admit(
     note_place(broker, from);
     register(broker, from).await?;
     Some(Body::Admitted { replica: member.replica, members: members(broker) })
+}
+
+/// Why the settings of a new node keep it out.
+fn objection(broker: &Broker, from: &Sender, shown: &Shown) -> Option<String> {
+    let (node, image) = (from.node, broker.image());
+    // A listed node may start after the founding. Members connect only to the address in their list.
+    let is_awaited = image.member(node).is_none() && listed(broker).any(|peer| peer.node == node);
+    let reason = if !is_awaited
+        && !shown.handshake.has_tls
+        && broker.options().security.distrusts_peers()
+    {
+        if broker.network().refusal_lines.allows(broker.shard().now()) {
+            tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
+        }
+        UNTRUSTED.to_owned()
+    } else if !shown.is_marked && profile::is_demanded(broker) {
+        profile::REASON.to_owned()
+    } else if is_awaited && image.topics().all(|topic| topic.is_internal()) {
+        // A new cluster has nothing to lose, and raises its format level once the listed nodes are members.
+        return None;
+    } else {
+        retention::objection(broker, shown.retention.as_ref(), shown.handshake.format_level_max)?
+    };
+    if reason != retention::REQUEST {
+        note_refused_node(node, &from.address.host, &reason);
+    }
+    Some(reason)
 }
 
 /// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the answer.

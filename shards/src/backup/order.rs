@@ -135,12 +135,7 @@ pub(crate) async fn carry_out(
     if let Some(old) = old {
         let name = wish.new_name.clone().unwrap_or_else(|| old.name.to_string());
         check_name(broker, &name)?;
-        let image = broker.image();
-        let config = TopicConfig::resolve(
-            &old.configs,
-            &BrokerView::new(&broker.options().settings, &image),
-        );
-        restore.download |= fill::must_download(&config);
+        restore.download |= fill::must_download(&present_config(broker, &old));
         restore.topic =
             Some(RestoredTopic { source: old.id, id: new_topic_id(broker, &broker.image()), name });
     } else {
@@ -381,6 +376,13 @@ async fn last_wished(
             Ok(catalog)
         }
     }
+}
+
+fn present_config(broker: &Broker, topic: &Topic) -> TopicConfig {
+    TopicConfig::resolve(
+        &topic.configs,
+        &BrokerView::new(&broker.options().settings, &broker.image()),
+    )
 }
 
 /// The restore of a whole cluster brings the old dynamic defaults with it, and those for retention.
