@@ -124,8 +124,7 @@ pub async fn ask(
     let own = question.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
-    let mut taken = Taken::default();
-    let mut marks = Marks { retention, ..Marks::default() };
+    let (mut taken, mut marks) = (Taken::default(), Marks { retention, ..Marks::default() });
     question.body = wish.question(false);
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
