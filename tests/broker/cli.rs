@@ -7,7 +7,7 @@ fn version_and_help_are_answers() {
     let version = run(&["--version"]);
     assert!(version.status.success());
     let expected =
-        concat!("chronik-server ", env!("CARGO_PKG_VERSION"), " (format levels 0 to 12)\n");
+        concat!("chronik-server ", env!("CARGO_PKG_VERSION"), " (format levels 0 to 13)\n");
     assert_eq!(String::from_utf8_lossy(&version.stdout), expected);
     let help = run(&["standalone", "--help"]);
     assert!(help.status.success());

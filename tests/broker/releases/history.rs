@@ -8,7 +8,7 @@ use std::path::Path;
 use shards::metadata::{enabled_between, FORMAT_LEVEL};
 
 use super::{releases, unpack, BEFORE_LEVELS, FIRST};
-use super::{WITH_GRANTS, WITH_HOLES, WITH_LEVELS, WITH_LINKS, WITH_POLICY};
+use super::{WITH_GRANTS, WITH_HOLES, WITH_LEVELS, WITH_LINKS, WITH_POLICY, WITH_WINDOW_CHANGES};
 
 pub struct Release {
     pub commit: &'static str,
@@ -20,7 +20,7 @@ pub struct Release {
 }
 
 /// The releases that have clusters, oldest first.
-const RELEASES: [Release; 6] = [
+const RELEASES: [Release; 7] = [
     Release {
         commit: BEFORE_LEVELS,
         name: "0.1.0 (December)",
@@ -37,6 +37,7 @@ const RELEASES: [Release; 6] = [
     Release { commit: WITH_HOLES, name: "0.4.0", level: 9, condition: "" },
     Release { commit: WITH_GRANTS, name: "0.5.0", level: 10, condition: "" },
     Release { commit: WITH_POLICY, name: "0.6.0", level: 11, condition: "" },
+    Release { commit: WITH_WINDOW_CHANGES, name: "0.7.0", level: 12, condition: "" },
 ];
 
 /// The pages that describe each level, from level 1 on.

@@ -53,7 +53,7 @@ pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
 
 #[test]
 fn what_this_build_founds_has_its_highest_level() {
-    assert!(is_at(&Broker::start(), 12));
+    assert!(is_at(&Broker::start(), 13));
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
@@ -67,7 +67,7 @@ fn what_this_build_founds_has_its_highest_level() {
     assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 12)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 13)));
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let mut cluster = open_cluster(&setup, "cluster-stopped");
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
-    eventually("all are shown", || shows("format level 0; all nodes support level 12"));
-    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-12\n")));
+    eventually("all are shown", || shows("format level 0; all nodes support level 13"));
+    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-13\n")));
     let refuses = |arguments: &[&str], reason: &str| {
         let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
         assert!(!is_done && said.contains(reason), "{said}");
     };
-    refuses(&["--level=13"], "supports format levels up to 12, not 13");
+    refuses(&["--level=14"], "supports format levels up to 13, not 14");
     let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
@@ -92,12 +92,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
 
     eventually("it is raised", || {
-        cluster_command(&address, &["upgrade"]).1.contains("level 12 now")
+        cluster_command(&address, &["upgrade"]).1.contains("level 13 now")
     });
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 12)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 13)));
     assert_eq!(
         cluster_command(&address, &["upgrade"]).1,
-        "the cluster is at format level 12 already\n"
+        "the cluster is at format level 13 already\n"
     );
     refuses(&["--level=0"], "never lowered");
     (1..=3).for_each(|node| cluster.node(node).kill());

@@ -18,6 +18,7 @@ mod offline;
 mod outputs;
 mod queues;
 mod recording;
+mod retention;
 mod rolling;
 mod schemas;
 mod setup;
@@ -51,6 +52,8 @@ const WITH_HOLES: &str = "37d7be3";
 const WITH_GRANTS: &str = "0025e03";
 /// The first release with strict clusters, groups of users, validated topics and ordered queues.
 const WITH_POLICY: &str = "763679c";
+/// The first release that stores the changes and the waits of share groups. Its archives `level-11-*` have them.
+const WITH_WINDOW_CHANGES: &str = "e53c75e";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
 
 /// The endings that are opened. A killed node has both segments and a WAL to recover.
@@ -91,9 +94,18 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS, WITH_HOLES, WITH_GRANTS, WITH_POLICY]
-        .iter()
-        .all(|known| names.iter().any(|name| name == known)));
+    assert!([
+        FIRST,
+        BEFORE_LEVELS,
+        WITH_LEVELS,
+        WITH_LINKS,
+        WITH_HOLES,
+        WITH_GRANTS,
+        WITH_POLICY,
+        WITH_WINDOW_CHANGES
+    ]
+    .iter()
+    .all(|known| names.iter().any(|name| name == known)));
     names
 }
 

@@ -37,6 +37,8 @@ security holdings
 security node-tls
 quota list
 broker config list
+broker log-level
+client-metrics list
 cluster status
 cluster upgrade --dry-run
 cluster allow-stop 1 --dry-run

@@ -12,7 +12,7 @@ use super::links::{self, Source};
 use super::nodes::Nodes;
 use super::setup::Setup;
 use super::{has_links, open_node, outputs, recorded, releases, schemas, tiered};
-use super::{BEFORE_LEVELS, WITH_POLICY};
+use super::{BEFORE_LEVELS, WITH_WINDOW_CHANGES};
 use crate::support::http::{get, request};
 use crate::support::{command_of, output, ports, running};
 
@@ -23,7 +23,7 @@ fn no_name_of_a_release_is_gone() {
     let program = Path::new(env!("CARGO_BIN_EXE_chronik-server"));
     // Both parts wait for seconds: one for a link, and the other for a port.
     let mut today = std::thread::scope(|scope| {
-        let tiered = scope.spawn(|| of_tiered_archive(WITH_POLICY, program));
+        let tiered = scope.spawn(|| of_tiered_archive(WITH_WINDOW_CHANGES, program));
         let broker = open_node(&Setup::of(BEFORE_LEVELS), "node-stopped");
         let lines = &of_program(program, broker.port()) | &of_node(broker.port());
         &lines | &tiered.join().unwrap()
