@@ -156,8 +156,8 @@ impl Driver<'_> {
             self.is_checked = true;
         }
         let faults = self.bucket.shared_faults.borrow().clone();
-        let next = match whole {
-            Some(restore) => self.claim(&catalog, &restore).await?,
+        let next = match &whole {
+            Some(restore) => self.claim(&catalog, restore).await?,
             // All nodes must see the same catalog before they upload.
             None if catalog.is_broken() => {
                 let reason = "the backup begins".to_owned();
@@ -177,7 +177,10 @@ impl Driver<'_> {
         let next = Arc::new(next);
         view::publish(broker, self.bucket, next.clone()).await;
         self.is_in_doubt = false;
-        self.collect(&catalog, &next).await;
+        // The old cluster's history applies only once the restore has brought back its settings.
+        if whole.is_none() {
+            self.collect(&catalog, &next).await;
+        }
         Ok(next.summary.quality != Quality::Inconsistent)
     }
 

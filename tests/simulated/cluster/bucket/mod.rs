@@ -2,6 +2,7 @@
 
 mod ages;
 mod disasters;
+mod long_history;
 mod losses;
 mod schemas;
 mod slow_stores;
@@ -52,7 +53,10 @@ struct Site {
 struct Plan {
     seed: u64,
     nodes: usize,
+    interval: Duration,
     history: Duration,
+    /// Otherwise the nodes apply the cluster's value.
+    sets_history: bool,
     mutation: Option<Mutation>,
     /// The nodes' default.
     retention_ms: &'static str,
@@ -64,7 +68,9 @@ impl Plan {
         Plan {
             seed,
             nodes,
+            interval: INTERVAL,
             history: LONG_HISTORY,
+            sets_history: true,
             mutation,
             retention_ms: "-1",
             has_registry: false,
@@ -73,14 +79,23 @@ impl Plan {
 
     /// Starts empty nodes, whose clocks show a time after the newest point.
     fn start(self, bucket: &Bucket) -> Site {
-        let Plan { seed, nodes, history, mutation, retention_ms, has_registry } = self;
+        let Plan {
+            seed,
+            nodes,
+            interval,
+            history,
+            sets_history,
+            mutation,
+            retention_ms,
+            has_registry,
+        } = self;
         let clients: Vec<Bucket> = (0..nodes).map(|_| bucket.client()).collect();
         let objects = clients.clone();
         let options = move |node: usize, nodes: usize| {
             let defaults = BucketOptions::new(Arc::new(objects[node - 1].clone()));
             let bucket = BucketOptions {
-                interval: INTERVAL,
-                history: Some(history),
+                interval,
+                history: sets_history.then_some(history),
                 sizes: SIZES,
                 scrub_bytes_per_s: 64 << 20,
                 ..defaults
