@@ -76,12 +76,16 @@ fn started() -> (Broker, Application) {
 
 /// What a read_committed consumer gets, up to the value `last`.
 fn committed(addresses: &str) -> String {
+    committed_until(addresses, "last")
+}
+
+fn committed_until(addresses: &str, last: &str) -> String {
     let consumer: BaseConsumer = client(addresses).set("group.id", "none").create().unwrap();
     let mut wanted = TopicPartitionList::new();
     wanted.add_partition_offset(TOPIC, 0, Offset::Beginning).unwrap();
     consumer.assign(&wanted).unwrap();
     let (mut values, deadline) = (Vec::<String>::new(), Instant::now() + PATIENCE);
-    while values.last().is_none_or(|value| value != "last") {
+    while values.last().is_none_or(|value| value != last) {
         assert!(Instant::now() < deadline, "read {values:?}, and the last record does not come");
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             values.push(String::from_utf8_lossy(message.payload().unwrap()).into_owned());
@@ -155,6 +159,38 @@ fn a_transaction_whose_marker_is_lost_in_the_middle_is_aborted_and_reported() {
     }
 }
 
+/// Stops the broker, which then writes a last restore point, and restores that onto an empty one.
+fn restored(mut broker: Broker, flags: &[&str]) -> Broker {
+    eventually("the backup has begun", || {
+        let status = http::get(broker.port(), "/backup/status").body;
+        serde_json::from_str::<serde_json::Value>(&status)
+            .is_ok_and(|it| it["consistent"].is_object())
+    });
+    assert!(broker.terminate().success());
+    let successor = Broker::start_with(flags);
+    let restored = run(&["backup", "restore", "--take-over", "-b", &successor.address()]);
+    assert!(restored.status.success(), "{restored:?}");
+    successor
+}
+
+#[test]
+fn a_transaction_that_was_committed_again_stays_committed_after_a_restore() {
+    let (mut broker, application) = started();
+    let second = Application::with_id(&broker.address(), "second");
+    application.transact(TOPIC, "doubt", true);
+    // The lost marker must be in a write of its own.
+    assert_eq!(committed_until(&broker.address(), "doubt"), "first doubt");
+    second.transact(TOPIC, "last", true);
+    assert_eq!(committed(&broker.address()), "first doubt last");
+    let bucket = tempfile::tempdir().unwrap();
+    let path = format!("--object-store-path={}", bucket.path().display());
+    let flags = ["--shards=1", &path, "--object-store-interval-ms=100"];
+    broker.set_arguments(&flags);
+    lose(&mut broker, "doubt", &marker(true));
+    broker.wait_for_line("of payments-0 has lost its marker");
+    assert_eq!(committed(&restored(broker, &flags).address()), "first doubt last");
+}
+
 /// The one lost offset may have been the marker of either producer, and has room for only one.
 #[test]
 fn records_before_a_gap_stay_aborted_after_a_restore() {
@@ -173,15 +209,7 @@ fn records_before_a_gap_stay_aborted_after_a_restore() {
     let said = lose(&mut broker, "doubt", &marker(false));
     assert_eq!(said.matches("are aborted").count(), 2, "{said}");
     assert_eq!(committed(&broker.address()), "first next last");
-    eventually("a restore point has the records", || {
-        let status = http::get(broker.port(), "/backup/status").body;
-        serde_json::from_str::<serde_json::Value>(&status)
-            .is_ok_and(|it| it["consistent"].is_object())
-    });
-    assert!(broker.terminate().success());
-    let successor = Broker::start_with(&flags);
-    let restored = run(&["backup", "restore", "--take-over", "-b", &successor.address()]);
-    assert!(restored.status.success(), "{restored:?}");
+    let successor = restored(broker, &flags);
     assert_eq!(committed(&successor.address()), "first next last");
     successor.wait_for_line("from offset 3 of payments-0 is aborted");
 }
@@ -223,10 +251,20 @@ fn offsets_keep_their_outcome_if_a_segment_loses_their_marker() {
         assert!(broker.terminate().success());
         let segments = files(&broker.data_dir().join("topics"), ".log");
         flip(segments, b"group-in-doubt", &marker(commits));
+        let bucket = tempfile::tempdir().unwrap();
+        let path = format!("--object-store-path={}", bucket.path().display());
+        let flags = ["--shards=1", &path, "--object-store-interval-ms=100"];
+        broker.set_arguments(&flags);
         repair_and_restart(&mut broker);
-        let consumer: BaseConsumer = config.create().unwrap();
-        let found = consumer.committed_offsets(offset_of(TOPIC), PATIENCE).unwrap();
-        assert_eq!(found.elements()[0].offset(), expected);
+        let mut offset_in = |broker: &Broker| {
+            config.set("bootstrap.servers", broker.address());
+            let consumer: BaseConsumer = config.create().unwrap();
+            consumer.committed_offsets(offset_of(TOPIC), PATIENCE).unwrap().elements()[0].offset()
+        };
+        assert_eq!(offset_in(&broker), expected);
+        if !commits {
+            assert_eq!(offset_in(&restored(broker, &flags)), expected);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use backup::format::PartitionState;
 use backup::replay::{replay, Depth, Found};
 use backup::{history, Catalog, Error, PartitionKey};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
-use coordinators::partition_of;
+use coordinators::{follows_recovery, partition_of};
 use log::repair::RESERVED_OFFSETS;
 use metadata::{Restore, TopicId};
 use net::batch::{Batch, BatchHeader};
@@ -73,7 +73,7 @@ fn downloads(restore: &Restore, config: &TopicConfig) -> bool {
 
 /// Whether a batch is a repair's placeholder in the middle of a log. Behind the one that ends a cut log, the leader
 /// has written the missing markers.
-fn may_hide_markers(header: &BatchHeader) -> bool {
+pub(super) fn may_hide_markers(header: &BatchHeader) -> bool {
     let offsets = header.next_offset() - header.base_offset;
     header.is_control() && !header.has_producer() && offsets != RESERVED_OFFSETS
 }
@@ -272,7 +272,8 @@ impl Fill<'_> {
                 // Releases before 0.7.0 have uploaded such batches in intact blocks.
                 self.lose(target, base..end, &error).await?;
             } else if may_hide_markers(&batch.header) {
-                self.skip_lost(target, base..end).await?;
+                let settled = self.settled_behind(target, &batch.header).await?;
+                self.skip_lost(target, base..end, &settled).await?;
             } else {
                 let batch = self.aborting_unended(target, batch);
                 self.check(target, import.append(&batch).await)?;
@@ -290,16 +291,58 @@ impl Fill<'_> {
         error: &dyn Display,
     ) -> Option<()> {
         self.accepts(&target.name(), &offsets, error).then_some(())?;
-        self.skip_lost(target, offsets).await
+        self.skip_lost(target, offsets, &BTreeSet::new()).await
     }
 
-    /// Aborts the open transactions. Their markers may be among these offsets, and the next marker of the same
-    /// producer would decide for them.
-    async fn skip_lost(&mut self, target: &Target, offsets: Range<i64>) -> Option<()> {
+    /// The producers with an open transaction whose next batch or marker was written after the repair that has left
+    /// this placeholder. The leader has asked their coordinators first, so the log has their true outcomes.
+    async fn settled_behind(
+        &mut self,
+        target: &Target,
+        placeholder: &BatchHeader,
+    ) -> Option<BTreeSet<i64>> {
+        self.check(target, target.import(self.broker).committed().await)?;
+        let mut open =
+            BTreeSet::from_iter(target.open_transactions().iter().map(|it| it.producer_id));
+        let mut settled = BTreeSet::new();
+        if open.is_empty() {
+            return Some(settled);
+        }
+        let (topic, number) = target.partition.borrow().key();
+        let from = BTreeMap::from([((self.source_of(topic), number), placeholder.next_offset())]);
+        let look = async |_, found| {
+            let Found::Batches(batches) = found else { return false };
+            for Batch { header, .. } in batches {
+                let epoch = header.partition_leader_epoch;
+                if open.remove(&header.producer_id)
+                    && follows_recovery(placeholder.partition_leader_epoch, epoch)
+                {
+                    settled.insert(header.producer_id);
+                }
+            }
+            !open.is_empty()
+        };
+        let looked = replay(self.bucket.store(), self.source, &from, Depth::Batches, look).await;
+        looked.map_err(|error| self.problem = Some(error.to_string())).ok()?;
+        Some(settled)
+    }
+
+    /// Aborts the open transactions, except those of the `settled` producers. Their markers may be among these
+    /// offsets, and the next marker of the same producer would decide for them.
+    async fn skip_lost(
+        &mut self,
+        target: &Target,
+        offsets: Range<i64>,
+        settled: &BTreeSet<i64>,
+    ) -> Option<()> {
+        let in_doubt = || {
+            let open = target.open_transactions().into_iter();
+            open.filter(|it| !settled.contains(&it.producer_id))
+        };
         let import = target.import(self.broker);
         self.check(target, import.skip_to(offsets.start).await)?;
         self.check(target, import.committed().await)?;
-        for open in target.open_transactions() {
+        for open in in_doubt() {
             self.note(format!(
                 "the transaction of producer {} from offset {} of {} is aborted, because its marker may \
                  be lost; it may have committed in other partitions",
@@ -308,10 +351,10 @@ impl Fill<'_> {
                 target.name()
             ));
         }
-        self.check(target, import.abort_open(offsets.end).await)?;
+        self.check(target, import.abort_open_except(settled, offsets.end).await)?;
         self.check(target, import.committed().await)?;
         let key = target.partition.borrow().key();
-        self.unended.extend(target.open_transactions().iter().map(|it| (key, it.producer_id)));
+        self.unended.extend(in_doubt().map(|it| (key, it.producer_id)));
         self.check(target, import.skip_to(offsets.end).await)
     }
 

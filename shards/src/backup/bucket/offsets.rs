@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use backup::Catalog;
-use coordinators::by_topic;
 use coordinators::consumer_groups::consumer_protocol::PartitionId;
 use coordinators::consumer_groups::records::{OffsetKey, OffsetValue, Record};
 use coordinators::consumer_groups::share_protocol::change_records::ChangeRecord;
@@ -14,12 +13,14 @@ use coordinators::consumer_groups::share_protocol::changes::StoredWindow;
 use coordinators::consumer_groups::share_protocol::records::ShareRecord;
 use coordinators::consumer_groups::share_protocol::Window;
 use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
+use coordinators::{by_topic, follows_recovery};
 use metadata::{Restore, TopicId, QUEUES_LEVEL};
 use net::batch::Batch;
 use net::builder::Marker;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 
+use super::fill::may_hide_markers;
 use crate::shard::Broker;
 
 /// The offsets of one commit.
@@ -32,6 +33,8 @@ pub(super) struct Offsets {
     committed: BTreeMap<OffsetKey, (i64, Option<OffsetValue>)>,
     /// By producer.
     pending: BTreeMap<i64, Vec<(OffsetKey, i64, Option<OffsetValue>)>>,
+    /// By producer, the leader epoch of a repair's placeholder that may stand for its marker.
+    interrupted: BTreeMap<i64, i32>,
     /// By share group. They are never part of a transaction.
     windows: BTreeMap<(String, PartitionId), StoredWindow>,
 }
@@ -46,7 +49,14 @@ pub(super) enum Restored {
 impl Offsets {
     /// As a coordinator does, it skips what it cannot decode.
     pub fn replay(&mut self, batch: &Batch) {
-        let producer = batch.header.producer_id;
+        let (producer, epoch) = (batch.header.producer_id, batch.header.partition_leader_epoch);
+        if may_hide_markers(&batch.header) {
+            return self.interrupted.extend(self.pending.keys().map(|producer| (*producer, epoch)));
+        }
+        // After the repair, the leader has asked the coordinator. An earlier batch may be of the next transaction.
+        if self.interrupted.remove(&producer).is_some_and(|lost| !follows_recovery(lost, epoch)) {
+            self.pending.remove(&producer);
+        }
         if batch.header.is_control() {
             let pending = self.pending.remove(&producer).unwrap_or_default();
             if matches!(Marker::read(&batch.header, &batch.bytes), Some((Marker::Commit, _))) {

@@ -2,6 +2,7 @@
 //!
 //! Each step follows from the end of the log, so another leader continues where this one has stopped.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use net::batch::Batch;
@@ -61,9 +62,18 @@ impl Import<'_> {
 
     /// Appends markers for the transactions that are open, as far as there are offsets below `limit`.
     pub async fn abort_open(&self, limit: i64) -> Result<(), AppendError> {
+        self.abort_open_except(&BTreeSet::new(), limit).await
+    }
+
+    /// The same, but the transactions of the producer ids in `spared` stay open.
+    pub async fn abort_open_except(
+        &self,
+        spared: &BTreeSet<i64>,
+        limit: i64,
+    ) -> Result<(), AppendError> {
         self.committed().await?;
         let mut open = Vec::from_iter(self.partition.borrow().producers().active());
-        open.retain(|producer| producer.txn_start_offset >= 0);
+        open.retain(|it| it.txn_start_offset >= 0 && !spared.contains(&it.producer_id));
         for producer in open {
             let (id, now_ms) = (producer.producer_id, self.broker.shard().wall_ms());
             let marker = BatchBuilder::marker(Marker::Abort, id, producer.epoch, 0, now_ms);
