@@ -11,7 +11,7 @@ const PREFIX: &str = "CHRONIK";
 const OF_RETENTION: [&str; 7] =
     ["retention", "cleanup", "compaction", "cleanable", "history", "expiration", "delete"];
 /// The words of options that decide who may do what.
-const OF_SECURITY: [&str; 13] = [
+const OF_SECURITY: [&str; 15] = [
     "ssl",
     "tls",
     "sasl",
@@ -25,7 +25,11 @@ const OF_SECURITY: [&str; 13] = [
     "keystore",
     "truststore",
     "super",
+    "password",
+    "token",
 ];
+/// The options of other sections that keep somebody out.
+const OF_ACCESS: [&str; 4] = ["bind_addr", "console_read_only", "gossip.key", "gossip.key_file"];
 
 impl Resolver {
     /// `name` is a variable that sets no option.
@@ -58,7 +62,9 @@ pub(super) fn has_our_prefix(name: &str) -> bool {
 }
 
 fn is_protective(key: &Key) -> bool {
-    key.section == Section::Security || has_protective_word(key.name)
+    key.section == Section::Security
+        || OF_ACCESS.contains(&key.name)
+        || has_protective_word(key.name)
 }
 
 fn has_protective_word(option: &str) -> bool {

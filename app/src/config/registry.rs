@@ -135,6 +135,8 @@ const UNITS: [&[&str]; 2] = [
 /// How far two names are apart. Another unit of the same quantity is no difference.
 fn difference(wanted: &str, candidate: &str) -> usize {
     match (quantity(wanted), quantity(candidate)) {
+        // Many secrets can only be given in a file.
+        _ if candidate.strip_suffix("_file") == Some(wanted) => 1,
         (Some((wanted, unit)), Some((candidate, same))) if unit == same => {
             strsim::levenshtein(wanted, candidate)
         }

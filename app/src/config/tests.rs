@@ -355,6 +355,11 @@ fn only_misspelt_variables_that_protect_data_stop_a_new_node() {
         "CHRONIK_LOG_CLEANUP",
         "CHRONIK_ACL_ENABLED",
         "CHRONIK_SSL",
+        "CHRONIK_ADMIN_TOKEN",
+        "CHRONIK_PASSWORD",
+        "CHRONIK_GOSSIP_KEYFILE",
+        "CHRONIK_BIND_ADDRESS",
+        "CHRONIK_CONSOLE_READONLY",
         "CHRONIC_LOG_RETENTION_MS",
         "chronik_security_profile",
     ] {
