@@ -211,7 +211,7 @@ impl Forecast {
             let is_default = restore.topic.is_none() && !topic.configs.contains_key(key);
             let remedy = match is_default {
                 true => format!(
-                    "restart the nodes with the old cluster's log_{} first",
+                    "restart the nodes with the old cluster's log_{} and log_cleanup_policy first",
                     key.replace('.', "_")
                 ),
                 false => "raise it before the next retention check".to_owned(),
