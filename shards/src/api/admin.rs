@@ -87,6 +87,11 @@ pub trait Admin {
         std::future::ready(Ok(()))
     }
 
+    /// A topic is about to be created, which may be the first one of a new cluster.
+    fn expect_topic(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
     /// Raises the format level if every member supports it, or only checks that.
     fn raise_format_level(
         &self,

@@ -170,6 +170,10 @@ impl Admin for Broker {
         Ok((lost.iter().map(|it| it.group).collect(), groups))
     }
 
+    async fn expect_topic(&self) {
+        self.raise_level_for_first_topic().await;
+    }
+
     async fn raise_format_level(&self, level: u16, only_check: bool) -> Result<(), SubmitError> {
         Broker::raise_format_level(self, level, only_check).await
     }

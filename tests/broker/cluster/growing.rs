@@ -166,6 +166,20 @@ fn a_topic_that_a_seed_creates_on_first_use_gets_its_replicas_when_nodes_join() 
 }
 
 #[test]
+fn a_topic_that_is_created_while_a_listed_node_is_missing_gets_its_third_replica() {
+    let mut cluster = super::Cluster::new();
+    cluster.begin(&[1, 2]);
+    cluster.wait_for(&[1, 2]);
+    eventually("both respond", || command(cluster.port(1), "cluster upgrade --dry-run").0);
+    assert!(succeeds(cluster.port(1), "topic create early").contains("2 replicas"));
+    cluster.begin(&[3]);
+    cluster.wait_for(&[3]);
+    // The balancer first waits for half a minute without a fault.
+    std::thread::sleep(Duration::from_secs(30));
+    cluster.wait_for_partitions(1, "early", |partition| partition.in_sync.len() == 3);
+}
+
+#[test]
 fn a_rebalance_moves_replicas_from_a_full_node_to_a_new_one() {
     let [first, second, third] = [(); 3].map(|()| reserve_pair());
     let join = raft_address(first);

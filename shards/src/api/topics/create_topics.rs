@@ -44,6 +44,9 @@ pub(crate) async fn handle_for<A: Admin>(
     version: i16,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    if !request.validate_only && !request.topics.is_empty() {
+        admin.expect_topic().await;
+    }
     let image = admin.image();
     let mut plan = plan(admin, &image, &request);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -410,6 +413,9 @@ pub(crate) async fn ensure<A: Admin>(
     origin: Origin,
     names: &[&str],
 ) -> Vec<Result<(), (ErrorCode, Option<String>)>> {
+    if !names.is_empty() {
+        admin.expect_topic().await;
+    }
     let image = admin.image();
     let config = BrokerConfig::resolve(admin.settings(), &image);
     let each = usize::try_from(config.num_partitions).unwrap_or_default();

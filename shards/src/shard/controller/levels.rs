@@ -19,7 +19,7 @@ use net::audit::Origin;
 use replication::{CallError, Place};
 use wal::Fields;
 
-use crate::config::topic_rules;
+use crate::config::{topic_rules, PeerOptions};
 use crate::shard::{Broker, META_SHARD};
 
 /// The kind of the call.
@@ -106,6 +106,22 @@ impl Broker {
         only_check: bool,
     ) -> Result<(), SubmitError> {
         self.raise_format_level_for(Origin::Request, level, only_check).await
+    }
+
+    /// A new cluster waits at level 0 for its listed nodes, which may run an older release. Its first
+    /// topic ends that wait: at level 0 it would get neither a backup nor its missing replicas.
+    pub(crate) async fn raise_level_for_first_topic(&self) {
+        let image = self.image();
+        let is_awaited = |peer: &PeerOptions| image.broker(peer.node).is_none();
+        let is_waiting = image.format_level() == 0
+            && image.topics().len() == 0
+            && self.options().cluster.as_ref().is_some_and(|it| it.peers.iter().any(is_awaited));
+        if is_waiting
+            && let Err(error) =
+                Box::pin(self.raise_format_level_for(Origin::Start, FORMAT_LEVEL, false)).await
+        {
+            tracing::info!("the format level stays as it is: {error}");
+        }
     }
 
     #[doc(hidden)]
