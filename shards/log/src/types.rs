@@ -275,6 +275,8 @@ pub struct LogOptions {
     pub dirty_bytes: u64,
     /// What may wait in the WAL for each disk other than that of the WAL.
     pub unflushed_max_bytes: u64,
+    /// The staged batches that may wait in memory for each of those disks.
+    pub staged_waiting_max_bytes: u64,
     /// A round starts when the oldest data is this old, or later if hundreds of partitions have some.
     pub dirty_age: std::time::Duration,
     /// The maximum number of concurrent segment writes, so that writes of the WAL are not delayed.
@@ -294,6 +296,7 @@ impl Default for LogOptions {
             open_files_max: 512,
             dirty_bytes: 64 << 20,
             unflushed_max_bytes: 128 << 20,
+            staged_waiting_max_bytes: u64::MAX,
             dirty_age: std::time::Duration::from_secs(5),
             writes_in_flight: 4,
             write_bytes: 1 << 20,

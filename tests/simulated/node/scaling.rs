@@ -276,6 +276,36 @@ fn the_entries_that_wait_for_a_slow_disk_follow_the_memory() {
 }
 
 #[test]
+fn the_staged_batches_of_a_hanging_disk_leave_memory_to_the_others() {
+    const PARTITIONS: i32 = 40;
+    let node = Node::start(1, PARTITIONS, |it| {
+        (it.more_data_dirs, it.memory_bytes) = (vec!["/disk2".into()], Some(64 << 20));
+        (it.wal_budget_bytes, it.wal_file_bytes) = (256 << 20, Some(8 << 20));
+    });
+    node.produce(0..PARTITIONS, 1);
+    node.world.run_for(10 * SECOND);
+    let send_long_batches = || {
+        for partition in 0..PARTITIONS {
+            begin_client(&node.world, node.address, async move |shard, client| {
+                client.send(&request(partition, 900_000), PRODUCE_VERSION).await.unwrap();
+                shard.sleep(SECOND).await;
+            });
+        }
+        node.world.run_for(10 * SECOND);
+    };
+    // These allocate the room for the next ones.
+    send_long_batches();
+    node.world.disk_at(node.id, "/disk2").set_state(DiskState::WritesHang);
+    send_long_batches();
+    let response = run_client(&node.world, node.address, async |_, client| {
+        client.call(&request(0, 40_000), PRODUCE_VERSION).await.unwrap()
+    });
+    assert_eq!(requests::produced(&response).0, 0);
+    let broker = node.shards.borrow()[0].clone();
+    assert!(broker.partition_table().storage().context().staged_in_flight() > Some(SECOND));
+}
+
+#[test]
 fn a_deletion_on_a_hanging_disk_does_not_stop_the_flushes() {
     let node = Node::start(1, 1, |it| {
         (it.more_data_dirs, it.wal_budget_bytes) = (vec!["/disk2".into()], 4 << 20);

@@ -331,9 +331,12 @@ impl PartitionInner {
             self.staging.try_acquire(1).expect("a move gives the room up before it waits");
         let since = self.context.shard.now();
         self.context.staged_since.borrow_mut().push_back(since);
+        let disk = self.context.known_disk(&self.identity);
+        self.context.unflushed.begin_staged(disk, length.into());
         let write = async move {
             let _staging = staging;
             let written = partition.write_staged(&file, (first, written_bytes), buf, fill).await;
+            partition.context.unflushed.end_staged(disk, length.into());
             let mut in_flight = partition.context.staged_since.borrow_mut();
             let own = in_flight.partition_point(|it| *it < since);
             in_flight.remove(own);

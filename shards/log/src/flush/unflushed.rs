@@ -5,6 +5,8 @@
 //! truncations and deletions leave too high. So every round takes it anew, and a high count makes a
 //! round due. The WAL's own disk has no limit unless it hangs: all partitions of the shard wait for
 //! it anyway. One per shard.
+//!
+//! Staged batches wait in memory, which the disks share too. So they have a count and a limit of their own.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,24 +22,40 @@ use crate::types::PartitionIdentity;
 const SHORT_BYTES: u64 = 1 << 10;
 
 #[derive(Default)]
-pub(crate) struct Unflushed(RefCell<BTreeMap<Lane, u64>>);
+pub(crate) struct Unflushed {
+    logged: RefCell<BTreeMap<Lane, u64>>,
+    /// By disk: the bytes of the staged batches that are not durable yet. This count is exact.
+    staged: RefCell<BTreeMap<usize, u64>>,
+}
 
 impl Unflushed {
     fn of(&self, lane: Lane) -> u64 {
-        self.0.borrow().get(&lane).copied().unwrap_or(0)
+        self.logged.borrow().get(&lane).copied().unwrap_or(0)
     }
 
     pub(super) fn add(&self, lane: Lane, bytes: u64) {
-        *self.0.borrow_mut().entry(lane).or_default() += bytes;
+        *self.logged.borrow_mut().entry(lane).or_default() += bytes;
     }
 
     pub(super) fn subtract(&self, lane: Lane, bytes: u64) {
-        self.0.borrow_mut().entry(lane).and_modify(|it| *it = it.saturating_sub(bytes));
+        self.logged.borrow_mut().entry(lane).and_modify(|it| *it = it.saturating_sub(bytes));
     }
 
     /// Forgets the counts of all lanes but these.
     pub(super) fn retain(&self, is_running: impl Fn(&Lane) -> bool) {
-        self.0.borrow_mut().retain(|lane, _| is_running(lane));
+        self.logged.borrow_mut().retain(|lane, _| is_running(lane));
+    }
+
+    fn staged_on(&self, disk: usize) -> u64 {
+        self.staged.borrow().get(&disk).copied().unwrap_or(0)
+    }
+
+    pub(super) fn begin_staged(&self, disk: usize, bytes: u64) {
+        *self.staged.borrow_mut().entry(disk).or_default() += bytes;
+    }
+
+    pub(super) fn end_staged(&self, disk: usize, bytes: u64) {
+        self.staged.borrow_mut().entry(disk).and_modify(|it| *it -= bytes);
     }
 }
 
@@ -45,13 +63,13 @@ impl LogContext {
     /// Whether producers wait until a disk has written their earlier records.
     pub fn has_disk_at_limit(&self) -> bool {
         let max_bytes = self.options.unflushed_max_bytes;
-        let counts = self.unflushed.0.borrow();
+        let counts = self.unflushed.logged.borrow();
         counts.iter().any(|(lane, bytes)| !self.is_home(*lane) && *bytes >= max_bytes)
     }
 
     /// Whether a disk on which no lane works has used half of its limit.
     pub(super) fn has_disk_for_round(&self) -> bool {
-        self.unflushed.0.borrow().iter().any(|(lane, bytes)| {
+        self.unflushed.logged.borrow().iter().any(|(lane, bytes)| {
             *bytes > self.options.unflushed_max_bytes / 2
                 && !self.is_home(*lane)
                 && !self.lanes.is_running(*lane)
@@ -106,13 +124,26 @@ impl PartitionLog {
 
     /// Whether its disk takes an entry of this size now. Nobody is told when that changes.
     pub fn disk_has_room(&self, bytes: u64) -> bool {
+        // Only retention frees a full disk, and its entries would wait behind a refused one.
+        (self.has_room_in_wal(bytes) && self.has_room_in_memory(bytes))
+            || self.inner.context.stats.get().disk_full
+    }
+
+    fn has_room_in_wal(&self, bytes: u64) -> bool {
         let PartitionInner { context, identity, .. } = &*self.inner;
         let (lane, max_bytes) = (context.lane_of(identity), context.options.unflushed_max_bytes);
         let reserve_bytes = if bytes <= SHORT_BYTES { max_bytes / 4 } else { 0 };
         context.unflushed.of(lane) < max_bytes + reserve_bytes
             || (context.is_home(context.files.disk(identity)) && !context.lane_hangs(lane))
-            // Only retention frees a full disk, and its entries would wait behind a refused one.
-            || context.stats.get().disk_full
+    }
+
+    fn has_room_in_memory(&self, bytes: u64) -> bool {
+        let PartitionInner { context, identity, .. } = &*self.inner;
+        let has_room = |disk| {
+            context.is_home(Some(disk))
+                || context.unflushed.staged_on(disk) < context.options.staged_waiting_max_bytes
+        };
+        bytes < u64::from(self.staged_min_bytes()) || has_room(context.known_disk(identity))
     }
 
     /// Event: a batch of this size has entered the WAL.

@@ -38,6 +38,7 @@ async fn broker(
         open_files_max: 3,
         dirty_bytes: 20_000,
         unflushed_max_bytes: 40_000,
+        staged_waiting_max_bytes: u64::MAX,
         dirty_age: Duration::from_millis(20),
         writes_in_flight: 2,
         write_bytes: 8192,

@@ -31,6 +31,7 @@ use crate::partition::log_archive::changes;
 use crate::partition::producers::PIECE_MIN_BYTES;
 use crate::partition::PartitionRef;
 use crate::shard::disk_failure;
+use crate::shard::pools::Pools;
 
 pub use crate::compat::{retention_config, segment_config};
 pub use crate::partition::FIRST_INDEX;
@@ -85,6 +86,7 @@ impl Storage {
             cache_bytes: options.cache_bytes / shares,
             dirty_bytes: dirty_bytes(options, shares),
             unflushed_max_bytes: unflushed_max_bytes(options, shard.count()),
+            staged_waiting_max_bytes: Pools::of(options, shard.count()).transfer_bytes(),
             staged_min_bytes: options.staged_min_bytes.min(logged_max_bytes),
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
