@@ -179,7 +179,8 @@ fn frames_that_trickle_in_leave_memory_to_others_and_all_arrive() {
         let site = Vec::from_iter((0..60).map(|_| begin_client(&node.world, node.address, far)));
         node.world.run_for(4 * SECOND);
         let time = node.time_of_large_request();
-        assert!(time < SECOND / 4, "{time:?}");
+        // A frame counts as slow once it is 250 ms behind, and then keeps its turn for 20 ms.
+        assert!(time < Duration::from_millis(250 + 20), "{time:?}");
         run_client(&node.world, node.address, async |shard, client| {
             let frame = client.encode(&produce(0, 100_000, 5000), PRODUCE_VERSION).unwrap();
             let began = shard.now();
