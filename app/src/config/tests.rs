@@ -297,6 +297,7 @@ fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
     let of_kafka = |key: &&Key| matches!(key.target, Target::Kafka(_));
     let with_default = KEYS.iter().filter(of_kafka).filter(|key| key.default_value().is_some());
     assert_eq!(kafka.len(), with_default.count());
+    assert_eq!(resolved.config.object_store.history.take().map(|it| it.as_secs()), Some(86_400));
     assert_eq!(resolved.config, expected);
     let unset = |values: &[(_, Option<Value>, Origin)]| {
         values.iter().filter(|(.., origin)| *origin == Origin::Default).count()

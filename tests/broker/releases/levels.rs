@@ -139,7 +139,7 @@ fn kafkas_tools_see_and_raise_the_level() {
         (nodes.ask(2, &request, |_| 0).error_code, finalized())
     };
     assert_eq!(update(&[("chronik.version", 1)], true), (0, None));
-    assert_eq!(update(&[("chronik.version", 13)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 14)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1), ("group.version", 9)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1)], false), (0, Some(1)));
     assert_eq!(update(&[("chronik.version", 0)], false), (95, Some(1)));
@@ -173,7 +173,7 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
         (22, &[0; 8], "needs format level 2"),
         (200, &[], "unknown kind 200"),
         (24, &[4; 9], "needs format level 4"),
-        (17, &[13, 0], "format level 13"),
+        (17, &[14, 0], "format level 14"),
         (17, &[1, 0], "node 3 does not respond"),
         (9, &[99, 0], "feature level 99"),
     ];

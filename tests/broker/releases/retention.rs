@@ -126,9 +126,7 @@ fn below_the_level_a_node_that_would_keep_less_waits_until_the_level_is_raised()
     let cluster = open_cluster(&Setup::of(WITH_WINDOW_CHANGES), "cluster-killed");
     let (port, join) = (reserve_pair(), format!("127.0.0.1:{}", cluster.raft_ports[0]));
     let mut new = node(port, &["--node-id=4", "--join", &join]);
-    eventually("it says what it lacks", || {
-        json(port, "/health").to_string().contains("start it with log_retention_ms = -1")
-    });
+    new.wait_for_line("start it with log_retention_ms = -1");
     assert_eq!(cluster.brokers(1).len(), 3);
     succeed(&cluster.address(1), &["cluster", "upgrade"]);
     new.wait_until_ready();

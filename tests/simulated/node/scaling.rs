@@ -78,7 +78,7 @@ impl Node {
         for partition in partitions {
             let (stored, request) = (stored.clone(), request(partition, bytes));
             begin_client(&self.world, self.address, async move |shard, client| {
-                for sent in 1.. {
+                for sent in 1..=u32::MAX {
                     client.send(&request, PRODUCE_VERSION).await.unwrap();
                     if sent >= 50 {
                         let response = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
