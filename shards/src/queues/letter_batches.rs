@@ -32,7 +32,7 @@ pub(super) struct Original {
     codec: Codec,
 }
 
-/// What a letter has of its record, and why it lacks the rest.
+/// The parts of its record that a letter contains, and why the rest is omitted.
 #[derive(Clone, Copy, Default)]
 struct Content<'a> {
     key: Option<&'a [u8]>,

@@ -1,4 +1,4 @@
-//! Makes a repaired partition's producer states anew, if they are lost or if a replay would merge two
+//! Rebuilds a repaired partition's producer states, if they are lost or if a replay would merge two
 //! transactions across a gap (`transactions.rs`).
 //!
 //! Runs when the segments are whole and the log has all its entries again. Reads only.

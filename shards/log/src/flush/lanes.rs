@@ -103,7 +103,7 @@ impl LogContext {
 
     pub(super) fn end_lane(&self, lane: Lane) {
         let running = self.lanes.running.borrow_mut().remove(&lane).expect("it has begun");
-        // Whoever waits for a gap between this disk's lanes must wake before the flusher.
+        // Tasks that wait for this lane to end must wake before the flusher begins the next.
         self.lanes.ended.notify_all();
         for partition in running.deferred.iter().filter_map(Weak::upgrade) {
             partition.is_deferred.set(false);

@@ -2,7 +2,7 @@
 //!
 //! Each disk has a count of bytes. An entry adds to it when it enters the WAL, and each segment write
 //! subtracts, so a disk at its limit takes records at its own speed. The count is an estimate, which
-//! truncations and deletions leave too high. So every round takes it anew, and a high count makes a
+//! truncations and deletions leave too high. So every round recounts it, and a high count makes a
 //! round due. The WAL's own disk has no limit unless it hangs: all partitions of the shard wait for
 //! it anyway. One per shard.
 //!
@@ -122,7 +122,7 @@ impl PartitionLog {
         self.inner.context.files.disks.count() > 1
     }
 
-    /// Whether its disk takes an entry of this size now. Nobody is told when that changes.
+    /// Whether its disk takes an entry of this size now. No task is woken when that changes.
     pub fn disk_has_room(&self, bytes: u64) -> bool {
         // Only retention frees a full disk, and its entries would wait behind a refused one.
         (self.has_room_in_wal(bytes) && self.has_room_in_memory(bytes))

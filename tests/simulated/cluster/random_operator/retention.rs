@@ -40,7 +40,7 @@ impl Operator {
         retentions.extend(chosen.map(|it| (node, it)));
     }
 
-    /// A node that goes on alone decides alone.
+    /// The survivor of a forced bootstrap is a majority, so its short retention would apply.
     pub(super) fn remove_short_retention(&self) {
         self.settings.borrow_mut().retentions.retain(|_, it| *it != SHORT);
     }
