@@ -293,7 +293,7 @@ impl Group {
         let is_data = proposal.kind == EntryKind::Data;
         let lacks_memory = is_data
             && length > pace::SHORT_ENTRY_BYTES
-            && load.uncommitted_bytes > options.memory_max_bytes;
+            && load.uncommitted_bytes > options.memory_max_bytes.saturating_add(load.spilled_bytes);
         if (waiting_bytes > 0 && is_full) || lacks_memory {
             return Err(ProposeError::TooMuchUncommitted);
         }

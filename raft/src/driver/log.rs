@@ -73,6 +73,8 @@ pub(crate) struct GroupLog {
     passed_bytes: u64,
     /// The payloads of entries up to here were released from memory.
     released: Index,
+    /// The same for the batches that were not applied yet, except for their prefixes.
+    spilled: Index,
     archive: Option<ArchiveRef>,
     /// A replica lacks entries whose terms only the archive knows. `Cell`, because raft-rs reads
     /// through a shared reference.
@@ -110,6 +112,7 @@ impl GroupLog {
             durable_slots: 0,
             passed_bytes: 0,
             released: checkpoint,
+            spilled: checkpoint,
             archive: None,
             wants_terms: Cell::new(false),
             fetched: Fetched::default(),
@@ -126,6 +129,7 @@ impl GroupLog {
         self.slots.clear();
         self.durable_slots = 0;
         self.checkpoint = checkpoint;
+        self.spilled = checkpoint;
         (self.terms, self.last_term) = (terms, None);
         // The archive still has the old data: the machine switches when the checkpoint is durable.
         self.start = checkpoint;
@@ -250,6 +254,7 @@ impl GroupLog {
         self.last_term = None;
         self.durable_slots = self.durable_slots.min(keep);
         self.released = self.released.min(from.previous());
+        self.spilled = self.spilled.min(from.previous());
         cut_bytes
     }
 
@@ -406,6 +411,26 @@ impl GroupLog {
             let is_held = matches!(slot.payload, SlotPayload::Durable(_));
             if is_held && slot.kind != EntryKind::Membership {
                 slot.payload = SlotPayload::Logged { prefix: Bytes::new() };
+            }
+        }
+    }
+
+    /// The last entry that [`GroupLog::spill`] has reached.
+    pub fn spilled(&self) -> Index {
+        self.spilled
+    }
+
+    /// Releases the durable batches after `applied` from memory. Each keeps the prefix that it would
+    /// have after a restart, so it is sent and applied as a recovered entry is.
+    pub fn spill(&mut self, applied: Index) {
+        self.spilled = self.spilled.max(applied).max(self.checkpoint);
+        while self.spilled < self.last_durable() {
+            self.spilled = self.spilled.next();
+            let at = self.place_of(self.spilled);
+            let slot = &mut self.slots[at];
+            if let (EntryKind::Data, SlotPayload::Durable(bytes)) = (slot.kind, &slot.payload) {
+                let prefix = Bytes::copy_from_slice(&bytes[..bytes.len().min(wal::PREFIX_BYTES)]);
+                slot.payload = SlotPayload::Logged { prefix };
             }
         }
     }

@@ -43,8 +43,9 @@ pub struct DriverOptions {
     /// The maximum payload bytes of the uncommitted entries of all groups. One entry per group is
     /// allowed beyond it.
     pub shard_uncommitted_max_bytes: u64,
-    /// Beyond this, that entry must be short. The entries that followers have received, and that
-    /// wait for this node's disks, have the same limit.
+    /// While more than this is in memory, that entry must be short. Durable entries leave the memory
+    /// when they take half of it. The entries that followers have received, and that wait for this
+    /// node's disks, have the same limit.
     pub memory_max_bytes: u64,
     /// Set if the `crc` of each proposed data entry is the CRC-32C of its payload from this position
     /// on. Followers then verify it, and the log derives its own checksum from it.

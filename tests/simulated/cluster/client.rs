@@ -61,6 +61,15 @@ impl ClusterClient {
         self.call(asked, &request, 5).await.topics[0].error_code
     }
 
+    /// Creates a topic whose partitions are all on these nodes, in ascending order, and waits until they are in sync.
+    pub async fn create_without_spare(&self, topic: &str, partitions: i32, nodes: &[i32]) {
+        let configs = requests::new_topic(topic, -1, -1, &[("spare.replica", "false")]).configs;
+        let placed = requests::placed_topic(topic, partitions, nodes).with_configs(configs);
+        let created = self.call(1, &requests::create_topics([placed], 60_000), 5).await;
+        assert_eq!(created.topics[0].error_code, 0);
+        self.in_sync(1, topic, nodes).await;
+    }
+
     pub async fn metadata(&self, asked: usize) -> MetadataResponse {
         self.call(asked, &MetadataRequest::default().with_topics(None), 12).await
     }

@@ -241,3 +241,41 @@ fn mutation_of_the_response_to_a_disk() {
         assert_revealed(mutation, 12, signs, |seed| scenario(seed, Some(mutation)));
     }
 }
+
+/// Each stalled partition may have one uncommitted batch, and together they exceed the memory for those.
+#[test]
+fn the_batches_that_wait_for_a_hanging_follower_leave_memory_to_other_partitions() {
+    const STALLED: usize = 40;
+    const LONG_BYTES: usize = 900_000;
+    let cluster = cluster(1, None, |it| {
+        it.memory_bytes = Some(64 << 20);
+        (it.wal_budget_bytes, it.wal_file_bytes) = (256 << 20, Some(8 << 20));
+    });
+    let batch = |bytes| net::builder::BatchBuilder::new().record(0, None, Some(&vec![7; bytes]));
+    cluster.ask(async |client| {
+        client.create_without_spare("stalled", STALLED as i32, &[1, 2]).await;
+        assert_eq!(client.leaders(1, "stalled").await, [1; STALLED]);
+    });
+    cluster.disk(2).set_state(DiskState::WritesHang);
+    for partition in 0..STALLED {
+        cluster.begin_client(move |client| async move {
+            client.produce_batch(1, "stalled", partition, batch(LONG_BYTES)).await;
+        });
+    }
+    cluster.world.run_for(Duration::from_secs(2));
+    let began = cluster.world.now();
+    cluster.ask(async |client| round(&client, 1, BATCH_BYTES).await);
+    let waited = cluster.world.now().saturating_since(began);
+    assert!(waited < Duration::from_secs(1), "{waited:?}");
+    cluster.disk(2).set_state(DiskState::Working);
+    cluster.world.run_for(Duration::from_secs(20));
+    cluster.ask(async move |client| {
+        let expected = batch(LONG_BYTES).build().unwrap().body();
+        for (partition, node) in (0..STALLED).flat_map(|it| [(it, 1), (it, 2)]) {
+            let request = crate::cluster::client::fetch_request("stalled", partition, 0);
+            let response = client.call(node, &request, 11).await;
+            let records = response.responses[0].partitions[0].records.clone().unwrap();
+            assert!(records.ends_with(&expected), "partition {partition} on node {node}");
+        }
+    });
+}

@@ -21,6 +21,10 @@ pub(super) const SHORT_ENTRY_BYTES: u32 = 16 << 10;
 pub(crate) struct Load {
     /// Payload bytes of entries that this replica has appended as leader and not applied.
     pub uncommitted_bytes: u64,
+    /// Those of them that are no longer in memory.
+    pub spilled_bytes: u64,
+    /// Payload bytes of entries that are durable here and wait in memory for their commit.
+    pub waiting_bytes: u64,
     /// Payload bytes of entries that this replica does not lead, and that wait for its disk.
     pub unpersisted_bytes: u64,
     /// Payload bytes that were sent and are not acknowledged.
@@ -34,6 +38,8 @@ impl Load {
     pub fn replace(&mut self, old: Load, new: Load) {
         let exchange = |sum: &mut u64, old: u64, new: u64| *sum = *sum + new - old;
         exchange(&mut self.uncommitted_bytes, old.uncommitted_bytes, new.uncommitted_bytes);
+        exchange(&mut self.spilled_bytes, old.spilled_bytes, new.spilled_bytes);
+        exchange(&mut self.waiting_bytes, old.waiting_bytes, new.waiting_bytes);
         exchange(&mut self.unpersisted_bytes, old.unpersisted_bytes, new.unpersisted_bytes);
         exchange(&mut self.in_flight_bytes, old.in_flight_bytes, new.in_flight_bytes);
         exchange(&mut self.archived_bytes, old.archived_bytes, new.archived_bytes);
@@ -49,15 +55,23 @@ impl Group {
     /// new messages.
     pub(super) fn pace(&mut self, turn: &mut Turn<'_>) -> bool {
         let (is_leader, sends) = (self.is_leader(), self.is_leader() && !self.is_alone());
-        let mut load = Load::default();
+        let applied = Index(self.raw.raft.raft_log.applied);
+        // Groups without a majority must not take the memory from the others.
+        if turn.load.waiting_bytes > turn.options.memory_max_bytes / 2 {
+            self.raw.mut_store().spill(applied);
+        }
+        let spilled = self.log().spilled().max(applied);
+        let waiting_bytes = self.log().bytes_between(spilled, self.log().last_durable());
+        let mut load = Load { waiting_bytes, ..Load::default() };
         if is_leader {
             load.uncommitted_bytes = self.uncommitted_bytes + self.pending_bytes;
+            load.spilled_bytes = self.log().bytes_between(applied, spilled);
         } else {
             let persisted = Index(self.raw.raft.raft_log.persisted);
             load.unpersisted_bytes = self.log().bytes_between(persisted, self.log().last());
         }
         let (checkpoint, mut of_all) = (self.log().checkpoint(), Index(u64::MAX));
-        let mut unneeded = Index(self.raw.raft.raft_log.applied);
+        let mut unneeded = applied;
         for (_, other) in sends.then(|| self.others()).into_iter().flatten() {
             load.in_flight_bytes += self.in_flight(other);
             load.archived_bytes += self.archived(other);

@@ -86,7 +86,8 @@ impl Storage {
             cache_bytes: options.cache_bytes / shares,
             dirty_bytes: dirty_bytes(options, shares),
             unflushed_max_bytes: unflushed_max_bytes(options, shard.count()),
-            staged_waiting_max_bytes: Pools::of(options, shard.count()).transfer_bytes(),
+            staged_waiting_max_bytes: Pools::of(options, shard.count()).transfer_bytes()
+                / options.more_data_dirs.len().max(1) as u64,
             staged_min_bytes: options.staged_min_bytes.min(logged_max_bytes),
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
