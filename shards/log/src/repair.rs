@@ -41,7 +41,9 @@ use crate::types::{
 use rewrite::{FoundSegment, Workshop};
 use scan::{begins_with, follow, scan, Expected};
 
-pub use placeholder::{is_placeholder, placeholder, PLACEHOLDER_OFFSETS_MAX, RESERVED_OFFSETS};
+pub use placeholder::{
+    is_placeholder, may_hide_markers, placeholder, PLACEHOLDER_OFFSETS_MAX, RESERVED_OFFSETS,
+};
 
 /// The segments of one partition, up to what its checkpoint says.
 pub struct LogSurvey {

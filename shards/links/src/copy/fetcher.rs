@@ -179,7 +179,10 @@ async fn take(
         bytes += data.records.as_ref().map_or(0, |records| records.len());
         match data.error_code {
             0 => taking.push(async move {
-                partition.take(broker, *asked, data).await.map_err(|it| partition.fail(broker, it))
+                partition
+                    .take((broker, source), *asked, data)
+                    .await
+                    .map_err(|it| partition.fail(broker, it))
             }),
             code if code == ErrorCode::OffsetOutOfRange.code() => {
                 refused.push((partition.clone(), *asked))

@@ -14,6 +14,7 @@ use net::allowances::Claimant;
 use net::batch::{Batch, BatchHeader};
 use net::builder::Marker;
 use rt::Instant;
+use shards::log::repair::may_hide_markers;
 use shards::log::{Offset, ReadRequest};
 use shards::metadata::{Command, LinkStep, Mirror, Stage};
 use shards::partition::control::Control;
@@ -23,10 +24,11 @@ use shards::Broker;
 use wal::{GroupId, Term};
 
 use super::batches;
+use super::outcomes::{self, Outcome};
 use crate::control::TOMBSTONES_MIN_MS;
 use crate::metrics::Counts;
 use crate::notes;
-use crate::source::{shortened, Leader, Trouble};
+use crate::source::{shortened, Leader, Source, Trouble};
 use crate::Links;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -321,7 +323,7 @@ impl Mirrored {
     /// Takes the partition's part of a response without an error.
     pub(super) async fn take(
         &self,
-        broker: &Broker,
+        (broker, source): (&Broker, &Source),
         asked: Asked,
         data: &PartitionData,
     ) -> Result<(), Trouble> {
@@ -359,7 +361,7 @@ impl Mirrored {
         if self.is_adopting() {
             self.state.borrow_mut().retry_at = Some(broker.shard().now() + RETRY_PAUSE);
         } else {
-            self.copy(broker, asked, data, records).await?;
+            self.copy((broker, source), asked, data, records).await?;
         }
         let mut state = self.state.borrow_mut();
         (state.trouble, state.fatal_since, state.divergence) = (None, None, None);
@@ -394,7 +396,7 @@ impl Mirrored {
 
     async fn copy(
         &self,
-        broker: &Broker,
+        (broker, source): (&Broker, &Source),
         asked: Asked,
         data: &PartitionData,
         records: Bytes,
@@ -413,7 +415,7 @@ impl Mirrored {
             self.state.borrow_mut().source_start = start;
             return Ok(());
         }
-        let mut appended = self.append(&import, records, asked.offset).await;
+        let mut appended = self.append(&import, (source, start), asked, records).await;
         if appended.is_ok() && (start, data.high_watermark) == (asked.offset, asked.offset) {
             appended = self.skip_to(&import, start, start).await;
         }
@@ -433,20 +435,26 @@ impl Mirrored {
         Ok(())
     }
 
-    /// `from` is the offset that was asked for.
+    /// The source's log begins at `source_start`.
     async fn append(
         &self,
         import: &Import<'_>,
+        (source, source_start): (&Source, i64),
+        asked: Asked,
         mut records: Bytes,
-        from: i64,
     ) -> Result<(), Trouble> {
         let (broker, mut turn_bytes) = (import.broker, 0);
+        let from = asked.offset;
         while let Some(batch) = batches::next(&mut records) {
             let batch = batch.map_err(|why| unusable(import.log_end().max(from), &why))?;
             let (base, next, end) =
                 (batch.header.base_offset, batch.header.next_offset(), import.log_end());
             if next <= end {
                 continue;
+            }
+            if may_hide_markers(&batch.header) {
+                self.skip_to(import, base, from).await?;
+                self.end_open(import, (source, asked.leader), source_start, base..next).await?;
             }
             if batches::is_gap(&batch.header) {
                 self.skip_to(import, next, from).await?;
@@ -479,6 +487,48 @@ impl Mirrored {
         Ok(())
     }
 
+    /// Gives the open transactions their outcomes in the source, with markers in the offsets that a repair has lost there.
+    /// An early marker does no harm to one that continues, because the rest of it ends in the same way.
+    async fn end_open(
+        &self,
+        import: &Import<'_>,
+        source: (&Source, Leader),
+        source_start: i64,
+        lost: Range<i64>,
+    ) -> Result<(), Trouble> {
+        let committed = import.broker.shard().timeout(APPEND_PATIENCE, import.committed());
+        committed.await.unwrap_or(Err(AppendError::NoMajority))?;
+        let producers = Vec::from_iter(self.partition.borrow().producers().active());
+        let mut open = Vec::new();
+        for producer in producers.into_iter().filter(|it| it.txn_start_offset >= 0) {
+            let offsets = producer.txn_start_offset.max(source_start)..lost.start;
+            open.push((
+                outcomes::ask(source, self, producer.producer_id, offsets).await?,
+                producer,
+            ));
+        }
+        open.sort_by_key(|(outcome, _)| *outcome);
+        let room = usize::try_from(lost.end - import.log_end()).unwrap_or(0);
+        let is_wrong = |(place, (outcome, _)): (usize, &(Outcome, _))| match outcome {
+            Outcome::Aborted => place >= room,
+            Outcome::Unknown => true,
+            Outcome::Committed => false,
+        };
+        if open.iter().enumerate().any(is_wrong) {
+            let text = format!(
+                "a repair of the source has lost the offsets {} to {} of partition {}, and a transaction that was open \
+                 there may have another outcome here",
+                lost.start, lost.end - 1, self.number
+            );
+            self.note_loss(import.broker, text).await?;
+        }
+        for (outcome, producer) in open.into_iter().take(room) {
+            let marker = if outcome == Outcome::Committed { Marker::Commit } else { Marker::Abort };
+            import.end_transaction(producer.producer_id, producer.epoch, marker).await?;
+        }
+        Ok(())
+    }
+
     /// Passes offsets for which the source has no records. Those below `source_start` were deleted there.
     async fn skip_to(
         &self,
@@ -496,7 +546,12 @@ impl Mirrored {
         let has_begun = || end > 0 || notes::begun(&self.mirror).exists(&import.broker.image());
         let lost = if deleted > 0 && has_begun() { deleted } else { 0 };
         if lost > 0 {
-            self.note_loss(import.broker, end..end + lost).await?;
+            let text = format!(
+                "the source has deleted records before they were copied, such as the offsets {end} to {} of partition {}; \
+                 the logs of the nodes name all of them",
+                end + lost - 1, self.number
+            );
+            self.note_loss(import.broker, text).await?;
             // Their markers may be gone.
             let aborting =
                 import.broker.shard().timeout(APPEND_PATIENCE, import.abort_open(end + lost));
@@ -518,16 +573,11 @@ impl Mirrored {
     }
 
     /// This precedes the gap, which no later leader could tell from one of compaction.
-    async fn note_loss(&self, broker: &Broker, offsets: Range<i64>) -> Result<(), Trouble> {
+    async fn note_loss(&self, broker: &Broker, text: String) -> Result<(), Trouble> {
         let note = notes::loss(&self.mirror);
         if note.exists(&broker.image()) {
             return Ok(());
         }
-        let text = format!(
-            "the source has deleted records before they were copied, such as the offsets {} to {} of partition {}; the \
-             logs of the nodes name all of them",
-            offsets.start, offsets.end - 1, self.number
-        );
         let stored = broker
             .shard()
             .timeout(APPEND_PATIENCE, notes::store(broker, vec![note.set(text.clone())]))

@@ -6,6 +6,7 @@
 mod batches;
 mod fetcher;
 mod mirrored;
+mod outcomes;
 pub(crate) mod report;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -49,6 +49,13 @@ pub fn is_placeholder(identity: &PartitionIdentity, batch: &[u8]) -> bool {
     batch == placeholder(identity, &offsets, header.partition_leader_epoch)
 }
 
+/// Whether a batch is a placeholder in the middle of a log. Behind the one that ends a cut log, the leader
+/// has written the missing markers.
+pub fn may_hide_markers(header: &BatchHeader) -> bool {
+    let offsets = header.next_offset() - header.base_offset;
+    header.is_control() && !header.has_producer() && offsets != RESERVED_OFFSETS
+}
+
 #[cfg(test)]
 mod tests {
     use net::batch::Batch;

@@ -15,7 +15,7 @@ use backup::replay::{replay, Depth, Found};
 use backup::{history, Catalog, Error, PartitionKey};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::{follows_recovery, partition_of};
-use log::repair::RESERVED_OFFSETS;
+use log::repair::may_hide_markers;
 use metadata::{Restore, TopicId};
 use net::batch::{Batch, BatchHeader};
 use net::builder::{BatchBuilder, Marker};
@@ -69,13 +69,6 @@ pub(crate) fn must_download(config: &TopicConfig) -> bool {
 /// The settings of one topic may change during its restore, so its order has decided.
 fn downloads(restore: &Restore, config: &TopicConfig) -> bool {
     restore.download || (restore.topic.is_none() && must_download(config))
-}
-
-/// Whether a batch is a repair's placeholder in the middle of a log. Behind the one that ends a cut log, the leader
-/// has written the missing markers.
-pub(super) fn may_hide_markers(header: &BatchHeader) -> bool {
-    let offsets = header.next_offset() - header.base_offset;
-    header.is_control() && !header.has_producer() && offsets != RESERVED_OFFSETS
 }
 
 /// Runs for as long as the shard lives.

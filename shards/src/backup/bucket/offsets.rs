@@ -14,13 +14,13 @@ use coordinators::consumer_groups::share_protocol::records::ShareRecord;
 use coordinators::consumer_groups::share_protocol::Window;
 use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
 use coordinators::{by_topic, follows_recovery};
+use log::repair::may_hide_markers;
 use metadata::{Restore, TopicId, QUEUES_LEVEL};
 use net::batch::Batch;
 use net::builder::Marker;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 
-use super::fill::may_hide_markers;
 use crate::shard::Broker;
 
 /// The offsets of one commit.

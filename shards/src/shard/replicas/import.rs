@@ -75,15 +75,24 @@ impl Import<'_> {
         let mut open = Vec::from_iter(self.partition.borrow().producers().active());
         open.retain(|it| it.txn_start_offset >= 0 && !spared.contains(&it.producer_id));
         for producer in open {
-            let (id, now_ms) = (producer.producer_id, self.broker.shard().wall_ms());
-            let marker = BatchBuilder::marker(Marker::Abort, id, producer.epoch, 0, now_ms);
-            let mut marker = marker.expect("a marker has one short record");
-            marker.header.place(self.log_end(), 0);
             if self.log_end() < limit {
-                self.append(&marker).await?;
+                self.end_transaction(producer.producer_id, producer.epoch, Marker::Abort).await?;
             }
         }
         Ok(())
+    }
+
+    /// Appends a marker at an offset for which the other log has no record.
+    pub async fn end_transaction(
+        &self,
+        id: i64,
+        epoch: i16,
+        marker: Marker,
+    ) -> Result<(), AppendError> {
+        let marker = BatchBuilder::marker(marker, id, epoch, 0, self.broker.shard().wall_ms());
+        let mut marker = marker.expect("a marker has one short record");
+        marker.header.place(self.log_end(), 0);
+        self.append(&marker).await
     }
 
     /// Forgets the producers up to the first one with an open transaction. One that still runs may have other

@@ -26,6 +26,8 @@ struct Script {
     spoiled_one_in: u64,
     /// As with a quota in Kafka, a longer response is throttled and has no records.
     quota_bytes: Option<i32>,
+    /// The producer ids and first offsets of the aborted transactions.
+    aborted: Vec<(i64, i64)>,
     apis: Vec<i16>,
 }
 
@@ -112,7 +114,16 @@ impl Script {
                 let batches =
                     self.batches.iter().filter(|it| it.header.next_offset() > from).take(2);
                 let records = Bytes::from_iter(batches.flat_map(|it| it.bytes.clone()));
+                let aborted = self.aborted.iter().map(|(producer, first)| {
+                    fetch_response::AbortedTransaction::default()
+                        .with_producer_id((*producer).into())
+                        .with_first_offset(*first)
+                });
                 let partition = fetch_response::PartitionData::default()
+                    .with_aborted_transactions(
+                        (request.isolation_level == 1).then(|| aborted.collect()),
+                    )
+                    .with_last_stable_offset(end)
                     .with_high_watermark(end)
                     .with_log_start_offset(start);
                 let partition = match (start..=end).contains(&from) {
@@ -160,8 +171,11 @@ async fn serve(shard: rt::Shard, stream: rt::Stream, script: Rc<RefCell<Script>>
 }
 
 fn linked(seed: u64, batches: Vec<Batch>) -> (Cluster, Rc<RefCell<Script>>) {
-    let (cluster, script) =
-        (target(seed), Rc::new(RefCell::new(Script { batches, ..Script::default() })));
+    following(seed, Script { batches, ..Script::default() })
+}
+
+fn following(seed: u64, script: Script) -> (Cluster, Rc<RefCell<Script>>) {
+    let (cluster, script) = (target(seed), Rc::new(RefCell::new(script)));
     let served = script.clone();
     cluster.world.add_node(OTHER, 1, move |shard| {
         let script = served.clone();
@@ -195,6 +209,43 @@ fn large_gaps_and_an_emptied_marker_keep_their_offsets_and_the_source_is_only_re
         assert_eq!(client.put(TOPIC, "new").await, far + 1);
     });
     assert!(script.borrow().apis.iter().all(|key| [1, 2, 3, 16, 18, 32].contains(key)));
+}
+
+/// The producer keeps its epoch, and its next transaction has the other outcome.
+#[test]
+fn a_transaction_whose_marker_a_repair_has_lost_has_the_outcome_of_the_source() {
+    let sent = |producer, offset: i64| {
+        let batch = BatchBuilder::new().base_offset(offset).producer(producer, 0, offset as i32);
+        batch.transactional().record(0, None, Some(offset.to_string().as_bytes())).build().unwrap()
+    };
+    let marker = |marker, producer, offset| {
+        let mut batch = BatchBuilder::marker(marker, producer, 0, 0, 0).unwrap();
+        batch.header.place(offset, 0);
+        Batch { bytes: [&batch.header.encode()[..], &batch.body()].concat().into(), ..batch }
+    };
+    let placeholder = |offset, count| {
+        BatchBuilder::control(0x4348, b"", count).base_offset(offset).build().unwrap()
+    };
+    let lost_abort = vec![
+        sent(6, 0),
+        sent(7, 1),
+        placeholder(2, 1),
+        sent(7, 3),
+        marker(Marker::Commit, 7, 4),
+        marker(Marker::Commit, 6, 5),
+    ];
+    let lost_commit = vec![sent(7, 0), placeholder(1, 5), sent(7, 6), marker(Marker::Abort, 7, 7)];
+    for (batches, aborted, expected) in
+        [(lost_abort, (7, 1), &[0, 3][..]), (lost_commit, (7, 6), &[0])]
+    {
+        let (cluster, _) =
+            following(1, Script { batches, aborted: vec![aborted], ..Script::default() });
+        let records = cluster.ask(async |client| {
+            client.caught_up().await;
+            client.committed_records(TOPIC, 0).await
+        });
+        assert_eq!(Vec::from_iter(records.iter().map(|it| it.0)), expected);
+    }
 }
 
 #[test]
