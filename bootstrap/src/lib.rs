@@ -403,12 +403,11 @@ async fn start_shard(
         membership,
     };
     let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
-    let retention = Rc::new(shards::retention::RetentionDefaults);
     #[cfg(feature = "schema-registry")]
-    let features: [Rc<dyn Feature>; 4] =
-        [backup, links, retention, Rc::new(registry::Registry::new(shard, options))];
+    let features: [Rc<dyn Feature>; 3] =
+        [backup, links, Rc::new(registry::Registry::new(shard, options))];
     #[cfg(not(feature = "schema-registry"))]
-    let features: [Rc<dyn Feature>; 3] = [backup, links, retention];
+    let features: [Rc<dyn Feature>; 2] = [backup, links];
     let broker = lifecycle::start_with(start, features.into()).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)

@@ -14,7 +14,7 @@ use crate::shard::{Broker, META_SHARD};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub struct RetentionDefaults;
+pub(crate) struct RetentionDefaults;
 
 impl Feature for RetentionDefaults {
     fn start(&self, broker: &Broker) {

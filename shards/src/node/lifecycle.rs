@@ -160,6 +160,7 @@ fn plug_in_own_features(broker: &Broker) {
     broker.plug_in(Rc::new(Balancer::new()));
     broker.plug_in(Rc::new(stops::Stops::new()));
     broker.plug_in(Rc::new(crate::cluster::profiles::Profiles));
+    broker.plug_in(Rc::new(crate::cluster::retention::RetentionDefaults));
     broker.plug_in(Rc::new(crate::http::sign_in::SignIns::new(crate::connections::users::sasl)));
     Monitoring::plug_into(broker);
 }
