@@ -1,6 +1,7 @@
 //! One cycle of the backup: cuts the cluster, has the leaders upload, and says what the next point changes.
 //!
 //! A point is *consistent* if every partition has had a confirmed leader at the cut, and has been uploaded up to it.
+//! One whose majority is on cleanly stopped nodes needs neither (`bucket/frozen.rs`).
 //! For a partition of `__transaction_state` the first is enough: that topic is not copied, because a restore aborts
 //! all transactions that are open.
 
@@ -15,6 +16,7 @@ use wal::GroupId;
 use crate::backup::bucket::calls::{self, NoUpload, Standings};
 use crate::backup::bucket::cut::Step;
 use crate::backup::bucket::upload::{self, Behind};
+use crate::backup::bucket::Bucket;
 use crate::shard::Broker;
 
 /// The partitions that are looked at before other tasks run.
@@ -37,7 +39,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
     let standings = rt::join_all(all.iter().map(|node| calls::standings(broker, *node, id))).await;
     let standings = all.iter().zip(standings).filter_map(|(node, it)| Some((*node, it?))).collect();
     let image = state.image();
-    let (led, mut behind) = confirm(broker, &image, &standings).await;
+    let (led, mut behind) = confirm(broker, (&image, catalog), &standings).await;
     let uploads =
         led.iter().map(|(node, groups)| calls::upload(broker, *node, (id, catalog), groups));
     let (mut changes, mut states, mut wants_full) = (Changes::default(), BTreeMap::new(), false);
@@ -120,17 +122,22 @@ pub(super) async fn decided(broker: &Broker) -> Option<State> {
 /// The partitions that each node is to upload, and those that have had no leader.
 async fn confirm(
     broker: &Broker,
-    image: &Image,
+    (image, catalog): (&Image, &Catalog),
     standings: &BTreeMap<NodeId, Standings>,
 ) -> (BTreeMap<NodeId, Vec<GroupId>>, Vec<Behind>) {
     let (mut led, mut behind) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     let topics = image.topics().filter(|topic| !image.is_restoring(topic));
-    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-    for (place, (topic, partition)) in partitions.enumerate() {
+    let partitions =
+        topics.flat_map(|topic| (0..).zip(&topic.partitions).map(move |it| (topic, it)));
+    for (place, (topic, (number, partition))) in partitions.enumerate() {
+        let is_frozen =
+            |bucket: &Bucket| bucket.has_frozen((image, catalog), (topic.id, number), partition);
         match leader_of(partition, standings) {
             Some(_) if !is_copied(topic) => {}
             Some(node) => led.entry(node).or_default().push(partition.group),
             None if is_empty(partition, standings) => {}
+            // A coordinator may have begun a commit after that point.
+            None if is_copied(topic) && broker.bucket().is_some_and(is_frozen) => {}
             None => {
                 let silent = partition.replicas.iter().find(|it| !standings.contains_key(&it.node));
                 let reason = match silent.map(|it| it.node) {

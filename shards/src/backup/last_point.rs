@@ -1,8 +1,8 @@
 //! The restore point that a node awaits before it stops, so that a restore has all that it has acknowledged.
 //!
 //! The node closes its clients' connections, and asks the controller for a cycle. No node knows whether the others will
-//! stop too, so each one asks. If the stopping nodes take the metadata quorum with them, the controller first holds the
-//! writes of all nodes (`bucket/hold.rs`), and one consistent point serves them all. A stop never waits beyond its deadline.
+//! stop too, so each one asks. The controller first holds the writes that no later point could copy
+//! (`bucket/hold.rs`), and one consistent point serves them all. A stop never waits beyond its deadline.
 //!
 //! ```text
 //! call 34  last point  the stopping node i32; answer: 0 written | 1 not consistent or not written | 2 not the controller
@@ -21,7 +21,8 @@ use rt::local::oneshot;
 use rt::{Either, Instant};
 use wal::Fields;
 
-use super::bucket::{calls, hold, Bucket};
+use super::bucket::hold::{self, Stage};
+use super::bucket::{calls, Bucket};
 use crate::shard::{Broker, META_SHARD};
 
 pub(crate) const LAST_POINT: u16 = 34;
@@ -173,8 +174,8 @@ struct Request {
 /// The requests that the next point serves. Dropping it tells their nodes to look for the controller again.
 pub(super) struct Served {
     requests: Vec<Request>,
-    /// The stopping nodes, if writes are held for them.
-    held_for: Option<Vec<NodeId>>,
+    /// The stopping nodes for which writes are held, and what a consistent point then means.
+    held_for: Option<(Vec<NodeId>, Stage)>,
 }
 
 impl Served {
@@ -201,16 +202,20 @@ impl Served {
             .into_iter()
             .partition(|node| has_asked(*node) || broker.is_draining(*node));
         let voters = broker.nodes().voters(&broker.image());
-        if 2 * voters.iter().filter(|node| staying.contains(node)).count() <= voters.len() {
-            calls::hold(broker, &stopping, false).await;
-            self.held_for = Some(stopping);
-        }
+        let keeps_quorum =
+            2 * voters.iter().filter(|node| staying.contains(node)).count() > voters.len();
+        let begin = if keeps_quorum { Stage::Begins } else { Stage::BeginsWithoutQuorum };
+        let end = match calls::hold(broker, &stopping, begin).await {
+            true => Stage::HasFinalPoint,
+            false => Stage::HasPoint,
+        };
+        self.held_for = Some((stopping, end));
     }
 
     pub async fn finish(self, broker: &Broker, is_consistent: bool) {
-        if let Some(stopping) = self.held_for.filter(|_| is_consistent) {
+        if let Some((stopping, stage)) = self.held_for.filter(|_| is_consistent) {
             // Before any node stops, because the others cannot ask afterwards.
-            calls::hold(broker, &stopping, true).await;
+            calls::hold(broker, &stopping, stage).await;
         }
         let response = if is_consistent { Response::Written } else { Response::Failed };
         for request in self.requests {

@@ -100,6 +100,9 @@ pub trait Archive: Any {
     /// Whether the cluster serves no clients, because it is being restored or may have to be.
     fn keeps_clients_out(&self, broker: &Broker) -> bool;
 
+    /// Whether a commit marker must wait, because this partition has been copied for the last time before a stop.
+    fn holds_commit_marker(&self, broker: &Broker, partition: &Partition) -> bool;
+
     /// A commit marker has just been appended to this partition, and is not committed yet.
     fn note_commit_marker(&self, partition: &Partition);
 

@@ -57,6 +57,45 @@ fn a_restore_has_all_records_of_a_cluster_that_has_stopped() {
 }
 
 #[test]
+fn a_restore_has_all_records_of_nodes_that_have_stopped_one_by_one() {
+    let mut cluster = Cluster::new();
+    let bucket = cluster.folder().join("bucket");
+    let flags =
+        ["--object-store-path", bucket.to_str().unwrap(), "--object-store-interval-ms", "10m"];
+    for node in 1..=3 {
+        cluster.begin_at(node, Box::new(|_| {}), tempfile::tempdir().unwrap(), &flags);
+    }
+    cluster.wait_until_ready();
+    eventually("the backup has begun", || status(cluster.node(1))["consistent"].is_object());
+    cluster.create_topic(TOPIC, 3);
+    // Each node takes one of these partitions with it.
+    let single = ["topic", "create", "single", "-p", "3", "--replication-factor", "1"];
+    assert!(run(&[&single[..], &["-b", &cluster.addresses()]].concat()).status.success());
+    for partition in 0..3 {
+        let mut input = tempfile::tempfile().unwrap();
+        writeln!(input, "record").unwrap();
+        input.rewind().unwrap();
+        let arguments = [
+            "produce",
+            "single",
+            "--partition",
+            &partition.to_string(),
+            "-b",
+            &cluster.addresses(),
+        ];
+        assert!(output(chronik().args(arguments).stdin(input)).status.success());
+    }
+    assert!(cluster.node(1).terminate().success());
+    produce(&cluster.address(2), 100, 10);
+    (2..=3).for_each(|node| assert!(cluster.node(node).terminate().success()));
+    let broker = restored(&bucket, "1s");
+    for (topic, expected) in [(TOPIC, 100), ("single", 3)] {
+        let consumed = run(&["consume", topic, "--from-beginning", "-e", "-b", &broker.address()]);
+        assert_eq!(String::from_utf8_lossy(&consumed.stdout).lines().count(), expected, "{topic}");
+    }
+}
+
+#[test]
 fn a_restart_remembers_that_the_bucket_has_lost_records() {
     let bucket = tempfile::tempdir().unwrap();
     let flags =

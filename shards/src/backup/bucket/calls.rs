@@ -3,7 +3,7 @@
 //! ```text
 //! call 13      step       cut u64, step u8 (`cut.rs`); the answer is empty
 //! call 14      follow     option<why no point was written str>: the node reads the new points; the answer is empty
-//! call 35      hold       has its point u8, list<stopping node i32> (`hold.rs`); the answer is empty
+//! call 35      hold       stage u8, list<stopping node i32> (`hold.rs`); the answer is empty
 //! call 0x8003  standings  cut u64
 //!                         answer: first unknown group u64, list<{group u64, term u64, is noted u8, is empty u8}>
 //! call 0x8004  upload     cut u64, newest point u64, its checksum u32, list<group u64>
@@ -87,12 +87,13 @@ pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>)
     ask(broker, node, FOLLOW, question, PATIENCE).await;
 }
 
-/// Has all nodes hold their writes for these stopping ones, or tells them that the point for that hold is written.
-pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], has_point: bool) {
-    let mut question = vec![has_point.into()];
+/// Tells all nodes how far the stop of these nodes is. Returns whether each has responded.
+pub(crate) async fn hold(broker: &Broker, stopping: &[NodeId], stage: hold::Stage) -> bool {
+    let mut question = vec![stage as u8];
     write_list(&mut question, stopping, |node, out| out.put_i32_le(node.0));
     let nodes = live_nodes(broker).into_iter();
-    rt::join_all(nodes.map(|node| ask(broker, node, HOLD, question.clone(), cut::PAUSE_MAX))).await;
+    let calls = nodes.map(|node| ask(broker, node, HOLD, question.clone(), cut::PAUSE_MAX));
+    rt::join_all(calls).await.iter().all(Option::is_some)
 }
 
 pub(crate) async fn standings(broker: &Broker, node: NodeId, cut: u64) -> Option<Standings> {
@@ -216,9 +217,9 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
         return Some(Bytes::new());
     }
     if kind == HOLD {
-        let has_point = fields.bool().ok()?;
+        let stage = *hold::Stage::ALL.get(usize::from(fields.u8().ok()?))?;
         let stopping = fields.list(|fields| fields.i32().map(NodeId)).ok()?;
-        hold_here(broker, stopping, has_point).await;
+        hold_here(broker, stopping, stage).await;
         return Some(Bytes::new());
     }
     let id = fields.u64().ok()?;
@@ -230,8 +231,10 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
             let take = move |broker: Broker| async move {
                 let bucket = broker.bucket()?;
                 let is_taken = cut::take(&broker, bucket, id, step).await;
-                if step == Step::Resume {
-                    hold::keep_commits_paused(&broker, bucket).await;
+                match step {
+                    Step::NoteOffsets => bucket.note_cut_in_hold(),
+                    Step::Resume => hold::keep_commits_paused(&broker, bucket).await,
+                    _ => {}
                 }
                 Some(is_taken)
             };
@@ -248,14 +251,12 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
     Some(out.into())
 }
 
-async fn hold_here(broker: &Broker, stopping: Vec<NodeId>, has_point: bool) {
+async fn hold_here(broker: &Broker, stopping: Vec<NodeId>, stage: hold::Stage) {
     let of_shard = move |broker: Broker| {
         let stopping = stopping.clone();
         async move {
-            match broker.bucket() {
-                Some(bucket) if has_point => bucket.note_point_in_hold(&stopping),
-                Some(bucket) => hold::begin(&broker, bucket, stopping).await,
-                None => {}
+            if let Some(bucket) = broker.bucket() {
+                hold::take(&broker, bucket, stopping, stage).await;
             }
         }
     };

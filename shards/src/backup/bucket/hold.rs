@@ -1,8 +1,9 @@
-//! Stops acknowledgements early when stopping nodes take the metadata quorum with them. On every shard of every node.
+//! Stops acknowledgements early in the partitions that lose their majority with stopping nodes. On every shard of every node.
 //!
-//! No restore point can follow the last one then, so nothing may be acknowledged after its cut. The partitions that lose
-//! their majority with those nodes refuse batches at once, as they soon would anyway, and transactions do not commit. All
-//! other partitions go on. The hold ends when those nodes have gone, or should have.
+//! No restore point can copy those partitions after the last one, so nothing may be acknowledged there after its cut. They
+//! refuse batches at once, as they soon would anyway, and commit markers from the cut on. If the nodes take the metadata
+//! quorum with them, no transaction commits at all. All other partitions go on. The hold ends when those nodes have gone,
+//! or should have.
 
 use std::time::Duration;
 
@@ -18,17 +19,50 @@ const HOLD_MAX: Duration = Duration::from_secs(10);
 const SETTLE_MAX: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// What the controller tells the nodes about a stop. They send it by its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The hold begins, and the metadata quorum will stay.
+    Begins = 0,
+    BeginsWithoutQuorum = 1,
+    /// A consistent point is written, but some node may not have held its partitions.
+    HasPoint = 2,
+    /// The point has all that the held partitions will acknowledge.
+    HasFinalPoint = 3,
+}
+
+impl Stage {
+    pub(super) const ALL: [Stage; 4] =
+        [Stage::Begins, Stage::BeginsWithoutQuorum, Stage::HasPoint, Stage::HasFinalPoint];
+}
+
 pub(super) struct Hold {
     stopping: Vec<NodeId>,
     /// Those of them that have not been seen to go.
     running: Vec<NodeId>,
+    ends_quorum: bool,
+    /// A cut has paused the commits during this hold, so their markers were written.
+    is_cut: bool,
     /// A consistent point has been cut during this hold.
     has_point: bool,
     until: Instant,
 }
 
-/// Returns when the held partitions have committed what they may have acknowledged.
-pub(super) async fn begin(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>) {
+/// The beginning returns when the held partitions have committed what they may have acknowledged.
+pub(super) async fn take(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>, stage: Stage) {
+    if matches!(stage, Stage::Begins | Stage::BeginsWithoutQuorum) {
+        begin(broker, bucket, stopping, stage == Stage::BeginsWithoutQuorum);
+        return settle(broker).await;
+    }
+    if let Some(hold) = bucket.hold.borrow_mut().as_mut().filter(|it| it.stopping == stopping) {
+        hold.has_point = true;
+        if stage == Stage::HasFinalPoint && !hold.ends_quorum {
+            super::frozen::watch(broker, &stopping, hold.until);
+        }
+    }
+}
+
+fn begin(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>, ends_quorum: bool) {
     let image = broker.image();
     let stays = |node| broker.nodes().is_alive(node) && !stopping.contains(&node);
     let mut held = broker.partition_table().groups();
@@ -39,12 +73,17 @@ pub(super) async fn begin(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId
         })
     });
     broker.backlog().hold(held.into_iter().collect());
-    let until = broker.shard().now() + HOLD_MAX;
-    let hold = Hold { running: stopping.clone(), stopping, has_point: false, until };
+    let hold = Hold {
+        running: stopping.clone(),
+        stopping,
+        ends_quorum,
+        is_cut: false,
+        has_point: false,
+        until: broker.shard().now() + HOLD_MAX,
+    };
     if bucket.hold.replace(Some(hold)).is_none() {
         broker.shard().spawn(release(broker.clone())).detach();
     }
-    settle(broker).await;
 }
 
 async fn release(broker: Broker) {
@@ -53,11 +92,16 @@ async fn release(broker: Broker) {
         hold.running.retain(|node| broker.nodes().is_alive(*node));
         hold.running.is_empty() || hold.until <= broker.shard().now()
     };
-    while bucket.hold.borrow_mut().take_if(is_over).is_none() {
+    let ended = loop {
+        if let Some(ended) = bucket.hold.borrow_mut().take_if(is_over) {
+            break ended;
+        }
         broker.shard().sleep(LOOK_INTERVAL).await;
-    }
+    };
     broker.backlog().hold(Default::default());
-    broker.transactions().resume();
+    if ended.ends_quorum {
+        broker.transactions().resume();
+    }
 }
 
 /// A cut has only committed batches, but `acks=1` and write caching acknowledge them earlier.
@@ -73,17 +117,20 @@ pub(crate) async fn settle(broker: &Broker) {
 
 /// To be called when a cut has resumed the commits, before any of them has run.
 pub(super) async fn keep_commits_paused(broker: &Broker, bucket: &Bucket) {
-    let until = bucket.hold.borrow().as_ref().map(|hold| hold.until);
+    let until = bucket.hold.borrow().as_ref().filter(|it| it.ends_quorum).map(|it| it.until);
     if let Some(until) = until {
         broker.transactions().pause(until, Duration::ZERO).await;
     }
 }
 
 impl Bucket {
-    pub(super) fn note_point_in_hold(&self, stopping: &[NodeId]) {
-        if let Some(hold) = self.hold.borrow_mut().as_mut().filter(|it| it.stopping == stopping) {
-            hold.has_point = true;
-        }
+    /// All nodes have paused their commits, and none has resumed them.
+    pub(super) fn note_cut_in_hold(&self) {
+        self.hold.borrow_mut().iter_mut().for_each(|hold| hold.is_cut = true);
+    }
+
+    pub(super) fn is_cut_in_hold(&self) -> bool {
+        self.hold.borrow().as_ref().is_some_and(|hold| hold.is_cut)
     }
 
     /// Whether the last point is written, for the stop of this node or, with none, of any.

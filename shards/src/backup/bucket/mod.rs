@@ -7,6 +7,7 @@ pub(crate) mod calls;
 pub(crate) mod cut;
 pub(crate) mod fill;
 mod findings;
+mod frozen;
 pub(crate) mod hold;
 mod offsets;
 pub(crate) mod ownership;
@@ -70,6 +71,8 @@ pub(crate) struct Bucket {
     /// On shard 0: the lost objects that no partition owns, until the next point does without them.
     pub shared_faults: RefCell<Option<scrub::SharedFaults>>,
     hold: RefCell<Option<hold::Hold>>,
+    /// On shard 0: the nodes that are down after a clean stop, each with its last point.
+    stopped: RefCell<BTreeMap<metadata::NodeId, std::sync::Arc<backup::Catalog>>>,
     /// On shard 0.
     pub last_point: super::last_point::Requests,
     progress: RefCell<fill::Progress>,
@@ -94,6 +97,7 @@ impl Bucket {
             inherited: RefCell::default(),
             shared_faults: RefCell::default(),
             hold: RefCell::default(),
+            stopped: RefCell::default(),
             last_point: Default::default(),
             options,
             is_started: Cell::new(false),
@@ -131,6 +135,10 @@ impl Archive for Bucket {
 
     fn keeps_clients_out(&self, broker: &Broker) -> bool {
         Bucket::keeps_clients_out(self, broker)
+    }
+
+    fn holds_commit_marker(&self, broker: &Broker, partition: &Partition) -> bool {
+        self.is_cut_in_hold() && broker.backlog().is_held(partition.identity().owner.group)
     }
 
     fn note_commit_marker(&self, partition: &Partition) {

@@ -126,6 +126,11 @@ pub async fn write(
     let is_commit = decision.marker == Marker::Commit;
     let mut append = || {
         let mut partition = partition.borrow_mut();
+        if is_commit
+            && broker.archive().is_some_and(|it| it.holds_commit_marker(broker, &partition))
+        {
+            return false;
+        }
         let start = partition.start_of_transaction(decision.producer.id);
         let appended = partition.append_marker(decision, broker.shard().wall_ms());
         let last =

@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
+use rt::sim::CrashKind;
 
 use super::tiering::{with_topics, PLAIN, TIERED};
-use super::Plan;
+use super::{Plan, Site};
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::transactional::Producer;
 use crate::seeds::for_seeds;
@@ -15,11 +16,11 @@ use crate::seeds::for_seeds;
 const PACE: Duration = Duration::from_millis(5);
 
 /// Writes to whichever node takes it, and notes the acknowledged end offset.
-async fn write(client: ClusterClient, end: Rc<Cell<i64>>) {
+async fn write(client: ClusterClient, topic: &'static str, end: Rc<Cell<i64>>) {
     let mut node = 1;
     loop {
         let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"record"));
-        let request = produce_request(TIERED, 0, batch.build().expect("a batch").bytes);
+        let request = produce_request(topic, 0, batch.build().expect("a batch").bytes);
         match client.ask(node, &request, 9).await.map(|it| requests::produced(&it)) {
             Ok((0, offset)) => end.set(offset + 1),
             _ => node = node % client.addresses.len() + 1,
@@ -47,7 +48,7 @@ fn restore_after_stops(seed: u64, order: &[&[usize]]) {
     let cluster = &site.stage.cluster;
     cluster.begin_client({
         let end = end.clone();
-        move |client| write(client, end)
+        move |client| write(client, TIERED, end)
     });
     cluster.begin_client({
         let committed = committed.clone();
@@ -84,6 +85,101 @@ fn the_node_that_ends_the_quorum_has_a_last_point_written() {
         restore_after_stops(seed, &[&[1], &[2], &[3]]);
         restore_after_stops(seed, &[&[3, 2], &[1]]);
     });
+}
+
+/// One topic of a single partition for each set of replicas, all without a spare.
+const FRAGILE: [(&str, &[i32]); 3] = [("first", &[1]), ("pair", &[1, 2]), ("second", &[2])];
+
+fn with_fragile_topics(seed: u64) -> Site {
+    let site = with_topics(Plan::new(seed, 3, None));
+    site.ask(|client| async move {
+        for (topic, nodes) in FRAGILE {
+            client.create_without_spare(topic, 1, nodes).await;
+        }
+    });
+    site
+}
+
+#[test]
+fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_point() {
+    for_seeds(4, |seed| {
+        let site = with_fragile_topics(seed);
+        let cluster = &site.stage.cluster;
+        let ends = [TIERED, "first", "pair", "second"].map(|topic| {
+            let end = Rc::new(Cell::new(0));
+            let noted = end.clone();
+            cluster.begin_client(move |client| write(client, topic, noted));
+            (topic, end)
+        });
+        for node in [1, 2] {
+            site.wait(2);
+            cluster.stop_together(&[node]);
+        }
+        cluster.stop_together(&[3]);
+        let new = site.successor();
+        new.order("take_over=true").unwrap();
+        new.await_restore();
+        for (topic, end) in ends {
+            let restored = new.start_of(topic, -1);
+            assert!(
+                end.get() > 0 && restored >= end.get(),
+                "{topic}: {restored} of {end:?} records"
+            );
+        }
+    });
+}
+
+/// The producer has records there at the last cut, and commits before the node has gone.
+#[test]
+fn no_later_point_has_a_part_of_a_transaction_with_such_a_partition() {
+    for_seeds(6, |seed| {
+        let site = with_fragile_topics(seed);
+        let cluster = &site.stage.cluster;
+        cluster.begin_client(async |client| {
+            let mut producer = Producer::start(&client, "a", true).await;
+            let records = [("key".to_owned(), None)];
+            while producer.send("first", &records).await.is_ok()
+                && producer.send(PLAIN, &records).await.is_ok()
+            {
+                client.shard.sleep(10 * PACE).await;
+                let _ = producer.end(true).await;
+            }
+        });
+        site.wait(2);
+        cluster.stop_together(&[1]);
+        site.wait(4);
+        cluster.stop_together(&[2, 3]);
+        let new = site.successor();
+        // A commit that waits for its marker leaves the choice to the operator, who takes the last consistent point.
+        if let Err(refusal) = new.order("take_over=true") {
+            let named = refusal.split_once("choose a point. `--point ").expect(&refusal).1;
+            let point = named.split_once('`').unwrap().0;
+            new.order(&format!("take_over=true&point={point}")).unwrap();
+        }
+        new.await_restore();
+        let count =
+            |topic| new.ask(move |client| async move { client.whole_topic(1, topic).await }).len();
+        assert!(count(PLAIN) > 0);
+        assert_eq!(count("first"), count(PLAIN));
+    });
+}
+
+#[test]
+fn a_node_that_returns_and_crashes_spoils_the_points_again() {
+    let site = with_fragile_topics(1);
+    let cluster = &site.stage.cluster;
+    cluster.ask(async |client| client.produce(1, "first", 0, "kept").await);
+    let behind = || {
+        site.wait(5);
+        let status = cluster.ask(async |client| client.request(2, "GET", "/backup/status").await);
+        status.contains("no leader with a majority")
+    };
+    cluster.stop_together(&[1]);
+    assert!(!behind());
+    cluster.revive(1);
+    site.wait(1);
+    cluster.crash(1, CrashKind::Kill);
+    assert!(behind());
 }
 
 #[test]
