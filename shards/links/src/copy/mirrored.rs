@@ -507,14 +507,17 @@ impl Mirrored {
                 producer,
             ));
         }
-        open.sort_by_key(|(outcome, _)| *outcome);
+        let is_unknown = open.iter().any(|(outcome, _)| *outcome == Outcome::Unknown);
         let room = usize::try_from(lost.end - import.log_end()).unwrap_or(0);
-        let is_wrong = |(place, (outcome, _)): (usize, &(Outcome, _))| match outcome {
-            Outcome::Aborted => place >= room,
-            Outcome::Unknown => true,
-            Outcome::Committed => false,
-        };
-        if open.iter().enumerate().any(is_wrong) {
+        if open.len() > room {
+            // The offsets are for those that their producers' next markers would not end in the right way.
+            let ids = Vec::from_iter(open.iter().map(|(_, producer)| producer.producer_id));
+            let next = outcomes::next_markers(source, self, &ids, lost.end).await?;
+            open.retain(|(outcome, producer)| {
+                next.get(&producer.producer_id) != Some(&outcome.marker())
+            });
+        }
+        if is_unknown || open.len() > room {
             let text = format!(
                 "a repair of the source has lost the offsets {} to {} of partition {}, and a transaction that was open \
                  there may have another outcome here",
@@ -523,8 +526,7 @@ impl Mirrored {
             self.note_loss(import.broker, text).await?;
         }
         for (outcome, producer) in open.into_iter().take(room) {
-            let marker = if outcome == Outcome::Committed { Marker::Commit } else { Marker::Abort };
-            import.end_transaction(producer.producer_id, producer.epoch, marker).await?;
+            import.end_transaction(producer.producer_id, producer.epoch, outcome.marker()).await?;
         }
         Ok(())
     }

@@ -235,8 +235,17 @@ fn a_transaction_whose_marker_a_repair_has_lost_has_the_outcome_of_the_source() 
         marker(Marker::Commit, 6, 5),
     ];
     let lost_commit = vec![sent(7, 0), placeholder(1, 5), sent(7, 6), marker(Marker::Abort, 7, 7)];
+    // Both are committed, and only the second has lost its marker.
+    let crowded = vec![
+        sent(6, 0),
+        sent(7, 1),
+        placeholder(2, 1),
+        marker(Marker::Commit, 6, 3),
+        sent(7, 4),
+        marker(Marker::Abort, 7, 5),
+    ];
     for (batches, aborted, expected) in
-        [(lost_abort, (7, 1), &[0, 3][..]), (lost_commit, (7, 6), &[0])]
+        [(lost_abort, (7, 1), &[0, 3][..]), (lost_commit, (7, 6), &[0]), (crowded, (7, 4), &[0, 1])]
     {
         let (cluster, _) =
             following(1, Script { batches, aborted: vec![aborted], ..Script::default() });
