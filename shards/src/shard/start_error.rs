@@ -15,8 +15,9 @@ pub enum StartError {
     #[error(transparent)]
     Metadata(#[from] ControllerError),
     #[error(
-        "the metadata log is missing from the data directory of a node that belongs to a cluster; run \
-         `chronik-server repair`, or restore the directory from a backup"
+        "the metadata log is missing from the data directory of a node that belongs to a cluster; if its other \
+         nodes serve, keep this directory and start the node with an empty one. A single node needs \
+         `chronik-server repair`, or its directory from a backup"
     )]
     MetadataMissing,
     #[error("the metadata log is damaged: {damage}; {remedy}")]
