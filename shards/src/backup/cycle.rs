@@ -130,14 +130,14 @@ async fn confirm(
     let partitions =
         topics.flat_map(|topic| (0..).zip(&topic.partitions).map(move |it| (topic, it)));
     for (place, (topic, (number, partition))) in partitions.enumerate() {
+        let key = is_copied(topic).then_some((topic.id, number));
         let is_frozen =
-            |bucket: &Bucket| bucket.has_frozen((image, catalog), (topic.id, number), partition);
+            |bucket: &Bucket| bucket.has_frozen(broker, (image, catalog), key, partition);
         match leader_of(partition, standings) {
             Some(_) if !is_copied(topic) => {}
             Some(node) => led.entry(node).or_default().push(partition.group),
             None if is_empty(partition, standings) => {}
-            // A coordinator may have begun a commit after that point.
-            None if is_copied(topic) && broker.bucket().is_some_and(is_frozen) => {}
+            None if broker.bucket().is_some_and(is_frozen) => {}
             None => {
                 let silent = partition.replicas.iter().find(|it| !standings.contains_key(&it.node));
                 let reason = match silent.map(|it| it.node) {

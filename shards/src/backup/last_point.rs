@@ -82,8 +82,8 @@ pub(crate) async fn await_point(broker: &Broker, until: Instant) {
         };
         match shard.timeout_at(until, writing).await.unwrap_or(Err(NoPoint::TimedOut)) {
             Ok(()) => {}
-            // The node with which it stopped has asked for the point.
-            Err(why @ NoPoint::NoQuorum) => tracing::info!("no restore point is written: {why}"),
+            // The node that has ended the quorum has asked for the point, and this one cannot have acknowledged more.
+            Err(why @ NoPoint::NoQuorum) if !can_commit_alone(broker) => tracing::info!("no restore point is written: {why}"),
             Err(why) => tracing::warn!(
                 "a restore may lack the last records, because this node stops without a consistent restore point: {why}"
             ),
@@ -91,6 +91,13 @@ pub(crate) async fn await_point(broker: &Broker, until: Instant) {
     }
     bucket.last_point.is_closed.set(true);
     progress.is_over.store(true, SeqCst);
+}
+
+/// Whether one of this node's partitions has a majority among the nodes that run.
+fn can_commit_alone(broker: &Broker) -> bool {
+    let image = broker.image();
+    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions.any(|it| it.is_on(broker.node_id()) && !hold::loses_majority(broker, it, |_| false))
 }
 
 async fn wait_until(broker: &Broker, holds: impl Fn() -> bool) {
@@ -142,7 +149,12 @@ async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
 pub(super) async fn respond(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let bucket = broker.bucket().filter(|it| it.is_started.get())?;
     let node = NodeId(Fields::new(question).i32().ok()?);
-    Some(vec![request(bucket, node).await as u8].into())
+    // A request that outlived its node would hold that node's partitions after a restart.
+    let has_gone = wait_until(broker, || !broker.nodes().is_alive(node));
+    match rt::either(request(bucket, node), has_gone).await {
+        Either::Left(response) => Some(vec![response as u8].into()),
+        Either::Right(()) => Some(vec![Response::Failed as u8].into()),
+    }
 }
 
 async fn request(bucket: &Bucket, node: NodeId) -> Response {
@@ -182,6 +194,7 @@ impl Served {
     /// Takes the waiting requests, and responds to those that need no further point.
     pub fn take(bucket: &Bucket) -> Served {
         let mut requests = bucket.last_point.waiting.take();
+        requests.retain(|it| !it.sender.is_closed());
         for request in requests.extract_if(.., |it| bucket.has_last_point(Some(it.node))) {
             let _ = request.sender.send(Response::Written);
         }

@@ -205,7 +205,7 @@ impl Backlog {
         sent: Option<&Sent>,
     ) -> Result<Appended, AppendError> {
         let group = partition.identity().owner.group;
-        if self.is_held(group) {
+        if self.shared.held.borrow().contains(&group) {
             partition.check_open()?;
             return Err(AppendError::NoMajority);
         }
@@ -245,10 +245,6 @@ impl Backlog {
     /// From now on, exactly these groups refuse batches because they are about to lose their majority.
     pub(crate) fn hold(&self, groups: BTreeSet<GroupId>) {
         self.shared.held.replace(groups);
-    }
-
-    pub(crate) fn is_held(&self, group: GroupId) -> bool {
-        self.shared.held.borrow().contains(&group)
     }
 
     /// What the queued appends of a group wait for.

@@ -100,8 +100,11 @@ pub trait Archive: Any {
     /// Whether the cluster serves no clients, because it is being restored or may have to be.
     fn keeps_clients_out(&self, broker: &Broker) -> bool;
 
-    /// Whether a commit marker must wait, because this partition has been copied for the last time before a stop.
-    fn holds_commit_marker(&self, broker: &Broker, partition: &Partition) -> bool;
+    /// Whether a node is stopping, or is down after a clean stop. Otherwise the next answer is no.
+    fn knows_stops(&self) -> bool;
+
+    /// Whether a partition loses its majority with such nodes. The archive could not copy a commit there.
+    fn is_held_for_stop(&self, broker: &Broker, partition: &metadata::Partition) -> bool;
 
     /// A commit marker has just been appended to this partition, and is not committed yet.
     fn note_commit_marker(&self, partition: &Partition);

@@ -74,6 +74,9 @@ pub trait Cluster {
     /// A producer id that was never used; `None` if there is none at the moment.
     fn producer_id(&self) -> LocalFuture<Option<i64>>;
 
+    /// Whether the coordinator of this partition of `__transaction_state` may now commit a transaction in `partitions`.
+    fn may_commit(&self, coordinator: i32, partitions: &BTreeSet<TopicPartition>) -> bool;
+
     /// Makes one attempt. Succeeds when the marker is committed, or if the topic is deleted. The partition
     /// may report where the transaction began in its log.
     ///
@@ -266,6 +269,13 @@ impl Transactions {
         let running = self.led.wait_for(partition).await?;
         let producer = running.as_seen(id, producer);
         let event = |coordinator: &mut Coordinator, now| {
+            let ongoing =
+                coordinator.transactions().get(id).filter(|it| it.state == State::Ongoing);
+            let must_wait =
+                |it: &Transaction| !running.cluster.may_commit(partition, &it.partitions);
+            if marker == Marker::Commit && ongoing.is_some_and(must_wait) {
+                return Err(TransactionError::Concurrent);
+            }
             coordinator.end(now, (id, producer), marker, bumps)
         };
         running.request_that(marker == Marker::Commit, id, event).await

@@ -231,10 +231,8 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
             let take = move |broker: Broker| async move {
                 let bucket = broker.bucket()?;
                 let is_taken = cut::take(&broker, bucket, id, step).await;
-                match step {
-                    Step::NoteOffsets => bucket.note_cut_in_hold(),
-                    Step::Resume => hold::keep_commits_paused(&broker, bucket).await,
-                    _ => {}
+                if step == Step::Resume {
+                    hold::keep_commits_paused(&broker, bucket).await;
                 }
                 Some(is_taken)
             };

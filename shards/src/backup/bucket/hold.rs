@@ -1,13 +1,13 @@
 //! Stops acknowledgements early in the partitions that lose their majority with stopping nodes. On every shard of every node.
 //!
 //! No restore point can copy those partitions after the last one, so nothing may be acknowledged there after its cut. They
-//! refuse batches at once, as they soon would anyway, and commit markers from the cut on. If the nodes take the metadata
+//! refuse batches at once, as they soon would anyway, and no transaction in them begins to commit. If the nodes take the metadata
 //! quorum with them, no transaction commits at all. All other partitions go on. The hold ends when those nodes have gone,
 //! or should have.
 
 use std::time::Duration;
 
-use metadata::NodeId;
+use metadata::{NodeId, Partition};
 use rt::Instant;
 
 use super::Bucket;
@@ -41,8 +41,6 @@ pub(super) struct Hold {
     /// Those of them that have not been seen to go.
     running: Vec<NodeId>,
     ends_quorum: bool,
-    /// A cut has paused the commits during this hold, so their markers were written.
-    is_cut: bool,
     /// A consistent point has been cut during this hold.
     has_point: bool,
     until: Instant,
@@ -57,33 +55,40 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>
     if let Some(hold) = bucket.hold.borrow_mut().as_mut().filter(|it| it.stopping == stopping) {
         hold.has_point = true;
         if stage == Stage::HasFinalPoint && !hold.ends_quorum {
-            super::frozen::watch(broker, &stopping, hold.until);
+            super::frozen::watch(broker, bucket, &stopping, hold.until);
         }
     }
 }
 
 fn begin(broker: &Broker, bucket: &Bucket, stopping: Vec<NodeId>, ends_quorum: bool) {
     let image = broker.image();
-    let stays = |node| broker.nodes().is_alive(node) && !stopping.contains(&node);
     let mut held = broker.partition_table().groups();
     held.retain(|group| {
-        image.partition_by_group(*group).is_some_and(|found| {
-            let staying = found.partition.replicas.iter().filter(|it| stays(it.node)).count();
-            staying < found.partition.needed_in_sync(0)
-        })
+        let found = image.partition_by_group(*group);
+        found
+            .is_some_and(|it| loses_majority(broker, it.partition, |node| stopping.contains(&node)))
     });
     broker.backlog().hold(held.into_iter().collect());
     let hold = Hold {
         running: stopping.clone(),
         stopping,
         ends_quorum,
-        is_cut: false,
         has_point: false,
         until: broker.shard().now() + HOLD_MAX,
     };
     if bucket.hold.replace(Some(hold)).is_none() {
         broker.shard().spawn(release(broker.clone())).detach();
     }
+}
+
+/// Whether too few replicas run once the nodes that `leaves` names have gone.
+pub(crate) fn loses_majority(
+    broker: &Broker,
+    partition: &Partition,
+    leaves: impl Fn(NodeId) -> bool,
+) -> bool {
+    let stays = |node| broker.nodes().is_alive(node) && !leaves(node);
+    partition.replicas.iter().filter(|it| stays(it.node)).count() < partition.needed_in_sync(0)
 }
 
 async fn release(broker: Broker) {
@@ -124,13 +129,8 @@ pub(super) async fn keep_commits_paused(broker: &Broker, bucket: &Bucket) {
 }
 
 impl Bucket {
-    /// All nodes have paused their commits, and none has resumed them.
-    pub(super) fn note_cut_in_hold(&self) {
-        self.hold.borrow_mut().iter_mut().for_each(|hold| hold.is_cut = true);
-    }
-
-    pub(super) fn is_cut_in_hold(&self) -> bool {
-        self.hold.borrow().as_ref().is_some_and(|hold| hold.is_cut)
+    pub(super) fn is_stopping(&self, node: NodeId) -> bool {
+        self.hold.borrow().as_ref().is_some_and(|hold| hold.stopping.contains(&node))
     }
 
     /// Whether the last point is written, for the stop of this node or, with none, of any.

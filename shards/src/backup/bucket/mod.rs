@@ -71,8 +71,8 @@ pub(crate) struct Bucket {
     /// On shard 0: the lost objects that no partition owns, until the next point does without them.
     pub shared_faults: RefCell<Option<scrub::SharedFaults>>,
     hold: RefCell<Option<hold::Hold>>,
-    /// On shard 0: the nodes that are down after a clean stop, each with its last point.
-    stopped: RefCell<BTreeMap<metadata::NodeId, std::sync::Arc<backup::Catalog>>>,
+    /// The nodes that have their last point, until they return. Shard 0 has that point once a node has gone.
+    stopped: RefCell<BTreeMap<metadata::NodeId, Option<std::sync::Arc<backup::Catalog>>>>,
     /// On shard 0.
     pub last_point: super::last_point::Requests,
     progress: RefCell<fill::Progress>,
@@ -137,8 +137,14 @@ impl Archive for Bucket {
         Bucket::keeps_clients_out(self, broker)
     }
 
-    fn holds_commit_marker(&self, broker: &Broker, partition: &Partition) -> bool {
-        self.is_cut_in_hold() && broker.backlog().is_held(partition.identity().owner.group)
+    fn knows_stops(&self) -> bool {
+        self.hold.borrow().is_some() || !self.stopped.borrow().is_empty()
+    }
+
+    fn is_held_for_stop(&self, broker: &Broker, partition: &metadata::Partition) -> bool {
+        let leaves = |node| self.is_stopping(node) || self.stopped.borrow().contains_key(&node);
+        partition.replicas.iter().any(|it| leaves(it.node))
+            && hold::loses_majority(broker, partition, leaves)
     }
 
     fn note_commit_marker(&self, partition: &Partition) {

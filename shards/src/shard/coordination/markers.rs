@@ -7,6 +7,7 @@
 //! Numbers are little-endian; `leader_calls` adds the partition. Releases before 0.8.0 neither send nor read
 //! the final 1, and the start is reported only with it.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::{Rc, Weak};
 
@@ -15,7 +16,7 @@ use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::journal::Committing;
 use coordinators::transactions::outcomes::LogPosition;
 use coordinators::transactions::runtime::{Cluster, Decision, MarkerError};
-use coordinators::transactions::{Producer, TopicPartition};
+use coordinators::transactions::{Producer, TopicPartition, TRANSACTIONS_TOPIC};
 use net::builder::Marker;
 use net::LocalFuture;
 use wal::{FieldError, Fields};
@@ -43,6 +44,17 @@ impl Cluster for Markers {
     fn producer_id(&self) -> LocalFuture<Option<i64>> {
         let broker = self.broker();
         Box::pin(async move { broker?.new_producer_id().await })
+    }
+
+    fn may_commit(&self, coordinator: i32, partitions: &BTreeSet<TopicPartition>) -> bool {
+        let Some(broker) = self.broker() else { return false };
+        let Some(archive) = broker.archive().filter(|it| it.knows_stops()) else { return true };
+        let image = broker.image();
+        let names = partitions.iter().map(|(topic, number)| (topic.as_str(), *number));
+        let mut all = names
+            .chain([(TRANSACTIONS_TOPIC, coordinator)])
+            .filter_map(|(topic, number)| image.topic(topic)?.partition(number));
+        !all.any(|partition| archive.is_held_for_stop(&broker, partition))
     }
 
     fn write_marker(
@@ -126,11 +138,6 @@ pub async fn write(
     let is_commit = decision.marker == Marker::Commit;
     let mut append = || {
         let mut partition = partition.borrow_mut();
-        if is_commit
-            && broker.archive().is_some_and(|it| it.holds_commit_marker(broker, &partition))
-        {
-            return false;
-        }
         let start = partition.start_of_transaction(decision.producer.id);
         let appended = partition.append_marker(decision, broker.shard().wall_ms());
         let last =

@@ -129,7 +129,7 @@ fn partitions_that_lose_their_majority_with_a_stopped_node_spoil_no_later_point(
     });
 }
 
-/// The producer has records there at the last cut, and commits before the node has gone.
+/// The producer has records there at the last cut, and tries to commit before the node has gone.
 #[test]
 fn no_later_point_has_a_part_of_a_transaction_with_such_a_partition() {
     for_seeds(6, |seed| {
@@ -150,18 +150,58 @@ fn no_later_point_has_a_part_of_a_transaction_with_such_a_partition() {
         site.wait(4);
         cluster.stop_together(&[2, 3]);
         let new = site.successor();
-        // A commit that waits for its marker leaves the choice to the operator, who takes the last consistent point.
-        if let Err(refusal) = new.order("take_over=true") {
-            let named = refusal.split_once("choose a point. `--point ").expect(&refusal).1;
-            let point = named.split_once('`').unwrap().0;
-            new.order(&format!("take_over=true&point={point}")).unwrap();
-        }
+        new.order("take_over=true").unwrap();
         new.await_restore();
         let count =
             |topic| new.ask(move |client| async move { client.whole_topic(1, topic).await }).len();
         assert!(count(PLAIN) > 0);
         assert_eq!(count("first"), count(PLAIN));
     });
+}
+
+/// Some coordinators lose their majority with the first two nodes.
+#[test]
+fn five_nodes_that_have_served_transactions_stop_one_by_one() {
+    let site = with_topics(Plan::new(1, 5, None));
+    let (cluster, end) = (&site.stage.cluster, Rc::new(Cell::new(0)));
+    let first = cluster.ask(async |client| {
+        let coordinator = &client.partitions(1, "__transaction_state").await[0];
+        Vec::from_iter(coordinator.replica_nodes.iter().map(|it| it.0 as usize).take(2))
+    });
+    let rest = Vec::from_iter((1..=5).filter(|node| !first.contains(node)));
+    let staying = Vec::from_iter(rest.iter().map(|node| *node as i32));
+    cluster.ask(async move |client| client.create_without_spare("kept", 1, &staying).await);
+    let noted = end.clone();
+    cluster.begin_client(move |client| write(client, "kept", noted));
+    cluster.begin_client(|client| transact(client, Rc::default()));
+    for node in first {
+        site.wait(2);
+        cluster.stop_together(&[node]);
+    }
+    site.wait(4);
+    cluster.stop_together(&rest);
+    let new = site.successor();
+    new.order("take_over=true").unwrap();
+    new.await_restore();
+    assert!(end.get() > 0 && new.start_of("kept", -1) >= end.get());
+}
+
+#[test]
+fn a_node_that_stops_without_a_bucket_is_not_held_after_its_restart() {
+    let site = with_fragile_topics(1);
+    let cluster = &site.stage.cluster;
+    site.cut_off(true);
+    site.wait(2);
+    for (node, topic) in [(1, "first"), (2, "second")] {
+        cluster.stop_together(&[node]);
+        cluster.revive(node);
+        for _ in 0..15 {
+            site.wait(1);
+            let (code, _) =
+                cluster.ask(async move |client| client.produce(node, topic, 0, "taken").await);
+            assert_eq!(code, 0, "{topic}");
+        }
+    }
 }
 
 #[test]

@@ -20,6 +20,10 @@ impl Cluster for OnePartition {
         Box::pin(async { Some(1) })
     }
 
+    fn may_commit(&self, _: i32, _: &BTreeSet<TopicPartition>) -> bool {
+        true
+    }
+
     fn write_marker(
         &self,
         _: &TopicPartition,
