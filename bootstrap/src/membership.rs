@@ -273,6 +273,7 @@ fn open_network(
     let port = raft_port(options);
     let bind = SocketAddr::new(options.raft_addr.unwrap_or(options.bind_addr), port);
     let mut config = replication::Config::new(own, bind);
+    config.more_addrs = options.more_addrs(bind).to_vec();
     config.tls = options.security.node_tls.clone();
     let ReplicationOptions { heartbeat_interval, election_timeout, .. } = options.replication;
     config.limits.beat_every = heartbeat_interval / 2;

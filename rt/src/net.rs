@@ -6,9 +6,12 @@
 //! writes, but only one task may read and only one may write at a time. Errors contain the address.
 //! Dropping the last clone closes the connection.
 
+use std::cell::Cell;
+use std::future::{poll_fn, Future};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
+use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 
@@ -35,41 +38,71 @@ impl ListenOptions {
     }
 }
 
-/// A bound socket that accepts connections.
+/// A port that accepts connections, on one address or on several.
 pub struct Listener {
-    inner: ListenerInner,
-}
-
-enum ListenerInner {
-    Uring(uring::net::Listener),
-    Sim(sim::net::Listener),
+    /// There is at least one.
+    sockets: Vec<ListeningSocket>,
+    /// The socket that is asked first, so that a busy one does not starve the others.
+    turn: Cell<usize>,
 }
 
 impl Listener {
-    pub(crate) fn bind(shard: &Shard, options: ListenOptions) -> io::Result<Listener> {
-        let bound = match &shard.0.backend {
-            Backend::Uring(_) => {
-                uring::net::Listener::bind(shard, options).map(ListenerInner::Uring)
-            }
-            Backend::Sim(host) => sim::net::Listener::bind(host, options).map(ListenerInner::Sim),
-        };
-        let inner = bound.map_err(|error| at("listen on", options.addr, error))?;
-        Ok(Listener { inner })
+    pub(crate) fn bind(
+        shard: &Shard,
+        options: ListenOptions,
+        more: &[IpAddr],
+    ) -> io::Result<Listener> {
+        let mut sockets = vec![ListeningSocket::bind(shard, options)?];
+        let port = sockets[0].local_addr().port();
+        for &ip in more {
+            let addr = SocketAddr::new(ip, port);
+            sockets.push(ListeningSocket::bind(shard, ListenOptions { addr, ..options })?);
+        }
+        Ok(Listener { sockets, turn: Cell::new(0) })
     }
 
     /// Waits for the next connection. Only one task may wait at a time.
     pub async fn accept(&self) -> io::Result<AcceptedStream> {
-        match &self.inner {
-            ListenerInner::Uring(listener) => listener.accept().await.map(AcceptedInner::Uring),
-            ListenerInner::Sim(listener) => listener.accept().await.map(AcceptedInner::Sim),
-        }
-        .map(|inner| AcceptedStream { inner })
+        let mut waits = Vec::from_iter(self.sockets.iter().map(|it| Box::pin(it.accept())));
+        waits.rotate_left(self.turn.replace((self.turn.get() + 1) % self.sockets.len()));
+        let accepted = poll_fn(|context| {
+            let mut polls = waits.iter_mut().map(|wait| wait.as_mut().poll(context));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        accepted.await.map(|inner| AcceptedStream { inner })
     }
 
+    /// The first address.
     pub fn local_addr(&self) -> SocketAddr {
-        match &self.inner {
-            ListenerInner::Uring(listener) => listener.local_addr(),
-            ListenerInner::Sim(listener) => listener.local_addr(),
+        self.sockets[0].local_addr()
+    }
+}
+
+enum ListeningSocket {
+    Uring(uring::net::Listener),
+    Sim(sim::net::Listener),
+}
+
+impl ListeningSocket {
+    fn bind(shard: &Shard, options: ListenOptions) -> io::Result<ListeningSocket> {
+        let bound = match &shard.0.backend {
+            Backend::Uring(_) => uring::net::Listener::bind(shard, options).map(Self::Uring),
+            Backend::Sim(host) => sim::net::Listener::bind(host, options).map(Self::Sim),
+        };
+        bound.map_err(|error| at("listen on", options.addr, error))
+    }
+
+    async fn accept(&self) -> io::Result<AcceptedInner> {
+        match self {
+            Self::Uring(listener) => listener.accept().await.map(AcceptedInner::Uring),
+            Self::Sim(listener) => listener.accept().await.map(AcceptedInner::Sim),
+        }
+    }
+
+    fn local_addr(&self) -> SocketAddr {
+        match self {
+            Self::Uring(listener) => listener.local_addr(),
+            Self::Sim(listener) => listener.local_addr(),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::pin::{pin, Pin};
 use std::rc::Rc;
@@ -290,7 +290,12 @@ impl Shard {
 
     /// Binds a TCP listener. In the simulator the address is one of the node's own, or 0.0.0.0.
     pub fn listen(&self, options: ListenOptions) -> io::Result<Listener> {
-        Listener::bind(self, options)
+        self.listen_on_all(options, &[])
+    }
+
+    /// Binds a TCP listener that has the same port on further addresses.
+    pub fn listen_on_all(&self, options: ListenOptions, more: &[IpAddr]) -> io::Result<Listener> {
+        Listener::bind(self, options, more)
     }
 
     pub async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {

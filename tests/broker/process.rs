@@ -41,8 +41,8 @@ fn the_start_screen_says_what_the_operator_needs() {
         "shards      2".into(),
         format!("data        {data}"),
         "durability  always".into(),
-        format!("kafka       0.0.0.0:{port}"),
-        format!("Chronik server ready on 0.0.0.0:{port} (advertised: localhost:{port})"),
+        format!("kafka       127.0.0.1:{port}"),
+        format!("Chronik server ready on 127.0.0.1:{port} (advertised: localhost:{port})"),
     ] {
         assert!(log.contains(&text), "no `{text}` in\n{log}");
     }

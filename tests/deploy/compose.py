@@ -72,7 +72,7 @@ def inside(folder: Path, name: str) -> dict[str, Any]:
         confine()
 
     small = {"CHRONIK_WAL_BUDGET_BYTES": "64MiB", "CHRONIK_DISK_RESERVE_BYTES": "0"}
-    image = {"CHRONIK_DEFAULT_DATA_DIR": str(folder / name)}
+    image = {"CHRONIK_DEFAULT_DATA_DIR": str(folder / name), "CHRONIK_DEFAULT_BIND_ADDR": "0.0.0.0"}
     return {"env": small | image | SERVICES[name]["environment"], "preexec_fn": enter}
 
 

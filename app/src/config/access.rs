@@ -258,7 +258,8 @@ mod tests {
     #[test]
     fn one_line_says_who_can_do_what() {
         for (settings, expected) in [
-            ("", "OPEN: anybody"),
+            ("", "anybody on this machine"),
+            ("advertised_addr=a", "OPEN: anybody"),
             ("bind_addr=::1", "anybody on this machine"),
             ("listeners=SSL://:1 ssl_keystore_location=a", "OPEN: anybody"),
             ("listeners=SASL_PLAINTEXT://:1", "must authenticate; ACLs apply to all"),
@@ -266,7 +267,7 @@ mod tests {
             ("bind_addr=::1 metrics_port=1 metrics_addr=::", "anybody on this machine"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: admin_token_file=a", "on this machine"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: console=false", "network may administer"),
-            ("acls_enabled=true super_users=User:ANONYMOUS", "OPEN: anybody"),
+            ("bind_addr=:: acls_enabled=true super_users=User:ANONYMOUS", "OPEN: anybody"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: acls_enabled=true super_users=User:a allow_everyone_if_no_acl_found=true", "OPEN: on the admin port"),
         ] {
             let line = with(settings).unwrap().access();
@@ -282,7 +283,12 @@ mod tests {
             (sasl, "admin_addr=::1", None),
             (sasl, "admin_ssl_keystore_location=a", None),
             (sasl, "console=false", None),
-            ("admin_token_file=a", "", Some("the admin token is sent to the Kafka port")),
+            ("admin_token_file=a", "", None),
+            (
+                "admin_token_file=a",
+                "bind_addr=::",
+                Some("the admin token is sent to the Kafka port"),
+            ),
             ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", "", Some("passwords")),
         ] {
             let warnings = super::warnings(&with(&format!("{settings} {more}")).unwrap());

@@ -11,6 +11,7 @@ use shards::config::{
 use shards::metadata::NodeId;
 use shards::nodes::RAFT_PORT;
 
+use super::binding::is_loopback;
 use super::keys::GOSSIP_PORT;
 use super::{Config, Value};
 
@@ -473,11 +474,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
              writes with acks=all"
         ));
     }
-    let loopback = |peer: &PeerOptions| {
-        let address = peer.host.parse::<IpAddr>();
-        peer.host == "localhost" || address.is_ok_and(|address| address.is_loopback())
-    };
-    let places: BTreeSet<bool> = peers.iter().map(loopback).collect();
+    let places: BTreeSet<bool> = peers.iter().map(|peer| is_loopback(&peer.host)).collect();
     if places.len() > 1 {
         found.push(
             "[[peers]] mixes loopback addresses with others: nodes on other machines cannot reach \

@@ -110,10 +110,13 @@ const BROKER: &[Key] = &[
         Section::Node,
         "bind_addr",
         Kind::Address,
-        Default::Is("0.0.0.0"),
-        "The IP address to listen on. 0.0.0.0 binds all interfaces, including IPv6.",
+        Default::Unset("127.0.0.1 and ::1, or 0.0.0.0 if the node advertises another host"),
+        "The IP address to listen on. 0.0.0.0 binds all interfaces, including IPv6. \
+         CHRONIK_DEFAULT_BIND_ADDR overrides the default, and the container image sets it to \
+         0.0.0.0.",
         |config, value| config.bind_addr = value.address(),
-    ),
+    )
+    .in_cluster("0.0.0.0, unless the settings name addresses of nodes and all of them are loopback"),
     key(
         Section::Node,
         "admin_port",
@@ -489,7 +492,7 @@ const BROKER: &[Key] = &[
         Section::Cluster,
         "gossip.bind",
         Kind::Socket(GOSSIP_PORT),
-        Default::Unset("0.0.0.0:7946 if gossip.join is set"),
+        Default::Unset("port 7946 at bind_addr, if gossip.join is set"),
         "The UDP address on which this node listens for gossip. Nodes use gossip to discover each \
          other and to detect a failed node, within two seconds with the default \
          network.round_trip_ms.",

@@ -5,6 +5,7 @@
 //! shard exists; the result is immutable.
 
 mod access;
+mod binding;
 mod cluster;
 pub mod data_dir;
 mod declare;
@@ -69,7 +70,8 @@ pub const TOOL_VARIABLES: [&str; 4] = [
 ];
 
 /// Variables with our prefix that describe the installation, and are no options.
-const HOST_VARIABLES: [&str; 2] = [data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];
+const HOST_VARIABLES: [&str; 3] =
+    [binding::DEFAULT_VARIABLE, data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];
 
 /// Everything that can be set, checked. Fields are named as in the file; units end their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +84,10 @@ pub struct Config {
     /// 0 takes a free port.
     pub kafka_port: u16,
     pub bind_addr: IpAddr,
+    /// Whether `bind_addr` is loopback because no setting has asked for more.
+    pub is_local_by_default: bool,
+    /// Then each TCP port at `bind_addr` listens on these loopback addresses too.
+    pub more_bind_addrs: Vec<IpAddr>,
     /// `None`: the Raft port is at `bind_addr`.
     pub raft_addr: Option<IpAddr>,
     /// `None`: HTTP has no listener of its own.
@@ -445,10 +451,11 @@ impl Resolver {
             values.push((key.name, value.filter(|_| !is_open), origin));
         }
         if self.mistakes.is_empty() {
+            self.choose_bind_addr(&mut config, &mut values);
             let is_set = |name: &str| {
                 values.iter().any(|(key, _, origin)| {
-                    *key == name
-                        && !matches!(origin, Origin::Default | Origin::Peers | Origin::Member)
+                    use Origin::{Default, Host, Member, Peers};
+                    *key == name && !matches!(origin, Default | Peers | Member | Host(_))
                 })
             };
             self.mistakes.extend(
@@ -591,6 +598,8 @@ impl Config {
             advertised_port: None,
             kafka_port: 0,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            is_local_by_default: false,
+            more_bind_addrs: Vec::new(),
             raft_addr: None,
             admin_port: None,
             admin_addr: None,

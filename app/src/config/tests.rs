@@ -300,7 +300,10 @@ fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
     assert_eq!(resolved.config.object_store.history.take().map(|it| it.as_secs()), Some(86_400));
     assert_eq!(resolved.config, expected);
     let unset = |values: &[(_, Option<Value>, Origin)]| {
-        values.iter().filter(|(.., origin)| *origin == Origin::Default).count()
+        values
+            .iter()
+            .filter(|(.., origin)| matches!(origin, Origin::Default | Origin::Host(_)))
+            .count()
     };
     assert_eq!(
         unset(&resolved.values),

@@ -229,9 +229,12 @@ impl Driver {
         drop(looked_up);
         let driver = self.clone();
         let sending = async move {
-            let resolved = driver.shard.resolve(&host, port).await;
-            if let Some(address) = resolved.ok().and_then(|found| found.first().copied()) {
-                driver.send(&datagram, address);
+            let resolved = driver.shard.resolve(&host, port).await.unwrap_or_default();
+            // Either node may listen on only one version of IP, as on `localhost`.
+            for is_version in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
+                if let Some(address) = resolved.iter().find(|it| is_version(it)) {
+                    driver.send(&datagram, *address);
+                }
             }
             driver.looked_up.borrow_mut().remove(&host);
         };

@@ -3,7 +3,7 @@
 //! There is a limit for everything that another node may send and for everything that waits for
 //! one. The defaults suit nodes within one datacentre, and leave room for longer round trips.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use security::tls::NodeTls;
@@ -29,6 +29,8 @@ pub struct Config {
     /// The Raft port. Every shard listens on it with SO_REUSEPORT, so it cannot be 0, and the
     /// caller must make sure that no other process uses it.
     pub bind: SocketAddr,
+    /// Further addresses of that port.
+    pub more_addrs: Vec<IpAddr>,
     pub limits: Limits,
     /// None: connections are neither encrypted nor authenticated. Otherwise its mode says which are.
     pub tls: Option<Reloadable<NodeTls>>,
@@ -36,7 +38,7 @@ pub struct Config {
 
 impl Config {
     pub fn new(identity: Identity, bind: SocketAddr) -> Config {
-        Config { identity, bind, limits: Limits::default(), tls: None }
+        Config { identity, bind, more_addrs: Vec::new(), limits: Limits::default(), tls: None }
     }
 }
 

@@ -84,7 +84,7 @@ impl Network {
     pub fn start(shard: &Shard, config: Config, founding: Rc<dyn Founding>) -> io::Result<Network> {
         assert!(is_name(&config.identity.cluster_name), "the configuration checks the name");
         let options = ListenOptions { reuse_port: true, ..ListenOptions::new(config.bind) };
-        let listener = shard.listen(options)?;
+        let listener = shard.listen_on_all(options, &config.more_addrs)?;
         let (shard_queues, port) = ShardQueues::join(shard);
         let inner = Rc::new(Inner {
             shard: shard.clone(),

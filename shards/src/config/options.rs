@@ -218,6 +218,8 @@ pub struct Options {
     /// The most partitions of a new topic that one shard of a node leads, while there are shards without any.
     pub partitions_per_shard: usize,
     pub bind_addr: IpAddr,
+    /// Each TCP port at `bind_addr` listens on these too.
+    pub more_bind_addrs: Vec<IpAddr>,
     pub kafka_port: u16,
     /// A separate port for all of HTTP.
     pub admin_port: Option<u16>,
@@ -358,6 +360,7 @@ impl Options {
             offline_data_dirs: Vec::new(),
             partitions_per_shard: 1,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            more_bind_addrs: Vec::new(),
             kafka_port: 9092,
             admin_port: None,
             admin_addr: None,

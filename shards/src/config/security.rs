@@ -3,7 +3,7 @@
 //! None of this can be changed through Kafka's protocol. Shared by all shards.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,6 +140,15 @@ impl SecurityOptions {
 }
 
 impl Options {
+    /// The further addresses of a port that is bound to `address`.
+    pub fn more_addrs(&self, address: SocketAddr) -> &[IpAddr] {
+        if address.ip() == self.bind_addr {
+            &self.more_bind_addrs
+        } else {
+            &[]
+        }
+    }
+
     /// The admin port with this number, and what it demands of its clients.
     pub(crate) fn admin_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
         let demands = self.http_listener("the admin port", self.security.admin_tls.clone());

@@ -12,11 +12,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::{AcceptedStream, ListenOptions, Listener};
+use rt::{AcceptedStream, ListenOptions, Listener, Shard};
 
 use crate::api::quotas;
-use crate::config::ConnectionRefusal;
-use crate::config::ListenerOptions;
+use crate::config::{ConnectionRefusal, ListenerOptions, Options};
 use crate::connections::dispatch::Service;
 use crate::connections::http_port::HttpPort;
 use crate::connections::limits::{Admitted, ConnectionCounts};
@@ -32,8 +31,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const SLOW_LOGINS_DIVISOR: u32 = 4;
 const SLOW_LOGINS_MAX: u32 = 1024;
 
-fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
-    ListenOptions { reuse_port, ..ListenOptions::new(addr) }
+/// Binds a port for Kafka or HTTP.
+pub(super) fn listen(
+    shard: &Shard,
+    options: &Options,
+    addr: SocketAddr,
+    reuse_port: bool,
+) -> io::Result<Listener> {
+    let port = ListenOptions { reuse_port, ..ListenOptions::new(addr) };
+    shard.listen_on_all(port, options.more_addrs(addr))
 }
 
 /// Binds this shard's listeners and accepts on them until the broker stops.
@@ -48,7 +54,7 @@ pub(crate) fn bind(broker: &Broker, kafka_port: u16) -> io::Result<()> {
             options.advertised_port = broker.options().advertised_port.unwrap_or(kafka_port);
             options.bind.set_port(kafka_port);
         }
-        let listener = broker.shard().listen(listen_options(options.bind, true))?;
+        let listener = listen(broker.shard(), broker.options(), options.bind, true)?;
         broker.shard().spawn(accept(broker.clone(), listener, Arc::new(options))).detach();
     }
     Ok(())
@@ -85,7 +91,7 @@ fn open_http(
     connections_max: usize,
     service: Rc<dyn net::Service>,
 ) -> io::Result<u16> {
-    let listener = broker.shard().listen(listen_options(addr, false))?;
+    let listener = listen(broker.shard(), broker.options(), addr, false)?;
     let bound = listener.local_addr().port();
     let port = HttpPort::new(broker.shard(), demands.name.clone(), connections_max);
     let accepting = accept_http(broker.clone(), listener, Rc::new(demands), port, service);

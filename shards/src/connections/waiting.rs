@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use net::http::site::Site;
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
-use rt::{ListenOptions, Listener, Notify, Shard, Task};
+use rt::{Listener, Notify, Shard, Task};
 use serde_json::json;
 
 use super::http_port::HttpPort;
+use super::listener::listen;
 use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
 use crate::config::{ExtraSecurity, Options, Profile};
@@ -49,16 +50,15 @@ impl WaitingRoom {
         let mut ports = Vec::new();
         if options.http_on_kafka_port && options.kafka_port > 0 {
             let addr = SocketAddr::new(options.bind_addr, options.kafka_port);
-            let shared = ListenOptions { reuse_port: true, ..ListenOptions::new(addr) };
-            ports.push((shard.listen(shared)?, None, false));
+            ports.push((listen(shard, options, addr, true)?, None, false));
         }
         if let Some(port) = options.admin_port.filter(|port| *port > 0) {
             let (addr, demands) = options.admin_listener(port);
-            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), false));
+            ports.push((listen(shard, options, addr, false)?, Some(Rc::new(demands)), false));
         }
         if let Some(port) = options.metrics_port.filter(|port| *port > 0) {
             let (addr, demands) = options.metrics_listener(shard, port);
-            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), true));
+            ports.push((listen(shard, options, addr, false)?, Some(Rc::new(demands)), true));
         }
         if ports.is_empty() {
             return Ok(None);

@@ -78,7 +78,7 @@ fn the_metrics_port_serves_only_metrics_and_health_from_the_start() {
     assert_eq!(monitored(), [200; 3]);
     assert_closed();
     assert!(said_of(cluster.node(1), port).ends_with("machine may read metrics and health"));
-    cluster.node(1).wait_for_line(&format!("metrics     http://127.0.0.1:{port}/metrics"));
+    cluster.node(1).wait_for_line(&format!("metrics     http://localhost:{port}/metrics"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod backends;
 mod containers;
 mod data_dir;
 mod late_mounts;
+mod loopback;
 mod lost_files;
 mod permissions;
 

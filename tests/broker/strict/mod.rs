@@ -348,8 +348,10 @@ fn a_replaced_admin_token_ends_in_every_mode() {
 fn doctor_lists_what_the_strict_profile_refuses() {
     let folder = tempfile::tempdir().unwrap();
     let run = |line| output(chronik().args(words(line)).current_dir(&folder));
-    let listed = String::from_utf8(run("doctor --admin-port 1").stdout).unwrap();
-    let (code, refused) = refusal(run("standalone --admin-port 1 --security-profile strict"));
+    let listed =
+        String::from_utf8(run("doctor --bind-addr 0.0.0.0 --admin-port 1").stdout).unwrap();
+    let (code, refused) =
+        refusal(run("standalone --bind-addr 0.0.0.0 --admin-port 1 --security-profile strict"));
     for text in
         ["the admin port has no TLS", "set admin_ssl_keystore_location", "there are no ACLs"]
     {

@@ -47,14 +47,23 @@ impl Use {
 /// A reserved port. Dropped when every shard listens.
 #[derive(Debug)]
 pub struct PortClaim {
-    _socket: Socket,
+    sockets: Vec<Socket>,
     address: SocketAddr,
 }
 
 impl PortClaim {
+    /// Reserves a port of this node, on all of its addresses.
+    pub fn of(config: &Config, address: SocketAddr, purpose: Use) -> Result<PortClaim, Failure> {
+        let mut claim = PortClaim::new(address.ip(), address.port(), purpose)?;
+        for &ip in config.more_bind_addrs.iter().filter(|_| address.ip() == config.bind_addr) {
+            claim.sockets.extend(PortClaim::new(ip, claim.address.port(), purpose)?.sockets);
+        }
+        Ok(claim)
+    }
+
     /// Reserves `port` (0: any free one) on `bind`. The wildcard 0.0.0.0 includes IPv6 if this
     /// machine supports it.
-    pub fn new(bind: IpAddr, port: u16, purpose: Use) -> Result<PortClaim, Failure> {
+    fn new(bind: IpAddr, port: u16, purpose: Use) -> Result<PortClaim, Failure> {
         let plain = SocketAddr::new(bind, port);
         let wanted = SocketAddr::new(dual_stack(bind), port);
         let deadline = Instant::now() + PATIENCE;
@@ -70,7 +79,7 @@ impl PortClaim {
             }
         };
         let (socket, address) = claimed.map_err(|error| refused(plain, purpose, &error))?;
-        Ok(PortClaim { _socket: socket, address })
+        Ok(PortClaim { sockets: vec![socket], address })
     }
 
     /// The address that the shards must bind: the reserved port, on `[::]` if it is dual-stack.
@@ -138,7 +147,12 @@ pub fn dual_stack(ip: IpAddr) -> IpAddr {
 
 /// Whether this machine supports IPv6. Containers often disable it.
 fn has_ipv6() -> bool {
-    claim(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0)).is_ok()
+    is_own(Ipv6Addr::UNSPECIFIED.into())
+}
+
+/// Whether this machine has an address.
+pub(super) fn is_own(ip: IpAddr) -> bool {
+    claim(SocketAddr::new(ip, 0)).is_ok()
 }
 
 fn claim(address: SocketAddr) -> io::Result<(Socket, SocketAddr)> {

@@ -84,15 +84,15 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let audit = audit_log(&config, &mut reloader)?;
     force_bootstrap(&config, audit.as_ref())?;
-    let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
-    let others = claim_listeners(&mut security.listeners, &port)?;
+    let port = PortClaim::of(&config, (config.bind_addr, config.kafka_port).into(), Use::Kafka)?;
+    let others = claim_listeners(&config, &mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
-    let claim = |port| PortClaim::new(config.raft_ip(), port, Use::Raft);
+    let claim = |port| PortClaim::of(&config, (config.raft_ip(), port).into(), Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
     config.raft_addr = config.raft_addr.and(raft_claim.as_ref()).map(|it| it.address().ip());
     // Only one shard listens there. A start that would fail must not migrate the folder first.
     for (address, purpose) in http_ports(&config) {
-        PortClaim::new(address.ip(), address.port(), purpose)?;
+        PortClaim::of(&config, address, purpose)?;
     }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
@@ -244,11 +244,11 @@ fn with_bound_ports(config: &Config, listeners: &[ListenerOptions], first: Socke
 
 /// Reserves the ports of the listeners after the first one, and gives all their bound addresses.
 fn claim_listeners(
+    config: &Config,
     listeners: &mut [ListenerOptions],
     first: &PortClaim,
 ) -> Result<Vec<PortClaim>, Failure> {
-    let others =
-        listeners.iter().skip(1).map(|it| PortClaim::new(it.bind.ip(), it.bind.port(), Use::Kafka));
+    let others = listeners.iter().skip(1).map(|it| PortClaim::of(config, it.bind, Use::Kafka));
     let others: Vec<_> = others.collect::<Result<_, _>>()?;
     for (listener, claim) in listeners.iter_mut().zip([first].into_iter().chain(&others)) {
         listener.bind = claim.address();
@@ -489,6 +489,7 @@ fn broker_options(
             ..config.healing
         },
         bind_addr: bound.ip(),
+        more_bind_addrs: config.more_bind_addrs.clone(),
         kafka_port: bound.port(),
         admin_port: config.admin_port,
         admin_addr: config.admin_addr.map(dual_stack),

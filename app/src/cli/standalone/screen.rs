@@ -12,6 +12,10 @@ use crate::config::{Config, Sizing};
 use crate::host::backend::Backend;
 use crate::logging::outlet;
 
+const TO_SERVE_OTHERS: &str =
+    "only this machine can connect; to serve others, set --advertised-addr \
+    to its name, or --bind-addr 0.0.0.0 (README, \"Secure it\")";
+
 /// The facts that are known before the broker starts. [`Ready`] contains the others.
 #[derive(Clone, Debug)]
 pub struct Screen {
@@ -81,8 +85,10 @@ impl Screen {
         line("data", self.data_dir.display().to_string());
         line("durability", self.durability(ready));
         self.backup.iter().for_each(|backup| line("backup", backup.clone()));
-        let both = if self.dual_stack { " (IPv4 and IPv6)" } else { "" };
-        line("kafka", format!("{}{both}", self.bind));
+        line("kafka", self.kafka_addresses());
+        if self.config.is_local_by_default {
+            line("network", TO_SERVE_OTHERS.to_owned());
+        }
         if !self.listeners.is_empty() {
             line("listeners", self.listeners.clone());
         }
@@ -108,24 +114,37 @@ impl Screen {
         for (port, access) in config.access_by_port() {
             line(&format!("port {port}"), access);
         }
-        let mut limits = format!("at most {} (limit of open files)", self.connections_max);
-        if ready.admin_port.is_some() {
-            limits += &format!(", and {} on the admin port", self.admin_connections_max);
-        }
-        line("connections", limits);
+        line("connections", self.connection_limits(ready));
         let open = " (anybody may read it and the status, which name topics and groups)";
         let open =
             if self.is_restricted && !config.security.profile.http_needs_user { open } else { "" };
-        let metrics = metrics_port.map(|port| local(config.metrics_ip(), port));
+        let metrics = metrics_port.map(|port| self.local(config.metrics_ip(), port));
         let scheme = if config.security.metrics_stores().0.is_some() { "https" } else { "http" };
         let metrics = metrics.map(|address| format!("{scheme}://{address}/metrics"));
         line("metrics", metrics.unwrap_or(self.address(ready, &format!("/metrics{open}"))));
         line("console", self.console(ready));
         if let Some(port) = ready.schema_registry_port {
             let scheme = if config.security.admin_keystore.is_some() { "https" } else { "http" };
-            line("schemas", format!("{scheme}://{}", local(config.schema_registry_ip(), port)));
+            line(
+                "schemas",
+                format!("{scheme}://{}", self.local(config.schema_registry_ip(), port)),
+            );
         }
         out
+    }
+
+    fn kafka_addresses(&self) -> String {
+        let more = self.config.more_bind_addrs.iter().map(|ip| (*ip, self.bind.port()).into());
+        let all = Vec::from_iter([self.bind].into_iter().chain(more).map(|it| it.to_string()));
+        all.join(", ") + if self.dual_stack { " (IPv4 and IPv6)" } else { "" }
+    }
+
+    fn connection_limits(&self, ready: &Ready) -> String {
+        let mut limits = format!("at most {} (limit of open files)", self.connections_max);
+        if ready.admin_port.is_some() {
+            limits += &format!(", and {} on the admin port", self.admin_connections_max);
+        }
+        limits
     }
 
     fn console(&self, ready: &Ready) -> String {
@@ -170,18 +189,18 @@ impl Screen {
         match admin.or(kafka.map(|port| (self.bind.ip(), port, false))) {
             Some((ip, port, has_tls)) => {
                 let scheme = if has_tls { "https" } else { "http" };
-                format!("{scheme}://{}{path}", local(ip, port))
+                format!("{scheme}://{}{path}", self.local(ip, port))
             }
             None if !self.listeners.is_empty() => "off: set admin_port".into(),
             None => "off: http_on_kafka_port is false and admin_port is not set".into(),
         }
     }
-}
 
-/// Where this machine itself reaches a port.
-fn local(ip: IpAddr, port: u16) -> String {
-    match ip.is_unspecified() {
-        true => format!("localhost:{port}"),
-        false => SocketAddr::new(ip, port).to_string(),
+    /// Where this machine itself reaches a port.
+    fn local(&self, ip: IpAddr, port: u16) -> String {
+        match ip.is_unspecified() || self.config.is_local_by_default && ip == self.bind.ip() {
+            true => format!("localhost:{port}"),
+            false => SocketAddr::new(ip, port).to_string(),
+        }
     }
 }

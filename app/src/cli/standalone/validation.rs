@@ -109,6 +109,8 @@ pub(super) fn validate_host(
     config.security.audit_file.iter().try_for_each(|path| crate::audit_log::check(path))?;
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
+    // IPv6 may be disabled.
+    config.more_bind_addrs.retain(|ip| port::is_own(*ip));
     port::check_addresses(config)?;
     offline_dirs::leave_out_unusable(config, probe);
     Ok((backend, further_folders::check(config)?))

@@ -9,6 +9,7 @@ use super::node::Node;
 use super::quorum::{self, Quorum};
 use super::translation::{is_of_controllers, translate, Setting, Skipped, OF_ISSUER};
 use super::{last, Entry};
+use crate::config::binding::is_loopback;
 use crate::config::registry::Section;
 use crate::config::{
     listeners, overrides, registry, Listener, Mistake, Origin, Resolver, Security,
@@ -191,10 +192,6 @@ fn would_change(setting: &Setting, all: &[Setting], node: &Node) -> bool {
     let mut hosts = listeners::entries(text).flat_map(listeners::endpoint).map(|it| it.1);
     let is_private = key.name == "listeners" && !node.has("bind_addr") && hosts.all(is_loopback);
     !node.has_own("listeners") && (is_private || protocols.iter().any(|it| *it != "PLAINTEXT"))
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|it: std::net::IpAddr| it.is_loopback())
 }
 
 impl Skipped {
