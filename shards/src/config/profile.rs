@@ -19,10 +19,6 @@ pub struct Profile {
     pub metrics_share_admin_tls: bool,
     /// Without `audit_log_file`, the audit log goes to standard error.
     pub always_audits: bool,
-    /// Failed PLAIN and SCRAM logins are limited, as failed HTTP logins always are.
-    pub limits_sasl_failures: bool,
-    /// Deleting a user also deletes its delegation tokens, and closes its connections.
-    pub ends_deleted_users: bool,
     /// Our commands, the console and `initial_password_file` refuse a shorter password.
     pub password_min_chars: u8,
     /// The node may be a member of a strict cluster, and a cluster of only such nodes becomes one.
@@ -36,8 +32,6 @@ impl Profile {
         http_needs_user: false,
         metrics_share_admin_tls: false,
         always_audits: false,
-        limits_sasl_failures: false,
-        ends_deleted_users: false,
         password_min_chars: 0,
         fits_strict_cluster: false,
     };
@@ -48,8 +42,6 @@ impl Profile {
         http_needs_user: true,
         metrics_share_admin_tls: true,
         always_audits: true,
-        limits_sasl_failures: true,
-        ends_deleted_users: true,
         password_min_chars: 12,
         fits_strict_cluster: true,
     };

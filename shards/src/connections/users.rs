@@ -78,15 +78,13 @@ impl Users for Broker {
     }
 
     fn attempt(&self, address: IpAddr, name: &str) -> Option<Box<dyn Attempt>> {
-        let attempt = || Box::new(PasswordAttempt::new(self, address, name)) as _;
-        self.profile().limits_sasl_failures.then(attempt)
+        Some(Box::new(PasswordAttempt::new(self, address, name)))
     }
 
     fn has_ended(&self, stored: &Stored) -> bool {
-        self.profile().ends_deleted_users
-            && self.with_image(|image| match stored {
-                Stored::Password { user } => !image.access().users.contains_key(user),
-                Stored::Token { id } => !image.access().tokens.contains_key(id),
-            })
+        self.with_image(|image| match stored {
+            Stored::Password { user } => !image.access().users.contains_key(user),
+            Stored::Token { id } => !image.access().tokens.contains_key(id),
+        })
     }
 }

@@ -48,10 +48,14 @@ impl Strict {
     }
 
     fn start_with(more: &str) -> Strict {
+        Strict::with_profile("strict", more)
+    }
+
+    fn with_profile(profile: &str, more: &str) -> Strict {
         let ([admin, metrics], token) = ([(); 2].map(|()| ports::reserve()), secret_file());
         let audit = tempfile::NamedTempFile::new().unwrap();
         let subject = Subject::secured(&words(&format!(
-            "--security-profile strict --admin-port {admin} --metrics-port {metrics} {more} \
+            "--security-profile {profile} --admin-port {admin} --metrics-port {metrics} {more} \
              --admin-token-file {} --audit-log-file {} --sasl-enabled-mechanisms PLAIN,SCRAM-SHA-512",
             token.path().display(),
             audit.path().display()
@@ -284,11 +288,16 @@ fn the_audit_log_names_people_and_topics() {
 }
 
 #[test]
-fn guessing_is_limited_and_a_deleted_user_is_disconnected() {
-    let node = Strict::start();
-    let [own, other] = [2, 3].map(|last| Ipv4Addr::new(127, 0, 0, last));
-    let (code, said) = node.subject.refused(&words("user alter counsel --password short"));
+fn a_short_password_is_refused() {
+    let (code, said) =
+        Strict::start().subject.refused(&words("user alter counsel --password short"));
     assert!(code == 2 && said.contains("12 characters"), "{said}");
+}
+
+#[test]
+fn under_any_profile_guessing_is_limited_and_a_deleted_user_is_disconnected() {
+    let node = Strict::with_profile("default", "--log-filter info");
+    let [own, other] = [2, 3].map(|last| Ipv4Addr::new(127, 0, 0, last));
     // The quota lowers the burst of failed logins, so that a slow machine reaches it too.
     node.subject.run(&words("quota create --ip 127.0.0.3 --connection-creation-rate 8"));
     let (guesses, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));

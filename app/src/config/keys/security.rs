@@ -14,8 +14,7 @@ pub const KEYS: &[Key] = &[
         Kind::Choice(&["default", "strict"]),
         Default::Is("default"),
         "With strict, the node refuses to start while anything is open, every HTTP route except \
-         the probes needs a user, the audit log is on, failed SASL logins are limited, and the \
-         connections of a deleted user end.",
+         the probes needs a user, the audit log is on, and passwords have at least 12 characters.",
         |config, value| {
             let named = shards::config::Profile::named(&value.text());
             config.security.profile = named.expect("the key lists the profiles");
@@ -288,8 +287,7 @@ pub const KEYS: &[Key] = &[
         Kind::Millis { min: 0, max: INT },
         Default::Is("0"),
         "The maximum lifetime of a SASL session, after which the client must re-authenticate. 0 \
-         sets no limit, so a deleted user's existing connections stay open, except under the \
-         strict profile.",
+         sets no limit.",
         |config, value| config.security.reauth_ms = value.number(),
     ),
     key(

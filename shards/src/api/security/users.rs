@@ -1,7 +1,8 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials (keys 50 and 51), version 0. KIP-554.
 //!
 //! The salted password of a request is never stored. Departure: an empty salt, and a salted password
-//! of the wrong length, get UNACCEPTABLE_CREDENTIAL.
+//! of the wrong length, get UNACCEPTABLE_CREDENTIAL. Deleting the last credential of a user deletes its
+//! delegation tokens too.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,6 @@ use super::{carry_out, code_and_message, newest_image, Planned};
 use crate::api::errors::Refusal;
 use crate::api::names::text;
 use crate::api::Admin;
-use crate::config::Profile;
 
 /// The salt is sent to everybody who claims the name.
 const SALT_MAX_BYTES: usize = 1024;
@@ -91,10 +91,8 @@ pub async fn alter<A: Admin>(
     request: &AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let (users, image) = (altered(request), newest_image(admin).await);
-    let mut items: Vec<_> = users
-        .iter()
-        .map(|(user, all)| plan(&*image.clone()?, user, all, admin.profile()))
-        .collect();
+    let mut items: Vec<_> =
+        users.iter().map(|(user, all)| plan(&*image.clone()?, user, all)).collect();
     carry_out(admin, context, &mut items).await;
     let results = users.into_keys().zip(&items).map(|(user, item)| {
         let (code, message) = code_and_message(item);
@@ -120,7 +118,7 @@ pub fn altered(
     users
 }
 
-fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], profile: Profile) -> Planned {
+fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>]) -> Planned {
     let unacceptable = |message| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     if user.is_empty() {
         return unacceptable("Username must not be empty");
@@ -138,8 +136,7 @@ fn plan(image: &Image, user: &str, alterations: &[Alteration<'_>], profile: Prof
             .credential(user, hash)
             .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, message))?;
         // With a token, a deleted user could still log in.
-        let is_deleted = profile.ends_deleted_users
-            && image.access().users.get(user).is_some_and(|it| it.len() == 1);
+        let is_deleted = image.access().users.get(user).is_some_and(|it| it.len() == 1);
         let tokens = image.access().tokens.iter().filter(|(_, it)| is_deleted && it.owner == user);
         let tokens = tokens.map(|(id, _)| Change::ExpireToken(id.clone(), None));
         return Ok(tokens.chain([Change::RemoveCredential(user.to_owned(), hash)]).collect());

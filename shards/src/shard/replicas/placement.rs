@@ -183,7 +183,7 @@ impl Broker {
         self.inner.image.replace(image.clone());
         self.inner.routes.borrow_mut().clear();
         self.inner.installed.notify_one();
-        if self.profile().ends_deleted_users && !std::ptr::eq(old.access(), image.access()) {
+        if !std::ptr::eq(old.access(), image.access()) {
             self.network().logins.close_ended(self, self.shard().now());
         }
         if old.format_level() != image.format_level() {

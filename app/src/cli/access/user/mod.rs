@@ -49,7 +49,7 @@ pub fn command() -> Command {
         .about("List users and their SCRAM mechanisms")
         .arg(users().num_args(1..).help("The users to show [default: all]"));
     let delete = Command::new("delete")
-        .about("Delete users; their ACLs and quotas stay, and only strict nodes close their connections")
+        .about("Delete users and close their connections; their ACLs and quotas stay")
         .arg(users().num_args(1..).required(true).help("The users to delete"))
         .arg(mechanisms("Delete only the credential of this mechanism [default: both]"))
         .arg(switch("if-exists", "Succeed if a user does not exist"))
