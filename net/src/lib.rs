@@ -71,3 +71,5 @@ pub use stats::Stats;
 /// A tagged field of our DescribeUserScramCredentials response: the minimum length of a password, as one byte.
 #[doc(hidden)]
 pub const PASSWORD_MIN_TAG: i32 = 11_001;
+/// An empty tagged field of our DescribeAcls response: ACLs for groups are off.
+pub const GROUP_ACLS_OFF_TAG: i32 = 11_002;

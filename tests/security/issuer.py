@@ -243,11 +243,11 @@ class Issuer(unittest.TestCase):
         run(root, "topic create plans wages")
         run(root, "acl create --operation describe --principal alice --topic wages")
         run(root, "acl create --operation describe --principal Group:staff --topic plans --cluster")
-        run(root, "acl create --operation describe --principal Group:interns --topic wages --deny")
         as_user = (["wages"], ["wages"], 403)
-        self.assertRegex(run(root, "security group-acls on --dry-run", self.admin_port), "(?s)3 ACLs would begin.*realm_access.roles")
+        self.assertRegex(run(root, "security group-acls on --dry-run", self.admin_port), "(?s)2 ACLs would begin.*realm_access.roles")
         self.assertEqual(access(member), as_user)
         run(root, "security group-acls on --yes", self.admin_port)
+        run(root, "acl create --operation describe --principal Group:interns --topic wages --deny")
         self.assertEqual(access(member), (["plans"], ["plans"], 200))
         self.assertEqual(access(self.token("first", groups=["staff"])), as_user)
         # Its user would escape the Deny.

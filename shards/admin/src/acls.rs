@@ -8,7 +8,7 @@ use client::{checked, text, Cluster, Error};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use metadata::access::{Host, Operation, Resource};
+use metadata::access::{Host, Operation, Resource, GROUP_PREFIX};
 
 use crate::names::{check_new, BadName, USER_PREFIX};
 
@@ -158,17 +158,34 @@ fn operations_on(resource: Resource) -> &'static [Operation] {
     }
 }
 
-/// All ACLs, sorted.
-pub async fn list<C: Cluster>(cluster: &C) -> Result<Vec<Acl>, C::Error> {
-    let request = DescribeAclsRequest::default()
+fn describing_all() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
         .with_pattern_type_filter(ANY)
         .with_principal_filter(None)
         .with_host_filter(None)
         .with_operation(ANY)
-        .with_permission_type(ANY);
-    let response = cluster.request(None, request).await?;
+        .with_permission_type(ANY)
+}
+
+/// The first Deny for a group, if the cluster says that it would not enforce it.
+pub async fn inactive_deny<'a, C: Cluster>(
+    cluster: &C,
+    acls: &'a [Acl],
+) -> Result<Option<&'a Acl>, C::Error> {
+    let denies_group = |it: &&Acl| it.permission == DENY && it.principal.starts_with(GROUP_PREFIX);
+    let Some(deny) = acls.iter().find(denies_group) else { return Ok(None) };
+    // An empty change makes the node catch up.
+    cluster.request(None, DeleteAclsRequest::default()).await?;
+    let request = describing_all().with_principal_filter(Some(text(&deny.principal)));
+    let fields = cluster.request(None, request).await?.unknown_tagged_fields;
+    Ok(fields.contains_key(&net::GROUP_ACLS_OFF_TAG).then_some(deny))
+}
+
+/// All ACLs, sorted.
+pub async fn list<C: Cluster>(cluster: &C) -> Result<Vec<Acl>, C::Error> {
+    let response = cluster.request(None, describing_all()).await?;
     checked("the ACLs cannot be read", response.error_code, response.error_message.as_ref())?;
     let mut acls = Vec::new();
     for resource in &response.resources {

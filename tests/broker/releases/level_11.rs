@@ -165,12 +165,12 @@ fn store_users(strict: &Strict) {
         let console = Api(strict.admin_ports[0], BASIC.to_owned());
         console.expect(204, &format!("PUT /users/{user}"), json!({ "password": PASSWORD }));
     }
+    store_groups(&strict.admin_address());
     let address = strict.nodes_as("admin").address();
     for acl in ["Group:finance --operation read", "Group:temps --operation all --deny"] {
         let line = format!("acl create --principal {acl} --topic pay --prefixed");
         succeed(&address, &Vec::from_iter(line.split(' ')));
     }
-    store_groups(&strict.admin_address());
 }
 
 /// A backup has these too. `address` serves HTTP.

@@ -85,7 +85,12 @@ fn a_restore_does_not_revive_the_initial_user() {
 
 #[test]
 fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
-    let source = Subject::open(&words("--acls-enabled --super-users User:ANONYMOUS"));
+    let token = crate::console::access::secret_file();
+    let flags = format!(
+        "--acls-enabled --super-users User:ANONYMOUS --admin-token-file {}",
+        token.path().display()
+    );
+    let source = Subject::open(&words(&flags));
     source.run(&words("topic create wages"));
     source
         .run(&words("acl create --principal al --operation read --topic wages --host 10.0.0.0/8"));
@@ -101,6 +106,8 @@ fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
     // The source is no Kafka, so the host means the same in both clusters.
     let said = link("create main --sync-acls");
     assert!(said.contains("wages") && !said.contains("allow more"), "{said}");
+    let mut switch = source.command(&words("security group-acls on --yes"));
+    assert!(output(switch.env("CHRONIK_ADMIN_TOKEN_FILE", token.path())).status.success());
     source.run(&words("acl create --principal Group:temps --deny --operation all --topic wages"));
     node.subject.broker.wait_for_line("link main: a Deny of the source may deny nothing here");
     assert!(link("status main").contains("Group:temps"));
@@ -108,6 +115,12 @@ fn a_link_audits_its_copies_and_warns_of_a_later_deny_for_a_group() {
     let copied = node.await_at_least(2, json!({ "origin": "link", "action": "CreateAcls" }));
     assert!(copied.len() == 2 && copied.iter().all(|it| it["details"]["link"] == "main"));
     assert_eq!(count(&node, "link", "CreateTopics"), 1);
+    let other = Subject::open(&words(&flags));
+    let file = source.folder.path().join("main.properties");
+    let (_, said) = other.refused(&["link", "copy-access", file.to_str().unwrap()]);
+    assert!(
+        said.contains("would deny nothing") && !other.run(&words("acl list")).contains("wages")
+    );
     link("promote main");
     assert_eq!(count(&node, "link", "PromoteMirror"), 1);
 }

@@ -13,7 +13,7 @@ use crate::hostile::produce_request;
 use crate::kept::{batch_of, commit, create_topic};
 use crate::support::http::request_with;
 use crate::support::wire::Wire;
-use crate::support::{output, ports, Broker};
+use crate::support::{eventually, output, ports, Broker};
 
 #[test]
 fn acls_for_groups_apply_only_after_the_switch() {
@@ -37,10 +37,18 @@ fn acls_for_groups_apply_only_after_the_switch() {
     );
     let acls = json!([plan["acls"][0].as_str().unwrap().strip_prefix("Topic: ").unwrap()]);
     assert!(!sees(subject) && explain()["allowed"] == false && explain()["inactive_acls"] == acls);
+    let deny = words("acl create --principal Group:temps --deny --operation all --topic takeover");
+    assert!(subject.refused(&deny).1.contains("would deny nothing"));
     over_http("security group-acls on --yes");
     assert!(sees(subject) && explain()["allowed"] == true && explain()["acls"] == acls);
-    subject
-        .run(&words("acl create --principal Group:temps --deny --operation all --topic takeover"));
+    subject.run(&deny);
+    let health = || request_with(node.admin, "GET", "/health", &basic("reader", PASSWORD)).body;
+    over_http("security group-acls off --yes");
+    eventually("health names the Deny", || {
+        ["inactive_deny", "Group:temps"].iter().all(|it| health().contains(it))
+    });
+    over_http("security group-acls on --yes");
+    eventually("the problem ends", || !health().contains("inactive_deny"));
     assert!(!sees(subject) && explain()["reason"].to_string().contains("denies"));
     let asked =
         "/acls/explain?user=counsel&operation=Describe&resource_type=Topic&resource_name=takeover";

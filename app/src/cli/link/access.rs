@@ -121,6 +121,7 @@ async fn copy_acls(
         let known = acls::list(target).await?;
         wanted.retain(|acl| known.binary_search(acl).is_err());
     }
+    crate::cli::access::acl::refuse_inactive_deny(target, &wanted).await?;
     let is_seal = |it: &&Acl| {
         (it.permission, it.operation, &*it.principal) == (DENY, Operation::Write as i8, "User:*")
     };

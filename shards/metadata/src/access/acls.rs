@@ -129,6 +129,10 @@ pub struct Grant {
 }
 
 impl Grant {
+    fn denies_group(&self) -> bool {
+        !self.allows && self.principal.starts_with(GROUP_PREFIX)
+    }
+
     fn covers(&self, who: Subject<'_>, operation: Operation) -> bool {
         let client = who.client;
         let is_implied = self.allows && self.operation.implies(operation);
@@ -207,6 +211,8 @@ type ByName = OrdMap<Arc<str>, Arc<BTreeSet<Grant>>>;
 pub struct Acls {
     /// Their memory, as [`sizes`] estimates it. It comes first, so that most comparisons end here.
     pub(crate) bytes: usize,
+    /// How many of them deny something to a group.
+    group_denies: usize,
     /// By type of resource, and by whether the names are prefixes. No map or set in it is empty.
     by_kind: BTreeMap<(Resource, bool), ByName>,
 }
@@ -307,6 +313,15 @@ impl Acls {
         of_kinds.flat_map(|(kind, all)| all.iter().flat_map(|named| acls_of(*kind, named)))
     }
 
+    /// Those of them that deny something to a group, and their number.
+    pub fn group_denies(&self) -> (impl Iterator<Item = Acl> + '_, usize) {
+        let named =
+            self.by_kind.iter().flat_map(|(kind, all)| all.iter().map(move |it| (*kind, it)));
+        let denying = named.filter(|(_, (_, grants))| grants.iter().any(Grant::denies_group));
+        let acls = denying.flat_map(|(kind, named)| acls_of(kind, named));
+        (acls.filter(|it| it.grant.denies_group()).take(self.group_denies), self.group_denies)
+    }
+
     /// Those of them that have one of these names or prefixes.
     #[doc(hidden)]
     pub fn named<'a>(&'a self, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = Acl> + 'a {
@@ -320,9 +335,10 @@ impl Acls {
 
     pub(super) fn insert(&mut self, acl: Acl) {
         let names = self.by_kind.entry((acl.resource, acl.is_prefix)).or_default();
-        let bytes = sizes::of_acl(&acl);
+        let (bytes, denies_group) = (sizes::of_acl(&acl), acl.grant.denies_group());
         if Arc::make_mut(names.entry(acl.name.into()).or_default()).insert(acl.grant) {
             self.bytes += bytes;
+            self.group_denies += usize::from(denies_group);
         }
     }
 
@@ -331,6 +347,7 @@ impl Acls {
         let Some(grants) = names.get_mut(&*acl.name).map(Arc::make_mut) else { return };
         if grants.remove(&acl.grant) {
             self.bytes -= sizes::of_acl(acl);
+            self.group_denies -= usize::from(acl.grant.denies_group());
         }
         if grants.is_empty() {
             names.remove(&*acl.name);

@@ -52,10 +52,13 @@ pub(in crate::api) async fn describe_in_steps<A: Admin>(
         .with_operation(request.operation)
         .with_permission_type(request.permission_type);
     let (code, message) = code_and_message(&enabled(admin).and_then(|()| check(&filter)));
-    let response =
+    let mut response =
         DescribeAclsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
         return response;
+    }
+    if !admin.image().policy().matches_groups {
+        response.unknown_tagged_fields.insert(net::GROUP_ACLS_OFF_TAG, Default::default());
     }
     let mut found = candidates(admin, &admin.image(), std::slice::from_ref(&filter)).await;
     found.retain(|acl| matches(&filter, acl));

@@ -69,6 +69,7 @@ pub(super) async fn check(
     let mut problems = of_nodes(broker, &image);
     problems.extend(shared_address(broker, &image));
     problems.extend(of_replication_factors(broker, &image));
+    problems.extend(inactive_denies(broker, &image));
     problems.extend(affected.iter().filter_map(|(kind, all)| all.problem(*kind)));
     (problems, counts)
 }
@@ -157,6 +158,24 @@ fn of_replication_factors(broker: &Broker, image: &Image) -> Vec<Problem> {
         "committed offsets or transactions have one replica and are lost with its disk",
     );
     two.into_iter().chain(one).collect()
+}
+
+/// Kafka's tools and links can store a Deny for a group while ACLs for groups are off.
+fn inactive_denies(broker: &Broker, image: &Image) -> Option<Problem> {
+    const NAMED_MAX: usize = 3;
+    let (acls, count) = image.access().acls.group_denies();
+    if count == 0 || image.policy().matches_groups || !broker.options().security.has_acls {
+        return None;
+    }
+    let named = Vec::from_iter(
+        acls.take(NAMED_MAX).map(|it| format!("{:?}: {:.300}", it.resource, it.to_string())),
+    );
+    let text = format!(
+        "ACLs for groups are off, so members are not bound by {}, such as {}",
+        counted(count, "Deny ACL"),
+        named.join("; ")
+    );
+    Some(Problem::new(Kind::InactiveDeny, None, text))
 }
 
 /// Why a partition rejects writes with acks=all, and the nodes that cause it.

@@ -60,6 +60,9 @@ kinds! {
     RetentionDiffers = "retention_differs", Warning, Cluster,
         "Give all nodes the same value, and restart those that differ. The cluster's value falls only \
          when most members set a lower one, and none sets a higher one.";
+    InactiveDeny = "inactive_deny", Warning, Cluster,
+        "Review the ACLs for groups with `chronik-server security group-acls on --dry-run`, and switch \
+         them on. Or replace each such Deny with one for each member.";
     Maintenance = "maintenance", Warning, Cluster,
         "When the work is done, run `chronik-server cluster resume {node}`.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,

@@ -88,12 +88,24 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 async fn create(session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Result<(), Failure> {
+    refuse_inactive_deny(&session, &acls).await?;
     let (mut created, results) = (Vec::new(), acls::create(&session, &acls).await?);
     let outcome = keep_done(&acls, results, &mut created);
     if let Some(limit) = created.iter().find_map(|acl| limit_of(&acl.principal)) {
         note(&format!("warning: {limit}"));
     }
     report_change(&matches, &created, "created", outcome)
+}
+
+/// Nobody would notice that the Deny denies nothing, while the Allows beside it apply.
+pub(crate) async fn refuse_inactive_deny(session: &Session, acls: &[Acl]) -> Result<(), Failure> {
+    let Some(deny) = acls::inactive_deny(session, acls).await? else { return Ok(()) };
+    let principal = net::text::line(&deny.principal);
+    let message =
+        format!("a Deny for {principal} would deny nothing, because ACLs for groups are off");
+    Err(Failure::new(Exit::Failed, message)
+        .detail("no ACL was created")
+        .hint("run `chronik-server security group-acls on` first, or deny it to each member"))
 }
 
 /// Why an ACL for this principal may match nobody.
