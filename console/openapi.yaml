@@ -431,6 +431,7 @@ paths:
       parameters:
       - {$ref: '#/components/parameters/name'}
       - {$ref: '#/components/parameters/confirm'}
+      - {name: force, in: query, schema: {type: boolean, default: false}, description: Also deletes the last super user that has a password.}
       responses:
         '204': {description: It is done.}
         default: {$ref: '#/components/responses/Error'}

@@ -73,3 +73,5 @@ pub use stats::Stats;
 pub const PASSWORD_MIN_TAG: i32 = 11_001;
 /// An empty tagged field of our DescribeAcls response: ACLs for groups are off.
 pub const GROUP_ACLS_OFF_TAG: i32 = 11_002;
+/// An empty tagged field of a user in our DescribeUserScramCredentials response: it is a super user.
+pub const SUPER_USER_TAG: i32 = 11_003;

@@ -96,7 +96,7 @@ routes! {
     DELETE "/transactions/{name}" "confirm started_ms" transactions::abort;
     GET "/users" "page per_page filter" users::list;
     PUT "/users/{name}" "" users::set_password;
-    DELETE "/users/{name}" "confirm" users::delete;
+    DELETE "/users/{name}" "confirm force" users::delete;
     GET "/acls" "page per_page filter" acls::list;
     POST "/acls" "" acls::create;
     POST "/acls/delete" "" acls::delete;

@@ -84,6 +84,20 @@ pub async fn password_min_chars<C: Cluster>(cluster: &C, user: &str) -> Result<u
     Ok(fields.get(&net::PASSWORD_MIN_TAG).and_then(|it| it.first()).map_or(0, |it| (*it).into()))
 }
 
+/// Whether deleting these users would delete the last super user that has a password.
+pub async fn are_last_super_users<C: Cluster>(
+    cluster: &C,
+    names: &[&str],
+) -> Result<bool, C::Error> {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    let response = cluster.request(None, request).await?;
+    checked("the users cannot be read", response.error_code, response.error_message.as_ref())?;
+    let all = response.results.iter();
+    let mut exempt =
+        all.filter(|it| it.unknown_tagged_fields.contains_key(&net::SUPER_USER_TAG)).peekable();
+    Ok(exempt.peek().is_some() && exempt.all(|it| names.contains(&it.user.as_str())))
+}
+
 pub async fn set<C: Cluster>(
     cluster: &C,
     user: &str,

@@ -34,6 +34,11 @@ pub trait Admin {
         false
     }
 
+    /// Whether this node enforces ACLs, and exempts a user from them.
+    fn is_super_user(&self, _user: &str) -> bool {
+        false
+    }
+
     #[doc(hidden)]
     fn profile(&self) -> crate::config::Profile {
         crate::config::Profile::DEFAULT

@@ -66,6 +66,11 @@ impl Admin for Broker {
         self.options().security.has_acls
     }
 
+    fn is_super_user(&self, user: &str) -> bool {
+        let mut all = self.options().security.super_users.iter();
+        self.has_acls() && all.any(|it| it.strip_prefix("User:") == Some(user))
+    }
+
     fn profile(&self) -> crate::config::Profile {
         *Broker::profile(self)
     }

@@ -288,6 +288,21 @@ fn the_audit_log_names_people_and_topics() {
 }
 
 #[test]
+fn the_last_super_user_is_deleted_only_by_force() {
+    let node = Strict::with_profile("default", "--log-filter info");
+    let (subject, api) =
+        (&node.subject, crate::console::Api(node.admin, basic("counsel", PASSWORD)));
+    subject.run(&words("acl create --principal counsel --operation all --cluster"));
+    let (code, said) = subject.refused(&words("user delete reader admin --yes"));
+    assert!(code == 1 && said.contains("--force"), "{said}");
+    assert_eq!(api.status("DELETE /users/admin?confirm=admin"), 409);
+    assert_eq!(api.get("/users")["total"], 3);
+    subject.run(&words("user delete reader --yes"));
+    assert_eq!(api.status("DELETE /users/admin?confirm=admin&force=true"), 204);
+    assert_eq!(api.get("/users")["total"], 1);
+}
+
+#[test]
 fn a_short_password_is_refused() {
     let (code, said) =
         Strict::start().subject.refused(&words("user alter counsel --password short"));

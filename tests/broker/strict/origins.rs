@@ -55,7 +55,7 @@ fn a_restore_does_not_revive_the_initial_user() {
     ));
     node.subject.run(&words("acl create --principal counsel --operation all --cluster"));
     node.subject.properties = Some(node.subject.properties_of("counsel", PASSWORD));
-    node.subject.run(&words("user delete admin --yes"));
+    node.subject.run(&words("user delete admin --yes --force"));
     let admin = node.admin;
     let ask = |method, path| request_with(admin, method, path, &bearer(PASSWORD));
     let point = || {

@@ -81,6 +81,12 @@ pub async fn delete(call: Call) -> Result<Reply> {
     if present.is_empty() {
         return Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such user."));
     }
+    let is_forced = call.query.choice("force", &["false", "true"])? == "true";
+    if !is_forced && users::are_last_super_users(&call.client, &[&call.name]).await? {
+        let text = "No super user with a password would be left. Create another one first. If an administrator can still \
+                    log in, use `chronik-server user delete --force`, or add force=true to this request.";
+        return Err(Error::new(409, "LAST_SUPER_USER", text));
+    }
     for (done, hash) in present.into_keys().enumerate() {
         users::remove(&call.client, &call.name, hash).await.map_err(|error| after(done, error))?;
     }

@@ -33,7 +33,7 @@ pub async fn answer<A: Admin>(
         Q::DescribeClientQuotas(q) => quotas::describe(&admin.image(), q).into(),
         Q::AlterClientQuotas(q) => quotas::alter(admin, context, q).await.into(),
         Q::DescribeUserScramCredentials(q) => {
-            users::with_password_min(admin, users::describe(&admin.image(), q)).into()
+            users::with_guards(admin, users::describe(&admin.image(), q)).into()
         }
         Q::AlterUserScramCredentials(q) => users::alter(admin, context, q).await.into(),
         // Only anonymous clients get here with these.

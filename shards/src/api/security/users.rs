@@ -73,8 +73,8 @@ pub fn describe(
         .with_results(results.collect())
 }
 
-/// Only a client knows a password. Kafka's tools ignore the tagged field.
-pub(super) fn with_password_min<A: Admin>(
+/// Adds what our commands check before a change. Kafka's tools ignore these tagged fields.
+pub(super) fn with_guards<A: Admin>(
     admin: &A,
     mut response: DescribeUserScramCredentialsResponse,
 ) -> DescribeUserScramCredentialsResponse {
@@ -82,6 +82,11 @@ pub(super) fn with_password_min<A: Admin>(
     response
         .unknown_tagged_fields
         .extend((min > 0).then(|| (net::PASSWORD_MIN_TAG, vec![min].into())));
+    for user in
+        response.results.iter_mut().filter(|it| it.error_code == 0 && admin.is_super_user(&it.user))
+    {
+        user.unknown_tagged_fields.insert(net::SUPER_USER_TAG, Default::default());
+    }
     response
 }
 

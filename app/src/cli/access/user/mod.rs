@@ -53,6 +53,7 @@ pub fn command() -> Command {
         .arg(users().num_args(1..).required(true).help("The users to delete"))
         .arg(mechanisms("Delete only the credential of this mechanism [default: both]"))
         .arg(switch("if-exists", "Succeed if a user does not exist"))
+        .arg(switch("force", "Also delete the last super user that has a password"))
         .arg(confirm::flag("Delete without confirmation"));
     family("user", "Create, list and delete users, and change their passwords")
         .subcommands([create, alter, list, delete])
@@ -234,6 +235,15 @@ async fn delete(session: Session, matches: ArgMatches) -> Result<(), Failure> {
         }
         hashes.iter().for_each(|hash| table.row([name.clone(), mechanism_name(*hash).into()]));
         doomed.push((name, hashes));
+    }
+    let whole = doomed
+        .iter()
+        .filter(|(name, hashes)| users.get(*name).is_some_and(|it| it.len() == hashes.len()));
+    let whole = Vec::from_iter(whole.map(|(name, _)| name.as_str()));
+    if !matches.get_flag("force") && users::are_last_super_users(&session, &whole).await? {
+        return Err(Failure::new(Exit::Failed, "no super user with a password would be left")
+            .detail("nothing was deleted")
+            .hint("create another user of super_users first, or add --force if an administrator can still log in"));
     }
     let count: usize = doomed.iter().map(|(_, hashes)| hashes.len()).sum();
     if count > 0 {
