@@ -21,10 +21,11 @@ use shards::shard::samples::{Labels, Samples};
 use shards::Broker;
 
 use crate::decoder::Decoder;
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::log::follower::{self, Appended, Follower, Place};
 use crate::names::{self, Visible};
 use crate::routes::{self, Call, Freshness, Kind, Outcome, Route};
+use crate::validation::guarded;
 use crate::{Registry, TOPIC};
 
 pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -198,12 +199,15 @@ impl Service {
             authorize()?;
         }
         let (state, visible) = (self.local.follower.state.clone(), self.visible(&request.context));
+        let may_evolve =
+            route.needs != Some(Operation::Write) || self.may_evolve(&request, &target.subject);
         let call = Call {
             target: target.clone(),
             body: request.body.clone(),
             state,
             visible,
             is_admin,
+            may_evolve,
             freshness: Freshness::Current,
             origin: String::new(),
         };
@@ -212,7 +216,11 @@ impl Service {
                 "schema registry: {} {:.400}?{:.100}",
                 request.method, request.path, request.query
             );
-            return self.change(route, call, (&request, what)).await;
+            let changed = self.change(route, call, (&request, what)).await;
+            return changed.map_err(|error| match error.code == Code::Denied && !may_evolve {
+                true => self.deny_version(&request, &target.subject, error),
+                false => error,
+            });
         }
         if let Kind::ById = route.kind {
             let known =
@@ -238,6 +246,23 @@ impl Service {
             authorize()?;
         }
         Ok(outcome?.body)
+    }
+
+    fn may_evolve(&self, request: &Request, subject: &str) -> bool {
+        let Some((caller, topic)) = request.caller.as_ref().zip(names::topic_of(subject)) else {
+            return true;
+        };
+        caller.has(Operation::AlterConfigs, Resource::Topic, topic)
+            || !guarded::is_validated(&self.broker.image(), subject)
+    }
+
+    /// Logs that a caller may not add a version, and adds the missing ACL to the reason.
+    fn deny_version(&self, request: &Request, subject: &str, reason: Error) -> Error {
+        match self.authorize(request, Some(Operation::AlterConfigs), subject, false) {
+            Ok(()) => reason,
+            Err(missing) => Code::Denied
+                .because(format!("{} To add a version, {}", reason.message, missing.message)),
+        }
     }
 
     fn authorize(

@@ -260,3 +260,39 @@ fn raw_bytes_that_look_like_a_length_stay_whole() {
     assert_eq!(registry.run("consume blobs --from-beginning -e --decode"), line);
     assert_eq!(registry.run("consume blobs --from-beginning -e"), "\0\0\0\0\x01\x04ab\n");
 }
+
+#[test]
+fn a_writer_cannot_loosen_the_schema_of_a_validated_topic() {
+    let mut registry = Registry::start(Subject::secured, &[]);
+    let writer = Some(registry.subject.properties_of("writer", "secret"));
+    let mut file = std::fs::File::options().append(true).open(writer.as_ref().unwrap()).unwrap();
+    writeln!(file, "schema.registry.url={}\nbasic.auth.user.info=writer:secret", registry.url)
+        .unwrap();
+    let validated = "--config confluent.value.schema.validation=true";
+    let strategy = "--config confluent.value.subject.name.strategy";
+    registry.subject.file("empty.avsc", br#"{"type": "record", "name": "Order", "fields": []}"#);
+    registry.run(&format!("topic create shop-a {validated}"));
+    registry.run(&format!("topic create shop-b {validated} {strategy}=TopicRecordNameStrategy"));
+    registry.run("user create writer --password secret");
+    registry.run("acl create --principal writer --operation write --topic shop --prefixed");
+    let admin = std::mem::replace(&mut registry.subject.properties, writer.clone());
+    let guarded = ["shop-a-value", "shop-b-Order", "shop.Order"];
+    for subject in guarded.into_iter().chain(["shop-a-key", "shop-c-value", "shop.Free"]) {
+        registry.run(&format!("schema create {subject} order.avsc"));
+    }
+    for subject in ["shop-a-key", "shop-c-value", "shop.Free"] {
+        registry.run(&format!("schema create {subject} empty.avsc"));
+    }
+    registry.subject.properties = admin.clone();
+    registry.run(&format!("topic create shop-d {validated} {strategy}=RecordNameStrategy"));
+    registry.subject.properties = writer.clone();
+    for subject in guarded {
+        registry.run(&format!("schema create {subject} order.avsc"));
+        let line = format!("schema create {subject} empty.avsc");
+        registry.fails(&line, "", 1, &["validates its records", "AlterConfigs"]);
+    }
+    registry.subject.properties = admin;
+    registry.run("acl create --principal writer --operation alter_configs --topic shop-a");
+    registry.subject.properties = writer;
+    assert_eq!(registry.json("schema create shop-a-value empty.avsc")["version"], 2);
+}

@@ -46,15 +46,10 @@ def schemas(cluster, avro, compatibility, protobuf):
 @check("schemas#Validate records")
 def validation(cluster, recipe):
     cluster.add_user("clerk", "--operation create,read,write --topic payments --prefixed", "--operation write --transactional-id payments")
-    administrator, clerk = recipe.shell, cluster.shell("clerk")
-    recipe.shell = clerk
-    recipe.run(2)
-    # A producer cannot change the subject's mode, in either direction.
-    contains(clerk.run(manual.secured(recipe.left[0]), code=22), "403")
-    recipe.shell = administrator
-    contains(recipe.step(), "READONLY")
-    recipe.shell = clerk
+    recipe.shell = clerk = cluster.shell("clerk")
     contains(recipe.run(), "there is no schema id")
+    clerk.write("looser.avsc", '{"type": "record", "name": "Payment", "fields": []}')
+    contains(clerk.run("chronik-server schema create payments-value looser.avsc", code=1), "AlterConfigs")
     equal(json.loads(clerk.run("chronik-server consume payments --from-beginning -e --decode")), {"cents": 250}, "the only record")
     switch_off = "chronik-server topic alter payments --config confluent.value.schema.validation=false"
     contains(clerk.run(switch_off, code=1), "the missing permission")

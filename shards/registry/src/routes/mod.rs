@@ -74,6 +74,8 @@ pub(crate) struct Call {
     pub visible: Visible,
     /// Whether the caller may change the whole registry.
     pub is_admin: bool,
+    /// Whether the caller may add a version to a subject that has one.
+    pub may_evolve: bool,
     /// Names the log, for a change.
     pub origin: String,
 }

@@ -93,6 +93,9 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
         .ok_or_else(|| Code::InvalidSubject.because("The subject has no name."))?;
     call.check_writable(&call.state())?;
     let last = call.state().subjects.get(&subject).and_then(|all| all.keys().next_back().copied());
+    if last.is_some() && !call.may_evolve {
+        return Err(Code::Denied.because("A topic validates its records with this subject."));
+    }
     let next = last
         .unwrap_or(0)
         .checked_add(1)

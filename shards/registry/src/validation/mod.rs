@@ -8,6 +8,7 @@
 //! arrived (`keeper.rs`). Known schemas need no other node.
 
 mod catalog;
+pub(crate) mod guarded;
 pub(crate) mod keeper;
 mod scan;
 mod subjects;

@@ -77,6 +77,7 @@ fn handle(state: &Shared, line: &str, body: &Value) -> Result<Outcome> {
         freshness: Freshness::Current,
         visible: Visible(Some(Arc::new(|topic| !topic.starts_with("secret")))),
         is_admin: true,
+        may_evolve: true,
         origin: "here".to_owned(),
     })
 }
