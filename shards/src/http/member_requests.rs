@@ -40,8 +40,21 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     match broker.submit_for(Origin::Request, LogCommand::Base(Command::Drain { node, step })).await
     {
         Ok(_) => json(200, &json!(Drain { node: node.0, leaving: action == Action::Drain })),
-        Err(SubmitError::Refused(error)) => HttpAnswer::text(409, format!("{error}\n")),
+        Err(SubmitError::Refused(error)) => HttpAnswer::text(409, refusal(broker, &error) + "\n"),
         Err(error) => HttpAnswer::text(503, format!("{error}\n")),
+    }
+}
+
+/// Keeping a node that is leaving costs no replica, so that remedy comes first.
+fn refusal(broker: &Broker, error: &MetaError) -> String {
+    let image = broker.image();
+    let other = image.leaving().find(|node| broker.nodes().is_alive(*node));
+    match (error, other) {
+        (MetaError::TooFewBrokers { .. }, Some(other)) => format!(
+            "node {other} is leaving too: keep it with `chronik-server cluster remove {other} \
+             --cancel`, and try again. Otherwise, {error}"
+        ),
+        _ => error.to_string(),
     }
 }
 

@@ -105,6 +105,7 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
         assert!(status.contains("has no other node to go to"), "{status}");
         let refused = client.remove(2, 3, "drain").await;
         assert!(refused.contains("there are 2 brokers: add a broker first"), "{refused}");
+        assert!(refused.contains("cluster remove 4 --cancel"), "{refused}");
         let answer = client.remove(2, 4, "cancel").await;
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     });

@@ -40,7 +40,11 @@ impl Operator {
         }
         let recovering = self.ledger.borrow().recovering;
         if let Some(dead) = recovering.filter(|node| self.stage.cluster.is_dead(*node)) {
-            self.remove(dead, "drain");
+            let advice = self.remove(dead, "drain");
+            let is_named = |node: &usize| advice.contains(&format!("remove {node} --cancel"));
+            if let Some(leaving) = self.nodes().into_iter().find(is_named) {
+                self.remove(leaving, "cancel");
+            }
         }
         let cluster = &self.stage.cluster;
         self.lost = self.lost.filter(|(node, starts, _)| {
