@@ -7,11 +7,9 @@
 //! Dropping the last clone closes the connection.
 
 use std::cell::Cell;
-use std::future::{poll_fn, Future};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 
@@ -63,13 +61,9 @@ impl Listener {
 
     /// Waits for the next connection. Only one task may wait at a time.
     pub async fn accept(&self) -> io::Result<AcceptedStream> {
-        let mut waits = Vec::from_iter(self.sockets.iter().map(|it| Box::pin(it.accept())));
+        let mut waits = Vec::from_iter(self.sockets.iter().map(ListeningSocket::accept));
         waits.rotate_left(self.turn.replace((self.turn.get() + 1) % self.sockets.len()));
-        let accepted = poll_fn(|context| {
-            let mut polls = waits.iter_mut().map(|wait| wait.as_mut().poll(context));
-            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
-        });
-        accepted.await.map(|inner| AcceptedStream { inner })
+        crate::first(waits).await.map(|inner| AcceptedStream { inner })
     }
 
     /// The first address.
