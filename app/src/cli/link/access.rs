@@ -117,11 +117,11 @@ async fn copy_acls(
         note(&format!("warning: a Deny of the source may deny nothing here: {limit}"));
     }
     wanted = wanted.into_iter().map(Acl::with_valid_host).collect();
+    crate::cli::access::acl::refuse_inactive_deny(target, &wanted).await?;
     if !wanted.is_empty() {
         let known = acls::list(target).await?;
         wanted.retain(|acl| known.binary_search(acl).is_err());
     }
-    crate::cli::access::acl::refuse_inactive_deny(target, &wanted).await?;
     let is_seal = |it: &&Acl| {
         (it.permission, it.operation, &*it.principal) == (DENY, Operation::Write as i8, "User:*")
     };
