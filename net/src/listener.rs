@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rt::Either;
 use security::sasl::{Issuer, Mechanism, Users};
-use security::tls::{explain, Acceptor, PrincipalRules, Transport};
+use security::tls::{explain, Acceptor, PortTls, PrincipalRules, Transport};
 use security::Reloadable;
 
 use crate::audit::{self, json, Event, Kind};
@@ -61,7 +61,7 @@ impl Listener {
         context: &ConnectionContext,
     ) -> Option<Transport> {
         let Some(tls) = &self.tls else { return Some(stream.into()) };
-        let mut handshake = Box::pin(self.handshake(stream, tls.current(), context));
+        let mut handshake = Box::pin(self.handshake(stream, tls, context));
         // Many handshakes at once must not delay the clients that are connected already.
         let handshake = shard.in_background(|| true, handshake.as_mut());
         let reason = match rt::either(handshake, network.login_timeout(shard)).await {
@@ -84,10 +84,11 @@ impl Listener {
     async fn handshake(
         &self,
         stream: rt::Stream,
-        acceptor: Acceptor,
+        tls: &Reloadable<Acceptor>,
         context: &ConnectionContext,
     ) -> io::Result<Transport> {
-        let transport = Transport::accept(stream, &acceptor).await?;
+        let transport = Transport::accept(stream, &tls.current()).await?;
+        let transport = transport.watching(PortTls::OfClients(tls.clone()));
         if self.sasl.is_some() {
             return Ok(transport);
         }

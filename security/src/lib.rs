@@ -7,11 +7,14 @@ mod pattern;
 pub mod sasl;
 pub mod tls;
 
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+
 use subtle::ConstantTimeEq;
 
 /// A password or a token. It is never printed, and it is compared in constant time.
 #[derive(Clone)]
-pub struct Secret(String, Option<std::sync::Arc<sasl::kerberos::Client>>);
+pub struct Secret(String, Option<Arc<sasl::kerberos::Client>>);
 
 impl Secret {
     pub fn new(text: impl Into<String>) -> Secret {
@@ -48,19 +51,31 @@ impl std::fmt::Debug for Secret {
 }
 
 /// A value that all shards read, and that is replaced when its file changes.
-pub struct Reloadable<T>(std::sync::Arc<std::sync::RwLock<T>>);
+pub struct Reloadable<T>(Arc<Versioned<T>>);
+
+struct Versioned<T> {
+    value: RwLock<T>,
+    /// It rises after each replacement.
+    version: AtomicU64,
+}
 
 impl<T: Clone> Reloadable<T> {
     pub fn new(value: T) -> Reloadable<T> {
-        Reloadable(std::sync::Arc::new(value.into()))
+        Reloadable(Arc::new(Versioned { value: value.into(), version: 1.into() }))
     }
 
     pub fn current(&self) -> T {
-        self.0.read().unwrap_or_else(|poisoned| poisoned.into_inner()).clone()
+        self.0.value.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub fn replace(&self, value: T) {
-        *self.0.write().unwrap_or_else(|poisoned| poisoned.into_inner()) = value;
+        *self.0.value.write().unwrap_or_else(PoisonError::into_inner) = value;
+        self.0.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// Never 0. Asking for it takes no lock.
+    fn version(&self) -> u64 {
+        self.0.version.load(Ordering::Acquire)
     }
 }
 

@@ -351,6 +351,31 @@ def resumption(node: Node) -> None:
     print("ok    a session does not outlast its revocation")
 
 
+def open_connections(node: Node) -> None:
+    """Only those end whose certificate is revoked, also by way of its authority."""
+    probe = b"HEAD /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    requests = {"SSL": bytes.fromhex("0000000a0012000000000001ffff"), "admin": probe, "metrics": probe}
+
+    def is_served(port: str, connection: ssl.SSLSocket) -> bool:
+        with contextlib.suppress(ssl.SSLError, ConnectionError):
+            connection.sendall(requests[port])
+            return bool(connection.recv(65536))
+        return False
+
+    node.reload(revoked=crl("apps"), trusted=pem("root", "apps", "mid"))
+    with contextlib.ExitStack() as stack:
+        connections = {
+            (chain, port): stack.enter_context(client(chain).wrap_socket(socket.create_connection(("127.0.0.1", node.ports[port]), 60)))
+            for chain in ("good", "stolen", "near")
+            for port in requests
+        }
+        assert all(is_served(port, it) for (_, port), it in connections.items())
+        node.reload(revoked=crl("apps", "stolen") + crl("root", "mid"))
+        for (chain, port), connection in connections.items():
+            assert is_served(port, connection) == (chain == "good"), f"the port {port} is wrong about `{chain}`"
+    print("ok    a connection does not outlast its revocation")
+
+
 def expiry(node: Node) -> None:
     key, lists = Path("own.key").read_bytes(), crl("apps")
     node.reload(own_pem=key + reissued("own", "root", (-16, 8)) + pem("root"), revoked=lists, trusted=pem("root", "apps"))
@@ -437,7 +462,7 @@ def main() -> None:
     node = Node()
     with node.start("node", "--bootstrap") as process:
         process.await_ready()
-        for test in (joined_lists, doubtful_lists, truststores, independence, resumption, expiry, link):
+        for test in (joined_lists, doubtful_lists, truststores, independence, resumption, open_connections, expiry, link):
             test(node)
     dialling(node)
     settings()

@@ -137,6 +137,17 @@ impl Anchors {
         }
     }
 
+    /// Whether a chain that was once accepted is now revoked or rejected. `is_valid` verifies it.
+    pub fn revoke(&self, chain: &[&CertificateDer<'_>], is_valid: impl FnOnce() -> bool) -> bool {
+        if self.revocations.is_empty() && self.rejected_keys.is_empty() {
+            return false;
+        }
+        let chain = Vec::from_iter(chain.iter().filter_map(|der| Certificate::parse(der)));
+        // The successor of an excluded authority may have its name.
+        chain.iter().enumerate().any(|(index, it)| self.refusal(it, index > 0).is_some())
+            || chain.iter().any(|it| self.has_excluded(&it.issuer)) && !is_valid()
+    }
+
     /// Whether it is a root whose list has its serial number, probably for another certificate. That is
     /// common where both are numbered from 1, and excluding the root would lock everybody out.
     pub fn shares_revoked_serial(&self, root: &Certificate<'_>) -> bool {

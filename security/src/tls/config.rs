@@ -121,8 +121,10 @@ pub enum ClientAuth {
 #[derive(Clone)]
 pub struct Acceptor {
     pub(super) config: Arc<ServerConfig>,
+    pub(super) verifier: Arc<ClientVerifier>,
     pub keystore: Keystore,
     pub asks_for_certificates: bool,
+    pub requires_certificates: bool,
     expiries: Arc<[Expiry]>,
 }
 
@@ -158,11 +160,12 @@ impl Acceptor {
             }
             ClientAuth::Required(it) => verifier().add_root_hint_subjects(hints(it)).build(),
         };
-        let verifier = ClientVerifier { usual: usual.map_err(io::Error::other)?, anchors };
+        let verifier =
+            Arc::new(ClientVerifier { usual: usual.map_err(io::Error::other)?, anchors });
         let mut config = ServerConfig::builder_with_provider(policy.restrict(&server_provider()))
             .with_protocol_versions(&policy.versions)
             .map_err(io::Error::other)?
-            .with_client_cert_verifier(Arc::new(verifier))
+            .with_client_cert_verifier(verifier.clone())
             .with_cert_resolver(keystore.resolver());
         let asks_for_certificates = trusted.is_some();
         if asks_for_certificates {
@@ -171,7 +174,16 @@ impl Acceptor {
             config.send_tls13_tickets = 0;
         }
         let expiries = Expiry::all(&keystore, trusted, &policy.revocations).into();
-        Ok(Acceptor { config: Arc::new(config), keystore, asks_for_certificates, expiries })
+        let requires_certificates = matches!(clients, ClientAuth::Required(_));
+        let config = Arc::new(config);
+        Ok(Acceptor {
+            config,
+            verifier,
+            keystore,
+            asks_for_certificates,
+            requires_certificates,
+            expiries,
+        })
     }
 
     /// Of its certificates, authorities and revocation lists, with the earliest first.

@@ -25,6 +25,7 @@ mod stores;
 mod stream;
 mod truststore;
 mod version_one;
+mod watch;
 
 pub use authority::{Authority, Role};
 pub use config::{Acceptor, ClientAuth, Trust};
@@ -47,6 +48,7 @@ pub use revocations::Revocations;
 pub use stores::StoreError;
 pub use stream::{Detached, Transport};
 pub use truststore::Authorities;
+pub use watch::PortTls;
 
 #[cfg(test)]
 mod samples;

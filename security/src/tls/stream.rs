@@ -3,7 +3,7 @@
 //! One task may read while another writes, and dropping a future loses no bytes. Only the writer
 //! sends: what rustls has to say after a read goes out with the next write. Callers set time limits.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io::{self, BufRead, IoSlice, Write};
 use std::rc::Rc;
 use std::task::Poll;
@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ProtocolVersion, ServerConnection};
 
 use super::feed::Feed;
+use super::watch::{PortTls, Watch};
 use super::{principal, Acceptor, Trust};
 
 /// The smallest buffer for a read from the socket, and the only one for strangers.
@@ -46,6 +47,7 @@ struct Tls {
     unsent: RefCell<Vec<Bytes>>,
     /// What a stranger may still send.
     allowed_bytes: Cell<Option<usize>>,
+    watch: OnceCell<Watch>,
 }
 
 impl From<rt::Stream> for Transport {
@@ -84,6 +86,14 @@ impl Transport {
     #[doc(hidden)]
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
+    }
+
+    /// Reads and writes fail once the files of this port revoke the peer's certificate.
+    pub fn watching(self, port: PortTls) -> Transport {
+        if let Some(tls) = &self.tls {
+            tls.watch.get_or_init(|| Watch::new(port));
+        }
+        self
     }
 
     /// The peer has authenticated, or does not need to.
@@ -172,7 +182,12 @@ impl Tls {
             feed,
             unsent,
             allowed_bytes: allowed_bytes.into(),
+            watch: OnceCell::new(),
         })
+    }
+
+    fn check_certificate(&self) -> io::Result<()> {
+        self.watch.get().map_or(Ok(()), |watch| watch.check(&self.session.borrow()))
     }
 
     async fn handshake(self: Rc<Tls>, socket: rt::Stream) -> io::Result<Transport> {
@@ -216,6 +231,7 @@ impl Tls {
             self.receive(socket, buffer.capacity() - buffer.len()).await?;
             self.decrypt()?;
         }
+        self.check_certificate().inspect_err(|_| buffer.truncate(before))?;
         Ok(buffer.len() - before)
     }
 
@@ -280,6 +296,7 @@ impl Tls {
     async fn write_all(&self, socket: &rt::Stream, parts: &mut Vec<Bytes>) -> io::Result<()> {
         self.flush(socket).await?;
         loop {
+            self.check_certificate()?;
             self.encrypt(parts)?;
             self.flush(socket).await?;
             if parts.is_empty() {

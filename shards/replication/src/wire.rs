@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use rt::{Shard, Stream};
-use security::tls::{Detached, Transport};
+use security::tls::{Detached, NodeTls, PortTls, Transport};
 use security::Reloadable;
 
 use crate::config::Config;
@@ -37,12 +37,12 @@ impl Wire {
     /// buffer has what was read of its hello.
     pub(crate) async fn accepted(stream: Stream, config: &Config) -> io::Result<(Wire, BytesMut)> {
         let mut first = BytesMut::new();
-        let Some(tls) = &config.tls else { return Ok((Wire(stream.into()), first)) };
+        let Some(files) = &config.tls else { return Ok((Wire(stream.into()), first)) };
         first.reserve(PREAMBLE_BYTES + BODY_MAX_BYTES);
         if stream.read_into(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let tls = tls.current();
+        let tls = files.current();
         if first[0] != TLS_HANDSHAKE && tls.mode().accepts_plaintext() {
             return Ok((Wire(stream.into()), first));
         }
@@ -54,7 +54,8 @@ impl Wire {
                  raft.ssl_keystore_location, or one of them has skipped a step of raft.ssl_mode",
             ));
         }
-        Ok((Wire(Box::pin(tls.accept_after(stream, first)).await?), BytesMut::new()))
+        let transport = Box::pin(tls.accept_after(stream, first)).await?;
+        Ok((Wire(transport.watching(PortTls::OfNodes(files.clone()))), BytesMut::new()))
     }
 
     /// A connection that this node has opened, after the TLS handshake if there is one.
@@ -63,11 +64,13 @@ impl Wire {
         config: &Config,
         tests_tls: bool,
     ) -> io::Result<Wire> {
-        let tls = config.tls.as_ref().map(Reloadable::current);
-        match tls.filter(|tls| tests_tls || tls.mode().connects_with_tls()) {
-            Some(tls) => Box::pin(tls.connect(stream)).await.map(Wire),
-            None => Ok(Wire(stream.into())),
-        }
+        let is_used =
+            |it: &&Reloadable<NodeTls>| tests_tls || it.current().mode().connects_with_tls();
+        let Some(files) = config.tls.as_ref().filter(is_used) else {
+            return Ok(Wire(stream.into()));
+        };
+        let transport = Box::pin(files.current().connect(stream)).await?;
+        Ok(Wire(transport.watching(PortTls::OfNodes(files.clone()))))
     }
 
     /// Whether the other side has shown the certificate of a node.
