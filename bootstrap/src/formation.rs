@@ -460,6 +460,7 @@ impl Driver {
                     if self.decided.is_some() && !self.inbox.is_member() {
                         self.tell_reason(&machine);
                     }
+                    self.forget_moved();
                     self.tell_address(&machine);
                     self.look_for_members(&machine);
                     self.update(&mut machine);
@@ -660,6 +661,16 @@ impl Driver {
             let (node, uuid) = (message.from.node, Some(NodeUuid(message.from.uuid.into_bytes())));
             let peer = replication::Peer { node, uuid, address: address_of(message) };
             broker.nodes().note_address(&broker.controller().image(), peer);
+        }
+    }
+
+    /// The place where a member was found would overrule the address that it has registered since.
+    fn forget_moved(&mut self) {
+        let Some(image) = self.broker.as_ref().map(|it| it.controller().image()) else { return };
+        let endpoint = |node| image.broker(node)?.raft_endpoint();
+        if self.places.forget_moved(|node| endpoint(node).map(|at| raft_address(&at.host, at.port)))
+        {
+            self.note_found();
         }
     }
 

@@ -93,6 +93,8 @@ struct Known {
     address: String,
     /// When it was last there.
     at: Instant,
+    /// The address that it had registered then.
+    registered: Option<String>,
 }
 
 impl Places {
@@ -167,7 +169,10 @@ impl Places {
         let is_exact = exact.any(|search| search.addresses.contains(&address));
         match node {
             Some((node, uuid)) if is_exact => {
-                self.nodes.insert(node, Known { uuid, address: address.clone(), at: now });
+                self.nodes.insert(
+                    node,
+                    Known { uuid, address: address.clone(), at: now, registered: None },
+                );
             }
             Some(_) => drop(self.of_this.remove(&address)),
             None => {
@@ -188,8 +193,18 @@ impl Places {
         let known = self.nodes.get(&from.node);
         if known.is_none_or(|known| now.saturating_since(known.at) >= SILENCE) {
             let uuid = NodeUuid(from.uuid.into_bytes());
-            self.nodes.insert(from.node, Known { uuid, address, at: now });
+            self.nodes.insert(from.node, Known { uuid, address, at: now, registered: None });
         }
+    }
+
+    /// Forgets the nodes that have registered another address since they were found. Returns whether there are any.
+    pub fn forget_moved(&mut self, registered: impl Fn(NodeId) -> Option<String>) -> bool {
+        let count = self.nodes.len();
+        self.nodes.retain(|node, known| {
+            let Some(now) = registered(*node) else { return true };
+            known.registered.replace(now.clone()).is_none_or(|before| before == now)
+        });
+        self.nodes.len() < count
     }
 
     /// All addresses that were found, without this node's own.

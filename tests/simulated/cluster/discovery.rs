@@ -74,6 +74,37 @@ fn records_that_appear_late_lead_to_one_cluster() {
     });
 }
 
+/// The others have found the node at the port in its record, where it no longer listens.
+#[test]
+fn a_member_whose_raft_port_leaves_its_record_stays_connected() {
+    for_seeds(4, |seed| {
+        let has_moved = Rc::new(Cell::new(false));
+        let is_seen = has_moved.clone();
+        let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], move |node, nodes| {
+            let mut options = discovering(node, nodes);
+            options.cluster.as_mut().unwrap().peers[0].raft_port +=
+                3 * u16::from(node == 1 && is_seen.get());
+            options
+        });
+        publish(&cluster.world, &ALL[..3]);
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            client.acquainted(3).await;
+            assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+        });
+        cluster.crash(1, CrashKind::Kill);
+        has_moved.set(true);
+        cluster.restart(1);
+        cluster.await_start_of(1, 2);
+        cluster.world.run_for(seconds(10));
+        cluster.crash(3, CrashKind::Kill);
+        cluster.client(|client| async move {
+            client.leaders_but(1, "spread", 3).await;
+            write(&client, 1, 0..3).await;
+        });
+    });
+}
+
 /// A record at which nobody answers may belong to a node that wants to found a cluster with others.
 #[test]
 fn a_record_without_a_node_keeps_the_gate_closed() {
