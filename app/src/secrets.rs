@@ -123,6 +123,8 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         admin_tls: tls::admin_tls(set, reloader).transpose()?,
         node_tls: tls::node_tls(config, reloader).transpose()?,
         trusts_network: set.trusts_network,
+        lowers_security: set.lowers_security,
+        http: set.http,
         creates_user_again: set.creates_user_again,
     })
 }

@@ -16,7 +16,6 @@ use rt::local::oneshot;
 use rt::{Dir, Instant, Shard};
 use shards::api::audit::{note_refused_node, Origin};
 use shards::config::PeerOptions;
-use shards::config::Profile;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
     Command, Configs, Endpoint, Image, LogCommand, MetaError, StandByStep, SubmitError,
@@ -29,10 +28,11 @@ use shards::{Broker, UNTRUSTED};
 use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
+use crate::demands::{self, Demand};
 use crate::duplicates::{self, Applicants};
 use crate::formation::FormationError;
 use crate::places::Contacts;
-use crate::{profile, retention};
+use crate::retention;
 
 /// The time in which a member has to answer. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -76,8 +76,8 @@ pub struct Wish {
 /// What a node has shown with its question.
 #[derive(Clone)]
 pub struct Shown {
-    /// It says that it has the strict profile.
-    pub is_marked: bool,
+    /// The demands that it says it meets.
+    pub met: Vec<Demand>,
     pub handshake: Handshake,
     /// Its defaults for retention, if it was asked for them.
     pub retention: Option<Configs>,
@@ -94,20 +94,34 @@ impl Wish {
     }
 }
 
+/// What a new node tells a member that asks for it.
+#[derive(Clone, Default)]
+pub struct Qualities {
+    pub met: Vec<Demand>,
+    /// Its defaults for retention.
+    pub retention: Configs,
+}
+
 /// What a new node adds to its question, once a member has demanded it.
 #[derive(Default)]
 struct Marks {
-    is_strict: bool,
-    retention: Configs,
+    own: Qualities,
+    demanded: Vec<Demand>,
     /// The addresses of the members that have asked for the defaults for retention.
     requesting: BTreeSet<String>,
 }
 
 impl Marks {
+    fn note(&mut self, reason: &str) {
+        let is_new = |it: &Demand| self.own.met.contains(it) && !self.demanded.contains(it);
+        let demand = Demand::with_reason(reason).filter(is_new);
+        self.demanded.extend(demand);
+    }
+
     fn encode(&self, question: &Message, address: &str) -> Bytes {
-        let encoded = profile::marked(question.encode(), self.is_strict);
+        let encoded = demands::marked(&question.encode(), &self.demanded);
         match self.requesting.contains(address) {
-            true => retention::marked(&encoded, &self.retention),
+            true => retention::marked(&encoded, &self.own.retention),
             false => encoded,
         }
     }
@@ -118,13 +132,13 @@ pub async fn ask(
     (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
-    (mut question, wish, retention): (Message, Wish, Configs),
+    (mut question, wish, qualities): (Message, Wish, Qualities),
     waiting: &Reason,
 ) -> Result<Admitted, FormationError> {
     let own = question.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
-    let (mut taken, mut marks) = (Taken::default(), Marks { retention, ..Marks::default() });
+    let (mut taken, mut marks) = (Taken::default(), Marks { own: qualities, ..Marks::default() });
     question.body = wish.question(false);
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
@@ -148,8 +162,7 @@ pub async fn ask(
                     }
                     Ok(Body::OtherUuid { .. }) if is_duplicate => continue,
                     Ok(Body::Waits { reason }) => {
-                        marks.is_strict |=
-                            reason == profile::REASON && Profile::of(shard).fits_strict_cluster;
+                        marks.note(&reason);
                         (waits, taken) = (Some(reason), Taken::default());
                         break;
                     }
@@ -191,7 +204,7 @@ fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String
         Some(reason) if reason == UNTRUSTED => format!(
             "the cluster does not admit this node: {reason}. While the cluster enables TLS, a new node needs raft.ssl_mode = \"preferred\""
         ),
-        Some(reason) if reason == profile::REASON || reason.starts_with(retention::REFUSAL) => {
+        Some(reason) if Demand::with_reason(&reason).is_some() || reason.starts_with(retention::REFUSAL) => {
             format!("the cluster does not admit this node: {}", reason.replace(char::is_control, " "))
         }
         Some(reason) => format!(
@@ -296,8 +309,8 @@ fn objection(broker: &Broker, from: &Sender, shown: &Shown) -> Option<String> {
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }
         UNTRUSTED.to_owned()
-    } else if !shown.is_marked && profile::is_demanded(broker) {
-        profile::REASON.to_owned()
+    } else if let Some(demand) = demands::unmet(broker, &shown.met).first() {
+        demand.to_string()
     } else if is_awaited && image.topics().all(|topic| topic.is_internal()) {
         // A new cluster has nothing to lose, and raises its format level once the listed nodes are members.
         return None;

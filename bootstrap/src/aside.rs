@@ -15,7 +15,8 @@ use crate::{copies, duplicates, formation, identity};
 pub(crate) const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
 /// What makes up a node. An operator may keep other files beside it.
-const DATA: [&str; 12] = [
+const DATA: [&str; 13] = [
+    crate::last_start::FILE,
     copies::ADDRESS_FILE,
     duplicates::DUPLICATES_FILE,
     duplicates::REJECTED_FILE,

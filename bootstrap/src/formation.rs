@@ -24,13 +24,12 @@ use rt::{Dir, Shard};
 use shards::config::PeerOptions;
 use shards::connections::orders::Order;
 use shards::connections::waiting::Reason;
-use shards::metadata::Configs;
 use shards::nodes::raft_address;
 use shards::orders::Outcome;
 use shards::Broker;
 use wal::NodeId;
 
-use crate::admission::{self, Admitted, Shown, Taken, Wish};
+use crate::admission::{self, Admitted, Qualities, Shown, Taken, Wish};
 use crate::census::{Census, Reading};
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
@@ -190,10 +189,10 @@ fn address_of(message: &Message) -> String {
 impl Inbox {
     async fn put(self, from: NodeId, question: Bytes, handshake: Handshake) -> Option<Bytes> {
         let (retention, question) = crate::retention::unmarked(&question)?;
-        let marked = question.strip_prefix(crate::profile::MARK);
-        let shown = Shown { is_marked: marked.is_some(), handshake, retention };
+        let (met, question) = crate::demands::unmarked(question);
+        let shown = Shown { met, handshake, retention };
         // A certificate may be bound to the id in the greeting.
-        let message = Message::decode(marked.unwrap_or(question)).ok();
+        let message = Message::decode(question).ok();
         let message = message.filter(|it| it.from.node == from)?;
         let (sender, receiver) = rt::oneshot();
         self.inputs.send_now(Input::Question(message, sender, shown)).ok()?;
@@ -272,8 +271,7 @@ pub struct Knowledge {
     /// A member that has metadata needs nobody to tell it where the others are.
     pub has_metadata: bool,
     pub wish: Wish,
-    /// Its defaults for retention, for a member that asks.
-    pub retention: Configs,
+    pub qualities: Qualities,
     /// The node gives up if another one has its id, and tries again with another.
     pub may_change_id: bool,
     /// The setting `cluster_id`: the node only joins.
@@ -291,7 +289,7 @@ pub async fn form(
     reason: &Reason,
 ) -> Result<Formed, FormationError> {
     prefer_joining(shard, (&inbox, &mut inputs), &mut knowledge).await?;
-    let Knowledge { config, stored, places, has_metadata, wish, retention, may_change_id, pinned } =
+    let Knowledge { config, stored, places, has_metadata, wish, qualities, may_change_id, pinned } =
         knowledge;
     let is_new = stored.is_none();
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
@@ -334,7 +332,7 @@ pub async fn form(
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
-        let application = (question.clone(), wish, retention);
+        let application = (question.clone(), wish, qualities);
         let reminded = admission::ask((shard, data), network, &contacts, application, reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
@@ -345,7 +343,7 @@ pub async fn form(
         Decision::Join { cluster, .. } => {
             tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
-            let question = (question.clone(), wish, retention);
+            let question = (question.clone(), wish, qualities);
             let admitted =
                 admission::ask((shard, data), network, &contacts, question, reason).await?;
             Ok(formed(cluster, Some(admitted)))

@@ -12,6 +12,7 @@ mod alone;
 mod aside;
 mod census;
 mod copies;
+mod demands;
 mod discovery;
 mod duplicates;
 mod faults;
@@ -20,11 +21,11 @@ mod formation;
 mod formation_error;
 mod growth;
 mod identity;
+mod last_start;
 mod level;
 mod membership;
 mod orders;
 mod places;
-mod profile;
 mod removal;
 mod replaced_founders;
 mod retention;
@@ -63,13 +64,13 @@ use wal::{offline, shard_of, Damage, Flush, Owner, Recovered, ReplayProgress, Wa
 use crate::copies::CopyGuard;
 
 pub use alone::{AloneError, Remains};
+pub use demands::Demand;
 pub use discovery::check_provider;
 pub use formation::FormationError;
 pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
+pub use last_start::compare_with_last_start;
 pub use membership::check_peers;
 pub use migration::{is_needed as needs_migration, MigrationError};
-#[doc(hidden)]
-pub use profile::NotStrict;
 #[doc(hidden)]
 pub use validation::check_data_dirs;
 
@@ -106,7 +107,9 @@ pub enum StartError {
     Shard(#[from] lifecycle::StartError),
     #[error("metadata: {0}")]
     Submit(#[from] SubmitError),
-    #[error("{what}{0}", what = if NotStrict::is_in(.0) { "" } else { "the Kafka port cannot be bound: " })]
+    #[error(transparent)]
+    Lacks(Demand),
+    #[error("the Kafka port cannot be bound: {0}")]
     Port(io::Error),
     #[error("admin_port {port} cannot be bound: {error}; choose another port")]
     AdminPort { port: u16, error: io::Error },
@@ -221,6 +224,7 @@ async fn start_in_steps(
     let port = mesh.join(shard);
     let (mut joined, mut waiting_room, reason) = (None, None, Reason::default());
     let (prepared, flush_cost) = if shard.id() == ShardId(0) {
+        Box::pin(last_start::check_if_alone(&data, options)).await?;
         let channel = formation::inbox();
         if options.cluster.is_some() {
             waiting_room = open_waiting_room(shard, options, &reason, &channel.0)?;
@@ -256,6 +260,7 @@ async fn start_in_steps(
         if prepared.lost.is_some() {
             offline::settle(&data).await?;
         }
+        Box::pin(last_start::record(&broker)).await;
         Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
@@ -453,10 +458,11 @@ async fn enter_cluster(
 ) -> Result<bool, StartError> {
     let entering = async {
         let newly_founded = Box::pin(found(broker, broker.data(), prepared, reason)).await?;
-        profile::check(broker)?;
+        demands::check(broker).await?;
         register(broker, &prepared.identity).await?;
         // The metadata is now at least as new as the registration.
-        profile::check(broker)?;
+        demands::check(broker).await?;
+        demands::raise_if_alone(broker).await?;
         // If this fails, the broker repeats it later. Until then it keeps no less than the cluster.
         let _ = shards::retention::declare(broker, shards::api::audit::Origin::Start).await;
         while let Err(error) = broker.reserve_epochs().await {

@@ -6,14 +6,17 @@ use std::net::SocketAddr;
 use founding::{Address, Cluster, ConfigError, Founders, Message, Peer, PeerSet, Replaces, Stored};
 use replication::{ClusterId, Network, NodeUuid};
 use rt::{Dir, Shard};
-use shards::config::{Bootstrap, ClusterOptions, Options, PeerOptions, ReplicationOptions};
+use shards::config::{
+    Bootstrap, ClusterOptions, Options, PeerOptions, Profile, ReplicationOptions,
+};
 use shards::connections::waiting::Reason;
 use shards::metadata::{Endpoint, Member, NodeId, META_OWNER, RAFT_ENDPOINT};
 use shards::nodes::{founding_replica, raft_address, Membership};
 use uuid::Uuid;
 
-use crate::admission::Wish;
+use crate::admission::{Qualities, Wish};
 use crate::copies::CopyGuard;
+use crate::demands::Demand;
 use crate::discovery::{Finder, Own};
 use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
@@ -133,9 +136,10 @@ async fn find(
     }
     let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
     let pinned = options.cluster_id;
-    let retention = options.settings.to_remember();
+    let met = Demand::met_by(&options.security, Profile::of(shard));
+    let qualities = Qualities { met, retention: options.settings.to_remember() };
     let knowledge =
-        Knowledge { config, stored, places, has_metadata, wish, retention, may_change_id, pinned };
+        Knowledge { config, stored, places, has_metadata, wish, qualities, may_change_id, pinned };
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }

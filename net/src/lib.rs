@@ -75,3 +75,5 @@ pub const PASSWORD_MIN_TAG: i32 = 11_001;
 pub const GROUP_ACLS_OFF_TAG: i32 = 11_002;
 /// An empty tagged field of a user in our DescribeUserScramCredentials response: it is a super user.
 pub const SUPER_USER_TAG: i32 = 11_003;
+/// An empty tagged field of our DescribeAcls response: anonymous clients connect as super users.
+pub const ANONYMOUS_SUPER_USER_TAG: i32 = 11_004;

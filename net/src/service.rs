@@ -365,6 +365,18 @@ pub struct Proofs {
     pub authorization: Option<security::Secret>,
     /// The user of the connection's client certificate.
     pub certified: Option<String>,
+    pub port: HttpPort,
+}
+
+/// Where an HTTP request has arrived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HttpPort {
+    /// A Kafka listener without TLS and authentication.
+    #[default]
+    Kafka,
+    /// The admin port, or that of the schema registry.
+    Admin,
+    Metrics,
 }
 
 /// The name and version that a client has sent (KIP-511). Copies, not slices.

@@ -20,7 +20,7 @@ pub mod shard;
 pub use cluster::healing::replacement;
 pub use cluster::membership::{decides, removal};
 #[doc(hidden)]
-pub use cluster::{balancer, node_tls, retention, stops};
+pub use cluster::{balancer, node_tls, protection, retention, stops};
 pub use compat::root::*;
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;

@@ -83,6 +83,7 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"externalAccess": {"addresses": ["a:1", "a:2"]}}, "fewer entries than replicas"),
     ({"externalAccess": {"addresses": ["a:1", "a:1", "a:1"], "type": "ClusterIP"}}, "addresses"),
     ({"externalAccess": {"addresses": ["a:1", "b:1", "c:1"], "type": "NodePort"}}, "node ports must differ"),
+    (STRICT | {"securityProfile": "default", "schemaRegistry": True}, "passwords in clear text"),
     ({"securityProfile": True}, "securityProfile"),
     ({"settings": {"security_profile": "strict"}}, "set securityProfile instead"),
     ({"settings": {"metrics_ssl_keystore_location": "/a"}}, "the chart determines settings.metrics_ssl_keystore_location"),

@@ -204,7 +204,8 @@ def external_users_and_racks(folder: str, dns: discovery.Dns) -> None:
         wait_until("the user can log in", lambda: as_shop("topic list", "first-password").returncode == 0)
         brokers = json.loads(as_shop("cluster status --output json", "first-password").stdout)["nodes"]
         equal([it["address"] for it in brokers], [f"localhost:{it}" for it in ports])
-        status = subprocess.check_output(["ip", "netns", "exec", pods[0].space, "curl", "-fsS", "--noproxy", "*", "127.0.0.1:9094/cluster/status"])
+        curl = ["ip", "netns", "exec", pods[0].space, "curl", "-fsS", "--noproxy", "*", "--user", "shop:first-password"]
+        status = subprocess.check_output([*curl, "127.0.0.1:9094/cluster/status"])
         equal([it["rack"] for it in json.loads(status)["nodes"]], ["zone-0", "zone-1", "zone-2"])
         records = "".join(f"{it}\n" for it in range(30))
         for words in ["topic create orders --partitions 3", *(f"produce orders --partition {it}" for it in range(3))]:

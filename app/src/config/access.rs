@@ -8,7 +8,7 @@ use shards::config::Method;
 
 use super::Config;
 
-const STRICT: &str = "everything but the health probes needs a login";
+const LOGIN: &str = "everything but the health probes needs a login";
 const NETWORK: &str = "anybody on the network";
 
 /// A port that serves the console and the admin endpoints.
@@ -72,7 +72,7 @@ impl Config {
         all.extend(self.admin_port.zip(self.admin_http().map(|port| port.describe())));
         let scheme = if set.metrics_stores().0.is_some() { "HTTPS" } else { "HTTP" };
         let metrics = match set.profile.http_needs_user {
-            true => format!("{scheme}: {STRICT}"),
+            true => format!("{scheme}: {LOGIN}"),
             false => format!("{scheme}: {} may read metrics and health", who(self.metrics_ip())),
         };
         all.extend(self.metrics_port.map(|port| (port, metrics)));
@@ -140,10 +140,15 @@ impl Config {
 impl HttpPort<'_> {
     fn describe(&self) -> String {
         let scheme = if self.has_tls() { "HTTPS" } else { "HTTP" };
-        if self.config.security.profile.http_needs_user {
-            return format!("{scheme}: {STRICT}");
+        let (config, set) = (self.config, &self.config.security);
+        if set.profile.http_needs_user || self.is_admin_port && set.http_needs_user() {
+            let exposed = self.exposed_secrets().filter(|_| !self.ip.is_loopback());
+            let exposed = exposed.map(|secrets| format!("; {secrets} NOT ENCRYPTED"));
+            return format!("{scheme}: {LOGIN}{}", exposed.unwrap_or_default());
         }
-        let (config, mut rights) = (self.config, vec!["read metrics and status"]);
+        let shows_status = !set.http_needs_user() || config.is_anonymous_unlimited();
+        let mut rights =
+            vec![if shows_status { "read metrics and status" } else { "read metrics" }];
         rights.extend(self.anonymous_rights());
         let is_limited = self.console_is_anonymous() && !config.is_anonymous_unlimited();
         rights.extend(is_limited.then(|| config.within_acls()));
@@ -156,7 +161,9 @@ impl HttpPort<'_> {
         } else if config.console && config.console_read_only {
             parts.push("the console is read-only".into());
         }
-        if self.has_token() {
+        if set.authenticates() && set.has_acls() {
+            parts.push("admin requests need a login".into());
+        } else if self.has_token() {
             parts.push("admin requests need the admin token".into());
         } else if !self.admin_requests_are_anonymous() {
             parts.push("admin requests are disabled".into());
@@ -187,6 +194,7 @@ impl HttpPort<'_> {
     fn exposed_secrets(&self) -> Option<&'static str> {
         match self.config.console && self.config.security.authenticates() {
             _ if self.has_tls() => None,
+            true if !self.is_admin_port && self.config.security.http_needs_tls() => None,
             true => Some("passwords and tokens are"),
             false => self.has_token().then_some("the admin token is"),
         }
@@ -263,7 +271,7 @@ mod tests {
             ("bind_addr=::1", "anybody on this machine"),
             ("listeners=SSL://:1 ssl_keystore_location=a", "OPEN: anybody"),
             ("listeners=SASL_PLAINTEXT://:1", "must authenticate; ACLs apply to all"),
-            ("listeners=SASL_PLAINTEXT://:1 bootstrap=true", "the Raft port is OPEN"),
+            ("listeners=SASL_PLAINTEXT://:1 bootstrap=true raft.trusted_network=true", "the Raft port is OPEN"),
             ("bind_addr=::1 metrics_port=1 metrics_addr=::", "anybody on this machine"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: admin_token_file=a", "on this machine"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: console=false", "network may administer"),

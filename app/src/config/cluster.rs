@@ -141,7 +141,7 @@ impl Config {
             host: self.advertised_addr.clone().unwrap_or_default(),
             kafka_port,
             // Port 65535 has no next one: the checks name that it is used twice.
-            raft_port: self.kafka_port.saturating_add(1),
+            raft_port: self.security.raft_port.unwrap_or(self.kafka_port.saturating_add(1)),
         }
     }
 
@@ -415,6 +415,13 @@ fn ports_of_this_node(config: &Config) -> Option<String> {
         ));
     }
     let raft = own.raft_port;
+    if let Some(port) = config.security.raft_port.filter(|port| *port != raft) {
+        return Some(format!(
+            "raft.port is {port}, and peers gives this node the Raft port {raft}\n  hint: write the \
+             same port in both, as in {}@HOST:{}:{port}",
+            own.node, own.kafka_port
+        ));
+    }
     let taken = [("kafka_port", Some(config.kafka_port)), ("admin_port", config.admin_port)];
     let (name, _) = taken.into_iter().find(|(_, port)| *port == Some(raft))?;
     // That the list itself has one port twice is said already.

@@ -30,6 +30,17 @@ impl Config {
         self.security.admin_token_file.is_some() && ip != self.bind_addr && !ip.is_loopback()
     }
 
+    /// Says why monitors without a user get nothing from the admin port, unless they have the metrics port.
+    pub(super) fn closed_admin_port(&self) -> Option<String> {
+        let set = &self.security;
+        let has_only_admin_port = self.admin_port.is_some() && self.metrics_port.is_none();
+        (has_only_admin_port && set.http_needs_user() && !set.profile.http_needs_user).then(|| {
+            "the admin port shows metrics and status only to users with Describe on the cluster: give \
+             monitors a user or a metrics_port, or set http_anonymous_reads"
+                .to_owned()
+        })
+    }
+
     pub fn console_url(&self) -> Option<ConsoleUrl> {
         ConsoleUrl::parse(self.console_url.as_ref()?)
     }

@@ -56,7 +56,7 @@ pub use reference::{listing, reference};
 pub use registry::{nearest_of, Default, Key, Target};
 pub use security::Security;
 pub use sizing::Sizing;
-pub use value::{Kind, Value};
+pub use value::{is_host, Kind, Value};
 
 /// Environment variables that name the configuration file, the strongest first.
 pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
@@ -322,11 +322,18 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     }
 }
 
+/// In the paths of a configuration file, this variable stands for the file's directory.
+pub const DIRECTORY_VARIABLE: &str = "CHRONIK_CONFIG_DIR";
+
 fn read(sources: &Sources, is_upgraded: bool) -> Resolver {
     let environment = sources.environment.clone();
     let mut resolver = Resolver { environment, is_upgraded, ..Resolver::default() };
     if let Some(path) = &file_path(sources) {
+        let directory = std::path::absolute(path).unwrap_or_default().with_file_name("");
+        let directory = directory.components().as_path().to_string_lossy().into_owned();
+        resolver.environment.insert(DIRECTORY_VARIABLE.to_owned(), directory);
         resolver.read_file(path);
+        resolver.environment.clone_from(&sources.environment);
     }
     let in_file = resolver.chosen.clone();
     resolver.read_environment(&sources.environment);
@@ -471,6 +478,9 @@ impl Resolver {
             return Err(self.mistakes);
         }
         self.report(&config);
+        let is_unset = |name| values.iter().any(|it| it.0 == name && it.2 == Origin::Default);
+        self.warnings
+            .extend(config.closed_admin_port().filter(|_| is_unset("http_anonymous_reads")));
         Ok(Resolved {
             config,
             file,

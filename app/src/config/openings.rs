@@ -1,4 +1,5 @@
-//! What the settings leave open. The strict profile refuses it, and `doctor` lists it. Pure.
+//! What the settings leave open. `doctor` lists it, the strict profile refuses it, and every profile
+//! refuses what would bypass the authentication of the listeners. Pure.
 
 use std::net::IpAddr;
 
@@ -20,7 +21,7 @@ impl Config {
         let has_users = set.admin_truststore.is_some() || set.listeners.iter().any(signs_in);
         let has_port = self.admin_port.or(self.metrics_port).is_some();
         (has_port && !has_users && !set.listeners.is_empty()).then(|| Opening {
-            found: "no user can sign in over HTTP, so a strict node shows no metrics".into(),
+            found: "no user can sign in over HTTP, so the admin port shows no metrics".into(),
             change: "set admin_ssl_truststore_location, or offer SCRAM or OAuth on a listener",
         })
     }
@@ -90,15 +91,79 @@ impl Config {
     }
 }
 
-pub(super) fn refusals(config: &Config) -> impl Iterator<Item = String> + use<> {
-    let openings =
-        config.security.profile.refuses_openings.then(|| config.openings()).into_iter().flatten();
-    openings.map(|it| format!("security_profile is strict, and {}; {}", it.found, it.change))
+pub(super) fn refusals(config: &Config) -> Vec<String> {
+    if !config.security.profile.refuses_openings {
+        return bypasses(config);
+    }
+    let refusal =
+        |it: Opening| format!("security_profile is strict, and {}; {}", it.found, it.change);
+    config.openings().into_iter().map(refusal).collect()
+}
+
+/// The ways around the authentication of the listeners. No profile allows them.
+fn bypasses(config: &Config) -> Vec<String> {
+    let (set, mut all) = (&config.security, Vec::new());
+    let is_guarded = set.node_keystore.is_some() || set.trusts_network;
+    if set.authenticates() && config.cluster().is_some() && !is_guarded {
+        all.push(
+            "clients must authenticate, but anybody who reaches the Raft port has full control\n  hint: set \
+             raft.ssl_keystore_location and raft.ssl_truststore_location, in a running cluster with \
+             raft.ssl_mode = \"allowed\" first. If only nodes can reach the port, set raft.trusted_network = true"
+                .to_owned(),
+        );
+    }
+    let ports = [
+        ("admin_port", config.admin_port, "admin_addr", config.admin_ip()),
+        (
+            "schema_registry_port",
+            config.schema_registry_port,
+            "schema_registry_addr",
+            config.schema_registry_ip(),
+        ),
+    ];
+    for (name, port, address, ip) in ports {
+        if port.is_some()
+            && !ip.is_loopback()
+            && set.admin_keystore.is_none()
+            && set.http_needs_tls()
+        {
+            all.push(format!(
+                "the listeners have TLS, but {name} would carry passwords and data in clear text\n  hint: set \
+                 admin_ssl_keystore_location, or {address} = \"127.0.0.1\". To keep plain HTTP, set \
+                 http_plaintext_logins = true"
+            ));
+        }
+    }
+    all
 }
 
 #[cfg(test)]
 mod tests {
     use crate::config::security::tests::with;
+
+    #[test]
+    fn no_profile_lets_a_port_bypass_the_listeners() {
+        let (plain, tls) =
+            ("listeners=SASL_PLAINTEXT://:1", "listeners=SASL_SSL://:1 ssl_keystore_location=a");
+        let stores = "raft.ssl_keystore_location=a raft.ssl_truststore_location=a";
+        for (node, more, expected) in [
+            (plain, "bootstrap=true", "raft.trusted_network = true"),
+            (plain, "bootstrap=true raft.trusted_network=true", ""),
+            (plain, &format!("bootstrap=true {stores} raft.ssl_mode=allowed"), ""),
+            (plain, "admin_port=3", ""),
+            (tls, "admin_port=3", "http_plaintext_logins = true"),
+            (tls, "schema_registry_port=3", "schema_registry_addr"),
+            (tls, "admin_port=3 admin_addr=::1", ""),
+            (tls, "admin_port=3 admin_ssl_keystore_location=a", ""),
+            (tls, "admin_port=3 http_plaintext_logins=true", ""),
+        ] {
+            let mistake = with(&format!("{node} {more}")).err().unwrap_or_default();
+            assert!(
+                mistake.is_empty() == expected.is_empty() && mistake.contains(expected),
+                "{more}: {mistake}"
+            );
+        }
+    }
 
     #[test]
     fn the_strict_profile_refuses_whatever_is_open() {

@@ -48,6 +48,9 @@ pub struct Security {
     pub admin_keystore: Option<PathBuf>,
     pub admin_key: Option<PathBuf>,
     pub trusts_network: bool,
+    pub raft_port: Option<u16>,
+    pub lowers_security: bool,
+    pub http: shards::config::HttpExceptions,
     pub node_keystore: Option<PathBuf>,
     pub node_key: Option<PathBuf>,
     pub node_truststore: Option<PathBuf>,
@@ -141,6 +144,18 @@ impl Security {
 
     fn has_sasl(&self) -> bool {
         self.listeners.iter().any(Listener::has_sasl)
+    }
+
+    /// Whether passwords must not cross the network without TLS.
+    pub(super) fn http_needs_tls(&self) -> bool {
+        let encrypts =
+            |it: &Listener| it.has_tls() && (it.has_sasl() || self.of(it).client_auth != "none");
+        !self.http.plaintext && self.listeners.iter().any(encrypts)
+    }
+
+    /// Whether the admin port shows strangers nothing but the probes.
+    pub fn http_needs_user(&self) -> bool {
+        self.profile.http_needs_user || self.authenticates() && !self.http.anonymous_reads
     }
 
     pub(super) fn admits_anonymous(&self, listener: &Listener) -> bool {
@@ -312,6 +327,10 @@ pub fn warnings(config: &Config) -> Vec<String> {
             "initial_user_again brings the first user back whenever all users are deleted: remove it after this start",
         ),
         (
+            set.lowers_security,
+            "lower_security lets this node open its cluster whenever a security setting is missing: remove it after this start",
+        ),
+        (
             set.is_restricted() && config.has_gossip() && !config.has_gossip_key(),
             "anybody who reaches the gossip port can invent nodes: set gossip.key_file",
         ),
@@ -364,6 +383,7 @@ pub(super) mod tests {
             ("metrics_port=9093 bootstrap=true", "raft_port"),
             ("console_url=/kafka", "write it like https://"),
             ("console_url=http://a/health/", "choose another path"),
+            ("peers=1@one:1,2@two:1 raft.port=3", "write the same port in both"),
             ("raft.ssl_keystore_location=a", "needs raft.ssl_truststore_location"),
         ] {
             let mistake = with(settings).unwrap_err();
@@ -372,11 +392,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn open_ports_between_nodes_are_warned_about_if_clients_must_authenticate() {
-        let member = "acls_enabled=false node_id=1 bootstrap_expect=3 gossip.bind=127.0.0.1";
+    fn gossip_without_a_key_is_warned_about_if_clients_must_authenticate() {
+        let member = "acls_enabled=false node_id=1 bootstrap_expect=3 gossip.bind=127.0.0.1 raft.trusted_network=true";
         let certificates = "listeners=SSL://:1 ssl_keystore_location=a ssl_truststore_location=a \
                             ssl_client_auth=required";
-        for (clients, count) in [("", 0), ("listeners=SASL_PLAINTEXT://:1", 2), (certificates, 2)] {
+        for (clients, count) in [("", 0), ("listeners=SASL_PLAINTEXT://:1", 1), (certificates, 1)] {
             let warnings = super::warnings(&with(&format!("{member} {clients}")).unwrap());
             assert_eq!(warnings.len(), count, "{clients}: {warnings:?}");
         }

@@ -35,7 +35,7 @@ impl Visitor {
         let origin = visit.header(ORIGIN.as_str());
         let proofs = Proofs {
             authorization: visit.header(AUTHORIZATION.as_str()).map(Secret::new),
-            certified: visit.head.extensions.get::<Proofs>().and_then(|it| it.certified.clone()),
+            ..visit.head.extensions.get::<Proofs>().cloned().unwrap_or_default()
         };
         Visitor {
             sender: Sender::new(broker, visit.peer, proofs, visit.is_admin_port),
@@ -65,6 +65,7 @@ pub async fn identify(console: &Console, visitor: &Visitor) -> Result<Identity> 
     }
     // The cookie comes first, because a proxy may use the header for a login of its own.
     if let Some(identity) = sessions::find(console, visitor).await {
+        sender.check_connection(&console.broker)?;
         return Ok(identity);
     }
     Ok(match sender.proof() {
@@ -78,7 +79,7 @@ impl From<Refusal> for Error {
         let text = refusal.to_string();
         match refusal {
             Refusal::NoProof(_) => Error::new(401, "NOT_SIGNED_IN", text),
-            Refusal::Wrong(_) => refused(&text),
+            Refusal::Wrong(_) | Refusal::NoTls | Refusal::NoCertificate => refused(&text),
             Refusal::Limited { seconds } => {
                 let error = Error::new(429, "TOO_MANY_FAILED_LOGINS", text);
                 Error { retry_after_seconds: Some(seconds), ..error }

@@ -62,6 +62,10 @@
     {{- end }}
     {{- $_ := set $settings $key $value }}
   {{- end }}
+  {{- $hasHttpChoice := or $settings.admin_ssl_keystore_location (eq (toString $settings.http_plaintext_logins) "true") }}
+  {{- if and .Values.schemaRegistry (eq $protocol "SASL_SSL") (not $hasHttpChoice) }}
+    {{- fail "the schema registry would carry passwords in clear text: in settings, set admin_ssl_keystore_location to /run/chronik/tls, or http_plaintext_logins to true" }}
+  {{- end }}
   {{- if (.Values.sasl).secret }}
     {{- $_ := set $settings "super_users" (list (print "User:" $settings.initial_user) $settings.super_users | compact | join ";") }}
   {{- end }}

@@ -28,7 +28,7 @@ use crate::http::http_stream::HttpStream;
 use crate::http::site::{Body, BodyError, Page, Site, Visit};
 use crate::limits::{Charge, Network};
 use crate::listener::Listener;
-use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Proofs, Service};
+use crate::service::{HttpAnswer, HttpPort, HttpRequest, LocalFuture, Proofs, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 
@@ -76,13 +76,14 @@ async fn serve_over(
 ) {
     let (activity, stream) = (Rc::new(Activity::default()), transport.socket());
     let is_admin_port = first.is_empty();
+    let port = if is_admin_port { HttpPort::Admin } else { HttpPort::Kafka };
     let io = HttpStream::new(transport.clone(), first);
     let writing = io.writing();
     let peer = stream.peer_addr();
     let answering = service_fn(|request: hyper::Request<Incoming>| {
         let (service, network) = (Rc::clone(&service), network.clone());
         let activity = Rc::clone(&activity);
-        let proofs = proofs(&request, certified.clone());
+        let proofs = proofs(&request, certified.clone(), port);
         async move {
             add(&network.stats.http_requests, 1);
             if let Some(site) = service.site(request.uri().path()) {
@@ -225,9 +226,9 @@ async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response
     response.map(Full::new)
 }
 
-fn proofs(request: &hyper::Request<Incoming>, certified: Option<String>) -> Proofs {
+fn proofs(request: &hyper::Request<Incoming>, certified: Option<String>, port: HttpPort) -> Proofs {
     let header = request.headers().get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
-    Proofs { authorization: header.map(security::Secret::new), certified }
+    Proofs { authorization: header.map(security::Secret::new), certified, port }
 }
 
 fn token(head: &Parts) -> Option<security::Secret> {

@@ -183,6 +183,13 @@ pub async fn inactive_deny<'a, C: Cluster>(
     Ok(fields.contains_key(&net::GROUP_ACLS_OFF_TAG).then_some(deny))
 }
 
+/// Whether a broker admits anonymous clients as super users, so that anybody can bypass the ACLs.
+pub async fn exempt_anonymous<C: Cluster>(cluster: &C) -> Result<bool, C::Error> {
+    let request = describing_all().with_principal_filter(Some(text("User:ANONYMOUS")));
+    let fields = cluster.request(None, request).await?.unknown_tagged_fields;
+    Ok(fields.contains_key(&net::ANONYMOUS_SUPER_USER_TAG))
+}
+
 /// All ACLs, sorted.
 pub async fn list<C: Cluster>(cluster: &C) -> Result<Vec<Acl>, C::Error> {
     let response = cluster.request(None, describing_all()).await?;

@@ -46,6 +46,7 @@ impl LogCommand {
             LogCommand::Stop(_) => STOPS_LEVEL,
             LogCommand::Balance(BalanceStep::Confirm { .. }) => SAFE_DEFAULTS_LEVEL,
             LogCommand::Balance(_) => BALANCING_LEVEL,
+            LogCommand::Policy(PolicyStep::Protect(_)) => SAFE_DEFAULTS_LEVEL,
             LogCommand::Policy(_) => POLICY_LEVEL,
             LogCommand::Retention(_) => SAFE_DEFAULTS_LEVEL,
         }

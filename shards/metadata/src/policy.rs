@@ -1,11 +1,13 @@
-//! The cluster-wide part of security: whether the cluster is strict, the groups of users, and
+//! The cluster-wide part of security: what it demands of its nodes, the groups of users, and
 //! whether ACLs for groups match. Part of the state machine of `__meta`, on shard 0.
 //!
 //! ```text
 //! step:     0 strictness: option<from u8>, to u8
 //!           1 match groups: u8
 //!           2 membership: user str, list<added str>, list<removed str>
+//!           3 protection: u8
 //! snapshot: strictness u8, matches groups u8, list<{user str, list<group str>}>
+//!           protection u8, in a section of its own
 //! ```
 
 use std::collections::BTreeSet;
@@ -25,6 +27,7 @@ pub const GROUPS_OF_USER_MAX: usize = 200;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     pub strictness: Strictness,
+    pub protection: Protection,
     /// Whether ACLs for `Group:NAME` match the members of that group.
     pub matches_groups: bool,
     /// By user name. No set is empty.
@@ -42,6 +45,15 @@ pub enum Strictness {
     Relaxed = 2,
 }
 
+/// What all members have once demanded of their clients. A node that does not cannot start or join.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protection {
+    #[default]
+    Open = 0,
+    Authentication = 1,
+    Acls = 2,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PolicyStep {
     /// Changes nothing if `from` is set, and is not the present state.
@@ -55,6 +67,7 @@ pub enum PolicyStep {
         added: Vec<String>,
         removed: Vec<String>,
     },
+    Protect(Protection),
 }
 
 impl Image {
@@ -65,7 +78,7 @@ impl Image {
 }
 
 impl Policy {
-    /// The steps that give another cluster these groups. Its strictness follows from its own nodes.
+    /// The steps that give another cluster these groups. What it demands follows from its own nodes.
     pub fn group_steps(&self) -> impl Iterator<Item = PolicyStep> + '_ {
         let memberships = self.groups.iter().map(|(user, groups)| PolicyStep::Membership {
             user: user.clone(),
@@ -91,7 +104,7 @@ impl Policy {
         for (user, own) in fields.list::<_, DecodeError>(user)? {
             groups.insert(user, Arc::new(BTreeSet::from_iter(own)));
         }
-        Ok(Policy { strictness, matches_groups, groups })
+        Ok(Policy { strictness, matches_groups, groups, protection: Protection::Open })
     }
 }
 
@@ -100,6 +113,18 @@ impl Strictness {
         let (found, all) =
             (fields.u8()?, [Strictness::Off, Strictness::Strict, Strictness::Relaxed]);
         all.get(usize::from(found)).copied().ok_or(DecodeError::Kind { what: "strictness", found })
+    }
+}
+
+impl Protection {
+    pub fn name(self) -> &'static str {
+        ["open", "authentication", "acls"][self as usize]
+    }
+
+    pub(super) fn read(fields: &mut Fields<'_>) -> Result<Protection, DecodeError> {
+        let all = [Protection::Open, Protection::Authentication, Protection::Acls];
+        let found = fields.u8()?;
+        all.get(usize::from(found)).copied().ok_or(DecodeError::Kind { what: "protection", found })
     }
 }
 
@@ -121,6 +146,10 @@ impl PolicyStep {
                 out.list(added, |out, group| out.str(group));
                 out.list(removed, |out, group| out.str(group));
             }
+            PolicyStep::Protect(protection) => {
+                out.u8(3);
+                out.u8(*protection as u8);
+            }
         }
     }
 
@@ -135,6 +164,7 @@ impl PolicyStep {
                 let (user, added) = (fields.string()?, fields.list(Fields::string)?);
                 PolicyStep::Membership { user, added, removed: fields.list(Fields::string)? }
             }
+            3 => PolicyStep::Protect(Protection::read(fields)?),
             found => return Err(DecodeError::Kind { what: "step of the security policy", found }),
         })
     }
@@ -146,6 +176,7 @@ impl State {
         match step {
             PolicyStep::Strictness { from: Some(from), .. } if from != policy.strictness => {}
             PolicyStep::Strictness { to, .. } => policy.strictness = to,
+            PolicyStep::Protect(protection) => policy.protection = protection,
             PolicyStep::MatchGroups(matches) => policy.matches_groups = matches,
             PolicyStep::Membership { user, added, removed } => {
                 let mut groups =
@@ -187,6 +218,14 @@ mod tests {
         assert_eq!(take(state, tighten.clone()).strictness, Strictness::Strict);
         take(state, PolicyStep::Strictness { from: None, to: Strictness::Relaxed });
         assert_eq!(take(state, tighten).strictness, Strictness::Relaxed);
+    }
+
+    #[test]
+    fn the_protection_survives_a_snapshot() {
+        let state = &mut State::new();
+        for protection in [Protection::Authentication, Protection::Acls, Protection::Open] {
+            assert_eq!(take(state, PolicyStep::Protect(protection)).protection, protection);
+        }
     }
 
     #[test]

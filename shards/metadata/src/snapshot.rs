@@ -26,6 +26,7 @@
 //!   strictness and groups of users (policy.rs)                              from version 11 on
 //!   defaults for retention (retention.rs)                                   from version 12 on
 //!   topics with a provisional placement (provisional.rs)                    from version 13 on
+//!   protection (policy.rs)                                                  from version 14 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -49,7 +50,7 @@ use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic};
 use super::links::Links;
-use super::policy::Policy;
+use super::policy::{Policy, Protection};
 use super::provisional::{read_marks, write_marks};
 use super::restore::Restore;
 use super::retention::Retention;
@@ -58,7 +59,7 @@ use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 13;
+pub const SNAPSHOT_VERSION: u32 = 14;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -84,6 +85,8 @@ const HAS_POLICY: u32 = 11;
 const HAS_RETENTION: u32 = 12;
 /// It is written while a topic has a provisional placement, which also needs format level 13.
 const HAS_PROVISIONAL: u32 = 13;
+/// It is written while the cluster has a [`Protection`], which also needs format level 13.
+const HAS_PROTECTION: u32 = 14;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -94,6 +97,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if self.image.policy.protection != Protection::Open => HAS_PROTECTION,
             _ if !self.image.provisional.is_empty() => HAS_PROVISIONAL,
             _ if *self.image.retention != Retention::default() => HAS_RETENTION,
             _ if *self.image.policy != Policy::default() => HAS_POLICY,
@@ -141,6 +145,9 @@ impl State {
         }
         if version >= HAS_PROVISIONAL {
             write_marks(&mut body, &Vec::from_iter(self.image.provisional.clone()));
+        }
+        if version >= HAS_PROTECTION {
+            body.u8(self.image.policy.protection as u8);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -317,6 +324,9 @@ fn decode_operations(
     }
     if version >= HAS_PROVISIONAL {
         image.provisional = read_marks(r)?.into_iter().collect();
+    }
+    if version >= HAS_PROTECTION {
+        Arc::make_mut(&mut image.policy).protection = Protection::read(r)?;
     }
     Ok(())
 }

@@ -521,13 +521,13 @@ fn damaged_and_newer_bytes_are_refused_by_name() {
         assert!(State::restore(&damaged).is_err(), "a flipped bit at {position} went unnoticed");
     }
     let mut newer = bytes[..bytes.len() - 4].to_vec();
-    newer[8] = 14;
+    newer[8] = 15;
     let checksum = crc32c::crc32c(&newer);
     newer.extend(checksum.to_le_bytes());
     let error = State::restore(&newer).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "this metadata snapshot has version 14, but this release supports versions up to 13; run the \
+        "this metadata snapshot has version 15, but this release supports versions up to 14; run the \
          newer release that wrote it"
     );
     let mut command = register(1).encode(0).to_vec();

@@ -34,6 +34,11 @@ pub trait Admin {
         false
     }
 
+    /// Whether this node has a listener for anonymous clients, and no ACL restricts them.
+    fn admits_anonymous_super_users(&self) -> bool {
+        false
+    }
+
     /// Whether this node enforces ACLs, and exempts a user from them.
     fn is_super_user(&self, _user: &str) -> bool {
         false

@@ -62,6 +62,11 @@ impl Admin for Broker {
         &self.options().settings
     }
 
+    fn admits_anonymous_super_users(&self) -> bool {
+        let security = &self.options().security;
+        security.admits_anonymous() && security.is_anonymous_unlimited()
+    }
+
     fn has_acls(&self) -> bool {
         self.options().security.has_acls
     }

@@ -5,7 +5,7 @@
 //! GET  /backup/points    at_ms=TIME, limit=N: the last points up to a time
 //! GET  /backup/restore   id=ID, topic=NAME: how far a restore is, and whether that topic exists
 //! POST /backup/restore   at_ms=TIME or point=N; topic=NAME, as=NAME; and with true or false: with_offsets, download,
-//!                        accept_loss, take_over, cancel, dry_run
+//!                        accept_loss, take_over, lower_security, cancel, dry_run
 //! POST /backup/reclaim   with true or false: take_over, accept_loss
 //! ```
 //! Times are milliseconds since 1970. Status 503 says that the same request may succeed in a moment.
@@ -203,10 +203,11 @@ fn wish(parameters: Vec<(String, String)>) -> Result<Wish, Mistake> {
             "download" => wish.download = flag()?,
             "accept_loss" => wish.accepts_loss = flag()?,
             "take_over" => wish.takes_over = flag()?,
+            "lower_security" => wish.lowers_security = flag()?,
             "cancel" => wish.cancels = flag()?,
             "dry_run" => wish.is_dry_run = flag()?,
             _ => {
-                let known = "at_ms, point, topic, as, with_offsets, download, accept_loss, take_over, cancel and dry_run";
+                let known = "at_ms, point, topic, as, with_offsets, download, accept_loss, take_over, lower_security, cancel and dry_run";
                 return Err(unknown(&name, known));
             }
         }

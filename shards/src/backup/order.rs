@@ -7,8 +7,8 @@ use std::time::Duration;
 use backup::format::{Quality, Summary};
 use backup::{history, time, Catalog, Error};
 use metadata::{
-    Command, LogCommand, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic,
-    BUCKET_LEVEL,
+    Command, Image, LogCommand, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term,
+    Topic, BUCKET_LEVEL,
 };
 use net::audit::Origin;
 
@@ -20,6 +20,7 @@ use super::restored_users;
 use crate::api::topics::create_topics::{check_new_name, new_topic_id};
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{fill, view, Bucket};
+use crate::cluster::protection;
 use crate::config::{BrokerView, TopicConfig};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::Broker;
@@ -38,6 +39,7 @@ pub(crate) struct Wish {
     pub download: bool,
     pub accepts_loss: bool,
     pub takes_over: bool,
+    pub lowers_security: bool,
     pub cancels: bool,
     pub is_dry_run: bool,
 }
@@ -139,6 +141,7 @@ pub(crate) async fn carry_out(
         restore.topic =
             Some(RestoredTopic { source: old.id, id: new_topic_id(broker, &broker.image()), name });
     } else {
+        forecast.warnings.extend(check_security(broker, wish, &source.image).await?);
         forecast.warnings.extend(restored_users::warning(broker, source.image.access()));
         match Source::load(bucket.store(), newest.number()).await {
             Ok(last) => {
@@ -174,6 +177,21 @@ pub(crate) async fn carry_out(
         );
     }
     Ok(plan)
+}
+
+/// Returns a warning if the operator accepts that the records become less protected.
+async fn check_security(
+    broker: &Broker,
+    wish: &Wish,
+    old: &Image,
+) -> Result<Option<String>, Refusal> {
+    match protection::exposure(broker, old).await {
+        Some(exposure) if !wish.lowers_security && !wish.is_dry_run => never(format!(
+            "nothing was restored: {exposure}. Start all nodes with the security settings of the \
+             original cluster, or add --lower-security"
+        )),
+        accepted => Ok(accepted),
+    }
 }
 
 async fn submit(broker: &Broker, step: RestoreStep) -> Result<(), SubmitError> {

@@ -8,6 +8,7 @@ pub(crate) mod membership;
 pub mod node_tls;
 pub(crate) mod placement;
 pub(crate) mod profiles;
+pub mod protection;
 pub mod retention;
 #[doc(hidden)]
 pub mod stops;

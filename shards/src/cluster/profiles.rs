@@ -1,4 +1,4 @@
-//! Makes the cluster strict once all its members have the strict profile. On shard 0.
+//! Makes the cluster strict once all its members have the strict profile, and drives `protection.rs`. On shard 0.
 //!
 //! A node with another profile does not start in a strict cluster. If one runs all the same, it has
 //! started while the controller was asking, or an administrator has allowed it. It then records that
@@ -10,6 +10,7 @@ use metadata::policy::{PolicyStep, Strictness};
 use metadata::{LogCommand, NodeId, POLICY_LEVEL};
 
 use crate::cluster::membership::decides;
+use crate::cluster::protection::{self, Enforcement, ENFORCEMENT};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls::{ask, respond};
 use crate::shard::{Broker, META_SHARD};
@@ -30,6 +31,7 @@ impl Feature for Profiles {
     fn calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
             PROFILE, Meta => respond(&body, async |()| Some(broker.profile().fits_strict_cluster)).await;
+            ENFORCEMENT, Meta => respond(&body, async |()| Some(Enforcement::of(&broker.options().security))).await;
         }
     }
 }
@@ -48,6 +50,9 @@ async fn follow(broker: Broker) {
                 let state = broker.image().policy().strictness;
                 tracing::info!(target: "audit", "the cluster's strictness is now {state:?}");
             }
+        }
+        if let Some(step) = protection::next_step(&broker).await {
+            let _ = broker.submit_any(LogCommand::Policy(step)).await;
         }
         broker.shard().sleep(INTERVAL).await;
     }

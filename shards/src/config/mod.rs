@@ -39,7 +39,7 @@ pub mod topic;
 pub(crate) mod topic_rules;
 mod topic_table;
 
-pub use self::security::{ListenerOptions, LoginOptions, SecurityOptions};
+pub use self::security::{HttpExceptions, ListenerOptions, LoginOptions, SecurityOptions};
 pub(crate) use self::topic_table::WRITE_CACHING;
 #[doc(hidden)]
 pub use self::{profile::Profile, security::ExtraSecurity};

@@ -47,6 +47,20 @@ pub struct SecurityOptions {
     pub node_tls: Option<Reloadable<NodeTls>>,
     /// Only nodes can reach the Raft port.
     pub trusts_network: bool,
+    /// The node starts although it lacks what the cluster demands, and lowers that demand.
+    pub lowers_security: bool,
+    pub http: HttpExceptions,
+}
+
+/// What an operator allows over HTTP although clients must authenticate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HttpExceptions {
+    /// Anybody may read metrics and status on any port.
+    pub anonymous_reads: bool,
+    /// Users may sign in without TLS, although the listeners have it.
+    pub plaintext: bool,
+    /// Users may sign in without the client certificate that the listeners demand.
+    pub password_alone: bool,
 }
 
 /// The settings that [`SecurityOptions`] has no field for, because a released struct cannot grow.
@@ -84,6 +98,20 @@ pub struct ListenerOptions {
     pub advertised_port: u16,
     pub tls: Option<Reloadable<Acceptor>>,
     pub has_sasl: bool,
+}
+
+impl ListenerOptions {
+    pub fn admits_anonymous(&self) -> bool {
+        !self.has_sasl && !self.requires_certificates()
+    }
+
+    fn requires_certificates(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.current().requires_certificates)
+    }
+
+    fn authenticates(&self) -> bool {
+        self.has_sasl || self.tls.as_ref().is_some_and(|tls| tls.current().asks_for_certificates)
+    }
 }
 
 /// How the clients of one listener authenticate.
@@ -134,8 +162,29 @@ impl SecurityOptions {
 
     /// Whether a listener asks its clients for a login or a certificate.
     pub fn authenticates(&self) -> bool {
-        let asks = |tls: &Reloadable<Acceptor>| tls.current().asks_for_certificates;
-        self.listeners.iter().any(|it| it.has_sasl || it.tls.iter().any(asks))
+        self.listeners.iter().any(ListenerOptions::authenticates)
+    }
+
+    pub fn admits_anonymous(&self) -> bool {
+        self.listeners.is_empty() || self.listeners.iter().any(ListenerOptions::admits_anonymous)
+    }
+
+    /// Whether no ACL restricts anonymous clients.
+    pub fn is_anonymous_unlimited(&self) -> bool {
+        !self.has_acls || self.super_users.iter().any(|it| it == "User:ANONYMOUS")
+    }
+
+    /// Whether a password or token that is sent over HTTP from another machine needs TLS.
+    pub fn http_needs_tls(&self) -> bool {
+        let encrypts = |it: &ListenerOptions| it.tls.is_some() && it.authenticates();
+        !self.http.plaintext && self.listeners.iter().any(encrypts)
+    }
+
+    /// Whether it needs a client certificate too, because no listener accepts it alone.
+    pub fn http_needs_certificate(&self) -> bool {
+        let (with, without): (Vec<_>, Vec<_>) =
+            self.listeners.iter().partition(|it| it.requires_certificates());
+        !self.http.password_alone && !with.is_empty() && !without.iter().any(|it| it.has_sasl)
     }
 }
 

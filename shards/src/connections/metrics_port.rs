@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use net::service::Proofs;
+use net::service::{HttpPort, Proofs};
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
 
 use crate::http::{is_monitored, monitored};
@@ -26,7 +26,8 @@ impl Service for MetricsOnly {
     fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
         let status = match is_monitored(&request.path) {
             true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
-                return self.0.http_as(HttpRequest { token: None, ..request }, proofs)
+                let proofs = Proofs { port: HttpPort::Metrics, ..proofs };
+                return self.0.http_as(HttpRequest { token: None, ..request }, proofs);
             }
             true => 405,
             false => 404,

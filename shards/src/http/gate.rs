@@ -1,15 +1,18 @@
 //! Decides who may use a route, and writes the audit log of HTTP requests. Any shard.
 //!
-//! Where the profile demands it, every route needs a user, with Describe on the cluster to read and
-//! Alter to change, or else the admin token. So do the routes about security whenever clients are
-//! restricted. Otherwise everybody may read, and a change needs the admin token if there is one, if
-//! clients are restricted, or if the console is read-only.
+//! On a node that authenticates its clients, a route needs a user, with Describe on the cluster to
+//! read and Alter to change, or else the admin token. Unless the profile is strict, the metrics port
+//! and a plaintext Kafka listener show their metrics to everybody, and that listener shows the status
+//! if its anonymous clients may describe the cluster.
+//!
+//! On other nodes everybody may read, except about security while there are ACLs. A change needs the
+//! admin token if there is one, if there are ACLs, or if the console is read-only.
 
 use std::rc::Rc;
 
 use metadata::access::Operation;
 use net::audit::{self as events, json, Event, Kind};
-use net::service::Proofs;
+use net::service::{HttpPort, Proofs};
 use net::{ConnectionContext, HttpAnswer, HttpRequest};
 use security::Secret;
 
@@ -89,10 +92,26 @@ impl Access {
         matches!(self, Access::ReadSecurity | Access::ChangeSecurity)
     }
 
-    fn needs_user(self, broker: &Broker) -> bool {
+    fn needs_user(self, broker: &Broker, request: &HttpRequest, port: HttpPort) -> bool {
+        let security = &broker.options().security;
+        let is_open = || match (self, port) {
+            (Access::Change, _) => false,
+            (_, HttpPort::Metrics) | (Access::Probe | Access::Monitor, HttpPort::Kafka) => true,
+            _ if security.http.anonymous_reads => true,
+            (_, HttpPort::Kafka) => {
+                Caller::may_administer(broker, &context(request), Operation::Describe)
+            }
+            (_, HttpPort::Admin) => false,
+        };
         broker.profile().http_needs_user
-            || self.is_about_security() && broker.options().security.is_restricted()
+            || self.is_about_security() && security.is_restricted()
+            || security.authenticates() && !is_open()
     }
+}
+
+/// That of an anonymous client.
+fn context(request: &HttpRequest) -> Rc<ConnectionContext> {
+    Rc::new(ConnectionContext::new(0, request.peer, request.peer, "HTTP".into()))
 }
 
 pub(super) fn reads(request: &HttpRequest) -> bool {
@@ -110,11 +129,12 @@ pub(super) async fn admit(
     debug_assert_eq!(access.changes(), !reads(request), "{}", request.path);
     let (options, token) = (broker.options(), sign_in::admin_token(broker));
     let (security, rate) = (&options.security, || LoginRate::of(broker, request.peer.ip()));
-    if !access.needs_user(broker) {
+    if !access.needs_user(broker, request, proofs.port) {
         return by_token(request, options, token, rate);
     }
     check_sender(request, options)?;
     if let Some((token, sent)) = token.as_ref().zip(request.token.as_ref()) {
+        sign_in::check_encryption(security, request.peer, proofs.port)?;
         let rate = rate().for_credential(sent.reveal());
         check_rate(&rate)?;
         if token == sent {
@@ -134,7 +154,7 @@ pub(super) async fn admit(
     let sender = Sender::new(broker, request.peer, proofs, false);
     let identifying = broker.call(META_SHARD, async move |broker| sender.identify(&broker).await);
     let Identity { user, groups } = identifying.await?;
-    let context = Rc::new(ConnectionContext::new(0, request.peer, request.peer, "HTTP".into()));
+    let context = context(request);
     context.set_user(&user.ok_or(Refusal::UserMissing)?);
     context.set_groups(&groups);
     let operation = if access.changes() { Operation::Alter } else { Operation::Describe };

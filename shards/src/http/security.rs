@@ -35,6 +35,9 @@ pub struct Profile {
     pub has_level: bool,
     /// By node id, whether it has the strict profile. None if it does not respond.
     pub nodes: BTreeMap<i32, Option<bool>>,
+    /// What every node must enforce: `open`, `authentication` or `acls`. Empty from an older release.
+    #[serde(default)]
+    pub protection: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,7 +65,13 @@ pub(super) async fn profile(broker: &Broker) -> HttpAnswer {
         profiles::of_members(broker).await.into_iter().map(|(node, it)| (node.0, it)).collect();
     let image = broker.image();
     let cluster = format!("{:?}", image.policy().strictness).to_lowercase();
-    document(Profile { cluster, has_level: image.format_level() >= POLICY_LEVEL, nodes })
+    let protection = image.policy().protection.name().to_owned();
+    document(Profile {
+        cluster,
+        has_level: image.format_level() >= POLICY_LEVEL,
+        nodes,
+        protection,
+    })
 }
 
 pub(super) async fn set_profile(broker: &Broker, request: &HttpRequest) -> Answered {

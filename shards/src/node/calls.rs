@@ -33,6 +33,7 @@
 //! call 68       how far a node has enabled TLS between nodes (`node_tls.rs`)
 //! call 70, 0x8015  for the metrics of clients (`metrics/telemetry/mod.rs`)
 //! call 71 to 73 how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
+//! call 74       what a node demands of its clients (`protection.rs`)
 //! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now

@@ -157,7 +157,8 @@ fn a_node_with_data_opens_nothing_that_release_0_2_kept_closed() {
     assert_refused(begin(path, &stricter, &[]), "create the empty file all-kafka-settings");
     assert!(!mark.exists());
     std::fs::write(mark, "").unwrap();
-    let _broker = start(path, &properties, &[]);
+    assert_refused(begin(path, &properties, &[]), "the cluster is secured with ACLs");
+    let _broker = start(path, &format!("{properties}lower_security=true"), &[]);
     assert!(is_open());
 }
 

@@ -140,7 +140,10 @@ fn a_report_has_no_secret_or_record_at_any_log_level_and_can_hide_names() {
     subject.run(&["topic", "delete", "merger-plans", "--yes"]);
 
     let address = format!("127.0.0.1:{port}");
-    assert!(subject.refused(&["bug-report", "cluster", "-b", &address]).1.contains("admin token"));
+    let mut stranger = subject.command(&["bug-report", "cluster", "-b", &address]);
+    assert!(super::refusal(output(stranger.env_remove("CHRONIK_COMMAND_CONFIG")))
+        .1
+        .contains("admin token"));
     let report = |name: &str, flags: &[&str]| {
         let file = folder.path().join(name);
         let mut command = subject.command(&["bug-report", "cluster", "-b", &address, "--file"]);

@@ -20,13 +20,13 @@ pub fn secret_file() -> tempfile::NamedTempFile {
 }
 
 /// Three nodes with passwords and ACLs, and their admin ports. Topic `mine` has a leader on each.
-fn secured(trusts_network: &str) -> (Cluster, [u16; 3]) {
+fn secured(raft_flags: &str) -> (Cluster, [u16; 3]) {
     let (mut cluster, file) = (Cluster::new(), secret_file());
     let admin = [(); 3].map(|()| ports::reserve());
     for node in 1..=3 {
         let flags = format!(
             "--listeners SASL_PLAINTEXT://127.0.0.1:{} --admin-port {} --super-users User:admin \
-             --initial-password-file {} --raft-trusted-network {trusts_network}",
+             --initial-password-file {} {raft_flags}",
             cluster.port(node),
             admin[node - 1],
             file.path().display()
@@ -126,7 +126,7 @@ fn a_session_over_https_is_never_sent_without_it() {
 
 #[test]
 fn users_have_their_acls_and_quotas_on_every_node() {
-    let (mut cluster, [one, two, _]) = secured("true");
+    let (mut cluster, [one, two, _]) = secured("--raft-trusted-network true");
     let admin = Api(one, BASIC.into());
     admin.create("secret", 1);
     admin.expect(204, "PUT /users/alice", json!({ "password": "first" }));
@@ -206,7 +206,12 @@ fn assert_denied(alice: &Api, offsets: Value) {
 
 #[test]
 fn an_unprotected_raft_port_carries_neither_requests_nor_sessions() {
-    let (_cluster, [one, two, _]) = secured("false");
+    let folder = tempfile::tempdir().unwrap();
+    assert!(output(chronik().args(["certs", "init"]).current_dir(&folder)).status.success());
+    let (_cluster, [one, two, _]) = secured(&format!(
+        "--raft-ssl-mode allowed --raft-ssl-keystore-location {at}/node.pem --raft-ssl-truststore-location {at}/ca.pem",
+        at = folder.path().join("certs").display()
+    ));
     let admin = Api::signed_in(one, json!({ "user": "admin", "password": PASSWORD }));
     let refused = admin.expect(409, "POST /topics/mine/records", admin.for_node_two("v"));
     assert!(refused["message"].to_string().contains("raft.trusted_network"), "{refused}");

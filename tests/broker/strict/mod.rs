@@ -3,7 +3,9 @@
 mod node_tls;
 mod nodes;
 mod origins;
+mod protection;
 mod teams;
+mod ways_in;
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener};
 use std::path::{Path, PathBuf};

@@ -46,7 +46,7 @@ impl Switching {
         );
         let certs = self.cluster.folder().join("certs");
         match (mode, certs.display()) {
-            ("off", _) => common,
+            ("off", _) => format!("{common} --raft-trusted-network true"),
             (_, certs) => format!(
                 "{common} --raft-ssl-mode {mode} --raft-ssl-keystore-location {certs}/node-{bound}.pem \
                  --raft-ssl-truststore-location {certs}/ca.pem"
@@ -104,7 +104,7 @@ fn tls_between_nodes_is_enabled_and_disabled_node_by_node() {
         it.take_step(mode);
         // No node may forward the change in plaintext, so each becomes the controller for it.
         let controllers = [1, 2, 3].map(|node| it.change_acls(node));
-        assert_eq!(controllers == [1, 2, 3], ["off", "allowed"].contains(&mode), "{mode}");
+        assert_eq!(controllers == [1, 2, 3], mode == "allowed", "{mode}");
     }
 }
 

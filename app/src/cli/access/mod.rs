@@ -8,7 +8,7 @@ mod client_metrics;
 mod node_tls;
 mod quota;
 mod security;
-mod user;
+pub(super) mod user;
 
 use admin::names::BadName;
 use clap::{ArgMatches, Command};

@@ -92,7 +92,13 @@ fn profile(matches: &ArgMatches) -> Result<(), Failure> {
         _ if !profile.has_level => "cannot become strict before `chronik-server cluster upgrade`",
         _ => "is not strict; it becomes so once all its members run with the strict profile",
     };
-    report(matches, &format!("{table}\nthe cluster {state}\n"), &json!(profile));
+    let protection = match profile.protection.as_str() {
+        "acls" => "every node must enforce ACLs\n",
+        "authentication" => "every node must authenticate its clients\n",
+        "open" => "nodes without ACLs can start and join, until the format level is 13 and all members run without a listener for anonymous clients\n",
+        _ => "",
+    };
+    report(matches, &format!("{table}\nthe cluster {state}\n{protection}"), &json!(profile));
     Ok(())
 }
 

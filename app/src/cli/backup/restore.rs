@@ -30,7 +30,7 @@ const PROBLEM_PATIENCE: Duration = Duration::from_secs(15);
 const TOPICS_SHOWN_MAX: usize = 50;
 
 /// The flags that are switches, and their help.
-const SWITCHES: [(&str, &str); 6] = [
+const SWITCHES: [(&str, &str); 7] = [
     ("with-offsets", "With --topic, also restore the topic's committed consumer group offsets"),
     (
         "download",
@@ -39,6 +39,7 @@ const SWITCHES: [(&str, &str); 6] = [
     ),
     ("accept-loss", "Restore although records are missing from the object store, a later restore point has more, or retention will delete records that the original cluster kept"),
     ("take-over", "Restore even if the original cluster is still running, which stops its backup"),
+    ("lower-security", "Restore although the nodes lack the ACLs or the authentication of the original cluster"),
     ("cancel", "Cancel a topic restore in progress, and delete the partially restored topic"),
     ("dry-run", "Show what would be restored without restoring it"),
 ];

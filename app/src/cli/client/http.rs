@@ -66,6 +66,11 @@ impl Answer {
         }
     }
 
+    fn is_of_waiting_node(&self) -> bool {
+        self.status == 503
+            && (self.body.starts_with(WAITS) || self.body.contains(r#""status":"waiting""#))
+    }
+
     /// What has responded, if that is not a port with the admin API.
     fn other_port(&self) -> Option<&'static str> {
         match self.body.trim_start() {
@@ -207,6 +212,7 @@ pub async fn of_any(
     // A token that cannot be read is not the fault of a broker, and most reads need none.
     let token = token().or_else(|failure| if method == "GET" { Ok(None) } else { Err(failure) })?;
     let mut tried = Failure::new(Exit::Failed, "no broker has responded").hint(NO_BROKER);
+    let mut waiting = None;
     for place in bootstrap.split(',').map(str::trim).filter(|place| may_serve_http(place)) {
         let secure = place.strip_prefix("https://");
         let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
@@ -235,6 +241,10 @@ pub async fn of_any(
                         tried = tried.detail(format!("{place} is {port}")).hint(WRONG_PORT);
                         break;
                     }
+                    None if method == "GET" && answer.is_of_waiting_node() => {
+                        waiting.get_or_insert(answer);
+                        break;
+                    }
                     None if method == "GET" => return Ok(answer),
                     None => (proofs, port),
                 },
@@ -260,7 +270,7 @@ pub async fn of_any(
             }
         }
     }
-    Err(tried)
+    waiting.ok_or(tried)
 }
 
 /// Beside an admin port with TLS, a bare address is a listener, which would log a failed handshake.

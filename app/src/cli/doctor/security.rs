@@ -27,7 +27,7 @@ pub(super) fn checks(config: &Config) -> Vec<Check> {
     checks.push(match config.security.profile.http_needs_user {
         true => Check::ok(WHAT, "the profile is strict"),
         false => open(
-            "the profile is not strict, so HTTP shows strangers the names of topics, groups and users",
+            "the profile is not strict, so metrics can show strangers the names of topics, groups and users",
             "set security_profile = \"strict\" when nothing else is open",
         ),
     });

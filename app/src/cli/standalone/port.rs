@@ -38,7 +38,7 @@ impl Use {
             Use::SchemaRegistry => "choose another schema_registry_port",
             Use::Raft => {
                 "choose another raft_port for this node in [[peers]], on every node; without such a \
-                 list, the Raft port follows --kafka-port, so change that instead"
+                 list, set raft.port"
             }
         }
     }

@@ -28,7 +28,9 @@ use super::port::{dual_stack, http_ports, PortClaim, Use};
 use super::screen::Screen;
 use super::signals::{self, Signals, StopSwitch};
 use super::systemd;
-use super::validation::{choose_node_id, identity_options, validate, validate_host, Validated};
+use super::validation::{
+    choose_node_id, compare_with_last_start, identity_options, validate, validate_host, Validated,
+};
 use crate::audit_log::AuditLog;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::cli::link::sources::SourceFiles;
@@ -83,7 +85,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     of_files.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let audit = audit_log(&config, &mut reloader)?;
-    force_bootstrap(&config, audit.as_ref())?;
+    force_bootstrap(&config, &security, audit.as_ref())?;
     let port = PortClaim::of(&config, (config.bind_addr, config.kafka_port).into(), Use::Kafka)?;
     let others = claim_listeners(&config, &mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
@@ -136,10 +138,16 @@ fn start_logging(resolved: Resolved) -> Result<Logging, Failure> {
     Ok(logging)
 }
 
-fn force_bootstrap(config: &Config, audit: Option<&AuditLog>) -> Result<(), Failure> {
+fn force_bootstrap(
+    config: &Config,
+    security: &SecurityOptions,
+    audit: Option<&AuditLog>,
+) -> Result<(), Failure> {
     if !config.force_bootstrap || offline_dirs::is_restart() {
         return Ok(());
     }
+    // A start that is refused anyway must not give up the other nodes.
+    compare_with_last_start(config, security.clone())?;
     let forced = force::run(config);
     // The start may still fail, and the change would stay.
     audit.into_iter().for_each(AuditLog::flush);
@@ -582,7 +590,7 @@ fn warn_of_unknown_name(host: Option<String>, port: u16) {
 
 pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
     let exit = match error {
-        StartError::Port(cause) if bootstrap::NotStrict::is_in(cause) => Exit::Usage,
+        StartError::Lacks(_) => Exit::Usage,
         StartError::Port(_)
         | StartError::AdminPort { .. }
         | StartError::MetricsPort { .. }
@@ -600,6 +608,10 @@ pub(super) fn refused(options: &Options, error: &StartError) -> Failure {
         true => failure.hint(
             "free some space, or name a directory on a larger disk with --data-dir; for a new directory, \
              a smaller wal_budget_bytes also helps",
+        ),
+        false if matches!(error, StartError::Lacks(_)) => failure.hint(
+            "if you have forgotten --config or a variable, add it. To open the cluster on purpose, \
+             start this node once with --lower-security",
         ),
         false if is_denial(&failure.message) && exit == Exit::DataFolder => failure.hint(DENIAL_HINT),
         // The layers below do not know whether the node has a cluster.

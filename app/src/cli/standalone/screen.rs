@@ -115,9 +115,10 @@ impl Screen {
             line(&format!("port {port}"), access);
         }
         line("connections", self.connection_limits(ready));
-        let open = " (anybody may read it and the status, which name topics and groups)";
-        let open =
-            if self.is_restricted && !config.security.profile.http_needs_user { open } else { "" };
+        let open = " (anybody may read it, and it names topics and groups)";
+        let is_closed = config.security.profile.http_needs_user
+            || config.security.http_needs_user() && !config.http_on_kafka_port;
+        let open = if self.is_restricted && !is_closed { open } else { "" };
         let metrics = metrics_port.map(|port| self.local(config.metrics_ip(), port));
         let scheme = if config.security.metrics_stores().0.is_some() { "https" } else { "http" };
         let metrics = metrics.map(|address| format!("{scheme}://{address}/metrics"));

@@ -37,10 +37,10 @@ pub(super) struct Validated {
 /// A pipeline checks a file on another machine, which has none of the data directories. A finding about
 /// such a machine is only a warning, unless the caller says that the node runs on it.
 pub(crate) fn dry_run(mut config: Config, is_own_host: bool) -> Result<Vec<String>, Failure> {
-    let mut warnings = validate(&mut config)?.warnings;
+    let Validated { mut warnings, security, .. } = validate(&mut config)?;
     let offline = config.offline_data_dirs.iter().map(|path| path.as_path());
     let is_elsewhere = !is_own_host && config.data_dirs().chain(offline).all(is_absent);
-    match dry_run_on_host(config, is_own_host) {
+    match dry_run_on_host(config, security, is_own_host) {
         Ok(more) => warnings.extend(more),
         Err(failure) if is_elsewhere => warnings.push(format!(
             "this host has none of the data directories, and a start on it would fail: {}",
@@ -57,7 +57,11 @@ fn is_absent(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| kinds.contains(&error.kind()))
 }
 
-fn dry_run_on_host(mut config: Config, is_own_host: bool) -> Result<Vec<String>, Failure> {
+fn dry_run_on_host(
+    mut config: Config,
+    security: SecurityOptions,
+    is_own_host: bool,
+) -> Result<Vec<String>, Failure> {
     // A start does this too, and warns if it fails.
     let _ = rt::raise_open_files();
     let (_, mut warnings) = validate_host(&mut config, Probe::Read)?;
@@ -71,6 +75,7 @@ fn dry_run_on_host(mut config: Config, is_own_host: bool) -> Result<Vec<String>,
         }
     }
     choose_node_id(&mut config);
+    warnings.extend(compare_with_last_start(&config, security)?);
     let options = identity_options(&config);
     on_shard(async move |shard| {
         let checked = bootstrap::check_data_dirs(&shard, &options).await;
@@ -81,6 +86,19 @@ fn dry_run_on_host(mut config: Config, is_own_host: bool) -> Result<Vec<String>,
             }
             false => Ok(warnings),
         }
+    })
+}
+
+/// Fails if the cluster has demanded more security. Returns what a restart would break.
+pub(super) fn compare_with_last_start(
+    config: &Config,
+    security: SecurityOptions,
+) -> Result<Vec<String>, Failure> {
+    let options = Options { security, kafka_port: config.kafka_port, ..identity_options(config) };
+    let profile = config.security.profile;
+    on_shard(async move |shard| {
+        let changes = bootstrap::compare_with_last_start(&shard, &options, profile).await;
+        changes.map_err(|error| run::refused(&options, &error))
     })
 }
 
@@ -98,6 +116,14 @@ pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
     }
     let lack = config.lack_of_http_users().filter(|_| extra.profile.http_needs_user);
     warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
+    let has_port = config.admin_port.or(config.schema_registry_port).is_some();
+    if has_port && security.http_needs_certificate() && config.security.admin_truststore.is_none() {
+        warnings.push(
+            "the listeners require a client certificate, so no user can sign in over HTTP without one: \
+             set admin_ssl_truststore_location, or http_password_alone = true"
+                .to_owned(),
+        );
+    }
     Ok(Validated { security, extra, reloader, bucket, warnings })
 }
 

@@ -348,6 +348,43 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "lower_security",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether this node starts although it lacks the ACLs, the authentication or the strict \
+         profile of its cluster. The cluster then no longer demands them of any node. Set it for \
+         one start only.",
+        |config, value| config.security.lowers_security = value.flag(),
+    ),
+    key(
+        Section::Security,
+        "http_anonymous_reads",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether anybody may read metrics and status on every HTTP port although clients must \
+         authenticate. They show the names of topics, groups and users. The strict profile ignores it.",
+        |config, value| config.security.http.anonymous_reads = value.flag(),
+    ),
+    key(
+        Section::Security,
+        "http_plaintext_logins",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether users on other machines may sign in over HTTP without TLS although a listener \
+         authenticates with TLS, as behind a proxy on another host.",
+        |config, value| config.security.http.plaintext = value.flag(),
+    ),
+    key(
+        Section::Security,
+        "http_password_alone",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether a password or an OAuth token suffices over HTTP although the listeners also \
+         require a client certificate.",
+        |config, value| config.security.http.password_alone = value.flag(),
+    ),
+    key(
+        Section::Security,
         "admin_ssl_keystore_location",
         Kind::Path,
         Default::Unset("the admin listener serves plain HTTP"),
@@ -412,6 +449,14 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "raft.port",
+        Kind::Integer { min: 1, max: 65_535 },
+        Default::Unset("this node's raft_port in peers, or the port of the first listener plus one"),
+        "The port for traffic between nodes. Set it before you change the first listener.",
+        |config, value| config.security.raft_port = Some(value.number()),
+    ),
+    key(
+        Section::Security,
         "raft.ssl_keystore_location",
         Kind::Path,
         Default::Unset("inter-node connections are unencrypted and unauthenticated"),
@@ -455,8 +500,8 @@ pub const KEYS: &[Key] = &[
         Kind::Bool,
         Default::Is("false"),
         "Whether the Raft port is on a trusted network that only cluster nodes can reach. Unless \
-         this or raft.ssl_keystore_location is set, a node that requires client authentication \
-         rejects new members, and rejects user and ACL changes from other nodes.",
+         this or raft.ssl_keystore_location is set, a member of a cluster that authenticates its \
+         clients does not start.",
         |config, value| config.security.trusts_network = value.flag(),
     ),
     key(

@@ -60,6 +60,9 @@ pub(in crate::api) async fn describe_in_steps<A: Admin>(
     if !admin.image().policy().matches_groups {
         response.unknown_tagged_fields.insert(net::GROUP_ACLS_OFF_TAG, Default::default());
     }
+    if admin.admits_anonymous_super_users() {
+        response.unknown_tagged_fields.insert(net::ANONYMOUS_SUPER_USER_TAG, Default::default());
+    }
     let mut found = candidates(admin, &admin.image(), std::slice::from_ref(&filter)).await;
     found.retain(|acl| matches(&filter, acl));
     let is_same =

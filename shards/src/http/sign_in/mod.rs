@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use net::audit::{self, json, Event, Kind};
 use net::listener::Sasl;
-use net::service::Proofs;
+use net::service::{HttpPort, Proofs};
 use net::ConnectionContext;
 use security::sasl::{Mechanism, Users};
 use security::Secret;
 
 use super::gate::ADMIN_TOKEN;
+use crate::config::SecurityOptions;
 use crate::shard::feature::Feature;
 use crate::shard::Broker;
 pub use remembered::{Login, Remembered};
@@ -84,6 +85,16 @@ pub enum Refusal {
     Wrong(Way),
     #[error("Too many failed logins from your address. Try again in {seconds} s.")]
     Limited { seconds: u64 },
+    #[error(
+        "This port has no TLS, and the Kafka listeners have. Sign in on an admin port with \
+         admin_ssl_keystore_location, or set http_plaintext_logins."
+    )]
+    NoTls,
+    #[error(
+        "Send a client certificate, as on the Kafka listeners. The node asks for one if it has \
+         admin_ssl_truststore_location, and needs none with http_password_alone."
+    )]
+    NoCertificate,
 }
 
 impl Way {
@@ -127,6 +138,7 @@ impl Sender {
             return Ok(Identity::default());
         }
         let Some(header) = &self.proofs.authorization else { return self.by_certificate() };
+        self.check_connection(broker)?;
         let (proof, known) = (self.proof().ok_or_else(|| self.unknown())?, state(broker));
         // A remembered proof waits for its turn too, or concurrent guesses could find it uncounted.
         let recall_or_check = async {
@@ -143,8 +155,19 @@ impl Sender {
 
     /// Checks a proof, within the rate of failed logins.
     pub async fn verify(&self, broker: &Broker, proof: Proof) -> Result<Login, Refusal> {
+        self.check_connection(broker)?;
         let checking = self.check(broker, &proof);
         state(broker).attempts.limited(broker, self.peer.ip(), &proof, checking).await
+    }
+
+    /// A password, a token or a session counts only on a connection as safe as those of the listeners.
+    pub fn check_connection(&self, broker: &Broker) -> Result<(), Refusal> {
+        let security = &broker.options().security;
+        check_encryption(security, self.peer, self.proofs.port)?;
+        match self.proofs.certified.is_none() && security.http_needs_certificate() {
+            true => Err(Refusal::NoCertificate),
+            false => Ok(()),
+        }
     }
 
     /// The password or token in the header `Authorization`. It comes before a certificate.
@@ -213,6 +236,19 @@ impl Sender {
 
     fn unknown(&self) -> Refusal {
         Refusal::NoProof(self.ways.clone())
+    }
+}
+
+/// The start has checked the other ports than Kafka's.
+pub(super) fn check_encryption(
+    security: &SecurityOptions,
+    peer: SocketAddr,
+    port: HttpPort,
+) -> Result<(), Refusal> {
+    let is_exposed = port == HttpPort::Kafka && !peer.ip().to_canonical().is_loopback();
+    match is_exposed && security.http_needs_tls() {
+        true => Err(Refusal::NoTls),
+        false => Ok(()),
     }
 }
 

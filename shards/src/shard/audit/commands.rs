@@ -107,6 +107,9 @@ fn of_policy(step: &PolicyStep) -> Event {
             let strictness = format!("{to:?}").to_lowercase();
             Event::new("SetStrictness").with(json!({ "strictness": strictness }))
         }
+        PolicyStep::Protect(protection) => {
+            Event::new("SetProtection").with(json!({ "protection": protection.name() }))
+        }
         PolicyStep::MatchGroups(enabled) => {
             Event::new("SetGroupAcls").with(json!({ "enabled": enabled }))
         }

@@ -52,7 +52,11 @@ fn operate(is_secured: bool) {
     assert_eq!(upgraded["dry_run"], false);
     if is_secured {
         let mut without_token = site.command("cluster remove 2 --output json");
-        let ended = output(without_token.env_remove("CHRONIK_ADMIN_TOKEN_FILE"));
+        let ended = output(
+            without_token
+                .env_remove("CHRONIK_ADMIN_TOKEN_FILE")
+                .env_remove("CHRONIK_COMMAND_CONFIG"),
+        );
         assert!(ended.stdout.is_empty() && refusal(ended).1.contains("CHRONIK_ADMIN_TOKEN_FILE"));
     }
     site.subject.run(&["topic", "delete", "orders"]);

@@ -3,6 +3,7 @@
 //! A drill starts from a healthy cluster under load, with whatever assignments, disks and shard counts the seed has
 //! left. Other faults would give the cluster good reasons for the actions that are forbidden here.
 
+pub(super) mod forgotten_security;
 mod rack_outage;
 
 use rt::sim::{CrashKind, DiskFaults};

@@ -108,6 +108,9 @@ struct Settings {
     has_registry: bool,
     keeps_files: bool,
     retentions: retention::Retentions,
+    /// Whether the drill with security settings follows the other events.
+    is_secured_later: bool,
+    security: BTreeMap<usize, Option<drills::forgotten_security::Security>>,
 }
 
 impl Settings {
@@ -127,6 +130,8 @@ impl Settings {
             alone: None,
             bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
             has_link: kinds.contains(&Kind::Link) && nodes >= 3,
+            is_secured_later: draw(seed, 9, 4) == 0,
+            security: BTreeMap::new(),
             keeps_files: seed % 2 == 1,
             has_registry: kinds.contains(&Kind::Schemas),
             retentions: match kinds.contains(&Kind::ChangeSettings) {
@@ -193,6 +198,9 @@ impl Settings {
         options.replication.snapshot_threshold = 6;
         options.healing.rejoins = self.are_pods;
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
+        if let Some(Some(security)) = self.security.get(&node) {
+            security.apply(&mut options);
+        }
         if self.has_link {
             options = mirrors::with_sources(options, vec![mirrors::OTHER.into()]);
         }
@@ -307,6 +315,9 @@ impl Operator {
         }
         self.calm()?;
         events += self.drill()?;
+        if self.settings.borrow().is_secured_later {
+            self.forget_security()?;
+        }
         self.stage.settle()?;
         self.check_memberships(&memberships)?;
         workers.drain(&self.stage)?;

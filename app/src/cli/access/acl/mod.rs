@@ -94,7 +94,14 @@ async fn create(session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Result
     if let Some(limit) = created.iter().find_map(|acl| limit_of(&acl.principal)) {
         note(&format!("warning: {limit}"));
     }
+    warn_of_anonymous(&session).await;
     report_change(&matches, &created, "created", outcome)
+}
+
+async fn warn_of_anonymous(session: &Session) {
+    if acls::exempt_anonymous(session).await.unwrap_or(false) {
+        note("warning: no ACL restricts anonymous clients while User:ANONYMOUS is in super_users");
+    }
 }
 
 /// Nobody would notice that the Deny denies nothing, while the Allows beside it apply.
@@ -126,6 +133,7 @@ pub(crate) fn limit_of(principal: &str) -> Option<String> {
 async fn list(session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {
     let mut acls = acls::list(&session).await?;
     acls.retain(|acl| filter.contains(acl));
+    warn_of_anonymous(&session).await;
     report(&matches, &table(&acls), &document(&acls));
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! `create` never changes a user that exists. `alter` replaces every credential of a user, so that the
 //! old password works with no mechanism.
 
-mod password;
+pub(crate) mod password;
 
 use admin::names::{check_new_user, user_name};
 use admin::users::{self, mechanism_name, Credentials, Salted};
