@@ -13,7 +13,8 @@ from harness import wait_until
 from hosts import ADDRESSES, DISKS, WORK, Shell
 
 # The recipes that build it.
-RECIPES = SECURITY, VARIABLES, BACKUP = "security#Secure a cluster", "security#Examples on a secured cluster", "backup#Enable backup"
+SECURITY = "README#Secure it"
+RECIPES = VARIABLES, BACKUP = "security#Examples on a secured cluster", "backup#Enable backup"
 RACKS = {1: "fra", 2: "ams", 3: "lon", 4: "lon"}
 SETTINGS = f"""
 data_dir = "{DISKS[0]}"
@@ -42,20 +43,22 @@ class Cluster(Shell):
     """A secured cluster with its own CA, password and token, as the shell of its administrator."""
 
     def __init__(self, address, hosts):
-        super().__init__(Path(tempfile.mkdtemp(dir=WORK)))
+        parent = Shell(Path(tempfile.mkdtemp(dir=WORK)))
+        super().__init__(parent.directory / "prod")
         self.address, self.host, self.names = address, address.split(":")[0], [it.name for it in hosts]
-        recipe = manual.Recipe(SECURITY, self)
-        recipe.step({"node1,node2,node3": ",".join(self.names)})
-        recipe.run()
-        self.run(next(it for it in manual.commands("security#Secure a single node") if it.startswith("cat >")))
+        # A fourth host joins.
+        for names in (self.names[:3], self.names):
+            manual.Recipe(SECURITY, parent).step({"node1,node2,node3": ",".join(names)})
         self.run("".join(manual.blocks(VARIABLES)).replace("node1:9092", address).replace("node1", self.host))
-        self.settings = (self.directory / "chronik.toml").read_text() + SETTINGS
+        # These are the settings that all nodes share, in a form that the last release reads too.
+        written = (self.directory / f"nodes/{self.host}/chronik.toml").read_text().replace("${CHRONIK_CONFIG_DIR}/", "")
+        self.settings = re.sub(r"(?m)^(node_id|advertised_addr|bootstrap|raft\.port) .*\n", "", written) + SETTINGS
         self.passwords = {"admin": (self.directory / "certs/admin.password").read_text().strip()}
         self.write(".curlrc", "netrc\nsilent\nshow-error\nfail\n")
         self.write(".netrc", self.netrc())
 
     def install(self, host, settings):
-        shutil.copytree(self.directory / "certs", host.directory / "certs", ignore=lambda *_: ["ca.key"], dirs_exist_ok=True)
+        shutil.copytree(self.directory / f"nodes/{host.name}/certs", host.directory / "certs", dirs_exist_ok=True)
         (host.directory / "sources").mkdir(exist_ok=True)
         host.write("chronik.toml", settings)
 

@@ -31,6 +31,7 @@ mod repair;
 mod report;
 #[cfg_attr(not(feature = "schema-registry"), path = "schema/absent.rs")]
 mod schema;
+mod setup;
 mod shell;
 mod standalone;
 mod topic;
@@ -67,6 +68,7 @@ const COMMANDS: &[&[Entry]] = &[
         (link::command, link::run),
         (profile::command, profile::run),
         (config::command, config::run),
+        (setup::command, setup::run),
         (certs::command, certs::run),
         (inspect::command, inspect::run),
         (doctor::command, doctor::run),

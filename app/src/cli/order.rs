@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure};
 
 const BROKER: &str = "standalone";
 /// Commands whose names were legal values of a flag in a release, as in `--join broker`, and so stay values.
-const ALSO_VALUES: [&str; 12] = [
+const ALSO_VALUES: [&str; 13] = [
     "acl",
     "bench",
     "broker",
@@ -22,6 +22,7 @@ const ALSO_VALUES: [&str; 12] = [
     "profile",
     "quota",
     "schema",
+    "setup",
     "user",
     "version",
 ];

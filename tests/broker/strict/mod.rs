@@ -4,6 +4,7 @@ mod node_tls;
 mod nodes;
 mod origins;
 mod protection;
+mod setup;
 mod teams;
 mod ways_in;
 

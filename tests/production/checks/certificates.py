@@ -19,11 +19,11 @@ def shorten(shell: Shell, name: str) -> None:
     """Certifies the key again, for a day of which an hour is left."""
     start, end = (time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + hours * HOUR_S)) for hours in (-23, 1))
     shell.write("ca.cnf", CA_SETTINGS)
-    shell.run(f""": >index; openssl pkey -in certs/{name} -out short.pem
-        openssl x509 -x509toreq -in certs/{name} -key certs/{name} -copy_extensions copy -out request
+    shell.run(f""": >index; openssl pkey -in {name} -out short.pem
+        openssl x509 -x509toreq -in {name} -key {name} -copy_extensions copy -out request
         openssl ca -config ca.cnf -batch -notext -rand_serial -cert certs/ca.pem -keyfile certs/ca.key -in request \\
             -startdate {start} -enddate {end} >>short.pem
-        mv short.pem certs/{name}""")
+        mv short.pem {name}""")
 
 
 def hours_left(cluster: Production) -> list[float]:
@@ -36,7 +36,7 @@ def hours_left(cluster: Production) -> list[float]:
 @check("security#Create and rotate certificates", mixed=False)
 def renewal(cluster: Production, recipe: Recipe) -> None:
     cluster.create("load", "--partitions 6 --replication-factor 3")
-    load = Load(cluster)
+    load = Load(cluster.client())
     load.start()
     try:
         renew(cluster, recipe)
@@ -54,8 +54,8 @@ def renew(cluster: Production, recipe: Recipe) -> None:
     distribute = recipe.left[-2]
     for example, value in hosts.items():
         distribute = distribute.replace(example, value)
-    for name in ("server.pem", "node.pem"):
-        shorten(shell, name)
+    for node in nodes:
+        shorten(shell, f"nodes/{node.name}/certs/node.pem")
     shell.run(distribute)
     wait_until("all ports have the short certificates", lambda: max(hours_left(cluster)) < 1)
     contains(recipe.step(), *(f"on node {it.name[-1]}, the certificate" for it in nodes))
@@ -66,7 +66,6 @@ def renew(cluster: Production, recipe: Recipe) -> None:
     assert "certificate_expiring" in shown and "CN=" not in shown, shown
 
     recipe.step()
-    recipe.step({"node1,node2,node3": ",".join(cluster.names)})
     recipe.step(hosts)
     wait_until("all ports have the new certificates", lambda: min(hours_left(cluster)) > 24)
     assert "the certificate" not in recipe.step()

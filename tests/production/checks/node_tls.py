@@ -17,21 +17,23 @@ from checks.restarts import packets
 MARKER = "a-confidential-record-"
 # A record that waits for longer counts as an outage. A leadership transfer takes a fraction of a second.
 OUTAGE_MS = 20_000
+TRUSTED = "raft.trusted_network = true\n"
 EXAMPLES = {"node1 node2 node3": "plain1 plain2 plain3", "node{": "plain{", "/etc/chronik/": ""}
 
 
 class Load(threading.Thread):
     """An idempotent producer of numbered records, with acks=all."""
 
-    def __init__(self, cluster: Cluster, user: str = "admin") -> None:
+    def __init__(self, client: dict[str, str], topic: str = "load") -> None:
         super().__init__(daemon=True)
-        self.producer = Producer(cluster.client(user) | {"enable.idempotence": True, "message.timeout.ms": OUTAGE_MS, "log_level": 0})
+        self.topic = topic
+        self.producer = Producer(client | {"enable.idempotence": True, "message.timeout.ms": OUTAGE_MS, "log_level": 0})
         self.sent, self.acknowledged, self.longest_s, self.ended = 0, 0, 0.0, threading.Event()
         self.errors: list[KafkaError] = []
 
     def run(self) -> None:
         while not self.ended.is_set():
-            self.producer.produce("load", f"{MARKER}{self.sent}", partition=self.sent % 6, on_delivery=self.note)
+            self.producer.produce(self.topic, f"{MARKER}{self.sent}", partition=self.sent % 6, on_delivery=self.note)
             self.sent += 1
             self.producer.poll(0)
             time.sleep(0.002)
@@ -51,7 +53,7 @@ class Load(threading.Thread):
 
 def edit(hosts: list[Host], line: str) -> None:
     for host in hosts:
-        host.write("chronik.toml", f"{line}\n" + (host.directory / "chronik.toml").read_text())
+        host.write("chronik.toml", f"{line}\n" + (host.directory / "chronik.toml").read_text().replace(TRUSTED, ""))
         host.run("chown chronik: chronik.toml")
 
 
@@ -71,15 +73,15 @@ def from_plaintext_to_strict(production: Production, recipe: Recipe) -> None:
     hosts = [production.hosts[f"plain{number}"] for number in (1, 2, 3)]
     cluster = Cluster("plain1:9092", hosts)
     stores = re.findall(r"(?m)^raft\..*", cluster.settings)
-    settings = re.sub(r"(?m)^(raft\.|security_profile).*\n", "", cluster.settings).replace("@node", "@plain")
+    settings = re.sub(r"(?m)^(raft\.|security_profile).*\n", "", cluster.settings)
     try:
         for host in hosts:
-            cluster.install(host, settings + f'advertised_addr = "{host.name}"\n')
+            cluster.install(host, settings + f'advertised_addr = "{host.name}"\n{TRUSTED}')
             host.start()
         for host in hosts:
             host.await_health("ready")
         cluster.create("load", "--partitions 6 --replication-factor 3")
-        recipe.shell, load = cluster.shell(), Load(cluster)
+        recipe.shell, load = cluster.shell(), Load(cluster.client())
         load.start()
         try:
             take_steps(cluster, hosts, recipe, load, stores)

@@ -18,7 +18,7 @@ def forgotten_password(cluster: Production, recipe: Recipe) -> None:
     node, log = cluster.nodes[1], WORK / "node1.log"
     cluster.create("load", "--partitions 6 --replication-factor 3")
     cluster.add_user("shop", "--producer --topic load")
-    settings, load, known_lines = (node.directory / "chronik.toml").read_text(), Load(cluster, "shop"), len(log.read_text().splitlines())
+    settings, load, known_lines = (node.directory / "chronik.toml").read_text(), Load(cluster.client("shop")), len(log.read_text().splitlines())
     cluster.run("openssl rand -hex 16 >forgotten; chronik-server user alter admin --password-file forgotten; rm forgotten")
     # An operator's shell has none of the service's settings.
     shell = recipe.shell = Shell(node.directory, prefix=node.prefix)

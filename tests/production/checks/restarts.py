@@ -91,10 +91,10 @@ def client_certificate(cluster):
     """The admin port never demands one, so a stub stands for a proxy that does."""
     shell, certs = cluster.shell(), cluster.directory / "certs"
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certs / "ca.pem")
-    context.load_cert_chain(certs / "server.pem")
+    context.load_cert_chain(cluster.directory / "nodes/node1/certs/node.pem")
     context.verify_mode = ssl.CERT_REQUIRED
     with Gateway() as gateway:
         gateway.socket = context.wrap_socket(gateway.socket, server_side=True)
-        for options, code in (("", 1), ("cert = certs/node.pem", 7)):
+        for options, code in (("", 1), ("cert = nodes/node1/certs/node.pem", 7)):
             shell.write(".curlrc", options)
             shell.run(f"PATIENCE=0 deploy/rolling-restart 'exit 7' https://localhost:{gateway.server_port}", code)
