@@ -67,6 +67,6 @@ fn changes_over_http_need_the_admin_token_if_clients_show_certificates() {
             security.listeners[0].has_sasl = false;
             security.listeners[0].tls = Some(acceptor(&authority(), ClientAuth::Required));
         },
-        |node| async move { assert_eq!(node.http("POST", "/admin/rebalance").await, "403") },
+        |node| async move { assert_eq!(node.http("POST", "/admin/rebalance").await, "401") },
     );
 }

@@ -3,12 +3,12 @@
 use super::*;
 
 #[test]
-fn changes_need_the_admin_token_if_clients_log_in_even_without_acls() {
+fn strangers_are_refused_if_clients_log_in_even_without_acls() {
     run(
         |security| security.has_acls = false,
         |node| async move {
-            assert_eq!(node.http("GET", "/cluster/status").await, "200");
-            assert_eq!(node.http("POST", "/cluster/remove?node=1").await, "403");
+            assert_eq!(node.http("GET", "/cluster/status").await, "401");
+            assert_eq!(node.http("POST", "/cluster/remove?node=1").await, "401");
         },
     );
 }
