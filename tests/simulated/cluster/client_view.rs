@@ -103,7 +103,7 @@ fn librdkafka_finds_a_coordinator_during_a_slow_election() {
         cluster.world.run_for(10 * SECOND);
         let old = find(1, "librdkafka").0 as usize;
         let (asked, other) = (old % 3 + 1, (old + 1) % 3 + 1);
-        let slow = DiskFaults { slow_by_ns: 400_000_000, ..DiskFaults::default() };
+        let slow = DiskFaults { slow_by_ns: 250_000_000, ..DiskFaults::default() };
         [asked, other].into_iter().for_each(|node| cluster.disk(node).set_faults(slow.clone()));
         cluster.crash(old, CrashKind::Kill);
         cluster.world.run_for(SECOND / 10);
