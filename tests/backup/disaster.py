@@ -43,7 +43,7 @@ class Cluster:
         token.write_text("a-dummy-token-for-changes\n")
         token.chmod(0o600)
         common = {"CHRONIK_SUPER_USERS": "User:ANONYMOUS", "CHRONIK_ADMIN_TOKEN_FILE": str(token)}
-        common |= {"CHRONIK_LOG_CLEANER_BACKOFF_MS": "500", **store.variables}
+        common |= {"CHRONIK_LOG_CLEANER_BACKOFF_MS": "500", "CHRONIK_RAFT_TRUSTED_NETWORK": "true", **store.variables}
         self.nodes = [Node(world, f"{name}{number}", {**common, "CHRONIK_NODE_ID": str(number)}) for number in (1, 2, 3)]
         self.first, self.address = self.nodes[0], ",".join(node.address for node in self.nodes)
         peers = ",".join(f"{number}@{node.address}:{free_port()}" for number, node in enumerate(self.nodes, 1))

@@ -120,7 +120,7 @@ def start_clusters():
     system("mount -t tmpfs -o size=160m none disk-full")
     oauth = "--listeners SASL_PLAINTEXT://127.0.0.1:{port} --sasl-enabled-mechanisms OAUTHBEARER"
     oauth += f" --sasl-oauthbearer-jwks-endpoint-url https://127.0.0.1:{CLOSED_PORT}/keys"
-    oauth += " --sasl-oauthbearer-expected-issuer idp --sasl-oauthbearer-expected-audience kafka"
+    oauth += " --sasl-oauthbearer-expected-issuer idp --sasl-oauthbearer-expected-audience kafka --http-anonymous-reads true"
     # With epoll, disk writes are system calls, which strace can hold up.
     flags = {"disk-hangs": "--io-backend epoll", "no-connections": "--max-connections 4", "no-issuer": oauth}
     flags["audit-fails"] = "--audit-log-file /dev/full"

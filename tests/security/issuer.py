@@ -274,7 +274,7 @@ class Issuer(unittest.TestCase):
 
     def test_a_node_without_keys_is_not_healthy(self):
         key = self.issuer.keys.pop()
-        self.start()
+        self.start(more="--http-anonymous-reads true")
         self.assertEqual(self.get("/health")[0], 503)
         self.assertIn("\nchronik_oauth_keys 0\n", self.get("/metrics")[1])
         self.issuer.keys.append(key)

@@ -193,7 +193,8 @@ for path in admin/rebalance admin/transfer-leader cluster/{init,join,remove}; do
     prints '^401$'
 done
 run env CHRONIK_ADMIN_TOKEN_FILE=admin-token "$binary" cluster rebalance -b "$http"
-run curl -s "http://$http/metrics"
+fails curl -sf "http://$http/metrics"
+run curl -s -H "Authorization: Bearer $(cat admin-token)" "http://$http/metrics"
 prints '^chronik_certificate_expiry_time_seconds '
 prints '^chronik_login_failures_total.* [1-9]'
 

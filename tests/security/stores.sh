@@ -186,7 +186,7 @@ logs 'from an unknown authority'
 check "the admin port has its own address and TLS"
 echo admin-token-is-confidential >token
 restart --ssl-keystore-location all.pem --admin-addr 127.0.0.2 --admin-port $((port + 1)) --admin-token-file token \
-    --admin-ssl-keystore-location secret --acls-enabled=true
+    --admin-ssl-keystore-location secret --acls-enabled=true --lower-security
 logs "metrics +https://127.0.0.2:$((port + 1))/metrics .anybody may read"
 run curl -sf --cacert ca.crt --resolve "localhost:$((port + 1)):127.0.0.2" "https://localhost:$((port + 1))/health/ready"
 fails curl -sfk "https://127.0.0.1:$((port + 1))/health/ready"
