@@ -130,7 +130,8 @@ impl Settings {
             alone: None,
             bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
             has_link: kinds.contains(&Kind::Link) && nodes >= 3,
-            is_secured_later: draw(seed, 9, 4) == 0,
+            // The clients of the schema registry cannot sign in.
+            is_secured_later: draw(seed, 9, 4) == 0 && !kinds.contains(&Kind::Schemas),
             security: BTreeMap::new(),
             keeps_files: seed % 2 == 1,
             has_registry: kinds.contains(&Kind::Schemas),
