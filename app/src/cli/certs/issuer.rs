@@ -24,7 +24,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Creates what the directory lacks. Certificates are valid for so many days.
+    /// Creates the missing files of the authority. `days` is the validity period of new certificates.
     pub fn open(folder: &Path, days: u32, files: &mut Files) -> Result<Issuer, Box<dyn Error>> {
         std::fs::create_dir_all(folder)?;
         let [key, certificate] = ["ca.key", "ca.pem"].map(|name| folder.join(name));
