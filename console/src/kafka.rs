@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client::{Cluster, Leaders, Sent};
-use net::flexible::Flexible;
-use net::streams::{DescribeRequest, DescribeResponse, DESCRIBE_KEY};
 use net::{ApiKey, ConnectionContext, ErrorCode, RequestKind, ResponseKind};
 use shards::api::Caller;
 use shards::metadata::access::{Operation, Resource};
@@ -56,9 +54,7 @@ impl Client {
         request: RequestKind,
     ) -> Result<ResponseKind> {
         let mut body = BytesMut::new();
-        // The console sends no request whose fields differ from those of the codec's last version.
-        let known = net::registry::api(api).map_or(version, |it| version.min(it.codec_max));
-        request.encode(&mut body, known).map_err(|error| Error::invalid(error.to_string()))?;
+        request.encode(&mut body, version).map_err(|error| Error::invalid(error.to_string()))?;
         let mut answer = self.execute(node, api as i16, version, body).await?;
         let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
         net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)
@@ -159,18 +155,6 @@ impl Cluster for Client {
 
     async fn serves(&self, _: i32, _: ApiKey) -> Result<bool> {
         Ok(self.has_queues())
-    }
-
-    async fn describe_streams(
-        &self,
-        broker: i32,
-        request: DescribeRequest,
-    ) -> Result<Option<DescribeResponse>> {
-        if !self.has_queues() {
-            return Ok(None);
-        }
-        let response = self.execute(NodeId(broker), DESCRIBE_KEY, 0, request.encode(0)).await?;
-        DescribeResponse::decode(&response, 0).map(Some).map_err(|_| Error::malformed_answer())
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders> {

@@ -7,8 +7,8 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use crate::error::ErrorCode;
+use crate::registry;
 use crate::service::Software;
-use crate::{registry, streams};
 
 /// So much of a client's name and version is kept. It sends them before it has logged in.
 const SOFTWARE_MAX_CHARS: usize = 255;
@@ -46,9 +46,7 @@ pub fn api_versions() -> Vec<ApiVersion> {
     let refused = crate::refused::REFUSED
         .iter()
         .map(|api| entry(api.key, *api.versions.start(), *api.versions.end()));
-    let streams = streams::APIS
-        .map(|(key, _)| entry(key, *streams::VERSIONS.start(), *streams::VERSIONS.end()));
-    let mut all: Vec<_> = served.chain(refused).chain(streams).collect();
+    let mut all: Vec<_> = served.chain(refused).collect();
     all.sort_by_key(|api| api.api_key);
     all
 }
@@ -101,8 +99,7 @@ mod tests {
             for version in row.min_version..=row.max_version {
                 let refused = crate::refused::find(row.api_key, version);
                 let api = registry::find(row.api_key);
-                let is_elsewhere = refused.is_some() || streams::serves(row.api_key, version);
-                assert_ne!(api.is_some(), is_elsewhere, "{} {version}", row.api_key);
+                assert_ne!(api.is_some(), refused.is_some(), "{} {version}", row.api_key);
                 let Some(api) = api else { continue };
                 let old_produce = api.key == ApiKey::Produce && version < 3;
                 assert_eq!(api.serves(version), !old_produce, "{} {version}", api.name());

@@ -17,7 +17,6 @@ use security::sasl::{kerberos, Hash, Mechanism, ScramClient};
 use security::tls::Transport;
 use security::Secret;
 
-use crate::flexible::Flexible;
 use crate::registry::FRAME_MAX_BYTES;
 use crate::schema;
 
@@ -58,17 +57,7 @@ pub fn encode_frame<R: Request>(
     let mut frame = BytesMut::new();
     frame.put_i32(0);
     encode_request_header_into_buffer(&mut frame, &header).map_err(|e| encode_error(&e))?;
-    match crate::registry::find(R::KEY)
-        .filter(|api| (api.codec_max + 1..=api.max).contains(&version))
-    {
-        None => request.encode(&mut frame, version).map_err(|e| encode_error(&e))?,
-        Some(api) => {
-            let mut body = BytesMut::new();
-            request.encode(&mut body, api.codec_max).map_err(|e| encode_error(&e))?;
-            let body = schema::newer::request_from_codec(api, version, &body);
-            frame.put(body.map_err(|_| encode_error(&"it lacks the fields of its definition"))?);
-        }
-    }
+    request.encode(&mut frame, version).map_err(|e| encode_error(&e))?;
     let length = i32::try_from(frame.len() - 4).map_err(|e| encode_error(&e))?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(frame.freeze())
@@ -235,42 +224,12 @@ impl Client {
 
     /// Receives the next answer.
     pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ClientError> {
-        let frame = self.receive_body(R::Response::header_version(version)).await?;
-        let api = crate::registry::find(R::KEY);
-        let checked = |api| {
-            schema::responses::check(api, version, &frame).ok()?;
-            schema::newer::response_for_codec(api, version, frame).ok()
-        };
-        let mut body = api
-            .and_then(checked)
+        let mut body = self.receive_body(R::Response::header_version(version)).await?;
+        crate::registry::find(R::KEY)
+            .and_then(|api| schema::responses::check(api, version, &body).ok())
             .ok_or_else(|| ClientError::Decode("a length or a count in it is wrong".into()))?;
-        R::Response::decode(&mut body, api.map_or(version, |api| version.min(api.codec_max)))
+        R::Response::decode(&mut body, version)
             .map_err(|error| ClientError::Decode(error.to_string()))
-    }
-
-    /// As [`Client::call`], for an API that the codec lacks.
-    pub async fn call_flexible<R: Flexible>(
-        &mut self,
-        key: i16,
-        version: i16,
-        request: &impl Flexible,
-    ) -> Result<R, ClientError> {
-        let (expected, mut frame) = (self.next_correlation_id, BytesMut::zeroed(4));
-        let header = RequestHeader::default()
-            .with_request_api_key(key)
-            .with_request_api_version(version)
-            .with_correlation_id(expected)
-            .with_client_id(Some(self.client_id.clone()));
-        kafka_protocol::protocol::Encodable::encode(&header, &mut frame, 2)
-            .map_err(|error| ClientError::Decode(error.to_string()))?;
-        request.put(&mut frame, version);
-        let length = frame.len() as u32 - 4;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.next_correlation_id = expected.wrapping_add(1);
-        self.send_bytes(frame.freeze()).await?;
-        let body = self.receive_body(1).await?;
-        R::decode(&body, version)
-            .map_err(|_| ClientError::Decode("a length or a count in it is wrong".into()))
     }
 
     /// Sends the bytes unchanged, for tests of invalid input.

@@ -33,8 +33,8 @@ use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
 pub(crate) mod backpressure;
+mod refusals;
 mod sending;
-mod unregistered;
 
 /// Serves a connection without TLS and SASL, for a service that allows no move; see
 /// [`serve_on_listener`].
@@ -434,9 +434,7 @@ impl Connection {
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
-            Err(error) => {
-                return Box::pin(self.start_unregistered(error, body, charge, login)).await
-            }
+            Err(error) => return Box::pin(self.refuse(error, body, charge, login)).await,
         };
         let RequestHeader { api, version, correlation_id, client_id } = header;
         if let Some(login) = &mut login {
@@ -451,7 +449,7 @@ impl Connection {
         let size_bytes = frame_bytes + self.afford(&mut charge, elements, is_produce).await;
         let body = match is_produce {
             true => produce::decode(&body, version, self.spare.take()).map(RequestKind::Produce),
-            false => schema::newer::decode_request(api, version, &mut body),
+            false => schema::decode(api, version, &mut body),
         };
         let body = body.map_err(|_| Ended::BadBody)?;
         self.note_software(&body, version);

@@ -10,8 +10,8 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::reader::{LengthWidth, Malformed, Reader};
+use crate::refused;
 use crate::registry::{self, Api};
-use crate::{refused, streams};
 
 /// The part of a request before its body.
 #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ pub enum HeaderError {
     /// An unknown version of ApiVersions. It is answered in version 0 (KIP-511).
     #[error("version {version} of ApiVersions is unknown")]
     UnknownApiVersions { version: i16, correlation_id: i32 },
-    /// The API is advertised, but not in the registry: `refused.rs` or `streams.rs` has it.
+    /// The API is advertised, but `refused.rs` has it instead of the registry.
     #[error("the API is refused")]
     Refused { correlation_id: i32 },
 }
@@ -56,10 +56,9 @@ pub const PEEK_BYTES: usize = 8;
 pub fn peek(frame_start: &[u8]) -> Result<(&'static Api, i16, i32), HeaderError> {
     let mut reader = Reader::new(frame_start);
     let (key, version, correlation_id) = (reader.i16()?, reader.i16()?, reader.i32()?);
-    let is_advertised = || refused::find(key, version).is_some() || streams::serves(key, version);
-    let api = registry::find(key).ok_or_else(|| match is_advertised() {
-        true => HeaderError::Refused { correlation_id },
-        false => HeaderError::UnknownKey(key),
+    let api = registry::find(key).ok_or_else(|| match refused::find(key, version) {
+        Some(_) => HeaderError::Refused { correlation_id },
+        None => HeaderError::UnknownKey(key),
     })?;
     if api.serves(version) {
         return Ok((api, version, correlation_id));

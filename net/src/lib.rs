@@ -16,7 +16,6 @@ pub mod clients;
 mod compat;
 pub mod connection;
 pub mod error;
-pub mod flexible;
 mod frames;
 pub mod header;
 #[doc(hidden)]
@@ -44,7 +43,6 @@ pub mod retry_order;
 pub mod schema;
 pub mod service;
 pub mod stats;
-pub mod streams;
 pub mod text;
 mod unsent;
 mod unserved;
@@ -77,3 +75,6 @@ pub const GROUP_ACLS_OFF_TAG: i32 = 11_002;
 pub const SUPER_USER_TAG: i32 = 11_003;
 /// An empty tagged field of our DescribeAcls response: anonymous clients connect as super users.
 pub const ANONYMOUS_SUPER_USER_TAG: i32 = 11_004;
+/// A tagged field of a partition in our DescribeShareGroupOffsets response, as three big-endian `i64`: the records that
+/// wait, the offset that blocks most of them, and how many it blocks.
+pub const SHARE_WAITS_TAG: i32 = 10_000;

@@ -2,7 +2,7 @@
 //! UNSUPPORTED_VERSION (35), as Kafka does for a feature that is switched off.
 //!
 //! Monitors guess a broker's release from its table of APIs, and take one with gaps for Kafka 0.11.
-//! The codec lacks many of these messages, so their few fields are encoded here. Pure.
+//! Their requests are never decoded, and all responses have one of two layouts. Pure.
 
 use std::ops::RangeInclusive;
 
@@ -100,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn the_codec_reads_the_answers_that_it_knows() {
+    fn the_codec_reads_every_response() {
         for api in REFUSED {
-            let Ok(key) = ApiKey::try_from(api.key) else { continue };
-            for version in api.versions.clone().filter(|it| *it <= key.valid_versions().max) {
+            let key = ApiKey::try_from(api.key).unwrap();
+            for version in api.versions.clone() {
                 // One group "g", with partition 7 of topic "t".
                 let rest = b"\0\x02\x02g\x02\x02t\x02\0\0\0\x07\0\0\0";
                 let mut body = answer(&frame(api.key, version, rest)).unwrap().slice(1..);

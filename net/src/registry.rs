@@ -1,8 +1,7 @@
 //! The one table of the served APIs: key, versions Kafka 4.4 advertises, versions served here.
 //!
 //! ApiVersions answers, the checks of request headers and the header formats all use this table.
-//! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`, and the two that the codec
-//! lacks in `streams.rs`. The ranges are those
+//! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`. The ranges are those
 //! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
 //! `docs/reference/kafka-apis.md` for users. Constant data, on every shard.
 
@@ -24,8 +23,6 @@ pub struct Api {
     pub min: i16,
     /// Highest version Kafka 4.4 advertises.
     pub max: i16,
-    /// The highest version that the codec knows. Newer ones are translated (`schema/newer.rs`).
-    pub codec_max: i16,
     /// The lowest version that is answered. It differs from `min` only for Produce: librdkafka
     /// compresses only if versions 0 to 2 of Produce are advertised.
     pub served_min: i16,
@@ -65,10 +62,10 @@ impl Api {
 pub static APIS: &[Api] = &[
     row(ApiKey::Produce, 0, 13, 9).served_from(3),
     row(ApiKey::Fetch, 4, 18, 12),
-    row(ApiKey::ListOffsets, 1, 11, 6).codec_until(10),
+    row(ApiKey::ListOffsets, 1, 11, 6),
     row(ApiKey::Metadata, 0, 13, 9),
-    row(ApiKey::OffsetCommit, 2, 10, 8).codec_until(9),
-    row(ApiKey::OffsetFetch, 1, 10, 6).codec_until(9),
+    row(ApiKey::OffsetCommit, 2, 10, 8),
+    row(ApiKey::OffsetFetch, 1, 10, 6),
     row(ApiKey::FindCoordinator, 0, 6, 3),
     row(ApiKey::JoinGroup, 0, 9, 6),
     row(ApiKey::Heartbeat, 0, 4, 4),
@@ -77,7 +74,7 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DescribeGroups, 0, 6, 5),
     row(ApiKey::ListGroups, 0, 5, 3),
     row(ApiKey::SaslHandshake, 0, 1, NEVER),
-    row(ApiKey::ApiVersions, 0, 5, 3).codec_until(4),
+    row(ApiKey::ApiVersions, 0, 5, 3),
     row(ApiKey::CreateTopics, 2, 7, 5),
     row(ApiKey::DeleteTopics, 1, 6, 4),
     row(ApiKey::DeleteRecords, 0, 2, 2),
@@ -86,22 +83,22 @@ pub static APIS: &[Api] = &[
     row(ApiKey::AddPartitionsToTxn, 0, 5, 3),
     row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
     row(ApiKey::EndTxn, 0, 5, 3),
-    row(ApiKey::WriteTxnMarkers, 1, 2, 1).codec_until(1),
-    row(ApiKey::TxnOffsetCommit, 0, 6, 3).codec_until(5),
+    row(ApiKey::WriteTxnMarkers, 1, 2, 1),
+    row(ApiKey::TxnOffsetCommit, 0, 6, 3),
     row(ApiKey::DescribeAcls, 1, 3, 2),
     row(ApiKey::CreateAcls, 1, 3, 2),
     row(ApiKey::DeleteAcls, 1, 3, 2),
     row(ApiKey::DescribeConfigs, 1, 4, 4),
     row(ApiKey::AlterConfigs, 0, 2, 2),
     row(ApiKey::AlterReplicaLogDirs, 1, 2, 2),
-    row(ApiKey::DescribeLogDirs, 1, 5, 2).codec_until(4),
+    row(ApiKey::DescribeLogDirs, 1, 5, 2),
     row(ApiKey::SaslAuthenticate, 0, 2, 2),
     row(ApiKey::CreatePartitions, 0, 3, 2),
     row(ApiKey::CreateDelegationToken, 1, 3, 2),
     row(ApiKey::RenewDelegationToken, 1, 2, 2),
     row(ApiKey::ExpireDelegationToken, 1, 2, 2),
     row(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    row(ApiKey::DeleteGroups, 0, 3, 2).codec_until(2),
+    row(ApiKey::DeleteGroups, 0, 3, 2),
     row(ApiKey::ElectLeaders, 0, 2, 2),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
     row(ApiKey::AlterPartitionReassignments, 0, 1, 0),
@@ -126,22 +123,20 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
     row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
     row(ApiKey::ShareGroupDescribe, 1, 1, 0),
-    row(ApiKey::ShareFetch, 1, 2, 0).codec_until(1),
-    row(ApiKey::ShareAcknowledge, 1, 2, 0).codec_until(1),
-    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0).codec_until(0),
+    row(ApiKey::ShareFetch, 1, 2, 0),
+    row(ApiKey::ShareAcknowledge, 1, 2, 0),
+    row(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
+    row(ApiKey::StreamsGroupDescribe, 0, 1, 0),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
     row(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
     row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
 ];
 
 const fn row(key: ApiKey, min: i16, max: i16, flexible_from: i16) -> Api {
-    Api { key, min, max, codec_max: max, served_min: min, flexible_from }
+    Api { key, min, max, served_min: min, flexible_from }
 }
 
 impl Api {
-    const fn codec_until(self, codec_max: i16) -> Api {
-        Api { codec_max, ..self }
-    }
-
     const fn served_from(self, served_min: i16) -> Api {
         Api { served_min, ..self }
     }
@@ -174,7 +169,7 @@ mod tests {
         }
         for api in APIS {
             let codec = api.key.valid_versions();
-            assert!(codec.min <= api.served_min && api.codec_max <= codec.max, "{}", api.name());
+            assert!(codec.min <= api.served_min && api.max <= codec.max, "{}", api.name());
             for version in api.served_min..=api.max {
                 let header = api.key.request_header_version(version);
                 assert_eq!(api.is_flexible(version), header == 2, "{} {version}", api.name());

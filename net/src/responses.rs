@@ -6,10 +6,10 @@ use std::task::Poll;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::header;
 use crate::pipeline::Entry;
 use crate::produce::Reply;
 use crate::service::Answer;
-use crate::{header, schema};
 
 /// A longer buffer is not used again, because no budget counts it while the connection is idle.
 const KEPT_MAX_BYTES: usize = 16 << 10;
@@ -48,9 +48,7 @@ impl Responses {
             }
             Answer::Message(message) => {
                 let (start, api, version) = (self.begin(entry), entry.api, entry.version);
-                if let Err(error) =
-                    schema::newer::encode_response(api, version, &message, &mut self.tail)
-                {
+                if let Err(error) = message.encode(&mut self.tail, version) {
                     // A handler has set a field that does not exist in this version. This is a bug, not a
                     // client's mistake.
                     let key = api.key;

@@ -1,18 +1,18 @@
 //! The fields of every served request, and a check of all counts before a request is decoded.
 //!
-//! The codec reserves memory for the number of elements that an array claims to have, so a frame of
-//! fifty bytes could make it allocate gigabytes. Before a body is decoded, [`check`] reads it by
+//! The codec only compares the count of an array with the remaining bytes, and an element of one byte can take a hundred
+//! in memory. Before a body is decoded, [`check`] reads it by
 //! the definitions below: every length and count must fit into the remaining bytes, and all arrays
 //! together must have at most [`ELEMENTS_MAX`] elements, or fewer if a string is long. It allocates
 //! nothing, its recursion is limited by the nesting of the definitions, and it reads the body once,
 //! without payloads. A test generates bodies from the definitions and decodes them with the codec,
 //! for every version.
 
-pub mod newer;
 pub mod responses;
 pub mod sample;
 
-use kafka_protocol::messages::ApiKey;
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiKey, RequestKind};
 
 use crate::reader::{LengthWidth, Malformed, Reader};
 use crate::registry::Api;
@@ -34,6 +34,12 @@ const COPIES_MAX_BYTES: u64 = 256 << 20;
 /// The most bytes in all strings of a request. Handlers copy names and values several times: into commands,
 /// messages and the audit log. Only commits of offsets need more, for their metadata.
 const STRINGS_MAX_BYTES: usize = 16 << 20;
+
+/// The longest request to a streams group. Its coordinator handles a heartbeat without yielding.
+const STREAMS_MAX_BYTES: usize = 1 << 20;
+
+/// The position of the length of the metrics in a PushTelemetry request.
+const PUSHED_METRICS_AT: usize = 22;
 
 /// One field of a message, in wire order.
 #[derive(Debug, Clone, Copy)]
@@ -228,6 +234,12 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
         array(&[fixed(16), fixed_array(4)])]),
     (ApiKey::ShareAcknowledge, &[string(), string(), fixed(4), fixed(1).from(2),
         array(ACKNOWLEDGED_TOPIC)]),
+    (ApiKey::StreamsGroupHeartbeat, &[string(), string(), fixed(4), fixed(4), string(), string(), fixed(4),
+        maybe(&[fixed(4), array(&[string(), strings(), strings(), array(INTERNAL_TOPIC), strings(),
+        array(INTERNAL_TOPIC), array(&[fixed_array(2), fixed_array(2), fixed_array(2)])])]),
+        array(TASKS), array(TASKS), array(TASKS), string(), maybe(ENDPOINT), array(KEY_VALUE),
+        array(TASK_OFFSET), array(TASK_OFFSET), fixed(1)]),
+    (ApiKey::StreamsGroupDescribe, &[strings(), fixed(1), fixed(1).from(1)]),
     (ApiKey::DescribeShareGroupOffsets, &[array(&[string(), array(&[string(), fixed_array(4)])])]),
     (ApiKey::AlterShareGroupOffsets, &[string(), array(&[string(), array(&[fixed(4), fixed(8)])])]),
     (ApiKey::DeleteShareGroupOffsets, &[string(), array(&[string()])]),
@@ -235,6 +247,13 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
 
 const ACKNOWLEDGED_TOPIC: &[Field] =
     &[fixed(16), array(&[fixed(4), array(&[fixed(8), fixed(8), fixed_array(1)])])];
+
+// Parts of the messages of streams groups.
+const KEY_VALUE: &[Field] = &[string(), string()];
+const INTERNAL_TOPIC: &[Field] = &[string(), fixed(4), fixed(2), array(KEY_VALUE)];
+const TASKS: &[Field] = &[string(), fixed_array(4)];
+const TASK_OFFSET: &[Field] = &[string(), fixed(4), fixed(8)];
+const ENDPOINT: &[Field] = &[string(), fixed(2)];
 
 /// The fields of a request; `None` for an API that is not served.
 fn request(key: ApiKey) -> Option<&'static [Field]> {
@@ -246,6 +265,11 @@ fn request(key: ApiKey) -> Option<&'static [Field]> {
 /// than the given bytes. Bytes after the body are allowed.
 pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<u32, Malformed> {
     let fields = request(api.key).ok_or(Malformed)?;
+    let is_streams =
+        matches!(api.key, ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe);
+    if is_streams && body.len() > STREAMS_MAX_BYTES {
+        return Err(Malformed);
+    }
     let mut walk = Walk::over(body, api, version, ELEMENTS_MAX);
     walk.structure(fields)?;
     let elements = ELEMENTS_MAX - walk.elements_left;
@@ -255,6 +279,15 @@ pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<u32, Malformed> {
         true => Ok(elements),
         false => Err(Malformed),
     }
+}
+
+/// Removes a request from `body`, which [`check`] must have accepted.
+pub fn decode(api: &Api, version: i16, body: &mut Bytes) -> Result<RequestKind, Malformed> {
+    // If no metric matches, librdkafka before 2.10 pushes null, which the codec refuses.
+    if api.key == ApiKey::PushTelemetry && body.get(PUSHED_METRICS_AT) == Some(&0) {
+        *body = [&body[..PUSHED_METRICS_AT], &[1], &body[PUSHED_METRICS_AT + 1..]].concat().into();
+    }
+    RequestKind::decode(api.key, body, version).map_err(|_| Malformed)
 }
 
 struct Walk<'a> {

@@ -83,11 +83,6 @@ pub trait Service {
     /// discarded.
     fn call(&self, request: Request) -> LocalFuture<Answer>;
 
-    /// The same for a request to a streams group. `request` has the API as which it counts; the answer must be encoded.
-    fn call_streams(&self, _request: Request, _body: crate::streams::Body) -> LocalFuture<Answer> {
-        Box::pin(std::future::ready(Answer::Close { reason: "no streams groups are served here" }))
-    }
-
     /// The queue for the Produce requests of a connection. Without one, they go through [`Service::call`].
     fn produce_queue(&self, _context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
         None

@@ -387,12 +387,12 @@ impl Writer<'_> {
     }
 }
 
-pub(crate) fn put_compact(out: &mut BytesMut, text: &str) {
+pub fn put_compact(out: &mut BytesMut, text: &str) {
     put_unsigned_varint(out, text.len() as u32 + 1);
     out.put_slice(text.as_bytes());
 }
 
-pub(crate) fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
+pub fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         out.put_u8(value as u8 | 0x80);
         value >>= 7;

@@ -8,7 +8,6 @@ use std::fmt::Write;
 
 use chronik_net::refused::REFUSED;
 use chronik_net::registry::APIS;
-use chronik_net::streams;
 use kafka_protocol::messages::ApiKey;
 
 const HEAD: &str = "\
@@ -35,11 +34,6 @@ const TOKENS: &str = "A delegation token expires after one day, and can be renew
                       lifetime of seven days.";
 const SASL: &str = "PLAIN authenticates against the SCRAM credentials. \
                     Requests are limited to 12 KiB before authentication.";
-const STREAMS: [&str; 2] = [
-    "Streams groups require format level 7. A group without members accepts a changed topology. Metrics and the \
-     audit log name this API ConsumerGroupHeartbeat.",
-    "Metrics and the audit log name this API ConsumerGroupDescribe.",
-];
 
 /// The note on an API, or an empty string.
 fn note(key: ApiKey) -> &'static str {
@@ -123,11 +117,11 @@ fn note(key: ApiKey) -> &'static str {
              expressions in a group return `INVALID_REQUEST`; subscriptions larger than eight \
              times `max.message.bytes` return `GROUP_MAX_SIZE_REACHED`."
         }
-        _ => note_on_share_groups(key),
+        _ => note_on_newer_groups(key),
     }
 }
 
-fn note_on_share_groups(key: ApiKey) -> &'static str {
+fn note_on_newer_groups(key: ApiKey) -> &'static str {
     match key {
         ApiKey::ShareGroupHeartbeat => {
             "Share groups require format level 7. The first response has the assignment. A member of an \
@@ -136,6 +130,9 @@ fn note_on_share_groups(key: ApiKey) -> &'static str {
         ApiKey::ShareFetch => {
             "`MinBytes` is ignored. A session cannot be continued on another connection. The first fetch \
              stores the start offset. No transaction marker, compacted offset or deleted record is acquired."
+        }
+        ApiKey::StreamsGroupHeartbeat => {
+            "Streams groups require format level 7. A group without members accepts a changed topology."
         }
         _ => "",
     }
@@ -157,16 +154,12 @@ fn the_table_for_users_is_up_to_date() {
         let served = versions(api.served_min, api.max);
         writeln!(text, "| {key} | {name} | {kafka} | {served} | {note} |").expect("to a string");
     }
-    let both = versions(*streams::VERSIONS.start(), *streams::VERSIONS.end());
-    for ((key, name), note) in streams::APIS.into_iter().zip(STREAMS) {
-        writeln!(text, "| {key} | {name} | {both} | {both} | {note} |").expect("to a string");
-    }
     for api in REFUSED {
         let kafka = versions(*api.versions.start(), *api.versions.end());
         writeln!(text, "| {} | {} | {kafka} | refused | {} |", api.key, api.name, api.reason)
             .expect("to a string");
     }
-    let served = APIS.len() + streams::APIS.len();
+    let served = APIS.len();
     let all = served + REFUSED.len();
     writeln!(text, "\n{served} of {all} APIs are served.").expect("to a string");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/kafka-apis.md");

@@ -6,24 +6,24 @@
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
 
-use bytes::Bytes;
-use kafka_protocol::messages::{ApiKey, OffsetFetchRequest};
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::streams_group_heartbeat_request::{
+    CopartitionGroup, Subtopology, TaskIds, TaskOffset,
+};
+use kafka_protocol::messages::{
+    ApiKey, OffsetFetchRequest, RequestKind, StreamsGroupHeartbeatRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
-use net::flexible::Flexible;
 use net::registry::{advertised, Api};
 use net::schema::sample::{stretched, Palette, Shape};
-use net::streams::{
-    CopartitionGroup, DescribeRequest, HeartbeatRequest, KeyValue, Subtopology, TaskIds,
-    TaskOffset, TopicInfo, DESCRIBE_KEY, HEARTBEAT_KEY,
-};
-use requests::streams;
+use requests::{streams, text};
 
 use crate::hostile::{create, produce};
 use crate::kept::{batch_of, commit, create_topic, init, join, subscribe};
 use crate::metrics::{commit_to, scrape, value};
-use crate::queues::{streams_frame, streams_heartbeat};
+use crate::queues::streams_heartbeat;
 use crate::support::confined::limit_memory;
 use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
@@ -194,43 +194,41 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
 }
 
 /// Adds an element with this name and number to one array of a heartbeat.
-type Stretch = fn(&mut HeartbeatRequest, String, i32);
+type Stretch = fn(&mut StreamsGroupHeartbeatRequest, String, i32);
 
-fn first(request: &mut HeartbeatRequest) -> &mut Subtopology {
+fn first(request: &mut StreamsGroupHeartbeatRequest) -> &mut Subtopology {
     &mut request.topology.as_mut().unwrap().subtopologies[0]
 }
 
-fn topic(name: String) -> TopicInfo {
-    TopicInfo { name, ..TopicInfo::default() }
-}
-
 fn offset(partition: i32) -> TaskOffset {
-    TaskOffset { subtopology_id: "0".into(), partition, offset: 1 }
+    TaskOffset::default().with_subtopology_id("0".into()).with_partition(partition).with_offset(1)
 }
 
-/// The codec has no definitions for streams groups. The arrays of tasks are sent after the member has joined.
+/// A generated topology would be invalid. The arrays of tasks are sent after the member has joined.
 const STREAMS_ARRAYS: [(&str, Stretch); 11] = [
     ("subtopologies", |it, name, number| {
-        let (id, source_topics) = (number.to_string(), vec![name]);
-        let all = &mut it.topology.as_mut().unwrap().subtopologies;
-        all.push(Subtopology { id, source_topics, ..Subtopology::default() });
+        let more = streams::subtopology(&number.to_string()).with_source_topics(vec![text(&name)]);
+        it.topology.as_mut().unwrap().subtopologies.push(more);
     }),
-    ("sources", |it, name, _| first(it).source_topics.push(name)),
-    ("changelogs", |it, name, _| first(it).state_changelog_topics.push(topic(name))),
-    ("sinks", |it, name, _| first(it).repartition_sink_topics.push(name)),
-    ("repartitions", |it, name, _| first(it).repartition_source_topics.push(topic(name))),
+    ("sources", |it, name, _| first(it).source_topics.push(text(&name))),
+    ("changelogs", |it, name, _| {
+        first(it).state_changelog_topics.push(streams::internal_topic(&name))
+    }),
+    ("sinks", |it, name, _| first(it).repartition_sink_topics.push(text(&name))),
+    ("repartitions", |it, name, _| {
+        first(it).repartition_source_topics.push(streams::internal_topic(&name))
+    }),
     ("configs", |it, key, _| {
-        first(it).state_changelog_topics[0].configs.push(KeyValue { key, value: String::new() })
+        first(it).state_changelog_topics[0].topic_configs.push(streams::pair(&key, ""))
     }),
     ("copartitions", |it, _, _| {
-        let group = CopartitionGroup { source_topics: vec![0], ..CopartitionGroup::default() };
+        let group = CopartitionGroup::default().with_source_topics(vec![0]);
         first(it).copartition_groups.push(group);
     }),
-    ("tags", |it, key, _| {
-        it.client_tags.get_or_insert_default().push(KeyValue { key, value: String::new() })
-    }),
+    ("tags", |it, key, _| it.client_tags.get_or_insert_default().push(streams::pair(&key, ""))),
     ("tasks", |it, _, number| {
-        let tasks = TaskIds { subtopology_id: "0".into(), partitions: vec![number] };
+        let tasks =
+            TaskIds::default().with_subtopology_id("0".into()).with_partitions(vec![number]);
         it.active_tasks.get_or_insert_default().push(tasks);
         (it.standby_tasks, it.warmup_tasks) = (Some(Vec::new()), Some(Vec::new()));
     }),
@@ -242,11 +240,11 @@ const STREAMS_ARRAYS: [(&str, Stretch); 11] = [
 fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
     let (mut broker, names) = (large_state(), names());
     let mut wire = Wire::connect(broker.port());
-    let mut assert_answered = |what: &str, key: i16, body: &[u8], elements| {
+    let mut assert_answered = |what: &str, key: ApiKey, request: RequestKind, elements| {
+        let mut body = BytesMut::new();
+        request.encode(&mut body, 1).unwrap();
         let answer = assert_cheap(&mut broker, what, (body.len(), elements), |broker| {
-            let mut wire = Wire::connect(broker.port());
-            wire.send_frame(&streams_frame(key, body));
-            wire.receive().map(|response| response.len())
+            Wire::connect(broker.port()).call_with(key, 1, &body).map(|response| response.len())
         });
         assert!(answer.is_some(), "{what}");
     };
@@ -265,16 +263,19 @@ fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
             for number in (1..=count).map(|it| if is_numbered { it } else { 1 }) {
                 stretch(&mut request, format!("{number:0length$}"), number);
             }
-            assert_answered(&group, HEARTBEAT_KEY, &request.encode(1), count as usize);
-            let group_ids = vec![group.clone(); 20_000];
-            let describe = DescribeRequest { group_ids, ..DescribeRequest::default() };
-            assert_answered("its description", DESCRIBE_KEY, &describe.encode(1), 20_000);
+            assert_answered(&group, ApiKey::StreamsGroupHeartbeat, request.into(), count as usize);
+            let describe = streams::describe(vec![group.clone(); 20_000]);
+            assert_answered(
+                "its description",
+                ApiKey::StreamsGroupDescribe,
+                describe.into(),
+                20_000,
+            );
         }
     }
     // Each group takes a round trip between shards, which is slow on a busy machine.
-    let group_ids = Vec::from_iter((0..2_000).map(|it| it.to_string()));
-    let describe = DescribeRequest { group_ids, ..DescribeRequest::default() };
-    assert_answered("unknown groups", DESCRIBE_KEY, &describe.encode(1), 2_000);
+    let describe = streams::describe(Vec::from_iter((0..2_000).map(|it| it.to_string())));
+    assert_answered("unknown groups", ApiKey::StreamsGroupDescribe, describe.into(), 2_000);
 }
 
 #[test]

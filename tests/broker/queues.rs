@@ -5,11 +5,11 @@
 use kafka_protocol::messages::{
     FindCoordinatorRequest, ShareAcknowledgeRequest, ShareFetchResponse,
 };
-use net::flexible::Flexible;
-use net::streams::{status, HeartbeatRequest, HeartbeatResponse, Subtopology, HEARTBEAT_KEY};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use requests::share::{self, ACCEPT, REJECT, RELEASE};
 use requests::{streams, text};
 use serde_json::{json, Value};
+use shards::coordinators::consumer_groups::streams_protocol::status;
 use uuid::Uuid;
 
 use crate::commands::{on_both, printed, Subject};
@@ -39,20 +39,13 @@ fn connect(broker: &Broker) -> Wire {
     wire
 }
 
-/// Version 1, a correlation id, an empty client id and no tagged fields.
-pub fn streams_frame(key: i16, body: &[u8]) -> Vec<u8> {
-    [&key.to_be_bytes()[..], &[0, 1], &[0; 7], body].concat()
-}
-
-pub fn streams_request<R: Flexible>(wire: &mut Wire, key: i16, request: &impl Flexible) -> R {
-    wire.send_frame(&streams_frame(key, &request.encode(1)));
-    R::decode(&wire.receive().expect("a response")[5..], 1).unwrap()
-}
-
-pub fn streams_heartbeat(wire: &mut Wire, request: &HeartbeatRequest) -> HeartbeatResponse {
-    let mut response = HeartbeatResponse::default();
+pub fn streams_heartbeat(
+    wire: &mut Wire,
+    request: &StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    let mut response = StreamsGroupHeartbeatResponse::default();
     eventually("the coordinator responds", || {
-        response = streams_request(wire, HEARTBEAT_KEY, request);
+        response = wire.request(1, request);
         !LOADING.contains(&response.error_code)
     });
     response
@@ -410,12 +403,12 @@ fn members_need_permissions_on_their_group_and_their_topics() {
         .status
         .unwrap()
         .iter()
-        .any(|it| it.detail.contains("TOPIC_AUTHORIZATION_FAILED")));
+        .any(|it| it.status_detail.contains("TOPIC_AUTHORIZATION_FAILED")));
     allow("read --topic jobs");
     assert_eq!(Worker::join(&subject.broker).0.take().len(), 10);
     allow("create --topic app-changelog");
     eventually("the changelog is created", || {
-        join().status.unwrap().iter().all(|it| it.code != status::MISSING_INTERNAL_TOPICS)
+        join().status.unwrap().iter().all(|it| it.status_code != status::MISSING_INTERNAL_TOPICS)
     });
 }
 
@@ -472,18 +465,17 @@ fn the_largest_topologies_cost_little_memory() {
     Memory::forget_peak(broker.process());
     let before = Memory::of(broker.process()).peak_resident_bytes;
     for (subtopologies, topics, code) in [(100_000, 0, 130), (1, 140_000, 130), (1000, 10, 0)] {
-        let subtopology = |id: usize| Subtopology {
-            id: if topics == 0 { String::new() } else { id.to_string() },
-            source_topics: (0..topics).map(|it| (id * topics + it).to_string()).collect(),
-            ..Subtopology::default()
+        let subtopology = |id: usize| {
+            let name = if topics == 0 { String::new() } else { id.to_string() };
+            let sources = (0..topics).map(|it| text(&(id * topics + it).to_string()));
+            streams::subtopology(&name).with_source_topics(sources.collect())
         };
         request.topology.as_mut().unwrap().subtopologies =
             (0..subtopologies).map(subtopology).collect();
         assert_eq!(streams_heartbeat(&mut wire, &request).error_code, code);
     }
     assert!(Memory::of(broker.process()).peak_resident_bytes - before < 128 << 20);
-    wire.send_frame(
-        &[&HEARTBEAT_KEY.to_be_bytes()[..], &[0; 9], &request.encode(0), &[0; 1 << 20]].concat(),
-    );
-    wire.assert_closed("a request above the limit");
+    request.unknown_tagged_fields.insert(99, vec![0; 1 << 20].into());
+    let response = wire.call(net::ApiKey::StreamsGroupHeartbeat, 1, &request);
+    assert_eq!(response, None, "a request above the limit closes its connection");
 }

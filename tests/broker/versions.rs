@@ -1,7 +1,7 @@
 //! Every version that the broker advertises is served: a plain request gets an answer that decodes.
 //!
 //! The codec refuses to encode a field that a version lacks, and then the connection closes; only
-//! asking for each version shows it. `tests/differential` asks for those that the codec lacks.
+//! asking for each version shows it.
 
 use bytes::BytesMut;
 use kafka_protocol::messages::*;
@@ -41,12 +41,9 @@ fn every_advertised_version_is_answered() {
     let id = known.expect("the topic").topic_id;
     let mut problems = Vec::new();
     for api in &advertised.api_keys {
-        let Some(&net::registry::Api { key, codec_max, .. }) = net::registry::find(api.api_key)
-        else {
-            // No client id, no tagged fields, and a body that the APIs of streams groups can read.
-            let rest =
-                [&[0, 0, 0, 7, 0, 0, 0, 1, 1][..], &[0; 14], &[0xff, 0, 0, 0, 0, 0xff], &[0; 5]]
-                    .concat();
+        let Some(&net::registry::Api { key, .. }) = net::registry::find(api.api_key) else {
+            // A refused API reads only the header: a correlation id, no client id and no tagged fields.
+            let rest = [0, 0, 0, 7, 0, 0, 0];
             wire.send_frame(
                 &[&api.api_key.to_be_bytes()[..], &api.max_version.to_be_bytes(), &rest].concat(),
             );
@@ -55,7 +52,7 @@ fn every_advertised_version_is_answered() {
         };
         // Produce 0 to 2 are advertised for the codec check of librdkafka, and not served.
         let first = if key == ApiKey::Produce { 3 } else { api.min_version };
-        for version in first..=codec_max {
+        for version in first..=api.max_version {
             if let Err(problem) = ask(&broker, key, version, id) {
                 problems.push(format!("{key:?} version {version}: {problem}"));
             }
@@ -308,6 +305,8 @@ fn plain(key: ApiKey) -> Option<RequestKind> {
         ConsumerGroupDescribe: ConsumerGroupDescribeRequest,
         ShareGroupHeartbeat: ShareGroupHeartbeatRequest,
         ShareGroupDescribe: ShareGroupDescribeRequest,
+        StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest,
+        StreamsGroupDescribe: StreamsGroupDescribeRequest,
         ShareFetch: ShareFetchRequest,
         ShareAcknowledge: ShareAcknowledgeRequest,
         DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest,

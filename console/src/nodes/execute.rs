@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use net::schema::{self, newer};
+use net::schema;
 use net::{Answer, ApiKey, ConnectionContext, ErrorCode, Request, RequestKind, StrBytes};
 use prost::Message;
 use rt::Instant;
@@ -64,25 +64,15 @@ impl Question for Execute {
         }
         let invalid = || Error::invalid("A name or a list in the request is too long.");
         let (version, size_bytes) = (self.version as i16, self.body.len() as u32);
-        let of_streams = net::streams::Body::decode(self.api_key as i16, version, &self.body).ok();
-        let counterpart = of_streams.as_ref().map(net::streams::Body::counterpart);
-        let key = counterpart.as_ref().map_or(self.api_key as i16, |(key, _)| *key as i16);
-        let api = net::registry::find(key).filter(|api| api.serves(version));
+        let api = net::registry::find(self.api_key as i16).filter(|api| api.serves(version));
         let (api, peer) = api.zip(self.peer.parse().ok()).ok_or_else(invalid)?;
-        let body = match counterpart {
-            Some((_, empty)) => Ok(empty),
-            None => schema::check(api, version, &self.body)
-                .and_then(|_| newer::decode_request(api, version, &mut self.body)),
-        };
-        let body = body.map_err(|_| invalid())?;
+        schema::check(api, version, &self.body).map_err(|_| invalid())?;
+        let body = schema::decode(api, version, &mut self.body).map_err(|_| invalid())?;
         let context = context(broker, self.user.as_deref(), &self.groups, peer);
         let muted = (self.user, api.key as i16);
         console.throttles.wait(broker, &muted).await?;
         let request = Request { version, body, size_bytes, ..blank_request(&context, api.key) };
-        let answering = match of_streams {
-            Some(body) => shards::connections::answer_streams(broker, request, body),
-            None => shards::connections::answer(broker, request),
-        };
+        let answering = shards::connections::answer(broker, request);
         // A Produce is charged at once, and requests beside it must see that.
         console.throttles.note(broker, &muted, &context);
         let answer = console.shard().timeout(Self::PATIENCE, answering).await;
@@ -91,7 +81,7 @@ impl Question for Execute {
             Answer::Encoded(pieces) => Ok(pieces.concat().into()),
             Answer::Message(response) => {
                 let mut out = BytesMut::new();
-                let encoded = newer::encode_response(api, version, &response, &mut out);
+                let encoded = response.encode(&mut out, version);
                 encoded.map(|()| out.freeze()).map_err(|_| Error::malformed_answer())
             }
             Answer::Close { reason } => {

@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use net::streams::{DescribeRequest, DescribeResponse};
 use net::{ApiKey, StrBytes};
 
 pub use credentials::Credentials;
@@ -58,13 +57,6 @@ pub trait Cluster {
 
     /// Whether a broker takes an API that older releases lack. If so, it may still respond with UNSUPPORTED_VERSION.
     fn serves(&self, broker: i32, api: ApiKey) -> impl Future<Output = Result<bool, Self::Error>>;
-
-    /// StreamsGroupDescribe in version 0. `None` if the broker lacks it.
-    fn describe_streams(
-        &self,
-        broker: i32,
-        request: DescribeRequest,
-    ) -> impl Future<Output = Result<Option<DescribeResponse>, Self::Error>>;
 
     /// The current leaders of a topic, which must exist.
     fn leaders(&self, topic: &str) -> impl Future<Output = Result<Leaders, Self::Error>>;

@@ -56,6 +56,7 @@ sent! {
     ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1;
     ShareGroupHeartbeat ShareGroupHeartbeatRequest 1..=1;
     ShareGroupDescribe ShareGroupDescribeRequest 1..=1;
+    StreamsGroupDescribe StreamsGroupDescribeRequest 0..=0;
     ShareFetch ShareFetchRequest 2..=2;
     ShareAcknowledge ShareAcknowledgeRequest 1..=1;
     DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest 0..=1;

@@ -17,7 +17,6 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 use net::client::{Client, ClientError};
-use net::streams::{DescribeRequest, DescribeResponse, DESCRIBE_KEY};
 use rt::Shard;
 
 use crate::{
@@ -302,21 +301,6 @@ impl<E: ClusterError> Cluster for Session<E> {
             connection.versions_of(&self.shard, api as i16, RESPONSE_LIMIT).await?.is_some();
         self.connections.borrow_mut().insert(Some(broker), connection);
         Ok(is_served)
-    }
-
-    async fn describe_streams(
-        &self,
-        broker: i32,
-        request: DescribeRequest,
-    ) -> Result<Option<DescribeResponse>, E> {
-        let (mut connection, mut response) = (self.find_and_take(Some(broker)).await?, None);
-        if connection.versions_of(&self.shard, DESCRIBE_KEY, RESPONSE_LIMIT).await?.is_some() {
-            let calling = connection.client.call_flexible(DESCRIBE_KEY, 0, &request);
-            response =
-                Some(in_time(&self.shard, &connection.address, RESPONSE_LIMIT, calling).await?);
-        }
-        self.connections.borrow_mut().insert(Some(broker), connection);
-        Ok(response)
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders, E> {

@@ -1,12 +1,13 @@
 //! The fields of every response, and a check of all counts before a client decodes one.
 //!
 //! A client may be pointed at anything, so it must not reserve memory for what a response only claims to have.
-//! The definitions cover the versions that the codec knows. Adjacent fields of a fixed size are joined.
+//! Adjacent fields of a fixed size are joined.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, ResponseKind};
 
 use super::{array, bytes, fixed, fixed_array, maybe, string, strings, structure, Field, Walk};
+use super::{ENDPOINT, INTERNAL_TOPIC, KEY_VALUE, TASKS, TASK_OFFSET};
 use crate::reader::Malformed;
 use crate::registry::Api;
 
@@ -69,7 +70,8 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::AddOffsetsToTxn, &[fixed(6)]),
     (ApiKey::EndTxn, &[fixed(6), fixed(10).from(5)]),
     (ApiKey::WriteTxnMarkers, &[array(&[fixed(8), array(&[string(), array(&[fixed(6)])])])]),
-    (ApiKey::TxnOffsetCommit, &[fixed(4), array(&[string(), array(&[fixed(6)])])]),
+    (ApiKey::TxnOffsetCommit, &[fixed(4), array(&[string().until(5), fixed(16).from(6),
+        array(&[fixed(6)])])]),
     (ApiKey::DescribeAcls, &[fixed(6), string(), array(&[fixed(1), string(), fixed(1),
         array(&[string(), string(), fixed(2)])])]),
     (ApiKey::CreateAcls, &[fixed(4), array(&[fixed(2), string()])]),
@@ -81,7 +83,7 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::AlterConfigs, &[fixed(4), array(&[fixed(2), string(), fixed(1), string()])]),
     (ApiKey::AlterReplicaLogDirs, &[fixed(4), array(&[string(), array(&[fixed(6)])])]),
     (ApiKey::DescribeLogDirs, &[fixed(4), fixed(2).from(3), array(&[fixed(2), string(),
-        array(&[string(), array(&[fixed(21)])]), fixed(16).from(4)])]),
+        array(&[string(), array(&[fixed(21)])]), fixed(16).from(4), fixed(1).from(5)])]),
     (ApiKey::SaslAuthenticate, &[fixed(2), string(), bytes(), fixed(8).from(1)]),
     (ApiKey::CreatePartitions, &[fixed(4), array(&[string(), fixed(2), string()])]),
     (ApiKey::CreateDelegationToken, &[fixed(2), string(), string(), string().from(3),
@@ -90,7 +92,7 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::ExpireDelegationToken, &[fixed(14)]),
     (ApiKey::DescribeDelegationToken, &[fixed(2), array(&[string(), string(), string().from(3),
         string().from(3), fixed(24), string(), bytes(), array(&[string(), string()])]), fixed(4)]),
-    (ApiKey::DeleteGroups, &[fixed(4), array(&[string(), fixed(2)])]),
+    (ApiKey::DeleteGroups, &[fixed(4), array(&[string(), fixed(2), string().from(3)])]),
     (ApiKey::ElectLeaders, &[fixed(4), fixed(2).from(1), array(&[string(), array(&[fixed(6),
         string()])])]),
     (ApiKey::IncrementalAlterConfigs, &[fixed(4), array(&[fixed(2), string(), fixed(1),
@@ -145,16 +147,27 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::ShareAcknowledge, &[fixed(6), string(), fixed(4).from(2), array(&[fixed(16),
         array(&[fixed(6), string(), structure(&[fixed(8)])])]), array(&[fixed(4), string(),
         fixed(4), string()])]),
-    (ApiKey::DescribeShareGroupOffsets, SHARE_GROUP_OFFSETS),
+    (ApiKey::StreamsGroupHeartbeat, &[fixed(6), string(), string(), fixed(8), fixed(4).until(0),
+        fixed(4), fixed(8).from(1), array(&[fixed(1), string()]), array(TASKS), array(TASKS),
+        array(TASKS), fixed(1).from(1), fixed(4), array(&[structure(ENDPOINT),
+        array(&[string(), fixed_array(4)]), array(&[string(), fixed_array(4)])])]),
+    (ApiKey::StreamsGroupDescribe, &[fixed(4), array(&[fixed(2), string(), string(), string(),
+        fixed(8), maybe(&[fixed(4), array(&[string(), strings(), strings(), array(INTERNAL_TOPIC),
+        array(INTERNAL_TOPIC)])]), array(&[string(), fixed(4), string(), string(), string(),
+        string(), fixed(4), string(), maybe(ENDPOINT), array(KEY_VALUE), array(TASK_OFFSET),
+        array(TASK_OFFSET), structure(ASSIGNMENT), structure(ASSIGNMENT), fixed(1)]), fixed(4),
+        maybe(&[array(&[string(), array(TOPOLOGY_NODE)]), array(&[structure(TOPOLOGY_NODE),
+        structure(TOPOLOGY_NODE)])]).from(1), fixed(1).from(1), string().from(1)])]),
+    (ApiKey::DescribeShareGroupOffsets, &[fixed(4), array(&[string(), array(&[string(), fixed(16),
+        array(&[fixed(16), fixed(8).from(1), fixed(2), string()])]), fixed(2), string()])]),
     (ApiKey::AlterShareGroupOffsets, &[fixed(6), string(), array(&[string(), fixed(16),
         array(&[fixed(6), string()])])]),
     (ApiKey::DeleteShareGroupOffsets, &[fixed(6), string(), array(&[string(), fixed(18),
         string()])]),
 ];
 
-#[rustfmt::skip]
-pub(super) const SHARE_GROUP_OFFSETS: &[Field] = &[fixed(4), array(&[string(), array(&[string(),
-    fixed(16), array(&[fixed(16), fixed(8).from(1), fixed(2), string()])]), fixed(2), string()])];
+const ASSIGNMENT: &[Field] = &[array(TASKS), array(TASKS), array(TASKS)];
+const TOPOLOGY_NODE: &[Field] = &[string(), fixed(1), strings(), string(), strings(), strings()];
 
 pub(super) fn fields(key: ApiKey) -> Option<&'static [Field]> {
     RESPONSES.iter().find(|(known, _)| *known == key).map(|(_, fields)| *fields)
@@ -168,6 +181,5 @@ pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<(), Malformed> {
 /// Checks a body, and decodes it.
 pub fn decode(api: &Api, version: i16, body: &mut Bytes) -> Result<ResponseKind, Malformed> {
     check(api, version, body.chunk())?;
-    *body = super::newer::response_for_codec(api, version, std::mem::take(body))?;
-    ResponseKind::decode(api.key, body, version.min(api.codec_max)).map_err(|_| Malformed)
+    ResponseKind::decode(api.key, body, version).map_err(|_| Malformed)
 }

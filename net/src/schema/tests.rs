@@ -24,7 +24,7 @@ proptest! {
                 let body = body(api, version, &choices);
                 prop_assert!(check(api, version, &body).is_ok(), "{} {}", api.name(), version);
                 let mut rest = body.clone();
-                let decoded = newer::decode_request(api, version, &mut rest);
+                let decoded = decode(api, version, &mut rest);
                 prop_assert!(decoded.is_ok(), "{} {version}: {:?}", api.name(), decoded.err());
                 prop_assert!(rest.is_empty(), "{} {version}: {} left", api.name(), rest.len());
                 for length in 0..body.len() {
@@ -38,7 +38,7 @@ proptest! {
     fn definitions_of_responses_agree_with_the_codec(choices in proptest::collection::vec(any::<u8>(), 1..64)) {
         let palette = Palette { strings: &["", "xy"], blobs: &[b"", b"\x01\x02\x03"] };
         for api in registry::advertised() {
-            for version in api.served_min..=api.max.min(api.codec_max) {
+            for version in api.served_min..=api.max {
                 let body = sample::response(api, version, &choices, &palette).expect("a shape");
                 let mut rest = body.clone();
                 prop_assert!(responses::decode(api, version, &mut rest).is_ok(), "{} {version}", api.name());
@@ -59,7 +59,7 @@ proptest! {
         for api in registry::advertised() {
             if check(api, api.max, &garbage).is_ok() {
                 let mut bytes = Bytes::copy_from_slice(&garbage);
-                let _ = newer::decode_request(api, api.max, &mut bytes);
+                let _ = decode(api, api.max, &mut bytes);
             }
         }
     }

@@ -100,7 +100,7 @@ fn api_versions(error: ErrorCode) -> ApiVersionsResponse {
         ApiVersion::default()
             .with_api_key(api.key as i16)
             .with_min_version(api.min)
-            .with_max_version(api.codec_max)
+            .with_max_version(api.max)
     });
     ApiVersionsResponse::default().with_error_code(error.code()).with_api_keys(rows.collect())
 }

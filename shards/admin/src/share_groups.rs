@@ -11,7 +11,6 @@ use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShar
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use net::schema::newer::{FIRST_FIELD, OWN_FIELD};
 use net::{ApiKey, ErrorCode};
 
 use crate::groups::{Committed, Group, Member, Undescribed};
@@ -112,15 +111,17 @@ pub async fn details<C: Cluster>(
     }
     for topic in found.topics {
         for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.start_offset >= 0) {
-            let number = |tag, index: usize| {
-                let bytes = it.unknown_tagged_fields.get(&tag)?.get(8 * index..)?.first_chunk()?;
+            let number = |index: usize| {
+                let waits = it.unknown_tagged_fields.get(&net::SHARE_WAITS_TAG)?;
+                let bytes = waits.get(8 * index..)?.first_chunk()?;
                 Some(i64::from_be_bytes(*bytes)).filter(|number| *number >= 0)
             };
-            let progress = Progress { start_offset: it.start_offset, lag: number(FIRST_FIELD, 0) };
-            let waits = number(OWN_FIELD, 0).map(|records| Waits {
+            let progress =
+                Progress { start_offset: it.start_offset, lag: (it.lag >= 0).then_some(it.lag) };
+            let waits = number(0).map(|records| Waits {
                 records,
-                blocking_offset: number(OWN_FIELD, 1),
-                blocked_records: number(OWN_FIELD, 2).unwrap_or(0),
+                blocking_offset: number(1),
+                blocked_records: number(2).unwrap_or(0),
             });
             all.insert((topic.topic_name.to_string(), it.partition_index), (progress, waits));
         }

@@ -2,8 +2,9 @@
 
 use client::{checked, text, Cluster};
 use coordinators::consumer_groups::streams_protocol::{ASSIGNOR, STREAMS};
-use net::streams::{DescribeRequest, TaskIds};
-use net::ErrorCode;
+use kafka_protocol::messages::streams_group_describe_response::TaskIds;
+use kafka_protocol::messages::StreamsGroupDescribeRequest;
+use net::{ApiKey, ErrorCode};
 
 use crate::groups::{Group, Member, Undescribed};
 use crate::only;
@@ -15,11 +16,11 @@ pub(crate) async fn describe<C: Cluster>(
     broker: i32,
     group: &str,
 ) -> Result<Result<Group, Undescribed>, C::Error> {
-    let request =
-        DescribeRequest { group_ids: vec![group.to_owned()], ..DescribeRequest::default() };
-    let Some(response) = cluster.describe_streams(broker, request).await? else {
+    if !cluster.serves(broker, ApiKey::StreamsGroupDescribe).await? {
         return Ok(Err(Undescribed::Unknown));
-    };
+    }
+    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![text(group)]);
+    let response = cluster.request(Some(broker), request).await?;
     let what = format!("group `{group}`");
     let found = only(&what, response.groups)?;
     match found.error_code {
@@ -27,26 +28,30 @@ pub(crate) async fn describe<C: Cluster>(
         code if code == ErrorCode::TopicAuthorizationFailed.code() => {
             return Ok(Err(Undescribed::Hidden))
         }
-        code => checked(&what, code, found.error_message.as_deref().map(text).as_ref())?,
+        code => checked(&what, code, found.error_message.as_ref())?,
     }
     let subtopologies = found.topology.and_then(|it| it.subtopologies).unwrap_or_default();
     let partitions = |tasks: &TaskIds| {
         let topics = subtopologies
             .iter()
-            .filter(|it| it.id == tasks.subtopology_id)
-            .flat_map(|it| it.inputs());
-        Vec::from_iter(topics.map(|topic| (topic.clone(), tasks.partitions.clone())))
+            .filter(|it| it.subtopology_id == tasks.subtopology_id)
+            .flat_map(|it| {
+                it.source_topics
+                    .iter()
+                    .chain(it.repartition_source_topics.iter().map(|it| &it.name))
+            });
+        Vec::from_iter(topics.map(|topic| (topic.to_string(), tasks.partitions.clone())))
     };
     let members = found.members.into_iter().map(|it| Member {
         assignment: it.assignment.active_tasks.iter().flat_map(partitions).collect(),
-        member_id: it.member_id,
-        instance_id: it.instance_id,
-        client_id: it.client_id,
-        host: it.client_host,
+        member_id: it.member_id.to_string(),
+        instance_id: it.instance_id.map(|id| id.to_string()),
+        client_id: it.client_id.to_string(),
+        host: it.client_host.to_string(),
     });
     Ok(Ok(Group {
         kind: STREAMS,
-        state: found.group_state,
+        state: found.group_state.to_string(),
         assignor: ASSIGNOR.to_owned(),
         members: members.collect(),
     }))

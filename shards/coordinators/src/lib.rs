@@ -6,6 +6,7 @@
 //! are in synchronous state machines; the broker provides the log to which they write ([`journal`]).
 
 pub mod consumer_groups;
+mod flexible;
 pub mod journal;
 mod led;
 pub mod pattern;

@@ -74,6 +74,7 @@ fn estimate(broker: &Broker, request: &Request) -> usize {
         | Q::DescribeGroups(_)
         | Q::ConsumerGroupDescribe(_)
         | Q::ShareGroupDescribe(_)
+        | Q::StreamsGroupDescribe(_)
         | Q::DescribeShareGroupOffsets(_) => groups(),
         Q::ListTransactions(_) | Q::DescribeTransactions(_) => kept.transactions.used() as usize,
         Q::DescribeProducers(_) => kept.producers.used() as usize * PRODUCER_BYTES,

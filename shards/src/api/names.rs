@@ -1,13 +1,9 @@
 //! Checks topic names, and converts between this broker's types and those of the codec. Any shard.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::NodeId;
 use metadata::{Image, Topic, TopicId};
-use net::schema::newer::FIRST_FIELD;
 use net::ErrorCode;
 use uuid::Uuid;
 
@@ -58,16 +54,15 @@ pub(super) fn broker_ids(nodes: impl IntoIterator<Item = NodeId>) -> Vec<BrokerI
     nodes.into_iter().map(broker_id).collect()
 }
 
-/// The topic that an element of a request names. With `by_id` its id is a field that the codec does not know.
+/// The topic that an element of a request names. Newer versions have only its id.
 pub(crate) fn topic_in<'a>(
     image: &'a Image,
     name: &str,
-    fields: &BTreeMap<i32, Bytes>,
+    id: Uuid,
     by_id: bool,
 ) -> Result<&'a Topic, ErrorCode> {
-    let id = || Uuid::from_slice(fields.get(&FIRST_FIELD)?).ok();
     let found = match by_id {
-        true => id().and_then(|id| image.topic_by_id(TopicId(id))).ok_or(ErrorCode::UnknownTopicId),
+        true => image.topic_by_id(TopicId(id)).ok_or(ErrorCode::UnknownTopicId),
         false => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
     };
     found.map(|topic| &**topic)

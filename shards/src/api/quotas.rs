@@ -237,7 +237,7 @@ fn raise_throttle_time(answer: &mut Answer, ms: i32) {
     raise! {
         Metadata ListOffsets OffsetForLeaderEpoch FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
         ConsumerGroupHeartbeat OffsetCommit OffsetFetch InitProducerId AddPartitionsToTxn AddOffsetsToTxn
-        TxnOffsetCommit EndTxn ShareGroupHeartbeat DescribeGroups ListGroups DescribeConfigs
+        TxnOffsetCommit EndTxn ShareGroupHeartbeat StreamsGroupHeartbeat DescribeGroups ListGroups DescribeConfigs
     }
 }
 

@@ -1,23 +1,24 @@
 //! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), versions 0 and 1 (KIP-1071).
 //!
-//! They encode their own responses, so they ask the [`Caller`] themselves. Departures: internal topics are created
+//! They ask the [`Caller`] themselves, because a topology names the topics. Departures: internal topics are created
 //! before the response that reports them as missing, and a member of an unknown group receives UNKNOWN_MEMBER_ID, so
 //! that it joins again. A group that is named twice is described once.
 
-use coordinators::consumer_groups::streams_protocol::{StreamsError, StreamsHeartbeat};
+use coordinators::consumer_groups::streams_protocol::status::MISSING_INTERNAL_TOPICS;
+use coordinators::consumer_groups::streams_protocol::{
+    StreamsError, StreamsHeartbeat, TopicInfo, Topology,
+};
 use coordinators::consumer_groups::types::GroupError;
 use indexmap::IndexSet;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicName,
+};
 use metadata::access::Resource::{Group, Topic};
 use metadata::QUEUES_LEVEL;
-use net::flexible::Flexible;
-use net::streams::status::MISSING_INTERNAL_TOPICS;
-use net::streams::{
-    Body, DescribeRequest, DescribeResponse, DescribedGroup, HeartbeatRequest, HeartbeatResponse,
-    TopicInfo,
-};
-use net::{Answer, ApiKey, ErrorCode, LocalFuture, Request, ResponseKind};
+use net::{Answer, ApiKey, ErrorCode, Request, ResponseKind};
 
 use super::errors::Refusal;
 use super::groups::{
@@ -25,7 +26,7 @@ use super::groups::{
 };
 use super::names::{check_topic_name, topic_name};
 use super::topics::metadata::NO_OPERATIONS;
-use super::{answer_memory, quotas, Caller};
+use super::Caller;
 use crate::config::group_settings::GroupSettings;
 use crate::shard::Broker;
 
@@ -37,49 +38,29 @@ const CREATION_TIMEOUT_MS: i32 = 5000;
 const CREATION_VERSION: i16 = 7;
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
-pub fn answer(broker: Broker, request: Request, body: Body) -> LocalFuture<Answer> {
-    answer_memory::reserve(broker, request, |broker, request| {
-        quotas::charge_time(broker, request, |broker, request| {
-            Box::pin(async move {
-                let encoded = match body {
-                    Body::Heartbeat(body) => {
-                        heartbeat(&broker, &request, *body).await.encode(request.version)
-                    }
-                    Body::Describe(body) => {
-                        describe(&broker, &request, body).await.encode(request.version)
-                    }
-                };
-                Answer::Encoded(vec![encoded.freeze()])
-            })
-        })
-    })
-}
-
-async fn heartbeat(
-    broker: &Broker,
-    request: &Request,
-    body: HeartbeatRequest,
-) -> HeartbeatResponse {
-    send_heartbeat(broker, request, body).await.unwrap_or_else(|refusal| {
-        broker.stats().count_error(&request.context, request.api_key, refusal.code.code());
-        HeartbeatResponse {
-            error_code: refusal.code.code(),
-            error_message: refusal.message,
-            acceptable_recovery_lag: -1,
-            status: Some(Vec::new()),
-            ..HeartbeatResponse::default()
-        }
-    })
+pub async fn heartbeat(
+    broker: Broker,
+    request: Request,
+    body: StreamsGroupHeartbeatRequest,
+) -> Answer {
+    let response = send_heartbeat(&broker, &request, body).await.unwrap_or_else(|refusal| {
+        StreamsGroupHeartbeatResponse::default()
+            .with_error_code(refusal.code.code())
+            .with_error_message(refusal.message.map(wire))
+            .with_status(Some(Vec::new()))
+    });
+    Answer::Message(response.into())
 }
 
 async fn send_heartbeat(
     broker: &Broker,
     request: &Request,
-    body: HeartbeatRequest,
-) -> Result<HeartbeatResponse, Refusal> {
-    let (group, member_id) = (body.group_id.clone(), body.member_id.clone());
+    mut body: StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
+    let (group, member_id) = (owned(&body.group_id), body.member_id.clone());
+    let topology = body.topology.take().map(Topology::from);
     let caller = admit(broker, request, &group)?;
-    for name in body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| it.topics()) {
+    for name in topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| it.topics()) {
         if check_topic_name(name).is_err() || metadata::is_internal(name) {
             let text = format!("A topology cannot use the topic name {name:.255}.");
             return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, text));
@@ -92,6 +73,7 @@ async fn send_heartbeat(
     let settings = GroupSettings::of(&broker.options().settings, &image, &group);
     let beat = StreamsHeartbeat {
         request: body,
+        topology,
         client_id: request.client_id.as_ref().map(owned).unwrap_or_default(),
         client_host: client_host(&request.context),
         session_timeout_ms: settings.number("streams.session.timeout.ms"),
@@ -111,17 +93,17 @@ async fn send_heartbeat(
             Refusal::new(ErrorCode::StreamsInvalidTopology, text)
         }
     })?;
-    let mut response =
-        HeartbeatResponse { member_id, acceptable_recovery_lag: -1, ..outcome.response };
+    let mut response = outcome.response.with_member_id(member_id);
     if response.member_epoch > 0 {
         response.heartbeat_interval_ms = settings.number("streams.heartbeat.interval.ms");
         response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
         response.acceptable_recovery_lag = ACCEPTABLE_RECOVERY_LAG;
     }
     if let Some(status) =
-        response.status.iter_mut().flatten().find(|it| it.code == MISSING_INTERNAL_TOPICS)
+        response.status.iter_mut().flatten().find(|it| it.status_code == MISSING_INTERNAL_TOPICS)
     {
-        status.detail.extend(create(broker, request, outcome.missing_topics).await);
+        let failure = create(broker, request, outcome.missing_topics).await.unwrap_or_default();
+        status.status_detail = wire(format!("{}{failure}", status.status_detail));
     }
     Ok(response)
 }
@@ -173,31 +155,26 @@ async fn create(broker: &Broker, request: &Request, topics: Vec<TopicInfo>) -> O
     ))
 }
 
-async fn describe(broker: &Broker, request: &Request, body: DescribeRequest) -> DescribeResponse {
-    let mut response = DescribeResponse::default();
-    for group_id in IndexSet::<String>::from_iter(body.group_ids) {
-        let described = match describe_one(
-            broker,
-            request,
-            &group_id,
-            body.include_authorized_operations,
-        )
-        .await
-        {
+pub async fn describe(
+    broker: Broker,
+    request: Request,
+    body: StreamsGroupDescribeRequest,
+) -> Answer {
+    let mut response = StreamsGroupDescribeResponse::default();
+    for group_id in IndexSet::<GroupId>::from_iter(body.group_ids) {
+        let found = describe_one(&broker, &request, &group_id, body.include_authorized_operations);
+        let described = match found.await {
             Ok(group) if body.include_topology_description => {
-                DescribedGroup { topology_description_status: DESCRIPTION_NOT_STORED, ..group }
+                group.with_topology_description_status(DESCRIPTION_NOT_STORED)
             }
             Ok(group) => group,
-            Err(refusal) => DescribedGroup {
-                error_code: refusal.code.code(),
-                error_message: refusal.message,
-                authorized_operations: NO_OPERATIONS,
-                ..DescribedGroup::default()
-            },
+            Err(refusal) => DescribedGroup::default()
+                .with_error_code(refusal.code.code())
+                .with_error_message(refusal.message.map(wire)),
         };
-        response.groups.push(DescribedGroup { group_id, ..described });
+        response.groups.push(described.with_group_id(group_id));
     }
-    response
+    Answer::Message(response.into())
 }
 
 async fn describe_one(
@@ -216,11 +193,18 @@ async fn describe_one(
     if let Some(caller) = caller {
         caller.mask(&mut group.authorized_operations, Group, name);
         let subtopologies = group.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());
-        if !subtopologies.flat_map(|it| it.topics()).all(|topic| caller.may(Topic, topic)) {
+        if !subtopologies.flat_map(topics).all(|topic| caller.may(Topic, topic)) {
             return Err(Refusal::bare(ErrorCode::TopicAuthorizationFailed));
         }
     }
     Ok(group)
+}
+
+fn topics(subtopology: &Subtopology) -> impl Iterator<Item = &TopicName> {
+    let internal =
+        subtopology.state_changelog_topics.iter().chain(&subtopology.repartition_source_topics);
+    let named = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
+    named.chain(internal.map(|it| &it.name))
 }
 
 /// Checks the format level and the permission on the group.

@@ -14,7 +14,8 @@ use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
 use super::{
-    audit, cluster, configs, error_codes, groups, records, share, topics, transactions, Admin,
+    audit, cluster, configs, error_codes, groups, records, share, streams, topics, transactions,
+    Admin,
 };
 use crate::shard::Broker;
 
@@ -61,7 +62,13 @@ fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> Loc
             counted(broker.clone(), key, records::describe_producers::handle(broker, request, body))
         }
         RequestKind::DescribeLogDirs(body) => {
-            counted(broker.clone(), key, cluster::describe_log_dirs::handle(broker, request, body))
+            counted(broker.clone(), key, cluster::describe_log_dirs::handle(broker, body))
+        }
+        RequestKind::StreamsGroupHeartbeat(body) => {
+            counted(broker.clone(), key, streams::heartbeat(broker, request, body))
+        }
+        RequestKind::StreamsGroupDescribe(body) => {
+            counted(broker.clone(), key, streams::describe(broker, request, body))
         }
         other => counted(broker.clone(), key, groups_and_admin(broker, request, other)),
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::ProduceRequest;
 use metadata::access::Rate;
 use net::produce::{ProduceQueue, Reply, Start};
 use net::service::Proofs;
-use net::{streams, Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request};
+use net::{Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request};
 
 use crate::api;
 use crate::api::quotas::Quota;
@@ -41,10 +41,6 @@ impl net::Service for Service {
             true => listings::answer(self.broker.clone(), request),
             false => answer(&self.broker, request),
         }
-    }
-
-    fn call_streams(&self, request: Request, body: streams::Body) -> LocalFuture<Answer> {
-        answer_streams(&self.broker, request, body)
     }
 
     fn produce_queue(&self, context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
@@ -106,19 +102,8 @@ impl ProduceQueue for Produces {
 pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
     match broker.keeps_clients_out() {
         false => api::answer(broker.clone(), request),
-        true => Box::pin(when_open(broker.clone(), request, api::answer)),
+        true => Box::pin(when_open(broker.clone(), request)),
     }
-}
-
-/// The same for a request to a streams group.
-pub fn answer_streams(
-    broker: &Broker,
-    request: Request,
-    body: streams::Body,
-) -> LocalFuture<Answer> {
-    Box::pin(when_open(broker.clone(), request, |broker, request| {
-        api::streams::answer(broker, request, body)
-    }))
 }
 
 /// The same for the broker's own HTTP paths.
@@ -127,11 +112,7 @@ pub fn answer_http(broker: &Broker, request: HttpRequest) -> LocalFuture<HttpAns
 }
 
 /// Clients connect again after a closed connection.
-async fn when_open(
-    broker: Broker,
-    request: Request,
-    handle: impl FnOnce(Broker, Request) -> LocalFuture<Answer>,
-) -> Answer {
+async fn when_open(broker: Broker, request: Request) -> Answer {
     let until = broker.shard().now() + OPENING_WAIT;
     // A later Produce request must not find the cluster open before this one does.
     request.context.delays_next_request.set(true);
@@ -144,5 +125,5 @@ async fn when_open(
             reason: "the cluster waits for its restore: see `chronik-server backup status`",
         };
     }
-    handle(broker, request).await
+    api::answer(broker, request).await
 }

@@ -156,7 +156,10 @@ fn share_and_streams_groups_are_refused_until_the_level_is_raised() {
         let streamed =
             crate::queues::streams_heartbeat(&mut wire, &requests::streams::join("app", "a", "t"));
         let message = shared.error_message.map(|it| it.to_string());
-        [(shared.error_code, message), (streamed.error_code, streamed.error_message)]
+        [
+            (shared.error_code, message),
+            (streamed.error_code, streamed.error_message.map(|it| it.to_string())),
+        ]
     };
     assert!(join()
         .iter()

@@ -5,10 +5,8 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::protocol::Request;
-use net::flexible::Flexible;
 
 use crate::cluster::Cluster;
-use crate::queues::streams_request;
 use crate::support::wire::Wire;
 use crate::support::{Broker, PATIENCE};
 
@@ -32,16 +30,6 @@ impl Nodes {
         error: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
         self.repeat(|wire| wire.request(version, request), error)
-    }
-
-    /// The same for a request of streams groups.
-    pub fn ask_streams<R: Flexible + Debug>(
-        &self,
-        key: i16,
-        request: &impl Flexible,
-        error: impl Fn(&R) -> i16,
-    ) -> R {
-        self.repeat(|wire| streams_request(wire, key, request), error)
     }
 
     /// The port of the node that leads partition 0.

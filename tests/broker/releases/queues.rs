@@ -3,10 +3,12 @@
 //! No request describes the state of a share group's single records, so [`go_on`] checks that by
 //! what is delivered.
 
-use kafka_protocol::messages::ShareGroupDescribeRequest;
-use net::streams::{
-    DescribeRequest, DescribeResponse, DescribedGroup, Endpoint, HeartbeatRequest,
-    HeartbeatResponse, KeyValue, TaskIds, TopicInfo, DESCRIBE_KEY, HEARTBEAT_KEY,
+use kafka_protocol::messages::streams_group_describe_response::{
+    DescribedGroup, KeyValue, TaskIds,
+};
+use kafka_protocol::messages::streams_group_heartbeat_request::Endpoint;
+use kafka_protocol::messages::{
+    ShareGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
 use requests::share::{self, ACCEPT, REJECT, RELEASE};
 use requests::{streams, text};
@@ -52,23 +54,17 @@ fn store_share_group(nodes: &Nodes) {
 
 fn store_streams_group(nodes: &Nodes) {
     alter(nodes, GROUP, APPLICATION, "streams.num.standby.replicas", "1");
-    let pair = |key: &str, value: &str| vec![KeyValue { key: key.into(), value: value.into() }];
-    let mut join = HeartbeatRequest {
-        instance_id: Some("first".into()),
-        rack_id: Some("fra".into()),
-        user_endpoint: Some(Endpoint { host: "app.example".into(), port: 7070 }),
-        client_tags: Some(pair("zone", "a")),
-        ..streams::join(APPLICATION, "a", JOBS)
-    };
+    let mut join = streams::join(APPLICATION, "a", JOBS)
+        .with_instance_id(Some("first".into()))
+        .with_rack_id(Some("fra".into()))
+        .with_user_endpoint(Some(message!(Endpoint { host: "app.example".into(), port: 7070 })))
+        .with_client_tags(Some(vec![streams::pair("zone", "a")]));
     let subtopologies = &mut join.topology.as_mut().unwrap().subtopologies;
-    let repartition = TopicInfo { name: "app-repartition".into(), ..TopicInfo::default() };
-    subtopologies[0].state_changelog_topics[0].configs = pair("cleanup.policy", "compact");
+    let repartition = streams::internal_topic("app-repartition").with_partitions(2);
+    subtopologies[0].state_changelog_topics[0].topic_configs =
+        vec![streams::pair("cleanup.policy", "compact")];
     subtopologies[0].repartition_sink_topics = vec![repartition.name.clone()];
-    subtopologies.push(net::streams::Subtopology {
-        id: "1".into(),
-        repartition_source_topics: vec![TopicInfo { partitions: 2, ..repartition }],
-        ..Default::default()
-    });
+    subtopologies.push(streams::subtopology("1").with_repartition_source_topics(vec![repartition]));
     let mut response = heartbeat(nodes, &join);
     eventually("the member has its tasks", || {
         response = heartbeat(nodes, &streams::stay(APPLICATION, "a", response.member_epoch));
@@ -95,11 +91,11 @@ pub fn members(nodes: &Nodes) -> Vec<String> {
     }
     let group = describe_streams_group(nodes);
     for it in group.topology.unwrap().subtopologies.unwrap() {
-        let start = format!("topology {APPLICATION} {}", it.id);
+        let start = format!("topology {APPLICATION} {}", it.subtopology_id);
         lines.push(format!("{start} {:?} {:?}", it.source_topics, it.repartition_sink_topics));
         for topic in it.state_changelog_topics.iter().chain(&it.repartition_source_topics) {
-            let configs = pairs(&topic.configs);
-            lines.push(format!("{start} {} {} {configs:?}", topic.name, topic.partitions));
+            let configs = pairs(&topic.topic_configs);
+            lines.push(format!("{start} {} {} {configs:?}", *topic.name, topic.partitions));
         }
     }
     for it in group.members {
@@ -149,14 +145,15 @@ pub fn start_offset(nodes: &Nodes) -> i64 {
     response.groups[0].topics[0].partitions[0].start_offset
 }
 
-fn heartbeat(nodes: &Nodes, request: &HeartbeatRequest) -> HeartbeatResponse {
-    nodes.ask_streams(HEARTBEAT_KEY, request, |it: &HeartbeatResponse| it.error_code)
+fn heartbeat(
+    nodes: &Nodes,
+    request: &StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    nodes.ask(1, request, |it| it.error_code)
 }
 
 fn describe_streams_group(nodes: &Nodes) -> DescribedGroup {
-    let request = DescribeRequest { group_ids: vec![APPLICATION.into()], ..Default::default() };
-    let error = |it: &DescribeResponse| it.groups[0].error_code;
-    nodes.ask_streams(DESCRIBE_KEY, &request, error).groups.remove(0)
+    nodes.ask(1, &streams::describe([APPLICATION]), |it| it.groups[0].error_code).groups.remove(0)
 }
 
 fn pairs(all: &[KeyValue]) -> Vec<(&str, &str)> {

@@ -46,16 +46,11 @@ impl Connection {
 
     /// A frame of header and `body`; gives the correlation id.
     pub fn send(&mut self, key: ApiKey, version: i16, body: &[u8]) -> i32 {
-        self.send_as(key as i16, key, version, body)
-    }
-
-    /// The same for the API with this number, whose header is that of `key`.
-    pub fn send_as(&mut self, number: i16, key: ApiKey, version: i16, body: &[u8]) -> i32 {
         let id = self.next_id;
         self.next_id += 1;
         let mut request = BytesMut::new();
         RequestHeader::default()
-            .with_request_api_key(number)
+            .with_request_api_key(key as i16)
             .with_request_api_version(version)
             .with_correlation_id(id)
             .with_client_id(Some(StrBytes::from_static_str("differential")))

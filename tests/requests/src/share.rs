@@ -1,4 +1,4 @@
-//! The requests of share groups, in the versions that the codec knows.
+//! The requests of share groups.
 
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::share_fetch_request::{
@@ -62,13 +62,8 @@ pub fn describe_offsets(group: &str) -> DescribeShareGroupOffsetsRequest {
     DescribeShareGroupOffsetsRequest::default().with_groups(vec![group])
 }
 
-/// The start offset and the lag of each partition in a response of version 1, whose lag the client gives as a tagged field.
+/// The start offset and the lag of each partition in a response of version 1.
 pub fn lags(response: &DescribeShareGroupOffsetsResponse) -> Vec<(i64, i64)> {
     let partitions = response.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
-    let lag = |field: &[u8]| i64::from_be_bytes(field.try_into().expect("eight bytes"));
-    partitions
-        .map(|it| {
-            (it.start_offset, it.unknown_tagged_fields.values().next().map_or(-1, |it| lag(it)))
-        })
-        .collect()
+    partitions.map(|it| (it.start_offset, it.lag)).collect()
 }

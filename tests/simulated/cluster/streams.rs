@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::streams::{HeartbeatRequest, HeartbeatResponse, TaskIds, HEARTBEAT_KEY};
+use kafka_protocol::messages::streams_group_heartbeat_request::TaskIds;
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use rt::sim::CrashKind;
 
 use crate::cluster::client::{coordinator_request, ClusterClient};
@@ -135,33 +136,32 @@ async fn run(client: ClusterClient, history: Shared, group: Rc<RefCell<Group>>, 
 }
 
 /// The topology has no state, so the group creates no topics.
-fn heartbeat(name: &str, member: &Member) -> HeartbeatRequest {
+fn heartbeat(name: &str, member: &Member) -> StreamsGroupHeartbeatRequest {
     if member.epoch == 0 {
         let mut join = requests::streams::join(GROUP, name, TOPIC);
         join.topology.as_mut().unwrap().subtopologies[0].state_changelog_topics.clear();
         return join;
     }
     let partitions = member.tasks.iter().copied().collect();
-    HeartbeatRequest {
-        active_tasks: Some(vec![TaskIds { subtopology_id: "0".into(), partitions }]),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        ..requests::streams::stay(GROUP, name, member.epoch)
-    }
+    let tasks = TaskIds::default().with_subtopology_id("0".into()).with_partitions(partitions);
+    requests::streams::stay(GROUP, name, member.epoch)
+        .with_active_tasks(Some(vec![tasks]))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()))
 }
 
 /// Keeps to a coordinator for as long as that responds, even if it was replaced.
 async fn send(
     client: &ClusterClient,
     coordinator: &mut Option<usize>,
-    request: &HeartbeatRequest,
-) -> Result<HeartbeatResponse, Broken> {
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, Broken> {
     if coordinator.is_none() {
         let found = client.ask(client.any_node(), &coordinator_request(GROUP), 4).await?;
         *coordinator = found.coordinators.first().and_then(|it| it.node_id.0.try_into().ok());
     }
     let mut connection = client.connect(coordinator.ok_or(Broken)?).await?;
-    let call = connection.call_flexible(HEARTBEAT_KEY, 1, request);
+    let call = connection.call(request, 1);
     client.shard.timeout(PATIENCE, call).await.or(Err(Broken))?.or(Err(Broken))
 }
 

@@ -18,7 +18,6 @@ use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{
     ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
-use net::schema::newer::FIRST_FIELD;
 use net::StrBytes;
 use rt::{Either, Instant, Notify};
 use uuid::Uuid;
@@ -37,7 +36,7 @@ const RESPONSE_BYTES: i32 = 8 << 20;
 const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 const ACCEPT: i8 = 1;
 /// The acquire mode that never exceeds the number of records (KIP-1206).
-const RECORD_LIMIT: &[u8] = &[1];
+const RECORD_LIMIT: i8 = 1;
 
 /// Processes a range of offsets in some batches, and returns the first offset that it has not
 /// processed. It lowers the number of records that are still wanted; 0 ends the work.
@@ -249,7 +248,7 @@ impl Shared {
             .with_max_records(records)
             .with_batch_size(records)
             .with_topics(topics)
-            .with_unknown_tagged_field(FIRST_FIELD, Bytes::from_static(RECORD_LIMIT));
+            .with_share_acquire_mode(RECORD_LIMIT);
         let response = self.metadata.session.request(Some(leader), request).await?;
         checked(&self.coordinator.what(), response.error_code, None)?;
         let mut topics = Vec::new();

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use kafka_protocol::messages::*;
 use metadata::access::Resource::{Cluster, Group, Topic, TransactionalId};
 use metadata::access::CLUSTER_NAME;
+use uuid::Uuid;
 
 use super::caller::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
 use super::{take_denied, Caller, Verdict};
@@ -135,7 +135,7 @@ pub(super) fn commit(caller: Caller, request: &mut OffsetCommitRequest) -> Verdi
     let code = if has_group { TOPIC_DENIED } else { GROUP_DENIED };
     let by_id = caller.version >= TOPIC_IDS_SINCE;
     let denied = take_denied(&mut request.topics, |it| {
-        has_group && may_use_topic(&caller, &it.name, &it.unknown_tagged_fields, by_id)
+        has_group && may_use_topic(&caller, &it.name, it.topic_id, by_id)
     });
     let denied = denied.map(move |topic| {
         let partitions = topic.partitions.iter().map(|it| {
@@ -146,7 +146,7 @@ pub(super) fn commit(caller: Caller, request: &mut OffsetCommitRequest) -> Verdi
         });
         message!(OffsetCommitResponseTopic {
             name: topic.name,
-            unknown_tagged_fields: topic.unknown_tagged_fields,
+            topic_id: topic.topic_id,
             partitions: partitions.collect()
         })
     });
@@ -196,9 +196,7 @@ pub(super) fn fetch_of_several(caller: Caller, request: &mut OffsetFetchRequest)
     let mut topics = BTreeMap::<GroupId, Vec<_>>::new();
     for group in &mut request.groups {
         let Some(asked) = &mut group.topics else { continue };
-        let denied = take_denied(asked, |it| {
-            may_use_topic(&caller, &it.name, &it.unknown_tagged_fields, by_id)
-        });
+        let denied = take_denied(asked, |it| may_use_topic(&caller, &it.name, it.topic_id, by_id));
         topics.entry(group.group_id.clone()).or_default().extend(denied.map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|index| {
                 message!(OffsetFetchResponsePartitions {
@@ -209,7 +207,7 @@ pub(super) fn fetch_of_several(caller: Caller, request: &mut OffsetFetchRequest)
             });
             message!(OffsetFetchResponseTopics {
                 name: topic.name,
-                unknown_tagged_fields: topic.unknown_tagged_fields,
+                topic_id: topic.topic_id,
                 partitions: partitions.collect()
             })
         }));
@@ -217,7 +215,7 @@ pub(super) fn fetch_of_several(caller: Caller, request: &mut OffsetFetchRequest)
     amend!(OffsetFetch, |answer| {
         for group in &mut answer.groups {
             group.topics.retain(|topic| {
-                let name = name_of(&caller, &topic.name, &topic.unknown_tagged_fields, by_id);
+                let name = name_of(&caller, &topic.name, topic.topic_id, by_id);
                 let has_no_offsets = || topic.partitions.iter().all(|it| it.error_code != 0);
                 name.map_or_else(has_no_offsets, |name| caller.sees(Topic, name))
             });
@@ -244,26 +242,14 @@ pub(super) fn delete_offsets(caller: Caller, request: &mut OffsetDeleteRequest) 
     amend!(OffsetDelete, |answer| answer.topics.extend(denied))
 }
 
-type NewerFields = BTreeMap<i32, Bytes>;
-
 /// An unknown id passes, and the handler refuses it.
-pub(super) fn may_use_topic(
-    caller: &Caller,
-    name: &TopicName,
-    fields: &NewerFields,
-    by_id: bool,
-) -> bool {
-    name_of(caller, name, fields, by_id).is_none_or(|name| caller.may(Topic, name))
+pub(super) fn may_use_topic(caller: &Caller, name: &TopicName, id: Uuid, by_id: bool) -> bool {
+    name_of(caller, name, id, by_id).is_none_or(|name| caller.may(Topic, name))
 }
 
-fn name_of<'a>(
-    caller: &'a Caller,
-    name: &'a TopicName,
-    fields: &NewerFields,
-    by_id: bool,
-) -> Option<&'a str> {
+fn name_of<'a>(caller: &'a Caller, name: &'a TopicName, id: Uuid, by_id: bool) -> Option<&'a str> {
     match by_id {
-        true => Some(&topic_in(&caller.image, name, fields, true).ok()?.name),
+        true => Some(&topic_in(&caller.image, name, id, true).ok()?.name),
         false => Some(name),
     }
 }

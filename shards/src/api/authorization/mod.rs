@@ -5,6 +5,7 @@
 //! caller may not see. A request without a row or without a screen closes its connection.
 //!
 //! Produce, Fetch, ShareFetch and ShareAcknowledge encode their own answers, so their handlers ask the [`Caller`] themselves.
+//! So do those of streams groups.
 //!
 //! Unknown topic ids pass a screen. So a handler must resolve ids before it first waits, with the same image.
 
@@ -102,6 +103,7 @@ fn screen(caller: Caller, body: &mut RequestKind) -> Verdict {
     let Some(needs) = table::needs(caller.api) else { return Verdict::Close };
     match body {
         Q::Produce(_) | Q::Fetch(_) | Q::ShareFetch(_) | Q::ShareAcknowledge(_) => Verdict::Pass,
+        Q::StreamsGroupHeartbeat(_) | Q::StreamsGroupDescribe(_) => Verdict::Pass,
         Q::Metadata(q) => topics::metadata(caller, q),
         Q::DescribeTopicPartitions(q) => topics::describe_partitions(caller, q),
         Q::CreateTopics(q) => topics::create(caller, q),

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use kafka_protocol::messages::*;
 use metadata::access::Resource::{Group, Topic};
-use net::schema::newer::FIRST_FIELD;
 
 use super::caller::{GROUP_DENIED, TOPIC_DENIED};
 use super::{take_denied, Caller, Verdict};
@@ -69,13 +67,11 @@ pub(super) fn describe_offsets(
             error_code: GROUP_DENIED
         })
     });
-    let no_lag = (caller.version >= 1).then(|| (FIRST_FIELD, Bytes::from_static(&[0xff; 8])));
     let partition = |index: &i32| {
         message!(DescribeShareGroupOffsetsResponsePartition {
             partition_index: *index,
             start_offset: -1,
             error_code: TOPIC_DENIED,
-            unknown_tagged_fields: no_lag.iter().cloned().collect(),
         })
     };
     let mut topics = BTreeMap::<GroupId, Vec<_>>::new();

@@ -69,9 +69,9 @@ pub(super) fn needs(api: Api) -> Option<&'static [(Operation, Resource)]> {
         Api::FindCoordinator =>
             &[(Describe, Group), (Describe, TransactionalId), (ClusterAction, Cluster)],
         Api::JoinGroup | Api::SyncGroup | Api::Heartbeat | Api::LeaveGroup => &[(Read, Group)],
-        Api::ConsumerGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
+        Api::ConsumerGroupHeartbeat | Api::StreamsGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
         Api::DescribeGroups => &[(Describe, Group)],
-        Api::ConsumerGroupDescribe | Api::OffsetFetch => &[(Describe, Group), (Describe, Topic)],
+        Api::ConsumerGroupDescribe | Api::StreamsGroupDescribe | Api::OffsetFetch => &[(Describe, Group), (Describe, Topic)],
         Api::DeleteGroups => &[(Delete, Group)],
         Api::OffsetCommit => &[(Read, Group), (Read, Topic)],
         Api::ShareGroupHeartbeat => &[(Read, Group), (Describe, Topic)],

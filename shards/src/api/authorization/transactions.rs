@@ -66,7 +66,7 @@ pub(super) fn commit(caller: Caller, request: &mut TxnOffsetCommitRequest) -> Ve
     let of_all = denial(&caller, &request.transactional_id, &request.group_id);
     let (code, by_id) = (of_all.unwrap_or(TOPIC_DENIED), caller.version >= 6);
     let denied = take_denied(&mut request.topics, |it| {
-        of_all.is_none() && may_use_topic(&caller, &it.name, &it.unknown_tagged_fields, by_id)
+        of_all.is_none() && may_use_topic(&caller, &it.name, it.topic_id, by_id)
     });
     let denied = denied.map(move |topic| {
         let partitions = topic.partitions.iter().map(|it| {
@@ -77,7 +77,7 @@ pub(super) fn commit(caller: Caller, request: &mut TxnOffsetCommitRequest) -> Ve
         });
         message!(TxnOffsetCommitResponseTopic {
             name: topic.name,
-            unknown_tagged_fields: topic.unknown_tagged_fields,
+            topic_id: topic.topic_id,
             partitions: partitions.collect()
         })
     });

@@ -11,8 +11,6 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use metadata::{FEATURE_LEVEL, FORMAT_LEVEL, QUEUES_LEVEL};
-use net::reader::{LengthWidth, Reader};
-use net::schema::newer::FIRST_FIELD;
 use net::{registry, ErrorCode};
 
 use crate::api::admin::Admin;
@@ -87,15 +85,12 @@ pub fn handle<A: Admin>(
 
 /// The error if the client expects another cluster or node at this address.
 fn misdirected<A: Admin>(admin: &A, request: &ApiVersionsRequest) -> Option<ErrorCode> {
-    let field = |number| {
-        request.unknown_tagged_fields.get(&(FIRST_FIELD + number)).map(|bytes| Reader::new(bytes))
-    };
-    match (field(0)?.nullable_bytes(LengthWidth::Compact).ok()?, field(1)?.i32().ok()?) {
+    match (request.cluster_id.as_deref(), request.node_id) {
         (None, -1) => None,
         (None, _) | (_, -1) => Some(ErrorCode::InvalidRequest),
         (Some(cluster), node) => {
-            let is_here = cluster == admin.image().cluster_id().as_bytes()
-                && node == admin.settings().node().0;
+            let is_here =
+                cluster == admin.image().cluster_id() && node == admin.settings().node().0;
             (!is_here).then_some(ErrorCode::RebootstrapRequired)
         }
     }

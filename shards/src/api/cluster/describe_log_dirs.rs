@@ -13,15 +13,14 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, ResponseKind, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use log::DirectoryMove;
-use net::schema::newer::FIRST_FIELD;
-use net::{Answer, ErrorCode, Request};
+use net::{Answer, ErrorCode};
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::steps::Steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub async fn handle(broker: Broker, request: Request, body: DescribeLogDirsRequest) -> Answer {
+pub async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answer {
     let image = broker.image();
     let mut scatter = Scatter::default();
     let mut names: Vec<(StrBytes, i32)> = Vec::new();
@@ -73,8 +72,8 @@ pub async fn handle(broker: Broker, request: Request, body: DescribeLogDirsReque
     for (data, topics) in broker.data_folders().zip(folders) {
         results.push(describe(data, topics).await);
     }
-    for place in broker.cordoned_directories(&image).into_iter().filter(|_| request.version >= 5) {
-        results[place].unknown_tagged_fields.insert(FIRST_FIELD, vec![1].into());
+    for place in broker.cordoned_directories(&image) {
+        results[place].is_cordoned = true;
     }
     results.extend(broker.options().offline_data_dirs.iter().map(|path| {
         DescribeLogDirsResult::default()

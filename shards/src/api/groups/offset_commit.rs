@@ -28,10 +28,9 @@ macro_rules! commit_topics {
     ($image:expr, $request:expr, $has_ids:expr, $topic:ty, $partition:ty, $commit:expr) => {{
         let (image, mut offsets, mut topics) = ($image, Vec::new(), Vec::new());
         for topic in $request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-            let known = topic_in(&image, &topic.name, &topic.unknown_tagged_fields, $has_ids);
-            let mut response = <$topic>::default()
-                .with_name(topic.name.clone())
-                .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone());
+            let known = topic_in(&image, &topic.name, topic.topic_id, $has_ids);
+            let mut response =
+                <$topic>::default().with_name(topic.name.clone()).with_topic_id(topic.topic_id);
             for it in &topic.partitions {
                 let error = match known {
                     Err(error) => error,

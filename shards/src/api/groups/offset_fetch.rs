@@ -16,7 +16,6 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use kafka_protocol::protocol::StrBytes;
-use net::schema::newer::FIRST_FIELD;
 use net::ErrorCode;
 
 use super::{code, home, owned, wire, Groups};
@@ -104,7 +103,7 @@ async fn one_of_several<G: Groups>(
     let mut unknown = Vec::new();
     let asked = request.topics.map(|topics| {
         known.once(topics.iter().filter_map(|topic| {
-            match topic_in(&image, &topic.name, &topic.unknown_tagged_fields, by_id) {
+            match topic_in(&image, &topic.name, topic.topic_id, by_id) {
                 Err(error) if by_id => {
                     let refused = topic
                         .partition_indexes
@@ -113,7 +112,7 @@ async fn one_of_several<G: Groups>(
                     unknown.push(
                         OffsetFetchResponseTopics::default()
                             .with_partitions(refused.collect())
-                            .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone()),
+                            .with_topic_id(topic.topic_id),
                     );
                     None
                 }
@@ -133,8 +132,8 @@ async fn one_of_several<G: Groups>(
         if !by_id {
             return Some(topic);
         }
-        let id = image.topic(&topic.name)?.id.0.as_bytes().to_vec();
-        Some(topic.with_unknown_tagged_field(FIRST_FIELD, id.into()))
+        let id = image.topic(&topic.name)?.id.0;
+        Some(topic.with_topic_id(id))
     };
     match outcome {
         Ok(topics) => answer.with_topics(

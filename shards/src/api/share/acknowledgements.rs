@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::PartitionId;
 use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
-use net::schema::newer::FIRST_FIELD;
 use net::{ErrorCode, StrBytes};
 
 use crate::api::errors::Refusal;
@@ -35,7 +34,7 @@ type Batch<'a> = (i64, i64, &'a [i8]);
 
 /// The two APIs have different types with the same fields.
 macro_rules! share_request {
-    ($body:expr, $may_renew:expr, $fetch:expr) => {{
+    ($body:expr, $fetch:expr) => {{
         let mut batches = std::collections::BTreeMap::<PartitionId, Vec<Batch<'_>>>::new();
         for topic in &$body.topics {
             for partition in
@@ -48,7 +47,7 @@ macro_rules! share_request {
             }
         }
         let checked = |(partition, it): (_, Vec<_>)| {
-            (partition, read(&it, $may_renew).ok_or(ErrorCode::InvalidRequest))
+            (partition, read(&it, $body.is_renew_ack).ok_or(ErrorCode::InvalidRequest))
         };
         ShareRequest {
             group: $body.group_id.clone().unwrap_or_default().0,
@@ -61,18 +60,16 @@ macro_rules! share_request {
 }
 
 impl ShareRequest {
-    pub fn of_fetch(body: &ShareFetchRequest, version: i16) -> Result<ShareRequest, Refusal> {
-        let [mode, is_renewal] =
-            [0, 1].map(|number| new_field(&body.unknown_tagged_fields, number, version));
+    pub fn of_fetch(body: &ShareFetchRequest) -> Result<ShareRequest, Refusal> {
         let limits = [body.max_wait_ms, body.min_bytes, body.max_bytes, body.max_records];
-        if is_renewal != 0 && limits != [0; 4] {
+        if body.is_renew_ack && limits != [0; 4] {
             let message =
                 "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.";
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let wanted = Wanted {
             records: body.max_records.into(),
-            is_exact: mode == 1,
+            is_exact: body.share_acquire_mode == 1,
             range_records: body.batch_size.into(),
         };
         let named = body
@@ -89,22 +86,12 @@ impl ShareRequest {
             room: Room { wanted, bytes: body.max_bytes.max(0) as usize, is_empty: true },
             max_wait: Duration::from_millis(body.max_wait_ms.max(0) as u64),
         };
-        Ok(share_request!(body, is_renewal != 0, Some(fetch)))
+        Ok(share_request!(body, Some(fetch)))
     }
 
-    pub fn of_acknowledge(body: &ShareAcknowledgeRequest, version: i16) -> ShareRequest {
-        share_request!(body, new_field(&body.unknown_tagged_fields, 0, version) != 0, None)
+    pub fn of_acknowledge(body: &ShareAcknowledgeRequest) -> ShareRequest {
+        share_request!(body, None)
     }
-}
-
-/// A byte that version 2 has added; 0 in version 1.
-fn new_field(
-    fields: &std::collections::BTreeMap<i32, bytes::Bytes>,
-    number: i32,
-    version: i16,
-) -> u8 {
-    let field = fields.get(&(FIRST_FIELD + number)).filter(|_| version >= 2);
-    field.and_then(|it| it.first().copied()).unwrap_or(0)
 }
 
 /// `None` if the batches are not ascending, or have a wrong type or number of types.

@@ -78,10 +78,8 @@ impl Handler<'_> {
     async fn run(&mut self, body: &RequestKind) -> Result<(), Refusal> {
         check_level(self.broker)?;
         let mut asked = match body {
-            RequestKind::ShareFetch(body) => ShareRequest::of_fetch(body, self.request.version)?,
-            RequestKind::ShareAcknowledge(body) => {
-                ShareRequest::of_acknowledge(body, self.request.version)
-            }
+            RequestKind::ShareFetch(body) => ShareRequest::of_fetch(body)?,
+            RequestKind::ShareAcknowledge(body) => ShareRequest::of_acknowledge(body),
             _ => unreachable!("the table passes only these two"),
         };
         let session = match (self.enter(&asked), &asked.fetch) {

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use coordinators::by_topic;
 use coordinators::consumer_groups::share_protocol::Window;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
@@ -27,7 +26,6 @@ use kafka_protocol::messages::{
     DescribeShareGroupOffsetsResponse, TopicName,
 };
 use metadata::{Image, Topic, TopicId};
-use net::schema::newer::{FIRST_FIELD, OWN_FIELD};
 use net::ErrorCode;
 use uuid::Uuid;
 
@@ -121,9 +119,9 @@ async fn describe_partition(
     };
     if has_lag {
         let (lag, waits) = lag.await.unwrap_or((-1, None));
-        let fields = &mut partition.unknown_tagged_fields;
-        fields.insert(FIRST_FIELD, Bytes::copy_from_slice(&lag.to_be_bytes()));
-        fields.extend(waits.map(|it| (OWN_FIELD, it.map(i64::to_be_bytes).concat().into())));
+        partition.lag = lag;
+        let waits = waits.map(|it| it.map(i64::to_be_bytes).concat().into());
+        partition.unknown_tagged_fields.extend(waits.map(|it| (net::SHARE_WAITS_TAG, it)));
     }
     partition
 }

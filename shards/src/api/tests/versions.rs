@@ -124,7 +124,7 @@ fn answers_fit_every_advertised_version() {
         cluster.ask(7, setup);
         for request in requests(version) {
             let api = registry::api(key_of(&request)).expect("it is in the registry");
-            if !api.serves(version) || version > api.codec_max {
+            if !api.serves(version) {
                 continue;
             }
             let answer = cluster.ask(version, request);

@@ -57,7 +57,7 @@ async fn commit(
 ) -> Outcomes {
     let commit = Commit {
         group: owned(&request.group_id),
-        generation: request.generation_id,
+        generation: request.generation_id_or_member_epoch,
         member_id: owned(&request.member_id),
         instance_id: owned_option(&request.group_instance_id),
         retention_ms: None,

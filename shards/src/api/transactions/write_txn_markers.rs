@@ -13,7 +13,6 @@ use kafka_protocol::messages::write_txn_markers_response::{
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use net::allowances::Claimant;
 use net::builder::Marker;
-use net::schema::newer::FIRST_FIELD;
 use net::ErrorCode;
 use wal::GroupId;
 
@@ -44,10 +43,7 @@ async fn one(
         coordinator_epoch: request.coordinator_epoch,
         serial: 0,
     };
-    let must_bump = request
-        .unknown_tagged_fields
-        .get(&FIRST_FIELD)
-        .is_some_and(|version| matches!(version[..], [2..=127]));
+    let must_bump = request.transaction_version >= 2;
     let mut result = WritableTxnMarkerResult::default().with_producer_id(request.producer_id);
     for topic in request.topics {
         let mut partitions = Vec::new();

@@ -91,8 +91,6 @@ fn values(answer: &Node, field: &str) -> Vec<String> {
 /// An encoded request, and how its answer is read.
 struct Question {
     key: ApiKey,
-    /// Set for an API that the codec lacks. `key` then only chooses the header.
-    number: Option<i16>,
     version: i16,
     body: BytesMut,
     decode: fn(ApiKey, i16, &mut Bytes) -> Node,
@@ -105,22 +103,11 @@ impl Question {
         let decode = |_, version, body: &mut Bytes| {
             Node::read(&format!("{:?}", R::Response::decode(body, version).expect("an answer")))
         };
-        Question {
-            key: ApiKey::try_from(R::KEY).expect("a known key"),
-            number: None,
-            version,
-            body,
-            decode,
-        }
+        Question { key: ApiKey::try_from(R::KEY).expect("a known key"), version, body, decode }
     }
 
     fn send(&self, connection: &mut Connection) -> i32 {
-        connection.send_as(
-            self.number.unwrap_or(self.key as i16),
-            self.key,
-            self.version,
-            &self.body,
-        )
+        connection.send(self.key, self.version, &self.body)
     }
 
     fn receive(&self, connection: &mut Connection, id: i32) -> Result<Node, Node> {

@@ -1,4 +1,4 @@
-//! The command `raw KEY VERSION FIELD…`, for versions that the codec crate does not know.
+//! The command `raw KEY VERSION FIELD…`, which encodes Kafka's newest versions without the codec that the broker uses.
 //!
 //! Requests and layouts follow Kafka's JSON schemas and share nothing with the broker's code.
 //! A field is `i8:`, `i16:`, `i32:` or `i64:` with a number, `s:` with a text, `name:` or `id:` with
@@ -34,7 +34,7 @@ pub fn question(side: &Side, line: &Line) -> Option<Question> {
         }
     }
     let key = ApiKey::iter().find(|known| format!("{known:?}") == *key)?;
-    Some(Question { key, number: None, version: number(version), body, decode })
+    Some(Question { key, version: number(version), body, decode })
 }
 
 pub fn put_text(body: &mut BytesMut, text: &str) {

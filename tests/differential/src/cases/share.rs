@@ -160,7 +160,7 @@ fn epoch(side: &Side, line: &Line) -> i32 {
     epoch
 }
 
-/// A request in the version after the codec's last one, which has these bytes at this position, or else in `v=`.
+/// A request in `version`, which adds these bytes at this position to the one before, or else in `v=`.
 fn newer<R: crate::pair::Ask>(
     line: &Line,
     version: i16,
@@ -174,7 +174,7 @@ fn newer<R: crate::pair::Ask>(
     Encodable::encode(&request, &mut body, version - 1).expect("a request of this version");
     body.splice(at..at, bytes.iter().copied());
     let key = ApiKey::try_from(R::KEY).expect("a known key");
-    Question { key, number: None, version, body: BytesMut::from(&body[..]), decode }
+    Question { key, version, body: BytesMut::from(&body[..]), decode }
 }
 
 fn decode(key: ApiKey, version: i16, body: &mut Bytes) -> Node {

@@ -17,20 +17,20 @@ const TASKS: &str = "[ subtopology:s partitions:numbers ]";
 
 pub fn question(side: &Side, line: &Line) -> Option<Question> {
     let (version, mut body) = (line.number("v", 1), BytesMut::new());
-    let (number, key) = match line.command {
+    let key = match line.command {
         "streams-beat" => {
             heartbeat(side, line, &mut body);
-            (88, ApiKey::ConsumerGroupHeartbeat)
+            ApiKey::StreamsGroupHeartbeat
         }
         "streams-group" => {
             list(&mut body, &[side.group(line)], |body, name| put_text(body, name));
             body.put_slice(&[1, 1][..=version as usize]);
-            (89, ApiKey::ConsumerGroupDescribe)
+            ApiKey::StreamsGroupDescribe
         }
         _ => return None,
     };
     body.put_u8(NO_TAGS);
-    Some(Question { key, number: Some(number), version, body, decode })
+    Some(Question { key, version, body, decode })
 }
 
 fn list<T>(body: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, &T)) {
@@ -121,7 +121,7 @@ fn topology(side: &Side, line: &Line, body: &mut BytesMut) {
 
 fn decode(key: ApiKey, version: i16, body: &mut Bytes) -> Node {
     let since_1 = |old, new| if version == 0 { old } else { new };
-    let layout = if key == ApiKey::ConsumerGroupHeartbeat {
+    let layout = if key == ApiKey::StreamsGroupHeartbeat {
         let (lag, asks) =
             (since_1("lag:4 interval:4", "interval:4 lag:8"), since_1("", "asks_description:1"));
         let partitions = "[ topic:s partitions:numbers ]";

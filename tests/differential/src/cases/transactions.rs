@@ -101,7 +101,7 @@ fn sending_offsets(side: &Side, line: &Line) -> TxnOffsetCommitRequest {
         group_id: side.group(line),
         producer_id: side.producer(line),
         producer_epoch: line.number("e", 0i16),
-        generation_id: line.number("generation", -1),
+        generation_id_or_member_epoch: line.number("generation", -1),
         member_id: side.member(line.text("member", "")),
         group_instance_id: line.nullable("instance"),
         topics: topics,

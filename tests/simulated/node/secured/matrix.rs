@@ -37,13 +37,15 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         K::FindCoordinator =>
             &[&[(Describe, Group)], &[(Describe, Transaction)], &[(ClusterAction, Cluster)]],
         K::JoinGroup | K::SyncGroup | K::LeaveGroup | K::Heartbeat => &[&[(Read, Group)]],
-        K::ConsumerGroupHeartbeat | K::ShareGroupHeartbeat => &[&[(Read, Group), (Describe, Topic)]],
+        K::ConsumerGroupHeartbeat | K::ShareGroupHeartbeat | K::StreamsGroupHeartbeat =>
+            &[&[(Read, Group), (Describe, Topic)]],
         K::ShareFetch | K::AlterShareGroupOffsets => &[&[(Read, Group), (Read, Topic)]],
         // Topics are checked only within a session, as for ShareFetch.
         K::ShareAcknowledge => &[&[(Read, Group)]],
         K::DescribeShareGroupOffsets => &[&[(Describe, Group), (Describe, Topic)]],
         K::DeleteShareGroupOffsets => &[&[(Delete, Group), (Read, Topic)]],
-        K::DescribeGroups | K::ConsumerGroupDescribe | K::ShareGroupDescribe => &[&[(Describe, Group)]],
+        K::DescribeGroups | K::ConsumerGroupDescribe | K::ShareGroupDescribe | K::StreamsGroupDescribe =>
+            &[&[(Describe, Group)]],
         K::DeleteGroups => &[&[(Delete, Group)]],
         K::InitProducerId => &[&[(Write, Transaction)], &[(IdempotentWrite, Cluster)]],
         K::AddPartitionsToTxn if version >= 4 => &[&[(ClusterAction, Cluster)]],
@@ -160,7 +162,7 @@ fn request(api: &Api, version: i16, needs: &[Need], topic: uuid::Uuid) -> Bytes 
             .unwrap()
             .slice(15..);
     }
-    let Ok(mut body) = Q::decode(api.key, &mut bytes.clone(), version) else { return bytes };
+    let mut body = Q::decode(api.key, &mut bytes.clone(), version).unwrap();
     let (config_type, key_type) = match first {
         Some(Group) => (32, 0),
         Some(Cluster) => (4, 2),
@@ -180,6 +182,10 @@ fn request(api: &Api, version: i16, needs: &[Need], topic: uuid::Uuid) -> Bytes 
             q.topic_names.pop();
             q.topics.pop();
             q.topics.iter_mut().for_each(|it| it.name = None);
+        }
+        Q::StreamsGroupHeartbeat(q) => {
+            *q = requests::streams::join("t", "t", "t");
+            q.topology.as_mut().unwrap().subtopologies[0].state_changelog_topics.clear();
         }
         Q::FindCoordinator(q) => q.key_type = key_type,
         Q::InitProducerId(q) if !is_transactional => q.transactional_id = None,
@@ -212,16 +218,12 @@ async fn denial(client: &mut Client, api: &Api, version: i16, body: Bytes) -> Op
     let answer =
         client.receive_frame().await.unwrap_or_else(|error| panic!("{api:?} {version}: {error}"));
     let answer = answer.slice(4 + api.response_header_version(version) as usize..);
-    let decoded = ResponseKind::decode(api.key, &mut answer.clone(), version);
+    let decoded = ResponseKind::decode(api.key, &mut answer.clone(), version).unwrap();
     [29, 30, 31, 53].into_iter().find(|code| match &decoded {
         // These versions have no place for the code.
-        Ok(ResponseKind::DescribeLogDirs(dirs)) if version < 3 => {
+        ResponseKind::DescribeLogDirs(dirs) if version < 3 => {
             *code == 31 && dirs.results.is_empty()
         }
-        Ok(message) => format!("{message:#?}").contains(&format!("error_code: {code},")),
-        // The version is newer than the codec.
-        Err(_) => {
-            answer.windows(3).any(|it| it[..2] == [0, *code as u8] && matches!(it[2], 0 | 1 | 0xff))
-        }
+        message => format!("{message:#?}").contains(&format!("error_code: {code},")),
     })
 }

@@ -1,6 +1,6 @@
 //! The requests to streams groups. As for all groups, a result is returned only after its records are committed.
 
-use net::streams::DescribedGroup;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 
 use super::Coordinators;
 use crate::consumer_groups::streams_protocol::{StreamsError, StreamsHeartbeat, StreamsOutcome};

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use net::flexible::Flexible;
-use net::streams::Topology;
 use rt::Instant;
 
 use super::layout::Layout;
 use super::records::{Holding, Profile, Progress, StreamsRecord};
-use super::{Role, Task, Tasks};
+use super::{Role, Task, Tasks, Topology};
 use crate::consumer_groups::alarms::Alarm;
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
 use crate::consumer_groups::group::Group;
 use crate::consumer_groups::memory::{ITEM_BYTES, MEMBER_BYTES};
 use crate::consumer_groups::types::{Commit, CommittedOffset, GroupError};
+use crate::flexible::Flexible;
 
 /// A task in a map or a list.
 pub(super) const TASK_BYTES: usize = 32;
@@ -97,7 +96,7 @@ impl Progress {
 
 impl Profile {
     pub(super) fn kept_bytes(&self, id: &str) -> usize {
-        2 * MEMBER_BYTES + 2 * id.len() + self.tags.len() * ITEM_BYTES + self.encode(0).len()
+        2 * MEMBER_BYTES + 2 * id.len() + self.tags.len() * ITEM_BYTES + self.encode().len()
     }
 }
 
@@ -122,7 +121,7 @@ pub(super) fn topology_bytes(topology: &Topology) -> usize {
             + it.copartition_groups.len()
             + internal.map(|it| it.configs.len()).sum::<usize>()
     });
-    3 * (topology.encode(0).len() + items.sum::<usize>() * ITEM_BYTES)
+    3 * (topology.encode().len() + items.sum::<usize>() * ITEM_BYTES)
 }
 
 impl Group {

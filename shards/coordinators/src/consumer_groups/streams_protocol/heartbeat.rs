@@ -4,13 +4,15 @@
 
 use std::rc::Rc;
 
-use net::streams::status::{ASSIGNMENT_DELAYED, SHUTDOWN_APPLICATION, STALE_TOPOLOGY};
-use net::streams::{HeartbeatRequest, HeartbeatResponse, Status, TaskOffset};
+use kafka_protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use kafka_protocol::messages::streams_group_heartbeat_response::Status;
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::group::{topology_bytes, StreamsGroup, TASK_BYTES};
 use super::layout::Layout;
 use super::records::{Profile, Progress, StreamsRecord};
-use super::{validation, Role, StreamsError, StreamsHeartbeat, StreamsOutcome, Tasks};
+use super::status::{ASSIGNMENT_DELAYED, SHUTDOWN_APPLICATION, STALE_TOPOLOGY};
+use super::{status_with, validation, Role, StreamsError, StreamsHeartbeat, StreamsOutcome, Tasks};
 use crate::consumer_groups::consumer_protocol::{Catalog, AWAY, JOIN};
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator, Turn};
 use crate::consumer_groups::group::duration;
@@ -38,11 +40,8 @@ impl Coordinator {
         now: Now,
         mut beat: StreamsHeartbeat,
     ) -> Result<StreamsOutcome, StreamsError> {
-        validation::check(&beat.request)?;
-        beat.request
-            .topology
-            .iter_mut()
-            .for_each(|it| it.subtopologies.sort_by(|a, b| a.id.cmp(&b.id)));
+        validation::check(&beat)?;
+        beat.topology.iter_mut().for_each(|it| it.subtopologies.sort_by(|a, b| a.id.cmp(&b.id)));
         let (request, none) = (&beat.request, StreamsGroup::default());
         let (name, group) =
             (request.group_id.as_str(), self.streams_group_for(request)?.unwrap_or(&none));
@@ -66,7 +65,7 @@ impl Coordinator {
     }
 
     /// A heartbeat is rejected because the log is behind. The member is alive, so its timeouts start again.
-    pub fn streams_heartbeat_refused(&mut self, now: Now, request: &HeartbeatRequest) {
+    pub fn streams_heartbeat_refused(&mut self, now: Now, request: &StreamsGroupHeartbeatRequest) {
         let turn = self.turn(&request.group_id, now).filter(|it| it.group.streams.is_some());
         turn.into_iter().for_each(|mut it| it.time_streams_member(&request.member_id, true));
     }
@@ -74,7 +73,7 @@ impl Coordinator {
     /// `None` if the group is new, or a classic one without members.
     fn streams_group_for(
         &self,
-        request: &HeartbeatRequest,
+        request: &StreamsGroupHeartbeatRequest,
     ) -> Result<Option<&StreamsGroup>, GroupError> {
         check_group_id(&request.group_id)?;
         let Some(group) = self.groups.get(request.group_id.as_str()) else { return Ok(None) };
@@ -95,7 +94,7 @@ impl Coordinator {
         if known.is_none() && group.size() >= beat.max_size {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        let topology = request.topology.as_ref().filter(|_| accepted.has_new_topology);
+        let topology = beat.topology.as_ref().filter(|_| accepted.has_new_topology);
         let profile = StreamsRecord::Profile(id.to_owned(), Some(accepted.profile.clone()));
         let records = [profile, StreamsRecord::Topology(topology.cloned())];
         if records.iter().any(|it| max_bytes(&it.encode(&request.group_id)) > self.batch_max_bytes)
@@ -127,7 +126,7 @@ impl StreamsGroup {
     ) -> Result<Accepted, StreamsError> {
         let request = &beat.request;
         let differs = |it: &&_| **it != self.topology || self.epoch == 0;
-        let new = request.topology.as_ref().filter(differs);
+        let new = beat.topology.as_ref().filter(differs);
         let new = new.filter(|it| it.epoch >= self.topology.epoch || self.members.is_empty());
         if new.is_some() && !self.members.is_empty() {
             return Err(GroupError::InvalidRequest(TOPOLOGY_CHANGED).into());
@@ -152,10 +151,13 @@ impl StreamsGroup {
     }
 
     /// Returns the static member that this one replaces.
-    fn check_joiner(&self, request: &HeartbeatRequest) -> Result<Option<Rc<str>>, GroupError> {
+    fn check_joiner(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<Option<Rc<str>>, GroupError> {
         let other = self
             .static_member(request.instance_id.as_deref())
-            .filter(|id| **id != request.member_id);
+            .filter(|id| **id != *request.member_id);
         let is_free = |id| {
             self.members[id].progress.epoch == AWAY
                 && !self.members.contains_key(request.member_id.as_str())
@@ -168,7 +170,10 @@ impl StreamsGroup {
     }
 
     /// Returns the tasks that the member says it owns.
-    fn check_stayer(&self, request: &HeartbeatRequest) -> Result<Option<Tasks>, GroupError> {
+    fn check_stayer(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<Option<Tasks>, GroupError> {
         let progress = &self.member(&request.member_id, request.instance_id.as_deref())?.progress;
         let mut owned = request.active_tasks.as_ref().map(|_| Tasks::new());
         let lists = [
@@ -201,14 +206,21 @@ impl StreamsGroup {
             self.members.get(request.member_id.as_str()).filter(|_| request.member_epoch != JOIN);
         let known = known.map(|it| it.profile.clone()).unwrap_or_default();
         Profile {
-            instance_id: request.instance_id.clone().or(known.instance_id),
-            rack: request.rack_id.clone().or(known.rack),
+            instance_id: request.instance_id.as_deref().map(str::to_owned).or(known.instance_id),
+            rack: request.rack_id.as_deref().map(str::to_owned).or(known.rack),
             client_id: beat.client_id.clone(),
             client_host: beat.client_host.clone(),
-            process_id: request.process_id.clone().unwrap_or(known.process_id),
-            endpoint: request.user_endpoint.clone().or(known.endpoint),
-            tags: request.client_tags.clone().unwrap_or(known.tags),
-            topology_epoch: request.topology.as_ref().map_or(known.topology_epoch, |it| it.epoch),
+            process_id: request
+                .process_id
+                .as_deref()
+                .map(str::to_owned)
+                .unwrap_or(known.process_id),
+            endpoint: request.user_endpoint.as_ref().map(Into::into).or(known.endpoint),
+            tags: request
+                .client_tags
+                .as_ref()
+                .map_or(known.tags, |it| it.iter().map(Into::into).collect()),
+            topology_epoch: beat.topology.as_ref().map_or(known.topology_epoch, |it| it.epoch),
             rebalance_timeout_ms: Some(request.rebalance_timeout_ms)
                 .filter(|it| *it >= 0)
                 .unwrap_or(known.rebalance_timeout_ms),
@@ -216,7 +228,7 @@ impl StreamsGroup {
         }
     }
 
-    fn note_offsets(&mut self, request: &HeartbeatRequest) {
+    fn note_offsets(&mut self, request: &StreamsGroupHeartbeatRequest) {
         let entry = |it: &TaskOffset| {
             Some(((self.subtopology(&it.subtopology_id)?, it.partition), it.offset))
         };
@@ -231,19 +243,17 @@ impl StreamsGroup {
 
     fn statuses(&self, id: &str, layout: &Layout) -> Vec<Status> {
         let (own, current) = (self.members[id].profile.topology_epoch, self.topology.epoch);
-        let stale = (own < current).then(|| Status {
-            code: STALE_TOPOLOGY,
-            detail: format!(
+        let stale = (own < current).then(|| {
+            status_with(
+                STALE_TOPOLOGY,
+                format!(
                 "The member's topology epoch {own} is behind the group's topology epoch {current}."
             ),
+            )
         });
         let delay = self.delay.filter(|_| self.epoch > self.assignment_epoch);
-        let delay =
-            delay.map(|(_, why)| Status { code: ASSIGNMENT_DELAYED, detail: why.to_owned() });
-        let stop = self.stopped_by.as_ref().map(|id| Status {
-            code: SHUTDOWN_APPLICATION,
-            detail: format!("Streams group member {id:.255} encountered a fatal error and requested a shutdown for the entire application."),
-        });
+        let delay = delay.map(|(_, why)| status_with(ASSIGNMENT_DELAYED, why.to_owned()));
+        let stop = self.stopped_by.as_ref().map(|id| status_with(SHUTDOWN_APPLICATION, format!("Streams group member {id:.255} encountered a fatal error and requested a shutdown for the entire application.")));
         [stale, delay, layout.status.clone(), stop].into_iter().flatten().collect()
     }
 }
@@ -258,7 +268,7 @@ impl Turn<'_> {
             self.group.clear_classic();
         }
         if has_new_topology {
-            self.write_streams(StreamsRecord::Topology(request.topology.clone()));
+            self.write_streams(StreamsRecord::Topology(beat.topology.clone()));
         }
         let delay_end = self.now.mono + duration(beat.initial_delay_ms);
         let group = self.streams();
@@ -278,19 +288,16 @@ impl Turn<'_> {
         let progress = &group.members[id].progress;
         let has_missed = progress.epoch != request.member_epoch
             || owned.is_some_and(|it| it != progress.tasks());
-        let mut response = HeartbeatResponse {
-            member_epoch: progress.epoch,
-            status: Some(group.statuses(id, &layout)),
-            endpoint_information_epoch: group.endpoint_epoch,
-            partitions_by_user_endpoint: (request.endpoint_information_epoch
-                != group.endpoint_epoch)
-                .then(|| group.endpoints(&layout)),
-            ..HeartbeatResponse::default()
-        };
+        let lacks_endpoints = request.endpoint_information_epoch != group.endpoint_epoch;
+        let mut response = StreamsGroupHeartbeatResponse::default()
+            .with_member_epoch(progress.epoch)
+            .with_status(Some(group.statuses(id, &layout)))
+            .with_endpoint_information_epoch(group.endpoint_epoch)
+            .with_partitions_by_user_endpoint(lacks_endpoints.then(|| group.endpoints(&layout)));
         if has_changed || has_missed {
-            let assignment = group.assignment(&progress.tasks());
-            (response.active_tasks, response.standby_tasks) =
-                (Some(assignment.active_tasks), Some(assignment.standby_tasks));
+            let tasks = progress.tasks();
+            response.active_tasks = Some(group.task_ids(&tasks, Role::Active));
+            response.standby_tasks = Some(group.task_ids(&tasks, Role::Standby));
             response.warmup_tasks = Some(Vec::new());
         }
         // Topics are created with the caller's permissions, so only those of its own topology.
@@ -302,7 +309,7 @@ impl Turn<'_> {
     /// A member that joins owns nothing. One that was known, or replaces a static member, keeps the target.
     fn update_streams_member(
         &mut self,
-        request: &HeartbeatRequest,
+        request: &StreamsGroupHeartbeatRequest,
         profile: Profile,
         replaces: Option<Rc<str>>,
     ) {
@@ -332,7 +339,7 @@ impl Turn<'_> {
         why.into_iter().for_each(|why| self.because(why, Some(id)));
     }
 
-    fn leave_streams(&mut self, request: &HeartbeatRequest) -> StreamsOutcome {
+    fn leave_streams(&mut self, request: &StreamsGroupHeartbeatRequest) -> StreamsOutcome {
         let id = request.member_id.as_str();
         self.streams().note_shutdown(request);
         if request.member_epoch == AWAY {
@@ -343,17 +350,15 @@ impl Turn<'_> {
         } else {
             self.remove_streams_member(id, Why::Left);
         }
-        let response = HeartbeatResponse {
-            member_epoch: request.member_epoch,
-            status: Some(Vec::new()),
-            ..Default::default()
-        };
+        let response = StreamsGroupHeartbeatResponse::default()
+            .with_member_epoch(request.member_epoch)
+            .with_status(Some(Vec::new()));
         StreamsOutcome { response, missing_topics: Vec::new() }
     }
 }
 
 impl StreamsGroup {
-    fn note_shutdown(&mut self, request: &HeartbeatRequest) {
+    fn note_shutdown(&mut self, request: &StreamsGroupHeartbeatRequest) {
         if request.shutdown_application {
             self.stopped_by.get_or_insert_with(|| format!("{:.255}", request.member_id));
         }

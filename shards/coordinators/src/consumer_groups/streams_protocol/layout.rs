@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use net::streams::status::{
-    INCORRECTLY_PARTITIONED_TOPICS, MISSING_INTERNAL_TOPICS, MISSING_SOURCE_TOPICS,
-};
-use net::streams::{Status, TopicInfo, Topology};
+use kafka_protocol::messages::streams_group_heartbeat_response::Status;
 
 use super::repartitions::{self, largest_input, Counts};
-use super::{StreamsError, TASKS_MAX};
+use super::status::{
+    INCORRECTLY_PARTITIONED_TOPICS, MISSING_INTERNAL_TOPICS, MISSING_SOURCE_TOPICS,
+};
+use super::{status_with, StreamsError, TopicInfo, Topology, TASKS_MAX};
 use crate::consumer_groups::consumer_protocol::Catalog;
 
 /// A status names at most this many topics.
 const NAMES_MAX: usize = 3;
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Layout {
     /// Why the group has no tasks.
     pub status: Option<Status>,
@@ -89,7 +89,7 @@ impl Layout {
 }
 
 fn not_ready(code: i8, detail: String) -> Layout {
-    Layout { status: Some(Status { code, detail }), ..Layout::default() }
+    Layout { status: Some(status_with(code, detail)), ..Layout::default() }
 }
 
 fn listed(mut names: Vec<&String>) -> String {

@@ -17,12 +17,15 @@ pub(crate) mod records;
 mod repartitions;
 #[cfg(test)]
 mod tests;
+mod topology;
 mod validation;
 
 use std::collections::BTreeMap;
 
 pub(super) use group::StreamsGroup;
-use net::streams::{HeartbeatRequest, HeartbeatResponse, TopicInfo};
+use kafka_protocol::messages::streams_group_heartbeat_response::Status;
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+pub use topology::{Subtopology, TopicInfo, Topology};
 
 use super::types::GroupError;
 
@@ -33,6 +36,16 @@ pub const ASSIGNOR: &str = "sticky";
 const SUBTOPOLOGIES_MAX: usize = 1000;
 const TOPICS_MAX: usize = 10_000;
 const TASKS_MAX: i64 = 20_000;
+
+/// The codes of a status in a response.
+pub mod status {
+    pub const STALE_TOPOLOGY: i8 = 0;
+    pub const MISSING_SOURCE_TOPICS: i8 = 1;
+    pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+    pub const MISSING_INTERNAL_TOPICS: i8 = 3;
+    pub const SHUTDOWN_APPLICATION: i8 = 4;
+    pub const ASSIGNMENT_DELAYED: i8 = 5;
+}
 
 /// The index of a subtopology in the group's topology, and a partition number.
 type Task = (u16, i32);
@@ -47,7 +60,9 @@ enum Role {
 /// A StreamsGroupHeartbeat, with its client and the group's settings.
 #[derive(Clone, Debug, Default)]
 pub struct StreamsHeartbeat {
-    pub request: HeartbeatRequest,
+    /// Without its topology.
+    pub request: StreamsGroupHeartbeatRequest,
+    pub topology: Option<Topology>,
     pub client_id: String,
     pub client_host: String,
     pub session_timeout_ms: i32,
@@ -60,7 +75,7 @@ pub struct StreamsHeartbeat {
 #[derive(Debug, Default)]
 pub struct StreamsOutcome {
     /// Without the fields that come from settings.
-    pub response: HeartbeatResponse,
+    pub response: StreamsGroupHeartbeatResponse,
     /// The internal topics that the caller should create.
     pub missing_topics: Vec<TopicInfo>,
 }
@@ -75,4 +90,8 @@ impl From<GroupError> for StreamsError {
     fn from(error: GroupError) -> StreamsError {
         StreamsError::Group(error)
     }
+}
+
+fn status_with(code: i8, detail: String) -> Status {
+    Status::default().with_status_code(code).with_status_detail(detail.into())
 }

@@ -10,9 +10,9 @@
 //! Values have Kafka's flexible encoding. The key types are far from Kafka's, whose tools skip them.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use net::flexible::Flexible;
-use net::streams::{Endpoint, KeyValue, Topology};
 
+use super::topology::{Endpoint, KeyValue, Topology};
+use crate::flexible::{flexible, Flexible};
 use crate::journal::RawRecord;
 use crate::wire::{Reader, RecordError, Writer};
 
@@ -32,7 +32,7 @@ pub(crate) enum StreamsRecord {
     Progress(String, Option<Progress>),
 }
 
-net::flexible! {
+flexible! {
     /// What a member has said of itself.
     pub(crate) struct Profile {
         instance_id: Option<String>,
@@ -126,13 +126,13 @@ impl Progress {
 fn encode(value: &Option<impl Flexible>) -> Option<Bytes> {
     let mut out = BytesMut::new();
     out.put_i16(0);
-    value.as_ref()?.put(&mut out, 0);
+    value.as_ref()?.put(&mut out);
     Some(out.freeze())
 }
 
 fn decode<T: Flexible>(kind: i16, value: Option<&[u8]>) -> Result<Option<T>, RecordError> {
     Reader::value(kind, value, |_| {
-        T::decode(&value.unwrap_or_default()[size_of::<i16>()..], 0)
+        T::decode(&value.unwrap_or_default()[size_of::<i16>()..])
             .map_err(|_| RecordError::Malformed("value"))
     })
 }

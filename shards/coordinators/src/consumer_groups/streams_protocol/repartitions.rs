@@ -6,9 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use net::streams::{Subtopology, TopicInfo};
-
-use super::StreamsError;
+use super::{StreamsError, Subtopology, TopicInfo};
 use crate::consumer_groups::consumer_protocol::Catalog;
 
 pub(super) type Counts<'a> = BTreeMap<&'a str, i32>;

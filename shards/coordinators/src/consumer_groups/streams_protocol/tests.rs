@@ -5,12 +5,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::streams::{status, CopartitionGroup, Subtopology, TaskIds, Topology};
+use kafka_protocol::messages::streams_group_heartbeat_request as request;
+use kafka_protocol::messages::streams_group_heartbeat_response::TaskIds;
+use kafka_protocol::messages::GroupId;
 use proptest::prelude::*;
 use rt::Instant;
 use uuid::Uuid;
 
 use super::layout::Layout;
+use super::topology::CopartitionGroup;
 use super::*;
 use crate::consumer_groups::consumer_protocol::{Catalog, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
@@ -66,7 +69,7 @@ const READY: Counts = Counts(&[("in", 5), ("table", 3), ("re", 3), ("log", 3)]);
 #[test]
 fn a_topology_gets_tasks_only_when_all_its_topics_fit() {
     let of = |counts| Layout::of(&topology(), &Counts(counts)).unwrap();
-    let code = |counts| of(counts).status.map(|it| it.code);
+    let code = |counts| of(counts).status.map(|it| it.status_code);
     assert_eq!(code(&[("in", 5)]), Some(status::MISSING_SOURCE_TOPICS));
     assert_eq!(
         code(&[("in", 5), ("table", 3), ("log", 2)]),
@@ -137,8 +140,9 @@ fn coordinator() -> Coordinator {
     Coordinator::new(GroupsConfig::default(), Box::new(|| [7; 16]), Rc::new(READY))
 }
 
-fn flat(ids: &[TaskIds]) -> impl Iterator<Item = (&String, i32)> {
-    ids.iter().flat_map(|it| it.partitions.iter().map(|number| (&it.subtopology_id, *number)))
+fn flat(ids: &[TaskIds]) -> impl Iterator<Item = (&str, i32)> {
+    ids.iter()
+        .flat_map(|it| it.partitions.iter().map(|number| (it.subtopology_id.as_str(), *number)))
 }
 
 impl World {
@@ -159,23 +163,26 @@ impl World {
         number: usize,
         epoch: i32,
         topology: Topology,
-    ) -> Result<HeartbeatResponse, StreamsError> {
-        let [active, standby] =
-            self.clients.get(&number).map(|it| it.owned.clone()).unwrap_or_default();
-        let request = HeartbeatRequest {
-            group_id: "g".into(),
-            member_id: number.to_string(),
-            member_epoch: epoch,
-            rebalance_timeout_ms: 1_000_000,
-            topology: (epoch == JOIN).then_some(topology),
-            process_id: Some((number / 2).to_string()),
-            active_tasks: Some(active),
-            standby_tasks: Some(standby),
-            warmup_tasks: Some(Vec::new()),
-            ..HeartbeatRequest::default()
+    ) -> Result<StreamsGroupHeartbeatResponse, StreamsError> {
+        let owned = self.clients.get(&number).map(|it| it.owned.clone()).unwrap_or_default();
+        let reported = |it: TaskIds| {
+            request::TaskIds::default()
+                .with_subtopology_id(it.subtopology_id)
+                .with_partitions(it.partitions)
         };
+        let [active, standby] = owned.map(|all| all.into_iter().map(reported).collect());
+        let request = StreamsGroupHeartbeatRequest::default()
+            .with_group_id(GroupId("g".into()))
+            .with_member_id(number.to_string().into())
+            .with_member_epoch(epoch)
+            .with_rebalance_timeout_ms(1_000_000)
+            .with_process_id(Some((number / 2).to_string().into()))
+            .with_active_tasks(Some(active))
+            .with_standby_tasks(Some(standby))
+            .with_warmup_tasks(Some(Vec::new()));
         let beat = StreamsHeartbeat {
             request,
+            topology: (epoch == JOIN).then_some(topology),
             session_timeout_ms: 45_000,
             standby_replicas: 1,
             max_size: 9,
@@ -348,7 +355,7 @@ fn only_an_empty_group_takes_another_topology() {
     world.send(0, JOIN, Topology { epoch: 1, ..topology() }).unwrap();
     assert!(world.send(1, JOIN, Topology { epoch: 2, ..other.clone() }).is_err());
     assert_eq!(
-        world.send(1, JOIN, other.clone()).unwrap().status.unwrap()[0].code,
+        world.send(1, JOIN, other.clone()).unwrap().status.unwrap()[0].status_code,
         status::STALE_TOPOLOGY
     );
     [0, 1].into_iter().for_each(|number| drop(world.send(number, LEAVE, topology()).unwrap()));

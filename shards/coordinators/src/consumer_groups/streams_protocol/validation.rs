@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use net::streams::{HeartbeatRequest, Subtopology, Topology};
+use net::StrBytes;
 
-use super::{StreamsError, SUBTOPOLOGIES_MAX, TOPICS_MAX};
+use super::{StreamsError, StreamsHeartbeat, Subtopology, Topology, SUBTOPOLOGIES_MAX, TOPICS_MAX};
 use crate::consumer_groups::consumer_protocol::{AWAY, JOIN};
 use crate::consumer_groups::types::GroupError;
 
@@ -12,9 +12,10 @@ use crate::consumer_groups::types::GroupError;
 const ID_MAX_BYTES: usize = 64;
 
 /// The messages are Kafka's.
-pub(super) fn check(request: &HeartbeatRequest) -> Result<(), StreamsError> {
-    let is_blank = |text: &String| text.trim().is_empty();
-    let (joins, topology) = (request.member_epoch == JOIN, request.topology.as_ref());
+pub(super) fn check(beat: &StreamsHeartbeat) -> Result<(), StreamsError> {
+    let request = &beat.request;
+    let is_blank = |text: &StrBytes| text.trim().is_empty();
+    let (joins, topology) = (request.member_epoch == JOIN, beat.topology.as_ref());
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let owns = |at: usize| joins && lists[at].as_ref().is_none_or(|it| !it.is_empty());
     let has_pattern = topology

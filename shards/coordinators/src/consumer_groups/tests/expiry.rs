@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use net::streams::{HeartbeatRequest, Subtopology, Topology};
+use kafka_protocol::messages::{GroupId, StreamsGroupHeartbeatRequest};
 
 use super::consumers::heartbeat;
 use super::migration::join;
@@ -11,7 +11,7 @@ use super::World;
 use crate::consumer_groups::consumer_protocol::JOIN;
 use crate::consumer_groups::coordinator::GroupsConfig;
 use crate::consumer_groups::records::{RawRecord, Record};
-use crate::consumer_groups::streams_protocol::StreamsHeartbeat;
+use crate::consumer_groups::streams_protocol::{StreamsHeartbeat, Subtopology, Topology};
 use crate::consumer_groups::types::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -28,16 +28,15 @@ fn consumer(world: &mut World) {
 
 fn streams(world: &mut World) {
     let subtopology = Subtopology { source_topics: vec!["t".into()], ..Subtopology::default() };
-    let request = HeartbeatRequest {
-        group_id: "g".into(),
-        member_id: "a".into(),
-        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        ..HeartbeatRequest::default()
-    };
-    let beat = StreamsHeartbeat { request, max_size: 1, ..StreamsHeartbeat::default() };
+    let request = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_member_id("a".into())
+        .with_rebalance_timeout_ms(0)
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()));
+    let topology = Some(Topology { epoch: 0, subtopologies: vec![subtopology] });
+    let beat = StreamsHeartbeat { request, topology, max_size: 1, ..StreamsHeartbeat::default() };
     world.coordinator.streams_heartbeat(world.now(), beat).unwrap();
 }
 
