@@ -314,7 +314,6 @@ const ROOMS: &[&str] = &[
     "backup",
     "node",
     "repair",
-    "compat.rs",
     "lib.rs",
 ];
 

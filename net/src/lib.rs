@@ -13,7 +13,6 @@ pub mod batch;
 pub mod client;
 #[doc(hidden)]
 pub mod clients;
-mod compat;
 pub mod connection;
 pub mod error;
 mod frames;
@@ -49,7 +48,6 @@ mod unserved;
 pub mod wire;
 
 pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};
-pub use compat::{scan, software, unfold};
 #[doc(hidden)]
 pub use connection::backpressure::PRODUCE_LINGERS_AFTER;
 pub use connection::{serve_connection, serve_moved, serve_on_listener};

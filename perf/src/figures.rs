@@ -14,7 +14,7 @@ use crate::load::topics;
 use crate::runs::lab::{number, Tools, Turn};
 use crate::runs::rows::idle::cpu_percent;
 use crate::runs::stage::Stage;
-use crate::runs::subject::{Running, Subject, REST_AFTER_LOAD};
+use crate::runs::subject::{Brokers, Running, Subject, REST_AFTER_LOAD};
 use crate::single;
 
 const MB: f64 = (1u64 << 20) as f64;

@@ -15,7 +15,6 @@ mod allocator;
 mod atomics;
 mod buf;
 mod checksum;
-mod compat;
 mod datagrams;
 #[doc(hidden)]
 pub mod disk;
@@ -52,10 +51,6 @@ pub use access::{explain_denial, is_writable};
 pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};
-#[allow(deprecated)]
-pub use compat::{
-    cross, use_small_pages, DiskBudget, FrameBudget, LockGuard, ReadWindow, StorageMutation,
-};
 pub use datagrams::DatagramSocket;
 pub use error::{os_code, BlockingError, Elapsed};
 pub use fs::{Dir, DirEntry, File, FileOptions, Mapped, Space};

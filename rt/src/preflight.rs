@@ -9,9 +9,6 @@ use std::io;
 use crate::linux::limits::{self, limit};
 use crate::uring::{self, Options};
 
-#[allow(deprecated)]
-pub use crate::compat::use_small_pages;
-
 /// With a lower limit of open files, a broker with a few hundred connections and partitions may
 /// reach it.
 const OPEN_FILES_ADVISED: u64 = 65_536;

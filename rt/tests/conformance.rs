@@ -84,7 +84,6 @@ conform!(
     direct_writes_are_read_back,
     allocated_space_is_zero_and_existing_bytes_stay,
     a_dropped_write_still_happens,
-    a_lock_excludes_others_until_it_is_dropped,
     many_writes_in_flight,
     more_writes_than_a_ring_holds,
     files_are_opened_while_other_operations_run,
@@ -793,17 +792,4 @@ async fn files_are_opened_while_other_operations_run(shard: Shard, path: PathBuf
     sleeper.await;
     let last = file.read_at(99 * BLOCK_BYTES as u64 + 5, 3).await.expect("read");
     assert_eq!(last[..], [99; 3]);
-}
-
-#[allow(deprecated)]
-async fn a_lock_excludes_others_until_it_is_dropped(shard: Shard, path: PathBuf) {
-    let dir = shard.create_dir(&path).await.expect("directory");
-    let guard = dir.lock("LOCK", "process 12").await.expect("lock");
-    let _reader = dir.open_file("LOCK", FileOptions::READ).await.expect("file");
-    let rejected = dir.lock("LOCK", "process 3").await.err().expect("held");
-    assert_eq!(rejected.kind(), ErrorKind::WouldBlock);
-    assert!(rejected.to_string().contains("process 12"), "{rejected}");
-    drop(guard);
-    dir.lock("LOCK", "process 3").await.expect("lock");
-    assert_eq!(dir.read("LOCK").await.expect("read"), "process 3");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_rt::disk::{Class, Commit, Commits, Disk, Work};
 use chronik_rt::sim::{CpuModel, DeviceModel, ModelledDevice, Operation, World, WorldOptions};
-use chronik_rt::{Buf, DiskBudget, FileOptions, FrameBudget, Instant, ReadWindow, Shard};
+use chronik_rt::{Buf, FileOptions, Instant, Shard};
 
 const BATCH_BYTES: u64 = 16 << 10;
 const FRAME_MAX_BYTES: u64 = 2 << 20;
@@ -452,28 +452,5 @@ fn urgent_flushes_do_not_starve_maintenance_and_a_stuck_operation_stops_nobody()
         drop(disk.turn(Work::maintenance(0.0), 0).await);
         assert!((1000..1010).contains(&(shard.now() - began).as_millis()));
         drop(stuck);
-    });
-}
-
-#[test]
-fn the_released_budgets_use_the_scheduler() {
-    chronik_rt::sim::run(1, |shard| async move {
-        let dir = shard.create_dir("/data").await.unwrap();
-        let file = dir.create_file("a", FileOptions::READ_WRITE_DIRECT).await.unwrap();
-        let mut buf: Buf = shard.buffer(4096);
-        buf.extend_from_slice(&[7; 4096]);
-        DiskBudget::of(&shard).write(&file, buf, 0, false).await.unwrap();
-        let window = ReadWindow::of(&shard);
-        assert_eq!(window.read(&file, shard.buffer(4096), 1, 2).await.unwrap()[..], [7, 7]);
-        window.note_write(&file, Duration::from_millis(1));
-        let disk = Disk::of(&shard, &file);
-        assert_eq!(
-            [Class::Maintenance, Class::Read].map(|class| disk.stats(class).bytes),
-            [4096; 2]
-        );
-        assert!(disk.has_commits());
-        let frames = FrameBudget::of(&shard, &file);
-        frames.note(shard.now(), 4096, Duration::from_millis(1));
-        assert_eq!((frames.frames(), frames.wait(shard.now(), 4096, &mut None)), (1, None));
     });
 }

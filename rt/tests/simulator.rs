@@ -730,18 +730,6 @@ fn mutations_are_switches_of_the_world() {
 }
 
 #[test]
-fn a_released_storage_mutation_is_the_one_that_the_broker_asks_for() {
-    use chronik_rt::{AnyMutation, StorageMutation};
-    let (world, a) = node(1, |shard| async move {
-        assert!(shard.is_mutated(AnyMutation::ServeHoles));
-        assert!(shard.has_mutation(StorageMutation::ServeHoles));
-        assert!(!shard.has_mutation(StorageMutation::RecycleKept));
-    });
-    world.add_mutation(StorageMutation::ServeHoles);
-    finish(&world, a);
-}
-
-#[test]
 #[should_panic(expected = "waits for something that never happens")]
 fn a_body_that_is_stuck_is_reported() {
     chronik_rt::sim::run(1, |_| std::future::pending::<()>());

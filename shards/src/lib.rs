@@ -5,7 +5,6 @@
 pub mod api;
 pub mod backup;
 mod cluster;
-mod compat;
 pub mod config;
 pub mod connections;
 pub mod fetch;
@@ -21,7 +20,6 @@ pub use cluster::healing::replacement;
 pub use cluster::membership::{decides, removal};
 #[doc(hidden)]
 pub use cluster::{balancer, node_tls, protection, retention, stops};
-pub use compat::root::*;
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;
 pub use shard::controller::offline;

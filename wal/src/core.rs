@@ -107,8 +107,6 @@ pub(crate) struct Core {
     pub keeping: Semaphore,
     /// Until then, further files will probably be kept.
     pub keeps_until: Cell<Instant>,
-    /// See [`crate::Wal::byte_microseconds`].
-    pub byte_microseconds: Cell<u64>,
     pub disk: Disk,
     pub read_cache: ReadCache,
     /// The last entry of each replica that was found damaged by a read; one consumer.
@@ -207,7 +205,6 @@ impl Core {
             tasks: Gate::new(),
             keeping: Semaphore::new(1),
             keeps_until: Cell::new(Instant::ZERO),
-            byte_microseconds: Cell::new(0),
             last_written: Cell::new(Instant::ZERO),
         }
     }

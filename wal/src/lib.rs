@@ -15,7 +15,6 @@ pub mod ages;
 mod background;
 mod buffers;
 mod builder;
-mod compat;
 mod confirming;
 mod core;
 mod error;

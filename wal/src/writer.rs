@@ -146,7 +146,6 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Commit, WalError> {
         Ok(buf) => {
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
-            core.byte_microseconds.update(|sum| sum.wrapping_add(bytes * took.as_micros() as u64));
             Ok(Commit { bytes, took, debt: debt(&core.state(), &core.options, bytes) })
         }
         Err(error) => {

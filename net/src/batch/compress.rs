@@ -6,8 +6,6 @@
 
 use std::io::Write;
 
-pub use crate::compat::Folding;
-
 /// The maximum decompressed size of a batch for a reader that needs all of its records at once,
 /// such as the command line. Inside the broker, `decompress::decompressed_max_bytes` applies.
 pub const DECOMPRESSED_MAX_BYTES: usize = 256 * 1024 * 1024;

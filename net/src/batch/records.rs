@@ -14,8 +14,6 @@ use crate::batch::decompress;
 use crate::batch::{checksum, Batch, BatchHeader, HEADER_BYTES};
 use crate::reader::{Malformed, Reader};
 
-pub use crate::compat::Unfolded;
-
 /// Why the records of a batch cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {

@@ -11,9 +11,6 @@ use super::lab::{run, Tools};
 use super::seat::Seat;
 use crate::error::PerfError;
 
-#[allow(deprecated)]
-pub use super::compat::producers;
-
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// For a node in a site. With -1 the kernel sizes the socket buffers, as it does for ours. A follower

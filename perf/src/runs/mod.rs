@@ -6,7 +6,6 @@
 //! table can be made from rounds that were run hours apart.
 
 pub mod cluster;
-mod compat;
 pub mod counters;
 mod curve;
 pub mod disk_floor;
@@ -29,5 +28,3 @@ pub mod stage;
 pub mod store;
 pub mod subject;
 pub mod table;
-
-pub use compat::congestion;

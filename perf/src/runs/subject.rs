@@ -18,9 +18,6 @@ use crate::connection::Connection;
 use crate::error::PerfError;
 use crate::process::{self, Usage};
 
-#[allow(deprecated)]
-pub use super::compat::free_port;
-
 const READY_LIMIT: Duration = Duration::from_secs(180);
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 

@@ -10,7 +10,6 @@
 //! A panic inside raft-rs is not caught.
 
 mod checksums;
-mod compat;
 mod effects;
 mod feeding;
 mod fetched;

@@ -272,11 +272,3 @@ fn a_majority_always_has_a_leader() {
         run(seed, true).map(drop)
     });
 }
-
-#[test]
-#[allow(deprecated)]
-fn only_the_leader_of_a_quiesced_group_is_settled() {
-    let mut net = resting_net();
-    assert!(net.node(1).driver.is_settled(GROUP));
-    assert!(!net.node(2).driver.is_settled(GROUP));
-}

@@ -45,11 +45,6 @@ pub(crate) struct FrameRate {
 }
 
 impl FrameRate {
-    /// The number of frames that all shards have written.
-    pub fn frames(&self) -> u64 {
-        self.frames.load(Relaxed)
-    }
-
     /// The time until which a frame must wait, if any. `turn` holds its place between calls.
     pub fn wait(&self, now: Instant, bytes: u64, turn: &mut Option<Instant>) -> Option<Instant> {
         let due = *turn.get_or_insert_with(|| Instant::from_nanos(self.take_turn(now.as_nanos())));

@@ -33,7 +33,6 @@ pub(super) type Outcome<T> = Result<T, Code>;
 /// Keeps the contents of an unlinked file while it is open.
 pub(super) struct Open {
     pub(super) inode: u64,
-    pub(super) is_locked: Cell<bool>,
 }
 
 pub(super) struct Disk {
@@ -227,7 +226,7 @@ impl Disk {
     fn open(&mut self, inode: u64) -> Outcome<Rc<Open>> {
         let file = self.file_mut(inode)?;
         Ok(file.open.upgrade().unwrap_or_else(|| {
-            let open = Rc::new(Open { inode, is_locked: Cell::new(false) });
+            let open = Rc::new(Open { inode });
             file.open = Rc::downgrade(&open);
             open
         }))

@@ -20,15 +20,6 @@ fn error(code: Code) -> io::Error {
     io::Error::from_raw_os_error(code)
 }
 
-/// Unlocks a file when dropped. A crash unlocks it too, because the disk forgets all open files.
-pub(crate) struct Lock(Rc<Open>);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        self.0.is_locked.set(false);
-    }
-}
-
 #[derive(Clone)]
 pub(crate) struct Dir {
     host: Host,
@@ -67,27 +58,6 @@ impl Dir {
             disk(&self.host, self.device, move |disk| disk.open_file(dir, &name)).await?
         };
         Ok(File { host: self.host.clone(), device: self.device, open, options })
-    }
-
-    /// Returns the lock, or the file's content if another owner has it.
-    pub(crate) async fn lock(
-        &self,
-        name: &str,
-        owner: String,
-    ) -> io::Result<Result<Lock, Vec<u8>>> {
-        let (dir, name) = (self.inode, name.to_owned());
-        let attempt = change(&self.host, self.device, move |disk| {
-            let open = disk.open_file(dir, &name).or_else(|_| disk.create_file(dir, &name))?;
-            let inode = open.inode;
-            if open.is_locked.replace(true) {
-                return Ok(Err(disk.read(inode, 0, disk.size(inode)? as usize)?));
-            }
-            let lock = Lock(open);
-            disk.set_len(inode, 0)?;
-            disk.write_now(inode, 0, owner.as_bytes())?;
-            Ok(Ok(lock))
-        });
-        attempt.await
     }
 
     pub(crate) async fn open_subdir(&self, name: &str) -> io::Result<Dir> {

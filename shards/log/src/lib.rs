@@ -12,7 +12,6 @@ mod by_disk;
 mod checkpoint;
 mod codec;
 mod compaction;
-mod compat;
 mod context;
 mod corruption;
 mod directory_move;
@@ -44,7 +43,6 @@ pub use codec::FormatError;
 pub use compaction::{
     AbortedTransaction, Compacted, CompactionConfig, CompactionLimits, Transactions,
 };
-pub use compat::{EmptyEntry, Foreign};
 pub use context::{LogContext, LogStats};
 pub use epochs::{EpochList, EpochStart};
 pub use flush::keeping::Keeping;

@@ -14,8 +14,6 @@ use crate::config::Settings;
 pub use crate::shard::controller::quorum::{Quorum, Voter};
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
-#[allow(deprecated)]
-pub use crate::compat::answer_of_admin as answer;
 pub use metadata::SubmitError;
 
 /// The broker, as these handlers use it.

@@ -30,7 +30,6 @@ pub(crate) mod table;
 pub mod topics;
 pub mod transactions;
 
-pub use crate::compat::handlers::*;
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
 pub use authorization::{answer, visible_topics, Caller};
 #[doc(hidden)]

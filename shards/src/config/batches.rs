@@ -7,9 +7,6 @@ use metadata::Image;
 use super::layers::BrokerView;
 use super::topic::TopicConfig;
 
-#[allow(deprecated)]
-pub use crate::compat::check_batch_limit as check;
-
 /// The names of topics that allow larger batches than these.
 pub fn beyond(image: &Image, brokers: &BrokerView<'_>, batch_max_bytes: u64) -> Vec<String> {
     let allows = |configs| u64::from(TopicConfig::resolve(configs, brokers).max_message_bytes);

@@ -21,8 +21,6 @@ use wal::GroupId;
 use crate::partition::{confirm_leader, Partition, PartitionRef};
 use sessions::Ask;
 
-pub use crate::compat::Found;
-
 /// How many reads a fetch makes in order to get past batches without records.
 const EMPTY_READS_MAX: usize = 256;
 /// The partitions of one fetch that a shard reads at the same time.

@@ -19,7 +19,6 @@ use net::ErrorCode;
 use rt::Instant;
 use uuid::Uuid;
 
-pub use crate::compat::Told;
 use crate::partition::watch::Watch;
 
 /// A session that was used more recently than this is not evicted for a new one

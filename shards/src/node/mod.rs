@@ -3,5 +3,3 @@
 mod calls;
 pub mod lifecycle;
 mod node_requests;
-
-pub use crate::compat::node::*;

@@ -69,7 +69,6 @@ use transactions::Admissions;
 use unreadable::Unreadable;
 use waiters::Waiters;
 
-pub use crate::compat::staging;
 pub use crate::config::timings::CONFIRMED_AT_ONCE;
 
 /// The longest segment of an internal topic. The active one is not compacted, and a new coordinator

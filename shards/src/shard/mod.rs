@@ -41,5 +41,3 @@ pub use disks::returned::set_aside_superseded;
 pub use leaders::leader_moves;
 pub use nodes::orders;
 pub use replicas::{import, partition_table, placement, storage};
-
-pub use crate::compat::shard::*;

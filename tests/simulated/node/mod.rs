@@ -2,7 +2,6 @@
 
 mod back_pressure;
 mod busy_disk;
-mod compat;
 mod consumers;
 mod deleted_topics;
 mod devices;

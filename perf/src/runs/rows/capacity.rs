@@ -17,7 +17,7 @@ use crate::runs::lab::{run, Turn};
 use crate::runs::metrics;
 use crate::runs::record::Figures;
 use crate::runs::stage::Setup;
-use crate::runs::subject::{Running, Subject};
+use crate::runs::subject::{Brokers, Running, Subject};
 
 /// The names of these rows begin with this.
 pub const PREFIX: &str = "core-";

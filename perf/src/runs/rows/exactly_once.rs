@@ -14,7 +14,7 @@ use crate::load::topics;
 use crate::runs::lab::Turn;
 use crate::runs::metrics;
 use crate::runs::record::{Figures, Spread};
-use crate::runs::subject::Running;
+use crate::runs::subject::{Brokers, Running};
 use crate::single::now_ms;
 
 pub const TRANSACTION_FIGURES: &[Figure] = &[

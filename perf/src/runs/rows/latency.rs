@@ -7,6 +7,7 @@ use crate::error::PerfError;
 use crate::runs::kafka;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
+use crate::runs::subject::Brokers;
 
 pub const FIGURES: &[Figure] = &[
     figure("2k_p50_us", "2k/s p50 us", 0),

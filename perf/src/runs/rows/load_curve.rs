@@ -14,6 +14,7 @@ use crate::runs::disk_floor;
 use crate::runs::lab::Turn;
 use crate::runs::record::Figures;
 use crate::runs::stage::Setup;
+use crate::runs::subject::Brokers;
 
 pub const PERCENTS: [u32; 3] = [25, 50, 75];
 

@@ -12,7 +12,7 @@ use crate::error::PerfError;
 use crate::load::topics::{self, End};
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::{Running, REST_AFTER_START};
+use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 
 pub const FAN_OUT_FIGURES: &[Figure] = &[
     figure("1_gb_per_cpu_s", "1 reader, GB/CPU-s", 1),

@@ -8,7 +8,7 @@ use super::{figure, Figure};
 use crate::error::PerfError;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::Running;
+use crate::runs::subject::{Brokers, Running};
 use crate::single;
 
 pub const FIGURES: &[Figure] =

@@ -14,7 +14,7 @@ use crate::runs::lab::Turn;
 use crate::runs::metrics;
 use crate::runs::record::{Figures, Spread};
 use crate::runs::store::StandIn;
-use crate::runs::subject::{Running, REST_AFTER_START};
+use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 
 pub const FIGURES: &[Figure] = &[
     figure("first_ms", "first record after a start, ms", 0),

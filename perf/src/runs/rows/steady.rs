@@ -5,7 +5,7 @@ use crate::error::PerfError;
 use crate::runs::lab::{number, Turn};
 use crate::runs::metrics;
 use crate::runs::record::Figures;
-use crate::runs::subject::{Running, REST_AFTER_LOAD};
+use crate::runs::subject::{Brokers, Running, REST_AFTER_LOAD};
 
 pub const PRODUCER_FIGURES: &[Figure] = &[
     figure("4_per_s", "4: records/s", 0),

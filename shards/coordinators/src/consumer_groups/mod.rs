@@ -7,7 +7,6 @@
 //! [`share_protocol`] or [`streams_protocol`].
 
 mod alarms;
-mod compat;
 pub mod consumer_protocol;
 pub mod coordinator;
 pub mod copies;

@@ -27,12 +27,6 @@ impl Pattern {
         Pattern::compile(expression, true)
     }
 
-    /// An estimate of its memory, with what searches keep.
-    #[deprecated(note = "use `memory_bytes`")]
-    pub fn kept_bytes(&self) -> usize {
-        (16 << 10) + 2 * self.0.memory_usage()
-    }
-
     fn compile(expression: &str, is_ascii: bool) -> Option<Pattern> {
         let translated = format!(r"\A(?:{})\z", re2::translate(expression, is_ascii)?);
         let config = Regex::config()

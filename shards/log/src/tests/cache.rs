@@ -167,7 +167,6 @@ fn the_scrub_finds_damage_that_the_cache_hides() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the released function must keep its effect")]
 fn a_reader_that_continues_finds_its_next_records_in_memory() {
     rt::sim::run(1, |shard| async move {
         let (bench, _) = bench(&shard, MIB).await;
@@ -178,7 +177,7 @@ fn a_reader_that_continues_finds_its_next_records_in_memory() {
             let began = shard.now();
             let request =
                 ReadRequest { from, up_to: log.log_end(), max_bytes: 35_000, at_least_one: true };
-            from = log.read_in_sequence(request).await.unwrap().next_offset;
+            from = log.read(request).await.unwrap().next_offset;
             assert_eq!(shard.now() == began, turn >= 2, "read {turn}");
         }
     });

@@ -191,8 +191,8 @@ fn run(seed: u64, mutation: Option<AnyMutation>) {
             let log = model.partition.log.clone();
             let (context, logs) = (model.bench.context.clone(), [log.clone()]);
             context.set_keeping((seed % 2 == 1).then(Keeping::default));
-            let pause = (!shard.random().is_multiple_of(4)).then_some(1);
-            let filling = shard.spawn(async move { context.fill_oldest(&logs, pause).await });
+            let debt = if shard.random().is_multiple_of(4) { 1.0 } else { 0.4 };
+            let filling = shard.spawn(async move { context.fill_holes(&logs, debt).await });
             // It may fail, but must leave nothing behind.
             let _reader = shard.spawn(async move { read_all(&log, 20_000).await });
             model.step().await;

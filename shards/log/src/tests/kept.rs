@@ -44,7 +44,7 @@ pub(super) async fn keep_and_fill(context: Rc<LogContext>, logs: Vec<PartitionLo
     loop {
         context.set_keeping((!shard.random().is_multiple_of(5)).then(Keeping::default));
         shard.sleep(Duration::from_millis(shard.random() % 20)).await;
-        context.fill_oldest(&logs, shard.random().is_multiple_of(3).then_some(2)).await;
+        context.fill_holes(&logs, if shard.random().is_multiple_of(3) { 0.34 } else { 1.0 }).await;
     }
 }
 
@@ -71,8 +71,8 @@ fn filling_and_retention_leave_ordinary_segments() {
         bench.flusher.round().await.unwrap();
         assert!(bench.context.kept().live_bytes < before);
         let logs = [partition.log.clone()];
-        assert!(!bench.context.fill_oldest(&logs, Some(1)).await, "the disk is still saturated");
-        while bench.context.fill_oldest(&logs, None).await {
+        assert!(!bench.context.fill_holes(&logs, 0.4).await, "the disk is still saturated");
+        while bench.context.fill_holes(&logs, 1.0).await {
             partition.check_from(Offset(13), 10_000).await.unwrap();
         }
         assert_eq!(bench.context.kept(), KeptStats::default());
@@ -130,7 +130,7 @@ fn large_files_are_freed_in_steps_beside_producers_unless_they_have_another_name
 
 #[test]
 fn filling_yields_to_producers_but_not_to_an_idle_node() {
-    let duration = |pause, is_busy: bool| {
+    let duration = |debt, is_busy: bool| {
         rt::sim::run(1, move |shard| async move {
             let (Bench { context, .. }, partition) = with_holes(&shard).await;
             context.set_keeping(None);
@@ -139,13 +139,13 @@ fn filling_yields_to_producers_but_not_to_an_idle_node() {
             let logs = [partition.log];
             let began = shard.now();
             while context.kept().links > 0 {
-                assert!(context.fill_oldest(&logs, Some(pause)).await);
+                assert!(context.fill_holes(&logs, debt).await);
             }
             shard.now().saturating_since(began)
         })
     };
-    assert_eq!(duration(16, false), duration(1, false));
-    assert!(duration(16, true) > 3 * duration(1, true));
+    assert_eq!(duration(0.09, false), duration(0.4, false));
+    assert!(duration(0.09, true) > 3 * duration(0.4, true));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_lost_link_or_table_is_damage_and_a_repair_saves_the_other_batches() {
             }
             let name = if loses_table { "table".to_owned() } else { lost[0].name() };
             holes.dir.unlink(&name).await.unwrap();
-            while context.fill_oldest(std::slice::from_ref(&partition.log), None).await {}
+            while context.fill_holes(std::slice::from_ref(&partition.log), 1.0).await {}
             let read = partition.check_from(Offset(0), 10_000).await;
             assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
 
@@ -218,7 +218,7 @@ fn filling_resumes_after_a_flipped_bit(is_deleted: bool) {
                 true => flip().await,
                 false => partition.log.set_log_start(Offset(12)),
             }
-            while context.fill_oldest(&logs, None).await {}
+            while context.fill_holes(&logs, 1.0).await {}
             assert_eq!(context.kept().links > 0, is_flipped);
             shard.sleep(Duration::from_secs(11)).await;
         }
@@ -237,9 +237,9 @@ fn after_a_full_disk_the_oldest_file_is_still_filled_first() {
         ballast.allocate(context.available_bytes().await).await.unwrap();
         let holes = context.files.all_holes(&identity(0)).remove(0);
         let (logs, oldest) = ([partition.log], holes.first());
-        assert!(!context.fill_oldest(&logs, None).await);
+        assert!(!context.fill_holes(&logs, 1.0).await);
         ballast.set_len(0).await.unwrap();
-        assert!(context.fill_oldest(&logs, None).await);
+        assert!(context.fill_holes(&logs, 1.0).await);
         assert_ne!(holes.first(), oldest);
     });
     world.disk(node).set_capacity(2 << 20);
@@ -264,7 +264,7 @@ fn every_failed_write_or_sync_of_keeping_and_filling_stops_the_broker() {
                 has_begun.set(true);
                 if bench.flusher.round().await.is_ok() {
                     let logs = [partition.log];
-                    while bench.context.fill_oldest(&logs, None).await {}
+                    while bench.context.fill_holes(&logs, 1.0).await {}
                     stops.set(bench.context.take_fault().is_some());
                 }
             }
@@ -294,7 +294,7 @@ async fn keep_then_fill(shard: Shard, durable: Rc<Durable>) {
     }
     partition.check_from(Offset(0), 50_000).await.unwrap();
     bench.flusher.round().await.unwrap();
-    while bench.context.fill_oldest(std::slice::from_ref(&partition.log), None).await {}
+    while bench.context.fill_holes(std::slice::from_ref(&partition.log), 1.0).await {}
     partition.check_from(Offset(0), 50_000).await.unwrap();
     assert_eq!(bench.context.kept().links, 0, "a hole cannot be filled");
 }

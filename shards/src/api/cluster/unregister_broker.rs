@@ -12,9 +12,6 @@ use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::cluster::healing::replacement::ReplaceError;
 
-#[allow(deprecated)]
-pub use crate::compat::replace_node as replace;
-
 pub async fn handle<A: Admin>(
     admin: &A,
     request: &UnregisterBrokerRequest,

@@ -35,8 +35,6 @@ use net::{ConnectionContext, ErrorCode};
 use super::Admin;
 use crate::shard::coordination::leader_calls::home_of;
 
-pub use crate::compat::answer_of_groups as answer;
-
 /// All operations on a group, as a number of flags: without an authorizer everybody has them.
 pub(super) const GROUP_OPERATIONS: i32 = 3400;
 

@@ -1,6 +1,5 @@
 //! The admin handlers against a bare state machine: no broker, no tasks, no disk.
 
-mod compat;
 mod configs;
 mod describe;
 mod groups;

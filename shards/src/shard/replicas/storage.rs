@@ -33,7 +33,6 @@ use crate::partition::PartitionRef;
 use crate::shard::disk_failure;
 use crate::shard::pools::Pools;
 
-pub use crate::compat::{retention_config, segment_config};
 pub use crate::partition::FIRST_INDEX;
 
 /// The folder of the segments within the data folder.

@@ -155,16 +155,6 @@ impl World {
         coordinator
     }
 
-    #[allow(deprecated)]
-    fn check_deprecated_readers(&self) {
-        let (mut records, last) = self.coordinator.live_records_after(None, 1);
-        if let Some(last) = last {
-            records.extend(self.coordinator.live_records_after(Some(&last), usize::MAX).0);
-        }
-        assert_eq!(records, self.live());
-        assert_eq!(self.coordinator.live_bytes() == 0, records.is_empty());
-    }
-
     fn live(&self) -> Vec<Record> {
         self.coordinator.live_records().collect()
     }

@@ -463,7 +463,6 @@ impl Player {
         coordinator.loaded(self.world.now());
         assert_eq!(coordinator.live_records().collect::<Vec<_>>(), self.world.live());
         self.world.coordinator = coordinator;
-        self.world.check_deprecated_readers();
     }
 }
 
