@@ -37,7 +37,7 @@ impl CopyGuard {
 
     /// Fails if the folder is a copy. `patience` limits the wait for each address.
     pub async fn check(&self, network: &Network, patience: Duration) -> Result<(), FormationError> {
-        if self.shard.broken(Mutation::AdmitClone) {
+        if self.shard.is_mutated(Mutation::AdmitClone) {
             return Ok(());
         }
         let former = self.read(ADDRESS_FILE).await?.filter(|former| *former != self.address);

@@ -41,7 +41,7 @@ impl Applicants {
         is_elsewhere: bool,
     ) -> bool {
         let Some(network) = broker.nodes().network() else { return false };
-        if broker.shard().broken(Mutation::RefusedNodeReplacesMember) {
+        if broker.shard().is_mutated(Mutation::RefusedNodeReplacesMember) {
             return false;
         }
         let since = self.first_seen(broker, from);

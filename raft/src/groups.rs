@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::eraftpb::{ConfState, Message};
-use rt::{AnyMutation, Instant, Mutation, Notify, Shard, Task};
+use rt::{Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
 pub use self::room::AcceptsRecords;
@@ -469,7 +469,7 @@ impl Groups {
         term: Term,
     ) -> Result<Option<Bytes>, PayloadError> {
         let archive = || self.inner.driver.borrow().archive(owner);
-        let uses_cache = !self.inner.shard.is_mutated(AnyMutation::RereadWalBlocks);
+        let uses_cache = !self.inner.shard.is_mutated(Mutation::RereadWalBlocks);
         let mut payload = archive().filter(|_| uses_cache).and_then(|it| it.cached(index, term));
         if payload.is_none() {
             payload = self.read_payload(owner, index).await?;
@@ -498,7 +498,7 @@ impl Groups {
 
     /// Whether machines are to have this deliberate fault.
     pub fn broken(&self, mutation: Mutation) -> bool {
-        self.inner.shard.broken(mutation)
+        self.inner.shard.is_mutated(mutation)
     }
 
     pub fn status(&self, group: GroupId) -> Option<Status> {
@@ -679,13 +679,13 @@ impl Inner {
             return;
         }
         driver.set_broken(Broken {
-            empty_ready_reported_early: self.shard.broken(Mutation::EmptyReadyReportedEarly),
-            skip_vote_sync: self.shard.broken(Mutation::SkipVoteSync),
-            pointer_before_payload: self.shard.broken(Mutation::PointerBeforePayload),
-            acknowledge_early: self.shard.broken(Mutation::FollowerAcknowledgesEarly),
+            empty_ready_reported_early: self.shard.is_mutated(Mutation::EmptyReadyReportedEarly),
+            skip_vote_sync: self.shard.is_mutated(Mutation::SkipVoteSync),
+            pointer_before_payload: self.shard.is_mutated(Mutation::PointerBeforePayload),
+            acknowledge_early: self.shard.is_mutated(Mutation::FollowerAcknowledgesEarly),
             // Only the tests of the driver use this one.
             skip_commit_index: false,
-            reuse_place_early: self.shard.broken(Mutation::ReusePlaceEarly),
+            reuse_place_early: self.shard.is_mutated(Mutation::ReusePlaceEarly),
         });
         let turned = driver.turn(&mut WalJournal(&self.wal));
         let is_ticking = driver.is_ticking();

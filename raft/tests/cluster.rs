@@ -383,7 +383,7 @@ fn cluster(seed: u64, mutation: Option<Mutation>) -> (World, Vec<NodeId>, Rc<Ref
     let disk = DiskFaults { sync_ns: (1_000_000, 60_000_000), ..DiskFaults::default() };
     let world = World::new(seed, WorldOptions { disk, ..WorldOptions::default() });
     if let Some(mutation) = mutation {
-        world.set_mutation(mutation, true);
+        world.mutate(mutation);
     }
     let model = Rc::new(RefCell::new(Model::default()));
     let peers = Rc::new(RefCell::new(Vec::new()));

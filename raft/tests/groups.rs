@@ -246,7 +246,7 @@ impl Node {
 fn life(seed: u64, mutation: Option<Mutation>) -> (Option<String>, u64, u64, u64) {
     let world = World::new(seed, WorldOptions::default());
     if let Some(mutation) = mutation {
-        world.set_mutation(mutation, true);
+        world.mutate(mutation);
     }
     let model: Rc<RefCell<Model>> = Rc::default();
     let outside = model.clone();

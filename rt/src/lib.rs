@@ -61,7 +61,7 @@ pub use local::channel::{bounded, channel};
 pub use local::oneshot::oneshot;
 pub use local::{Gate, GateGuard, Notify, Permit, Semaphore};
 pub use mesh::{Mesh, Port, Sender};
-pub use mutation::{AnyMutation, Mutation};
+pub use mutation::Mutation;
 pub use net::{AcceptedStream, ListenOptions, Listener, Stream};
 pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects};
 pub use pending_io::PendingIo;

@@ -1,11 +1,23 @@
 //! Deliberate faults of the broker, which the checks in the simulator must find.
 //!
-//! A mutation is a switch of the simulated world. On io_uring `Shard::broken` is always false, so
+//! A mutation is a switch of the simulated world. On io_uring `Shard::is_mutated` is always false, so
 //! the shipped code contains the test's hooks but never uses them.
 
-/// One deliberate fault in the broker's logic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Mutation {
+macro_rules! mutations {
+    ($($(#[$about:meta])* $name:ident,)*) => {
+        /// One deliberate fault in the broker's logic.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Mutation {
+            $($(#[$about])* $name,)*
+        }
+
+        impl Mutation {
+            pub const ALL: &[Mutation] = &[$(Mutation::$name,)*];
+        }
+    };
+}
+
+mutations! {
     /// Producers are answered when a frame is submitted, before it is durable.
     AcknowledgeBeforeSync,
     /// A turn without writes reports a group as persisted while an earlier frame is still in flight.
@@ -84,59 +96,6 @@ pub enum Mutation {
     StaleRegistryWrite,
     /// The schema registry continues its ids without a gap after a restore or a promotion.
     LostIdsReused,
-}
-
-impl Mutation {
-    /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 39] = [
-        Mutation::AcknowledgeBeforeSync,
-        Mutation::EmptyReadyReportedEarly,
-        Mutation::SkipVoteSync,
-        Mutation::RecoverWithoutSync,
-        Mutation::RecycleWithoutRelocation,
-        Mutation::AcceptStaleBlock,
-        Mutation::IgnoreChecksum,
-        Mutation::CheckpointBeforeSync,
-        Mutation::DedupeWindowOfOne,
-        Mutation::PointerBeforePayload,
-        Mutation::FollowerAcknowledgesEarly,
-        Mutation::SkipTruncation,
-        Mutation::ServeBeforeCommit,
-        Mutation::ReusePlaceEarly,
-        Mutation::MarkerBeforeDecision,
-        Mutation::AcceptFencedEpoch,
-        Mutation::StableOffsetAhead,
-        Mutation::SwapBeforeSync,
-        Mutation::CommitDuringCut,
-        Mutation::TombstoneBeforeBackup,
-        Mutation::LocalStartAhead,
-        Mutation::CollectAdopted,
-        Mutation::IgnoreBlockChecksum,
-        Mutation::RefillWithoutCopies,
-        Mutation::CatchUpStarves,
-        Mutation::IgnoreSlowDisk,
-        Mutation::FollowerIgnoresReserve,
-        Mutation::LogStartBehindRecords,
-        Mutation::ReadErrorIsNoDamage,
-        Mutation::CorruptMetadataStopsNode,
-        Mutation::AdmitClone,
-        Mutation::RefusedNodeReplacesMember,
-        Mutation::SecondClusterUnnoticed,
-        Mutation::TrustClusterId,
-        Mutation::TierWithoutProof,
-        Mutation::RestoreHidesLoss,
-        Mutation::FailureDiscardsUploads,
-        Mutation::StaleRegistryWrite,
-        Mutation::LostIdsReused,
-    ];
-}
-
-/// Any deliberate fault. New ones are added here, because programs match on all of [`Mutation`].
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AnyMutation {
-    Base(Mutation),
     /// The cache keeps bytes beyond a segment's sealed position, which a truncation can replace.
     CacheUnsealed,
     /// The cache keeps the chunks of a segment that compaction has replaced.

@@ -29,7 +29,7 @@ use crate::process::ProcessUsage;
 use crate::services::Services;
 use crate::task::{Duty, Queue, Task};
 use crate::time::{Instant, Sleep, Timers};
-use crate::{sim, uring, AnyMutation, Mutation};
+use crate::{sim, uring, Mutation};
 
 /// The number of a shard within its node, from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -245,14 +245,8 @@ impl Shard {
         }
     }
 
-    /// Whether this deliberate fault is active. Always false on io_uring.
-    pub fn broken(&self, mutation: Mutation) -> bool {
-        self.is_mutated(AnyMutation::Base(mutation))
-    }
-
-    /// As [`Self::broken`], for any mutation.
-    #[doc(hidden)]
-    pub fn is_mutated(&self, mutation: AnyMutation) -> bool {
+    /// Whether this deliberate fault is active. Always false outside the simulator.
+    pub fn is_mutated(&self, mutation: Mutation) -> bool {
         matches!(&self.0.backend, Backend::Sim(host) if host.is_mutated(mutation))
     }
 

@@ -715,17 +715,13 @@ fn a_crash_comes_at_any_poll_and_common_values_end_with_a_life() {
 #[test]
 fn mutations_are_switches_of_the_world() {
     let (world, a) = node(1, |shard| async move {
-        assert!(shard.broken(Mutation::IgnoreChecksum));
-        assert!(!shard.broken(Mutation::SkipVoteSync));
+        assert!(shard.is_mutated(Mutation::IgnoreChecksum));
+        assert!(!shard.is_mutated(Mutation::SkipVoteSync));
     });
-    world.set_mutation(Mutation::IgnoreChecksum, true);
-    world.set_mutation(Mutation::SkipVoteSync, true);
-    world.set_mutation(Mutation::SkipVoteSync, false);
+    world.mutate(Mutation::IgnoreChecksum);
     finish(&world, a);
-    let bits: BTreeSet<u32> = Mutation::ALL.iter().map(|mutation| *mutation as u32).collect();
-    assert_eq!(bits.len(), Mutation::ALL.len());
     chronik_rt::uring::run_one(|shard| async move {
-        assert!(Mutation::ALL.iter().all(|mutation| !shard.broken(*mutation)));
+        assert!(Mutation::ALL.iter().all(|mutation| !shard.is_mutated(*mutation)));
     });
 }
 

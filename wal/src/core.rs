@@ -218,7 +218,7 @@ impl Core {
     }
 
     pub fn broken(&self, mutation: Mutation) -> bool {
-        self.shard.broken(mutation)
+        self.shard.is_mutated(mutation)
     }
 
     /// Fences a replica, and reports it to the layer above.

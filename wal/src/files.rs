@@ -114,7 +114,7 @@ impl LogFile {
 
 /// How log files are opened.
 pub(crate) fn open_options(shard: &Shard, flush: Flush) -> FileOptions {
-    let early = shard.broken(Mutation::AcknowledgeBeforeSync);
+    let early = shard.is_mutated(Mutation::AcknowledgeBeforeSync);
     FileOptions { dsync: flush == Flush::Dsync && !early, ..FileOptions::READ_WRITE_DIRECT }
 }
 

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{AnyMutation, File, Instant, Mutation, Semaphore, Shard};
+use rt::{File, Instant, Mutation, Semaphore, Shard};
 
 use crate::error::WalError;
 use crate::format::{RecordHeader, BLOCK_BYTES, RECORD_HEADER_BYTES};
@@ -72,7 +72,7 @@ impl ReadCache {
     pub async fn read_body(&self, file: &File, location: Location) -> Result<Bytes, WalError> {
         let start = location.position - RECORD_HEADER_BYTES as u64;
         let end = location.position + u64::from(location.length);
-        if end - start > SHORT_BYTES || self.shard.is_mutated(AnyMutation::RereadWalBlocks) {
+        if end - start > SHORT_BYTES || self.shard.is_mutated(Mutation::RereadWalBlocks) {
             return read_body(&self.shard, file, location).await;
         }
         self.used_at.set(self.shard.now());
@@ -147,7 +147,8 @@ fn checked_body(shard: &Shard, record: Bytes, location: Location) -> Result<Byte
     let header = RecordHeader::decode(&record).filter(|_| is_whole);
     let Some(header) = header else { return Err(WalError::Damaged(location)) };
     let body = record.slice(RECORD_HEADER_BYTES..);
-    let intact = crc32c::crc32c(&body) == header.body_crc || shard.broken(Mutation::IgnoreChecksum);
+    let intact =
+        crc32c::crc32c(&body) == header.body_crc || shard.is_mutated(Mutation::IgnoreChecksum);
     if header.body_length != location.length || !intact {
         return Err(WalError::Damaged(location));
     }

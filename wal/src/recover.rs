@@ -101,7 +101,7 @@ pub(crate) async fn open(
     let mut found =
         replay::find(&dir, files::open_options(shard, options.flush), Some(identity)).await?;
     let replayed = replay::replay(shard, &found).await?;
-    if !shard.broken(Mutation::RecoverWithoutSync) {
+    if !shard.is_mutated(Mutation::RecoverWithoutSync) {
         write_last_again(shard, &found, &replayed).await?;
         sync_replayed(&found, &replayed).await?;
     }

@@ -30,7 +30,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::{AnyMutation, Mutation};
+use rt::Mutation;
 
 use crate::core::{Core, State, RESERVED_FILES};
 use crate::error::{DiskError, WalError};
@@ -58,7 +58,7 @@ pub(crate) async fn run(core: Rc<Core>) {
 
 /// Relocates the live records of the oldest file, then removes the file from the log.
 async fn recycle(core: &Rc<Core>, oldest: FileSequence) -> Result<(), WalError> {
-    if !core.broken(Mutation::RecycleWithoutRelocation) {
+    if !core.is_mutated(Mutation::RecycleWithoutRelocation) {
         relocate(core, oldest).await?;
     }
     declare_gone(core, oldest).await?;
@@ -311,7 +311,7 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
         assert_eq!(state.oldest().map(|oldest| oldest.header.sequence), Some(sequence));
         assert!(sequence < state.oldest_declared, "its absence is declared first");
         let relocated = state.index.live_bytes(sequence) == 0;
-        let skipped = core.broken(Mutation::RecycleWithoutRelocation);
+        let skipped = core.is_mutated(Mutation::RecycleWithoutRelocation);
         assert!(relocated || skipped || file.damaged, "a file with live records stays");
     }
     file.readers.close().await;
@@ -352,7 +352,7 @@ pub(crate) fn fits_spare(state: &State, options: &WalOptions) -> bool {
 fn fate(core: &Core, state: &State, file: &LogFile) -> Fate {
     let fits =
         file.header.file_bytes == core.options.file_bytes && fits_spare(state, &core.options);
-    let is_kept = files::is_kept(&file.name) && !core.shard.is_mutated(AnyMutation::RecycleKept);
+    let is_kept = files::is_kept(&file.name) && !core.shard.is_mutated(Mutation::RecycleKept);
     match (file.damaged, fits && !is_kept) {
         (true, _) => Fate::PutAside,
         (false, true) => Fate::Spare,

@@ -186,8 +186,8 @@ fn restore_headers(found: &mut LogFolder) {
 /// The checks that a mutation of the simulator omits.
 pub(crate) fn laxness(shard: &Shard) -> Laxness {
     Laxness {
-        ignore_checksum: shard.broken(Mutation::IgnoreChecksum),
-        accept_stale: shard.broken(Mutation::AcceptStaleBlock),
+        ignore_checksum: shard.is_mutated(Mutation::IgnoreChecksum),
+        accept_stale: shard.is_mutated(Mutation::AcceptStaleBlock),
     }
 }
 

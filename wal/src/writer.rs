@@ -175,7 +175,7 @@ fn assert_place(core: &Core, file: &LogFile, frame: &Written, bytes: u64) {
 /// Waits until the payloads of the frame's pointers are durable, since a replay must find them.
 async fn payloads_durable(core: &Core, frame: &mut Frame) -> Result<(), DiskError> {
     let payloads = std::mem::take(&mut frame.payloads);
-    if core.broken(Mutation::PointerBeforePayload) {
+    if core.is_mutated(Mutation::PointerBeforePayload) {
         return Ok(());
     }
     for payload in payloads {
@@ -193,7 +193,7 @@ async fn make_durable(
 ) -> std::io::Result<Buf> {
     let _committing = core.disk.begin_commit();
     let buf = file.file.write_at(buf, position).await?;
-    let early = core.broken(Mutation::AcknowledgeBeforeSync);
+    let early = core.is_mutated(Mutation::AcknowledgeBeforeSync);
     if core.options.flush == Flush::Fdatasync && !early {
         file.file.sync().await?;
     }

@@ -350,7 +350,7 @@ impl Founding {
 
     /// Whether there may be nodes that this one has not heard of.
     pub(crate) fn may_be_incomplete(&self) -> bool {
-        let has_gaps = !self.gaps.unknown.is_empty() && !self.broken(Mutation::GapsIgnored);
+        let has_gaps = !self.gaps.unknown.is_empty() && !self.is_mutated(Mutation::GapsIgnored);
         self.is_guess() && (has_gaps || self.is_named() && !self.is_view_ready())
     }
 

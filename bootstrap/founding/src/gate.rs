@@ -75,7 +75,7 @@ pub enum PeerState {
 impl Founding {
     /// How many nodes are needed to decide a ballot.
     pub(crate) fn majority(&self) -> usize {
-        match self.broken(Mutation::QuorumOfReachable) {
+        match self.is_mutated(Mutation::QuorumOfReachable) {
             true => self.electorate().len() / 2 + 1,
             false => self.founders() / 2 + 1,
         }
@@ -85,7 +85,7 @@ impl Founding {
     /// a cluster. A vote for a cluster shows that all nodes of the list have promised.
     pub(crate) fn needed(&self) -> usize {
         let needs_all = self.is_found() && self.stored.accepted.is_none();
-        match needs_all && !self.broken(Mutation::PartialList) {
+        match needs_all && !self.is_mutated(Mutation::PartialList) {
             true => self.founders(),
             false => self.majority(),
         }
@@ -135,10 +135,10 @@ impl Founding {
 
     fn compare(&self, node: NodeId, seen: &Seen) -> Agreement {
         let (ours, theirs, count) = (self.list, seen.list, self.founders());
-        let is_complete = ours.len() == count || self.broken(Mutation::PartialList);
+        let is_complete = ours.len() == count || self.is_mutated(Mutation::PartialList);
         let is_found = self.is_found();
         match is_found && !self.is_guess() {
-            _ if self.broken(Mutation::AnyList) => Agreement::Same,
+            _ if self.is_mutated(Mutation::AnyList) => Agreement::Same,
             _ if usize::from(seen.expected) != count => Agreement::Other,
             _ if ours == theirs && is_complete => Agreement::Same,
             // A node outside of this view, with another one, may found a second cluster.
@@ -208,7 +208,7 @@ impl Founding {
 
     /// The known UUID of `node`, if it differs from this one.
     pub(crate) fn other_uuid(&self, node: NodeId, uuid: Uuid) -> Option<Uuid> {
-        if self.broken(Mutation::AnyUuid) {
+        if self.is_mutated(Mutation::AnyUuid) {
             return None;
         }
         let known = [self.stored.known.get(&node), self.hearsay.get(&node)];
@@ -257,7 +257,7 @@ impl Founding {
     /// The answer to a hello.
     pub(crate) fn greeting(&self, from: &Sender) -> Body {
         match self.stored.known.get(&from.node) {
-            Some(known) if *known != from.uuid && !self.broken(Mutation::AnyUuid) => {
+            Some(known) if *known != from.uuid && !self.is_mutated(Mutation::AnyUuid) => {
                 Body::OtherUuid { node: from.node, known: *known }
             }
             _ => Body::Here { asked: self.config.node },

@@ -47,8 +47,8 @@ impl Founding {
     /// Whether the nodes of the current view may found a cluster.
     pub(crate) fn is_view_ready(&self) -> bool {
         let Named { nodes, count, is_steady } = self.named;
-        let is_enough = count >= self.rules.named_min.into() || self.broken(Mutation::FewNamed);
-        let is_steady = is_steady || self.broken(Mutation::UnsteadyView);
+        let is_enough = count >= self.rules.named_min.into() || self.is_mutated(Mutation::FewNamed);
+        let is_steady = is_steady || self.is_mutated(Mutation::UnsteadyView);
         is_enough && is_steady && nodes.len() == count.into()
     }
 
@@ -83,7 +83,7 @@ impl Founding {
     /// Brings the list up to date with the view.
     pub(crate) fn follow_view(&mut self) {
         let (nodes, voted) = (self.named.nodes, self.stored.list);
-        let keeps_all = voted.is_subset(nodes) || self.broken(Mutation::ListShrinks);
+        let keeps_all = voted.is_subset(nodes) || self.is_mutated(Mutation::ListShrinks);
         let grows = keeps_all && self.is_view_ready() && self.gaps.unknown.is_empty();
         let list = if self.is_guess() || grows { nodes } else { voted };
         if list != self.list && matches!(self.stage, Stage::Proposing(_)) {

@@ -82,13 +82,13 @@ impl Founding {
     ) -> Body {
         for (node, uuid) in &electorate {
             let known = self.stored.known.get(node).filter(|known| *known != uuid);
-            if let Some(known) = known.filter(|_| !self.broken(Mutation::AnyUuid)) {
+            if let Some(known) = known.filter(|_| !self.is_mutated(Mutation::AnyUuid)) {
                 return Body::OtherUuid { node: *node, known: *known };
             }
         }
         self.adopt_list(from);
         let invited = electorate.get(&self.config.node) == Some(&self.config.uuid);
-        let same_list = from.list == self.list || self.broken(Mutation::AnyList);
+        let same_list = from.list == self.list || self.is_mutated(Mutation::AnyList);
         let takes_part = same_list && self.peer_state(from.node) == PeerState::Reachable;
         let must_wait = self.is_blocked() || self.may_be_incomplete();
         if !invited || !takes_part || !is_of(ballot, from) || must_wait {
@@ -99,7 +99,7 @@ impl Founding {
         }
         if ballot > self.stored.promised {
             self.promise(ballot, &electorate);
-            if !self.broken(Mutation::PromiseInMemory) {
+            if !self.is_mutated(Mutation::PromiseInMemory) {
                 self.save(out);
             }
             self.give_way();
@@ -194,7 +194,7 @@ impl Founding {
 
     fn count_promises(&mut self, out: &mut Effects) {
         let (needed, majority, me) = (self.needed(), self.majority(), self.config.node);
-        let votes_count = !self.broken(Mutation::VotesIgnored);
+        let votes_count = !self.is_mutated(Mutation::VotesIgnored);
         let Stage::Proposing(proposal) = &mut self.stage else { return };
         let needed = if proposal.last_vote.is_some() { majority } else { needed };
         if proposal.promised.len() < needed {

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
-use rt::{AnyMutation, Either};
+use rt::{Either, Mutation};
 
 use super::{Connection, HANGUP_WATCH_AFTER};
 use crate::frames::{Ended, FrameReader, Idleness};
@@ -49,7 +49,7 @@ impl Connection {
     pub(super) async fn await_frame(&self, frames: &mut FrameReader) -> Result<(), Ended> {
         let is_muted = || {
             self.context.muted_until.get().is_some()
-                && !self.shard.is_mutated(AnyMutation::ThrottledReadsAhead)
+                && !self.shard.is_mutated(Mutation::ThrottledReadsAhead)
         };
         if is_muted() {
             // Otherwise the next read would take as many bytes as the last frame had.
@@ -113,7 +113,7 @@ impl Connection {
     /// never does, so heartbeats pass.
     fn exceeds_share(&self, next_bytes: usize) -> bool {
         self.pipeline.borrow().bytes() + next_bytes > self.network.fair_share_bytes()
-            && !self.shard.is_mutated(AnyMutation::UnboundedBacklog)
+            && !self.shard.is_mutated(Mutation::UnboundedBacklog)
     }
 
     /// Decides whether the connection's batches must yield their memory.
@@ -152,7 +152,7 @@ impl Connection {
             timer.reset(now + LINGER_CHECK);
             self.judge_holdings(0);
             if now < oldest.started + PRODUCE_LINGERS_AFTER
-                || self.shard.is_mutated(AnyMutation::UnboundedBacklog)
+                || self.shard.is_mutated(Mutation::UnboundedBacklog)
             {
                 continue;
             }

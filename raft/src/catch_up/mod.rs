@@ -115,7 +115,7 @@ impl CatchUp {
             return Ration::Nothing;
         }
         let is_busy = self.is_busy(now);
-        if is_busy && self.shard.broken(Mutation::CatchUpStarves) {
+        if is_busy && self.shard.is_mutated(Mutation::CatchUpStarves) {
             let is_due = !backlog.is_reading && 2 * backlog.read_bytes < backlog.written_bytes;
             return if is_due { Ration::One(LIMITED_READ_BYTES) } else { Ration::Nothing };
         }

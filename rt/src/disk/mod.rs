@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{AnyMutation, Buf, File, Instant, Shard};
+use crate::{Buf, File, Instant, Mutation, Shard};
 pub use commits::{Commit, Commits};
 use frame_rate::FrameRate;
 use meter::Meter;
@@ -137,7 +137,7 @@ impl Disk {
     pub async fn turn(&self, work: Work, bytes: usize) -> Turn<'_> {
         let Disk { shard, device } = self;
         let starves =
-            work.class == Class::Maintenance && shard.is_mutated(AnyMutation::StarveMaintenance);
+            work.class == Class::Maintenance && shard.is_mutated(Mutation::StarveMaintenance);
         while starves && self.has_commits() {
             shard.sleep(Duration::from_millis(50)).await;
         }

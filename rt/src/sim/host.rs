@@ -89,7 +89,7 @@ impl Host {
         self.world.state.borrow().wall_ms(self.node, self.world.now.get())
     }
 
-    pub(crate) fn is_mutated(&self, mutation: crate::AnyMutation) -> bool {
+    pub(crate) fn is_mutated(&self, mutation: crate::Mutation) -> bool {
         self.world.mutations.borrow().contains(&mutation)
     }
 

@@ -39,7 +39,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::{AnyMutation, Instant, Mutation, Services, Shard, ShardId, Space};
+use crate::{Instant, Mutation, Services, Shard, ShardId, Space};
 use network::NetFaults;
 use volume::{Device, Volume};
 use world::Inner;
@@ -437,18 +437,9 @@ impl World {
         links.entry((from.index(), to.index())).or_insert_with(new).link = link;
     }
 
-    /// Switches a deliberate fault on or off, on every node.
-    pub fn set_mutation(&self, mutation: Mutation, on: bool) {
-        let mutation = AnyMutation::Base(mutation);
-        self.inner.mutations.borrow_mut().retain(|active| *active != mutation);
-        if on {
-            self.mutate(mutation);
-        }
-    }
-
-    /// Switches any deliberate fault on, on every node.
+    /// Switches a deliberate fault on, on every node.
     #[doc(hidden)]
-    pub fn mutate(&self, mutation: AnyMutation) {
+    pub fn mutate(&self, mutation: Mutation) {
         self.inner.mutations.borrow_mut().push(mutation);
     }
 

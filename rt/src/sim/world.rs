@@ -30,7 +30,7 @@ type Main = Rc<dyn Fn(Shard) -> Pin<Box<dyn Future<Output = ()>>>>;
 
 pub(crate) struct Inner {
     pub(super) now: Cell<u64>,
-    pub(super) mutations: RefCell<Vec<crate::AnyMutation>>,
+    pub(super) mutations: RefCell<Vec<crate::Mutation>>,
     pub(super) state: RefCell<State>,
     /// The running shards, ordered by node and number.
     shards: RefCell<Vec<Rc<Core>>>,

@@ -55,7 +55,7 @@ pub async fn horizon(
 pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
     let (oldest, mut needed) = (newest.summary.oldest, BTreeSet::new());
     let adoptions =
-        newest.adoptions.iter().filter(|_| !store.shard().broken(Mutation::CollectAdopted));
+        newest.adoptions.iter().filter(|_| !store.shard().is_mutated(Mutation::CollectAdopted));
     for number in adoptions.chain([&oldest]) {
         mark(store, &history::load(store, *number).await?, &mut needed).await?;
     }

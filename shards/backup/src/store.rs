@@ -144,7 +144,7 @@ impl Store {
 
     pub(crate) async fn block(&self, object: &Reference, block: &Block) -> Result<Bytes, Error> {
         let start = object.body().start + block.position;
-        let is_trusted = self.shard().broken(Mutation::IgnoreBlockChecksum);
+        let is_trusted = self.shard().is_mutated(Mutation::IgnoreBlockChecksum);
         let check = |bytes: Bytes| {
             (is_trusted || block.matches(&bytes)).then_some(bytes).ok_or(FormatError::Checksum)
         };
@@ -341,7 +341,7 @@ impl Store {
 
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
         let (mut failed, mut wrong, shard) = (0, 0, self.shard());
-        let gives_up = shard.broken(Mutation::FailureDiscardsUploads);
+        let gives_up = shard.is_mutated(Mutation::FailureDiscardsUploads);
         let until = shard.now() + if gives_up { Duration::ZERO } else { self.1 };
         loop {
             let outcome = attempt().await;

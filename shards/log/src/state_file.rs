@@ -114,7 +114,7 @@ async fn append(
             break rest.bytes;
         }
     };
-    if !context.shard.broken(Mutation::CheckpointBeforeSync) {
+    if !context.shard.is_mutated(Mutation::CheckpointBeforeSync) {
         partition.syncs.sync(&handle, since).await?;
     }
     if known.is_none() {

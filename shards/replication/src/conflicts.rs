@@ -81,7 +81,9 @@ impl Inner {
     ) {
         let own = self.identity();
         let kind = match (refusal, own.cluster.zip(other.cluster)) {
-            (Refusal::Cluster, _) if self.shard.broken(Mutation::SecondClusterUnnoticed) => return,
+            (Refusal::Cluster, _) if self.shard.is_mutated(Mutation::SecondClusterUnnoticed) => {
+                return
+            }
             (Refusal::Cluster, Some((_, theirs))) => ConflictKind::OtherCluster(theirs),
             (Refusal::Copied, _) if other.uuid == own.uuid => {
                 let conflict = Conflict { kind: ConflictKind::Copy, node: own.node, address };

@@ -91,7 +91,7 @@ impl Inner {
         }
         let process = Process::new(other, incarnation);
         let change = self.peer(process.node).and_then(|peer| peer.last_change());
-        match change == Some(PeerChange::Up) && !self.shard.broken(Mutation::AdmitClone) {
+        match change == Some(PeerChange::Up) && !self.shard.is_mutated(Mutation::AdmitClone) {
             true => self.incarnations.check(process, self.shard.now()),
             false => Ok(()),
         }

@@ -159,7 +159,7 @@ pub(crate) async fn carry_out(
         .await?;
     let is_accepted = wish.accepts_loss
         || wish.is_dry_run
-        || broker.shard().broken(rt::Mutation::RestoreHidesLoss);
+        || broker.shard().is_mutated(rt::Mutation::RestoreHidesLoss);
     if !forecast.losses.is_empty() && !is_accepted {
         let losses = forecast.losses.join("; ");
         return never(format!(

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use net::allowances::Allowance;
-use rt::{AnyMutation, Instant};
+use rt::{Instant, Mutation};
 use wal::{Index, Term};
 
 use super::control::Control;
@@ -76,7 +76,7 @@ impl Partition {
         let is_new = led < GRACE && led_ms < expiration_ms;
         let due = self.producers.expiry_due(now_ms, expiration_ms, is_new);
         let gives_way = is_nearly_full(self.producers_share.borrow().allowance())
-            && !self.groups.shard().is_mutated(AnyMutation::KeepEndedIds);
+            && !self.groups.shard().is_mutated(Mutation::KeepEndedIds);
         let finished = gives_way.then(|| self.producers.finished_up_to(wall_ms - FINISHED_MS));
         let Some(up_to) = due.map(|due| due.up_to).max(finished.flatten()) else { return Ok(()) };
         let expiry = Expiry { leader_ms: now_ms, up_to };

@@ -67,7 +67,7 @@ impl Machine for Partition {
     }
 
     fn truncated(&mut self, from: Index) {
-        if self.groups.broken(Mutation::SkipTruncation) {
+        if self.groups.is_mutated(Mutation::SkipTruncation) {
             return;
         }
         // After a switch, the producers reflect committed entries that this replica still has to get.
@@ -194,7 +194,7 @@ impl Partition {
     /// A leader knows the high watermark once an entry of its own term is committed.
     fn note_own_term(&mut self) {
         if let Leadership::Elected { term, first_index } = self.leadership {
-            let serves_early = self.groups.broken(Mutation::ServeBeforeCommit);
+            let serves_early = self.groups.is_mutated(Mutation::ServeBeforeCommit);
             if first_index <= self.committed_index || serves_early {
                 self.leadership = Leadership::Leader { term };
                 self.leads_since = self.groups.shard().now();

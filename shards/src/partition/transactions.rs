@@ -60,7 +60,7 @@ impl Partition {
         let open = self
             .producers
             .first_open_offset()
-            .filter(|_| !self.groups.broken(Mutation::StableOffsetAhead));
+            .filter(|_| !self.groups.is_mutated(Mutation::StableOffsetAhead));
         open.map_or(self.high_watermark(), |first| first.max(self.log_start()))
     }
 

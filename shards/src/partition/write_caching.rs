@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use metadata::Image;
-use rt::{AnyMutation, Shard};
+use rt::{Mutation, Shard};
 use wal::Index;
 
 use super::{Outcome, Partition, PartitionRef, Wait};
@@ -42,7 +42,7 @@ impl Partition {
     /// Waits until this leader has the entry in memory, or else a majority.
     pub(crate) fn wait_for_receipt(&mut self, index: Index, needs_majority: bool) -> Wait {
         self.write_caching.acknowledged = self.write_caching.acknowledged.max(index);
-        if !needs_majority || self.groups.shard().is_mutated(AnyMutation::SkipReceipts) {
+        if !needs_majority || self.groups.shard().is_mutated(Mutation::SkipReceipts) {
             return Wait::Over(Outcome::Done);
         }
         self.waiters.wait_for_receipt(index, self.received())

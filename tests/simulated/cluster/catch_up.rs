@@ -58,7 +58,7 @@ fn time_to_catch_up(cluster: &Cluster, limit: Duration) -> Option<Duration> {
 fn under_full_load(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let (partitions, batch_bytes) = [(1, 100_000), (3, 20_000), (2, 3_000)][seed as usize % 3];
     let cluster = with_gap(seed, partitions, 60, batch_bytes);
-    mutation.inspect(|mutation| cluster.world.set_mutation(*mutation, true));
+    mutation.inspect(|mutation| cluster.world.mutate(*mutation));
     for node in 1..=3 {
         cluster
             .disk(node)

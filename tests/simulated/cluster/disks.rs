@@ -30,7 +30,7 @@ fn cluster(seed: u64, mutation: Option<Mutation>, tune: fn(&mut Options)) -> Clu
             tune(&mut options);
             options
         });
-    mutation.inspect(|mutation| cluster.world.set_mutation(*mutation, true));
+    mutation.inspect(|mutation| cluster.world.mutate(*mutation));
     for node in 1..=3 {
         cluster.world.disk_at(cluster.node(node), SECOND);
     }

@@ -61,7 +61,7 @@ fn stage(
     let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], move |node, nodes| {
         busy_options(node, nodes, coordinator_replicas)
     });
-    mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
+    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
     cluster.await_starts(1);
     cluster.client(create_topics);
     Stage { cluster, nodes, history: History::new(0, 0) }

@@ -39,7 +39,7 @@ impl Stage {
         let nodes = if seed % 4 == 3 { 5 } else { 3 };
         let cluster = Cluster::new(seed, nodes);
         if let Some(mutation) = mutation {
-            cluster.world.set_mutation(mutation, true);
+            cluster.world.mutate(mutation);
         }
         Stage::on(cluster, nodes, if seed.is_multiple_of(8) { 5.min(nodes) } else { 3 })
     }

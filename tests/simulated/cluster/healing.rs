@@ -345,7 +345,9 @@ fn mutation_refill_while_the_third_replica_lags() {
 
 fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
     let cluster = with_lagging_third(seed, 3);
-    cluster.world.set_mutation(Mutation::RefillWithoutCopies, is_mutated);
+    if is_mutated {
+        cluster.world.mutate(Mutation::RefillWithoutCopies);
+    }
     damage(&cluster, &[2]);
     cluster.world.run_for(25 * SECOND);
     cluster.client(|client| async move {

@@ -92,7 +92,7 @@ fn records_at(cluster: &Cluster, node: usize) -> i32 {
 
 fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<(), String> {
     let cluster = cluster(seed, reader);
-    mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
+    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
     let disk = cluster.disk(1);
     let segments = disk.files().into_iter().filter(|file| {
         file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")

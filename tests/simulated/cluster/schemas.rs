@@ -238,7 +238,7 @@ fn three(seed: u64) -> Cluster {
 fn under_faults(seed: u64, mutation: Option<Mutation>) -> Result<usize, String> {
     let stage = Stage::on(three(seed), 3, 3);
     stage.history.borrow_mut().is_light = true;
-    mutation.into_iter().for_each(|it| stage.cluster.world.set_mutation(it, true));
+    mutation.into_iter().for_each(|it| stage.cluster.world.mutate(it));
     let book = Book::start(&stage, 60);
     (0..4).try_for_each(|_| stage.round())?;
     stage.settle()?;

@@ -28,7 +28,7 @@ type Scenario = fn(u64, Option<Mutation>);
 fn founded(seed: u64, mutation: Option<Mutation>) -> Cluster {
     let cluster = Cluster::new(seed, 3);
     if let Some(mutation) = mutation {
-        cluster.world.set_mutation(mutation, true);
+        cluster.world.mutate(mutation);
     }
     cluster.await_starts(1);
     cluster.client(|client| async move {

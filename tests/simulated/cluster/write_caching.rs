@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rt::sim::{assert_revealed, DiskFaults};
-use rt::AnyMutation;
+use rt::Mutation;
 use shards::config::Acknowledge;
 
 use crate::cluster::clients::{self, TOPIC};
@@ -87,7 +87,7 @@ fn reassign(stage: &Stage) {
     });
 }
 
-fn run(seed: u64, mutation: Option<AnyMutation>) -> Result<(), String> {
+fn run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let (nodes, replicas) = [(3, 3), (5, 3), (5, 5)][seed as usize % 3];
     let cluster = Cluster::tuned(seed, &vec![Duration::ZERO; nodes], |options| {
         options.acknowledge = Acknowledge::Relaxed;
@@ -130,7 +130,7 @@ fn cached_writes_survive_all_other_faults() {
 
 #[test]
 fn a_leader_that_skips_the_receipts_is_caught() {
-    let mutation = AnyMutation::SkipReceipts;
+    let mutation = Mutation::SkipReceipts;
     let signs = ["LOST", "WENTBACK", "DIVERGED"];
     assert_revealed(mutation, 20, &signs, |seed| run(seed, Some(mutation)));
 }

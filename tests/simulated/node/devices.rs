@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::sim::{DeviceModel, NodeId, World, WorldOptions};
-use rt::AnyMutation;
+use rt::Mutation;
 use shards::Broker;
 
 use crate::node::talk::{self, add_broker, begin_client, create, run_client, PRODUCE_VERSION};
@@ -123,7 +123,7 @@ fn rounds_keep_up_with_staged_batches() {
 }
 
 /// Overloads a slow disk. Returns what has made no progress meanwhile.
-fn starved(mutation: Option<AnyMutation>) -> Vec<&'static str> {
+fn starved(mutation: Option<Mutation>) -> Vec<&'static str> {
     let settings = &[
         ("log.cleanup.policy", "compact"),
         ("log.segment.bytes", "1048576"),
@@ -173,6 +173,6 @@ fn no_class_starves_on_an_overloaded_disk() {
 #[test]
 #[ignore = "long: .ci/run sim-long runs it"]
 fn a_class_that_starves_is_revealed() {
-    let starved = starved(Some(AnyMutation::StarveMaintenance));
+    let starved = starved(Some(Mutation::StarveMaintenance));
     assert!(starved.contains(&"filling"), "{starved:?}");
 }

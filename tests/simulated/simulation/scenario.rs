@@ -231,7 +231,7 @@ impl Stage {
         };
         let world = World::new(seed, options);
         if let Some(mutation) = mutation {
-            world.set_mutation(mutation, true);
+            world.mutate(mutation);
         }
         let random = |below: u64| world.random() % below;
         let flush = if random(2) == 0 { FlushMode::Dsync } else { FlushMode::Fdatasync };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_wal::{Index, Location};
 use rt::sim::{assert_revealed, for_seeds, CrashKind};
-use rt::{AnyMutation, Shard};
+use rt::{Mutation, Shard};
 
 use crate::common::{checkpoint, entry, open, owner};
 use crate::{world, Shared};
@@ -40,7 +40,7 @@ async fn write_and_keep(shard: Shard, entries: Entries) {
     }
 }
 
-fn crashes(seed: u64, mutation: Option<AnyMutation>) {
+fn crashes(seed: u64, mutation: Option<Mutation>) {
     let entries = Entries::default();
     let own = entries.clone();
     let (world, node) = world(seed, move |shard| write_and_keep(shard, own.clone()));
@@ -74,7 +74,7 @@ fn kept_files_survive_crashes_and_recycling() {
 
 #[test]
 fn a_recycled_kept_file_is_revealed() {
-    let mutation = AnyMutation::RecycleKept;
+    let mutation = Mutation::RecycleKept;
     assert_revealed(mutation, 10, &["overwritten"], |seed| {
         crashes(seed, Some(mutation));
         Ok(())

@@ -67,7 +67,7 @@ fn cut_power_after(world: &World, node: NodeId, model: &RefCell<Model>, promises
 fn life(seed: u64, mutation: Option<Mutation>) -> Result<[u64; 6], String> {
     let world = World::new(seed, WorldOptions::default());
     if let Some(mutation) = mutation {
-        world.set_mutation(mutation, true);
+        world.mutate(mutation);
     }
     let model = Rc::new(RefCell::new(Model::default()));
     let faulty = world.random().is_multiple_of(4);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use net::allowances::Allowances;
 use net::builder::Marker;
 use net::LocalFuture;
-use rt::{AnyMutation, Instant, Mutation, Notify, Shard};
+use rt::{Instant, Mutation, Notify, Shard};
 
 use super::coordinator::Coordinator;
 use super::idle::{Expired, NodeIds, User};
@@ -347,7 +347,7 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog, epoch: i32) -> Result<Coo
     let mut coordinator = Coordinator::restore(Now::on(shard), transactions);
     coordinator.recovered = recovered;
     coordinator.count_in(&Allowances::of(shard).transactions);
-    if !shard.is_mutated(AnyMutation::KeepEndedIds) {
+    if !shard.is_mutated(Mutation::KeepEndedIds) {
         coordinator.give_way_in(NodeIds::of(shard));
     }
     Ok(coordinator)
@@ -444,7 +444,7 @@ impl PartitionTransactions {
         event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
     ) -> (Result<T, TransactionError>, bool) {
         loop {
-            if commits && !self.shard.broken(Mutation::CommitDuringCut) {
+            if commits && !self.shard.is_mutated(Mutation::CommitDuringCut) {
                 self.pause.wait().await;
             }
             let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));
@@ -518,7 +518,7 @@ impl PartitionTransactions {
         while !self.journal.has_ended() {
             let attempt = self.cluster.write_marker(partition, decision);
             let leads = match std::mem::take(&mut is_new) {
-                true if self.shard.broken(Mutation::MarkerBeforeDecision) => true,
+                true if self.shard.is_mutated(Mutation::MarkerBeforeDecision) => true,
                 // The commit of the decision confirms the leader too.
                 true => self.journal.committed().await,
                 false => self.journal.log().is_leader().await,
@@ -559,7 +559,7 @@ impl PartitionTransactions {
 
     /// The producer of a request. The simulator can make a fenced one pass for the current one.
     fn as_seen(&self, id: &str, producer: Producer) -> Producer {
-        if !self.shard.broken(Mutation::AcceptFencedEpoch) {
+        if !self.shard.is_mutated(Mutation::AcceptFencedEpoch) {
             return producer;
         }
         self.coordinator.borrow().transactions().get(id).map_or(producer, |known| known.producer)

@@ -116,7 +116,7 @@ impl SegmentWriter<'_> {
         self.buffer.resize_zeroed(self.buffer.len().next_multiple_of(BLOCK as usize));
         let (file, log) = (self.write().await?, self.log);
         file.set_len(length).await?;
-        if !log.context.shard.broken(Mutation::SwapBeforeSync) {
+        if !log.context.shard.is_mutated(Mutation::SwapBeforeSync) {
             file.sync().await?;
         }
         let (first, last, position) = self.ends.expect("a segment has a batch");

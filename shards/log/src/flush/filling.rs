@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rt::disk::{Disk, Work};
-use rt::{AnyMutation, File};
+use rt::{File, Mutation};
 use wal::read_errors::is_corruption;
 
 use crate::checkpoint::BLOCK;
@@ -209,7 +209,7 @@ impl PartitionInner {
                 start += length as u64;
             }
         }
-        if !shard.is_mutated(AnyMutation::ReleaseBeforeSync) {
+        if !shard.is_mutated(Mutation::ReleaseBeforeSync) {
             let _turn = disk.turn(work, 0).await;
             match self.syncs.sync(&file, since).await {
                 Err(error) if !is_full(&error) => {

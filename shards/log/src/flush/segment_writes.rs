@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use rt::disk::{give_way, Disk};
-use rt::{AnyMutation, Buf, File, Mutation};
+use rt::{Buf, File, Mutation};
 use wal::Location;
 
 use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
@@ -465,12 +465,12 @@ pub(super) async fn sync_partition(
     let context = &partition.context;
     let disk = Disk::of(&context.shard, written.files.values().next().expect("a file was written"));
     let turn = disk.turn(partition.round_work(), 0).await;
-    let unsynced = context.shard.broken(Mutation::CheckpointBeforeSync);
+    let unsynced = context.shard.is_mutated(Mutation::CheckpointBeforeSync);
     for file in written.files.values().filter(|_| !unsynced) {
         partition.syncs.sync(file, written.since).await?;
     }
     for Hole { table, dir, .. } in written.holes.values() {
-        if !partition.context.shard.is_mutated(AnyMutation::TableNotSynced) {
+        if !partition.context.shard.is_mutated(Mutation::TableNotSynced) {
             partition.syncs.sync(table, written.since).await?;
         }
         dir.sync().await?;

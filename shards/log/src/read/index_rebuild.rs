@@ -5,7 +5,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::AnyMutation;
+use rt::Mutation;
 use wal::Index;
 
 use super::{start_of, BatchStart, Damage, ReadError, SegmentWalk};
@@ -66,7 +66,7 @@ async fn scan_entries(
     from: Option<IndexEntry>,
 ) -> Result<(Vec<IndexEntry>, bool), ReadError> {
     let interval = inner.config.borrow().index_interval_bytes;
-    let skips = !inner.context.shard.is_mutated(AnyMutation::ScanActiveSegment);
+    let skips = !inner.context.shard.is_mutated(Mutation::ScanActiveSegment);
     let mut cursor = from.map_or(IndexCursor::new(part.base_offset), IndexCursor::at);
     let mut walk = SegmentWalk::new(inner, part, start_of(part, from));
     let mut entries = Vec::new();
@@ -108,7 +108,7 @@ impl PartitionInner {
         });
         let interval = self.config.borrow().index_interval_bytes;
         let mut index = ActiveIndex::load(&file, part.base_offset, end, interval);
-        if self.context.shard.is_mutated(AnyMutation::ScanActiveSegment) {
+        if self.context.shard.is_mutated(Mutation::ScanActiveSegment) {
             let (entries, _) = scan_entries(self, part, None).await.unwrap_or_default();
             index = ActiveIndex::rebuilt(entries, &end.1);
         }

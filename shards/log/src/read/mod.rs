@@ -17,7 +17,7 @@ mod walk;
 use std::io;
 
 use bytes::Bytes;
-use rt::AnyMutation;
+use rt::Mutation;
 use thiserror::Error;
 use wal::read_errors::is_corruption;
 
@@ -154,8 +154,8 @@ impl PartitionLog {
             let state = inner.state.borrow();
             let (log_start, log_end) = (state.log_start, state.next_offset);
             let ignores_start = inner.context.shard.is_mutated(match state.remote_start {
-                Some(_) => AnyMutation::ServeTiered,
-                None => AnyMutation::ServeExpired,
+                Some(_) => Mutation::ServeTiered,
+                None => Mutation::ServeExpired,
             });
             if (request.from < log_start && !ignores_start) || request.from > log_end {
                 return Err(ReadError::OutOfRange { asked: request.from, log_start, log_end });

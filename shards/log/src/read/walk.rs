@@ -9,7 +9,7 @@ use std::io;
 use bytes::{Buf, Bytes};
 use net::batch::{BatchHeader, HEADER_BYTES};
 use rt::disk::Work;
-use rt::AnyMutation;
+use rt::Mutation;
 
 use super::{BatchStart, Damage, ReadAnswer, ReadError};
 use crate::partition::PartitionInner;
@@ -277,7 +277,7 @@ impl<'a> SegmentWalk<'a> {
     /// What the cache may keep. Staged batches after the sealed position can still be truncated.
     fn cached_part(&self) -> Option<Sealed<'a>> {
         let PartitionInner { context, identity, removed, .. } = self.inner;
-        let end = match context.shard.is_mutated(AnyMutation::CacheUnsealed) {
+        let end = match context.shard.is_mutated(Mutation::CacheUnsealed) {
             true => u64::MAX,
             false => self.part.end.0,
         };

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rt::{AnyMutation, Dir, DirEntry, File, FileOptions, Mapped, Semaphore, Shard};
+use rt::{Dir, DirEntry, File, FileOptions, Mapped, Mutation, Semaphore, Shard};
 use wal::{Owner, ReplicaId};
 
 use super::cache::Cache;
@@ -433,7 +433,7 @@ impl Files {
         base: Offset,
     ) -> io::Result<SegmentReader> {
         let holes = self.holes(identity, base).await?;
-        let holes = holes.filter(|_| !self.shard.is_mutated(AnyMutation::ServeHoles));
+        let holes = holes.filter(|_| !self.shard.is_mutated(Mutation::ServeHoles));
         Ok(self.reader_of(self.segment(identity, base).await?).with_holes(holes))
     }
 
@@ -521,7 +521,7 @@ impl Files {
         let key = FileKey::new(identity, base);
         self.files.borrow_mut().remove(key);
         self.indexes.borrow_mut().remove(key);
-        if !self.shard.is_mutated(AnyMutation::CacheOutlivesSegment) {
+        if !self.shard.is_mutated(Mutation::CacheOutlivesSegment) {
             self.forget_chunks(identity, base);
         }
     }
@@ -533,10 +533,10 @@ impl Files {
 
     pub(super) fn cache_key(&self, identity: &PartitionIdentity, base: Offset) -> FileKey {
         let mut key = FileKey::new(identity, base);
-        if self.shard.is_mutated(AnyMutation::CacheIgnoresGeneration) {
+        if self.shard.is_mutated(Mutation::CacheIgnoresGeneration) {
             key.folder.generation = 0;
         }
-        if self.shard.is_mutated(AnyMutation::CacheIgnoresTopic) {
+        if self.shard.is_mutated(Mutation::CacheIgnoresTopic) {
             key.folder.topic = [0; 16];
         }
         key

@@ -6,7 +6,7 @@
 
 use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, for_seeds, World, WorldOptions};
-use rt::AnyMutation;
+use rt::Mutation;
 
 use super::compaction::{EAGER, NO_LIMITS};
 use super::power::Dice;
@@ -175,7 +175,7 @@ async fn read_all(log: &PartitionLog, max_bytes: u64) -> Result<Vec<u8>, ReadErr
     Ok(all)
 }
 
-fn run(seed: u64, mutation: Option<AnyMutation>) {
+fn run(seed: u64, mutation: Option<Mutation>) {
     let world = World::new(seed, WorldOptions::default());
     mutation.inspect(|it| world.mutate(*it));
     let node = world.add_node("node", 1, move |shard| async move {
@@ -210,7 +210,7 @@ fn the_cache_serves_only_what_the_log_has() {
 
 #[test]
 fn each_stale_cache_is_noticed() {
-    use AnyMutation::*;
+    use Mutation::*;
     let all = [
         CacheUnsealed,
         CacheOutlivesSegment,

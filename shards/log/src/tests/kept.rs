@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use rt::sim::{CrashKind, DiskFaults, World};
-use rt::AnyMutation;
+use rt::Mutation;
 
 use super::*;
 use crate::repair::LogSurvey;
@@ -299,7 +299,7 @@ async fn keep_then_fill(shard: Shard, durable: Rc<Durable>) {
     assert_eq!(bench.context.kept().links, 0, "a hole cannot be filled");
 }
 
-fn crash_at_every_step(seed: u64, mutation: Option<AnyMutation>) {
+fn crash_at_every_step(seed: u64, mutation: Option<Mutation>) {
     let run = |step: u64| {
         let world = World::new(seed << 32 | step, Default::default());
         mutation.inspect(|it| world.mutate(*it));
@@ -331,7 +331,7 @@ fn a_crash_at_any_step_of_keeping_and_filling_loses_nothing() {
 
 #[test]
 fn holes_without_their_bytes_are_revealed() {
-    use AnyMutation::*;
+    use Mutation::*;
     for mutation in [ReleaseBeforeSync, TableNotSynced, ServeHoles] {
         let signs = ["Damaged", "what a checkpoint names is there", "cannot be filled"];
         rt::sim::assert_revealed(mutation, 8, &signs, |seed| {

@@ -102,7 +102,7 @@ async fn broker(
                     })
                     .collect();
                 let kept = if dice.below(5) == 0 { dice.below(6) as usize } else { usize::MAX };
-                let hasty = shard.broken(Mutation::PointerBeforePayload);
+                let hasty = shard.is_mutated(Mutation::PointerBeforePayload);
                 partition.pipeline(&payloads, dice.below(1000) as i64, kept, hasty).await;
             }
             35..=35 => {
@@ -145,7 +145,7 @@ fn check_sealed(world: &World, node: rt::sim::NodeId, durable: &Rc<Durable>) {
 fn power_cuts(seed: u64, mutation: Option<Mutation>) -> u64 {
     let world = World::new(seed, WorldOptions::default());
     if let Some(mutation) = mutation {
-        world.set_mutation(mutation, true);
+        world.mutate(mutation);
     }
     let keeps = seed % 2 == 1;
     let mut dice = Dice(seed ^ 0x5eed);

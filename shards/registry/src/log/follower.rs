@@ -186,7 +186,7 @@ impl Follower {
 impl Place {
     /// Names this log. A restore, a link and a new topic of the same name each make another one.
     pub fn origin(self, broker: &Broker) -> String {
-        if broker.shard().broken(rt::Mutation::LostIdsReused) {
+        if broker.shard().is_mutated(rt::Mutation::LostIdsReused) {
             return String::new();
         }
         format!("{}/{}", broker.image().cluster_id(), self.group.0)

@@ -97,7 +97,7 @@ async fn append(broker: &Broker, request: Bytes) -> Option<Bytes> {
     let committing = {
         let mut partition = partition.borrow_mut();
         let is_current = position.next == partition.log_end() && continues(&partition, position);
-        let is_current = is_current || broker.shard().broken(rt::Mutation::StaleRegistryWrite);
+        let is_current = is_current || broker.shard().is_mutated(rt::Mutation::StaleRegistryWrite);
         if !broker.feature::<Registry>()?.reservation.admits(
             node,
             is_current,

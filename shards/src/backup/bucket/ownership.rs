@@ -76,7 +76,8 @@ async fn by_points(
     if number > 0 && newest.summary.cluster != broker.image().cluster_id() {
         return Ok(Ownership::Foreign);
     }
-    let Some(before) = before.filter(|_| !broker.shard().broken(Mutation::TrustClusterId)) else {
+    let Some(before) = before.filter(|_| !broker.shard().is_mutated(Mutation::TrustClusterId))
+    else {
         let was_there = bucket.reader.catalog().is_some_and(|it| it.number() > 0);
         let is_missed = number == 0 && (was_there || has_remote_records(broker).await);
         return Ok(if is_missed { Ownership::Incomplete } else { Ownership::Own });

@@ -173,7 +173,7 @@ impl Upload<'_> {
         job.log.compacted().clean.0 > job.state.sealed
             && job.state.swept < point
             && shard.wall_ms().saturating_sub(time_ms) > kept_ms.max(usual_ms)
-            && !shard.broken(Mutation::TombstoneBeforeBackup)
+            && !shard.is_mutated(Mutation::TombstoneBeforeBackup)
     }
 
     /// Makes the local start the end of all that the bucket has of a partition.
@@ -322,7 +322,7 @@ impl Bucket {
             .as_ref()
             .and_then(|cut| cut.notes.get(&group).map(|note| Offset(note.stable)));
         let sealed = match partition.in_bucket().filter(|_| partition.remote().is_none()) {
-            _ if broker.shard().broken(Mutation::TombstoneBeforeBackup) => all,
+            _ if broker.shard().is_mutated(Mutation::TombstoneBeforeBackup) => all,
             state => Offset(state.map_or(0, |state| state.sealed)),
         };
         Some(CompactionBounds { stable: noted.unwrap_or(all), sealed })

@@ -51,8 +51,8 @@ async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Res
         advance(wanted.map(|_| None));
         return Ok(false);
     };
-    let is_trusted =
-        [Mutation::TierWithoutProof, Mutation::LocalStartAhead].map(|it| broker.shard().broken(it));
+    let is_trusted = [Mutation::TierWithoutProof, Mutation::LocalStartAhead]
+        .map(|it| broker.shard().is_mutated(it));
     let group = partition.borrow().identity().owner.group;
     let (verified, faults) = match is_trusted.contains(&true) {
         true => (*to, Vec::new()),
@@ -135,7 +135,7 @@ async fn local_start(
     if was_compacted && !bucket.is_swept(group, &state) {
         return Ok(None);
     }
-    let limit = if broker.shard().broken(Mutation::LocalStartAhead) {
+    let limit = if broker.shard().is_mutated(Mutation::LocalStartAhead) {
         wanted
     } else {
         let confirmed = bucket.confirmed.borrow();

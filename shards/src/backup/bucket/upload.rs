@@ -152,7 +152,8 @@ pub(super) async fn run(
     upload.all(&mut jobs).await;
     let has_lasted = bucket.cut.borrow_mut().take_if(|it| it.id == cut).is_some();
     let failure = upload.failure.take();
-    if let Some(error) = failure.clone().filter(|_| shard.broken(Mutation::FailureDiscardsUploads))
+    if let Some(error) =
+        failure.clone().filter(|_| shard.is_mutated(Mutation::FailureDiscardsUploads))
     {
         return Err(error);
     }

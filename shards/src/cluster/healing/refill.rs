@@ -135,7 +135,7 @@ async fn refill(
 /// Whether the other voters have all records, and can commit new ones without this replica.
 fn has_copies(broker: &Broker, copies: &Copies, group: GroupId, report: &Report) -> bool {
     let own = broker.node_id();
-    if broker.shard().broken(Mutation::RefillWithoutCopies) {
+    if broker.shard().is_mutated(Mutation::RefillWithoutCopies) {
         return copies.latest.has_majority(group, Some(own));
     }
     // A replica that still runs keeps the partition writable while another one cannot write, or stops.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use metadata::{NodeId, Partition};
 use raft::driver::MembershipStep;
-use rt::{AnyMutation, Instant};
+use rt::{Instant, Mutation};
 use wal::{GroupId, ReplicaId};
 
 use super::effects::demands;
@@ -55,7 +55,7 @@ impl Reservation {
     pub fn permits(&mut self, broker: &Broker, group: GroupId, steps: &[MembershipStep]) -> bool {
         let (image, groups) = (broker.image(), broker.groups());
         let grants = &image.stops().grants;
-        if grants.is_empty() || broker.shard().is_mutated(AnyMutation::MoveIgnoresGrant) {
+        if grants.is_empty() || broker.shard().is_mutated(Mutation::MoveIgnoresGrant) {
             return true;
         }
         let followers = groups.followers(group);

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use net::allowances::Share;
 use net::ErrorCode;
-use rt::{AnyMutation, Instant, Notify, Semaphore};
+use rt::{Instant, Mutation, Notify, Semaphore};
 use wal::{GroupId, Term};
 
 use super::settings::Settings;
@@ -277,7 +277,7 @@ impl Queue {
         let window = window.as_mut().filter(|_| self.is_open())?;
         let (retry, outcome) = (window.next_retry(), event(window, settings));
         let (shard, next) = (self.broker.shard(), self.version.get() + 1);
-        let is_hasty = shard.is_mutated(AnyMutation::KeyFreedBeforeStore);
+        let is_hasty = shard.is_mutated(Mutation::KeyFreedBeforeStore);
         let versions = Versions { stored: if is_hasty { next } else { self.stored.get() }, next };
         let has_refilled = window.settle(shard.now(), versions, settings.rules);
         if shard.is_simulated() {

@@ -56,7 +56,7 @@ pub(crate) fn is_corruption(damage: &Damage) -> bool {
 pub(crate) fn is_enabled(shard: &rt::Shard, options: &crate::config::Options) -> bool {
     options.cluster.is_some()
         && options.healing.refill_replicas
-        && !shard.broken(Mutation::CorruptMetadataStopsNode)
+        && !shard.is_mutated(Mutation::CorruptMetadataStopsNode)
 }
 
 impl Controller {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use log::{Account, Ledger, Offset, Owed};
-use rt::{AnyMutation, Instant};
+use rt::{Instant, Mutation};
 use wal::GroupId;
 
 use super::slowing::Slowing;
@@ -74,7 +74,7 @@ pub(crate) async fn survey(broker: Broker) {
     let backlog = &broker.stats().backlog;
     let ledgers = table.storage().context().ledgers();
     let mut directories = Vec::from_iter(ledgers.iter().map(Directory::new));
-    while !shard.is_mutated(AnyMutation::CompactionIgnoresBacklog) {
+    while !shard.is_mutated(Mutation::CompactionIgnoresBacklog) {
         let mut count = 0;
         let visit = |partition| {
             count += 1;

@@ -184,7 +184,7 @@ pub(crate) async fn watch(broker: Broker) {
         let disks = broker.nodes().slow_disks();
         let oldest = shard.pending_io().sample_outside(&disks.vacant.borrow());
         let late = oldest.filter(|(_, samples)| *samples >= late_samples).or(disks.failed_probe());
-        let late = late.filter(|_| !shard.broken(Mutation::IgnoreSlowDisk));
+        let late = late.filter(|_| !shard.is_mutated(Mutation::IgnoreSlowDisk));
         let class = delays.count(late.as_ref().map_or(0, |(path, samples)| {
             let hangs = shard.pending_io().hangs_below(path);
             if hangs {

@@ -185,7 +185,7 @@ fn apply(broker: &Broker, space: Space) {
     let accepts: AcceptsRecords = Box::new(move |group, is_committed| {
         (!is_committed || space == Space::BelowReserve) && is_needed(&of, group)
     });
-    let restricts = is_full && !broker.shard().broken(Mutation::FollowerIgnoresReserve);
+    let restricts = is_full && !broker.shard().is_mutated(Mutation::FollowerIgnoresReserve);
     broker.groups().restrict_records(restricts.then_some(accepts));
 }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use metadata::NodeId;
-use rt::AnyMutation;
+use rt::Mutation;
 
 use crate::shard::disks::room::Margin;
 use crate::shard::Broker;
@@ -175,7 +175,7 @@ impl Broker {
         };
         // Without a majority, it may be this node that is cut off.
         let is_long_silent = || {
-            let is_hasty = self.shard().is_mutated(AnyMutation::BriefSilenceCountsAsDown);
+            let is_hasty = self.shard().is_mutated(Mutation::BriefSilenceCountsAsDown);
             !nodes.is_heard_of(node)
                 && (nodes.silent_for(node, now) >= DOWN_AFTER || is_hasty)
                 && nodes.unreachable(&image).1

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use log::PartitionIdentity;
 use metadata::Image;
-use rt::{AnyMutation, Dir};
+use rt::{Dir, Mutation};
 use wal::folders::TOPICS_FOLDER;
 use wal::{shard_of, GroupId, Owner};
 
@@ -34,7 +34,7 @@ struct Leftover {
 
 /// Runs until no such directory is left on this shard.
 pub(crate) async fn follow(broker: Broker) {
-    if broker.shard().is_mutated(AnyMutation::ForgetMovedReplica) {
+    if broker.shard().is_mutated(Mutation::ForgetMovedReplica) {
         return;
     }
     let mut leftovers = Vec::new();

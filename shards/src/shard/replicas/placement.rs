@@ -19,7 +19,7 @@ use std::sync::Arc;
 use log::{PartitionIdentity, PartitionLog};
 use metadata::{Image, NodeId, Topic, TopicChange, META_GROUP};
 use raft::driver::Opened;
-use rt::{AnyMutation, Mutation};
+use rt::Mutation;
 use wal::{
     shard_of, FrameNumber, GroupId, Owner, RecordRef, RecoveredReplica, ReplicaId, Term, Wal,
 };
@@ -563,7 +563,7 @@ impl PartitionTable {
         let inner = &self.inner;
         let is_clustered = broker.nodes().network().is_some();
         let (log, mut producers) = self.open_log(placed, &config, recovered.as_ref()).await?;
-        if inner.shard.broken(Mutation::DedupeWindowOfOne) {
+        if inner.shard.is_mutated(Mutation::DedupeWindowOfOne) {
             producers.forget_all_but_the_last();
         }
         let identity = Identity {
@@ -671,7 +671,7 @@ impl PartitionTable {
             let files = image.partition_by_group(owner.group).map(|found| {
                 PartitionIdentity::new(*found.topic.id.0.as_bytes(), found.number, owner)
             });
-            let forgets = broker.shard().is_mutated(AnyMutation::ForgetMovedReplica);
+            let forgets = broker.shard().is_mutated(Mutation::ForgetMovedReplica);
             let files = files.filter(|_| !(forgets && replica.tombstone));
             let is_gone = known.has_given_replica(owner.replica) && !names(known, owner);
             let is_set_aside =

@@ -111,7 +111,7 @@ impl Plan {
             }
         };
         let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
-        mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
+        mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
         let points = points(bucket);
         if let Some((first, last)) = points.first().zip(points.last()) {
             let later_ms = (last.time_ms - first.time_ms).abs() + 60_000;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::sim::DiskState;
-use rt::AnyMutation;
+use rt::Mutation;
 use shards::config::Options;
 
 use crate::cluster::client::{produce_request, ClusterClient};
@@ -125,7 +125,7 @@ fn a_light_producer_does_not_wait_for_what_a_heavy_one_has_written() {
 #[test]
 fn the_disk_fills_if_the_backlog_is_ignored() {
     let cluster = with_slow_cleaner();
-    cluster.world.mutate(AnyMutation::CompactionIgnoresBacklog);
+    cluster.world.mutate(Mutation::CompactionIgnoresBacklog);
     leave_little_room(&cluster);
     assert_eq!(produce_for(&cluster, 0, 50), Err(56));
 }

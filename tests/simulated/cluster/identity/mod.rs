@@ -72,7 +72,7 @@ fn three_nodes(
     let times = [Duration::ZERO; TWIN];
     let cluster = Cluster::with_network(seed, &times, false, move |machine, _| options(machine));
     cluster.wipe(TWIN);
-    mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
+    mutation.into_iter().for_each(|mutation| cluster.world.mutate(mutation));
     publish(&cluster, &["broker1", "broker2", "broker3"]);
     (1..=3).for_each(|node| cluster.await_start_of(node, 1));
     cluster.client(|client| async move {

@@ -22,7 +22,7 @@ use net::client::Client;
 use net::records::DecompressedRecords;
 use requests::share::{self, ACCEPT, REJECT, RELEASE};
 use rt::sim::{assert_revealed, CrashKind};
-use rt::AnyMutation;
+use rt::Mutation;
 
 use self::turns::{Turns, BACKOFF_MS, DELAY_MS};
 use crate::cluster::client::{fetch_request, ClusterClient};
@@ -423,7 +423,7 @@ fn allow_dead_letters(stage: &Stage, is_allowed: bool) {
     });
 }
 
-fn run(seed: u64, is_ordered: bool, mutation: Option<AnyMutation>) -> Result<usize, String> {
+fn run(seed: u64, is_ordered: bool, mutation: Option<Mutation>) -> Result<usize, String> {
     let stage = Stage::on(Cluster::new(seed, 3), 3, 3);
     mutation.inspect(|it| stage.cluster.world.mutate(*it));
     stage.history.borrow_mut().is_light = true;
@@ -459,7 +459,7 @@ fn queues_survive_every_fault() {
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_key_freed_before_store() {
-    let mutation = AnyMutation::KeyFreedBeforeStore;
+    let mutation = Mutation::KeyFreedBeforeStore;
     assert_revealed(mutation, 100, &["DISORDERED"], |seed| {
         run(seed, true, Some(mutation)).map(drop)
     });

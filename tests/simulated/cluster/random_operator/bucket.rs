@@ -165,7 +165,7 @@ pub(super) fn restore_elsewhere(
     let other = Cluster::with_network(seed, &[Duration::ZERO], false, move |node, nodes| {
         with_bucket(options(node, nodes), &bucket)
     });
-    mutation.inspect(|it| other.world.set_mutation(*it, true));
+    mutation.inspect(|it| other.world.mutate(*it));
     other.await_starts(1);
     let (path, until) = (format!("/backup/restore?{query}"), other.world.now() + LIMIT / 4);
     let response = Rc::new(RefCell::new(String::new()));

@@ -114,7 +114,7 @@ impl Operator {
         let copy = Cluster::with_network(cluster.world.random(), &times, false, move |node, _| {
             settings.borrow().of(node)
         });
-        self.mutation.inspect(|it| copy.world.set_mutation(*it, true));
+        self.mutation.inspect(|it| copy.world.mutate(*it));
         for (node, images) in (1..).zip(images) {
             let id = copy.node(node);
             copy.world.disk(id).replace(&images[0]);

@@ -15,7 +15,7 @@ use kafka_protocol::protocol::Request;
 use net::builder::BatchBuilder;
 use requests::text;
 use rt::sim::CrashKind;
-use rt::AnyMutation;
+use rt::Mutation;
 use shards::config::Options;
 
 use super::kinds::draw;
@@ -97,7 +97,7 @@ pub(super) struct Neighbourhood {
 pub(super) fn run(
     seed: u64,
     troubles: &[Trouble],
-    mutation: Option<AnyMutation>,
+    mutation: Option<Mutation>,
 ) -> Result<Duration, String> {
     let place = Neighbourhood::new(seed);
     mutation.inspect(|it| place.cluster.world.mutate(*it));

@@ -244,7 +244,7 @@ impl Operator {
         let is_heavy = seed % HEAVY_EVERY == HEAVY_EVERY - 1;
         let cluster =
             Cluster::with_network(seed, &times, is_heavy, move |node, _| told.borrow().of(node));
-        mutation.into_iter().for_each(|it| cluster.world.set_mutation(it, true));
+        mutation.into_iter().for_each(|it| cluster.world.mutate(it));
         for node in (1..=nodes).filter(|_| kinds.contains(&Kind::SecondDisk)) {
             cluster.world.disk_at(cluster.node(node), SECOND_DISK);
         }
@@ -446,7 +446,7 @@ fn with_log<T>(body: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
 
 #[test]
 fn a_cluster_survives_its_operator() {
-    let named = |name| Mutation::ALL.into_iter().find(|it| format!("{it:?}") == name);
+    let named = |name| Mutation::ALL.iter().copied().find(|it| format!("{it:?}") == name);
     let mutation = std::env::var("CHRONIK_MUTATION").ok().map(|it| named(it).expect("a mutation"));
     let is_directed = mutation.is_some() || std::env::var("CHRONIK_KINDS").is_ok();
     let runs = for_seeds(HEAVY_EVERY, |seed| {

@@ -1,7 +1,7 @@
 //! Deliberate bugs that the operator must find on three nodes, with only a few kinds of events.
 
 use rt::sim::assert_revealed;
-use rt::{AnyMutation, Mutation};
+use rt::Mutation;
 
 use super::bystander::{self, Trouble};
 use super::kinds::Kind;
@@ -11,13 +11,13 @@ fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
     assert_revealed(mutation, 150, signs, |seed| violation(seed, mutation, kinds));
 }
 
-fn reveal_beside_bystander(mutation: AnyMutation, trouble: Trouble, sign: &str) {
+fn reveal_beside_bystander(mutation: Mutation, trouble: Trouble, sign: &str) {
     assert_revealed(mutation, 24, &[sign], |seed| {
         bystander::run(seed, &[trouble], Some(mutation)).map(drop)
     });
 }
 
-fn reveal_by_stops(mutation: AnyMutation) {
+fn reveal_by_stops(mutation: Mutation) {
     assert_revealed(mutation, 60, &["UNSERVED"], |seed| {
         let outcome = stops::drill(seed, Some(mutation));
         outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
@@ -119,53 +119,53 @@ fn mutation_failure_discards_uploads() {
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_throttled_reads_ahead() {
-    reveal_beside_bystander(AnyMutation::ThrottledReadsAhead, Trouble::Throttled, "STALLED");
+    reveal_beside_bystander(Mutation::ThrottledReadsAhead, Trouble::Throttled, "STALLED");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_unbounded_backlog() {
-    reveal_beside_bystander(AnyMutation::UnboundedBacklog, Trouble::HangingFollower, "STALLED");
+    reveal_beside_bystander(Mutation::UnboundedBacklog, Trouble::HangingFollower, "STALLED");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_compaction_ignores_backlog() {
-    reveal_beside_bystander(AnyMutation::CompactionIgnoresBacklog, Trouble::Changelog, "OVERGROWN");
+    reveal_beside_bystander(Mutation::CompactionIgnoresBacklog, Trouble::Changelog, "OVERGROWN");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_forget_moved_replica() {
-    reveal_beside_bystander(AnyMutation::ForgetMovedReplica, Trouble::MovedReplica, "HELD");
+    reveal_beside_bystander(Mutation::ForgetMovedReplica, Trouble::MovedReplica, "HELD");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_scan_active_segment() {
-    reveal_beside_bystander(AnyMutation::ScanActiveSegment, Trouble::Restart, "WASTED");
+    reveal_beside_bystander(Mutation::ScanActiveSegment, Trouble::Restart, "WASTED");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_reread_wal_blocks() {
-    reveal_beside_bystander(AnyMutation::RereadWalBlocks, Trouble::CatchUp, "WASTED");
+    reveal_beside_bystander(Mutation::RereadWalBlocks, Trouble::CatchUp, "WASTED");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_keep_ended_ids() {
-    reveal_beside_bystander(AnyMutation::KeepEndedIds, Trouble::Jobs, "REFUSED");
+    reveal_beside_bystander(Mutation::KeepEndedIds, Trouble::Jobs, "REFUSED");
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_brief_silence_counts_as_down() {
-    reveal_by_stops(AnyMutation::BriefSilenceCountsAsDown);
+    reveal_by_stops(Mutation::BriefSilenceCountsAsDown);
 }
 
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_move_ignores_grant() {
-    reveal_by_stops(AnyMutation::MoveIgnoresGrant);
+    reveal_by_stops(Mutation::MoveIgnoresGrant);
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use rt::sim::{CrashKind, DiskState};
-use rt::AnyMutation;
+use rt::Mutation;
 
 use super::commands::{Placed, View};
 use super::service::OUTAGE;
@@ -162,7 +162,7 @@ impl Operator {
 }
 
 /// The drill alone, on five nodes, whose metadata quorum tolerates a stop beside a fault.
-pub(super) fn drill(seed: u64, mutation: Option<AnyMutation>) -> Result<(), String> {
+pub(super) fn drill(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     with_log(|| {
         let mut operator = Operator::new(seed, 5, Vec::new(), None);
         mutation.into_iter().for_each(|it| operator.stage.cluster.world.mutate(it));

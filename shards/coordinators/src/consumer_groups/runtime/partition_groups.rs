@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::local::{oneshot, Notify};
-use rt::{AnyMutation, Instant, Shard};
+use rt::{Instant, Mutation, Shard};
 
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
 use crate::consumer_groups::readers::ANY_TOPIC;
@@ -231,7 +231,7 @@ impl PartitionGroups {
         if self.journal.has_ended() {
             return;
         }
-        if !self.shard.is_mutated(AnyMutation::KeepEndedIds) {
+        if !self.shard.is_mutated(Mutation::KeepEndedIds) {
             self.coordinator.borrow_mut().give_way(Now::on(&self.shard));
         }
         let output = self.coordinator.borrow_mut().take_output();
