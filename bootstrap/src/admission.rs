@@ -18,8 +18,8 @@ use shards::api::audit::{note_refused_node, Origin};
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
-    Command, Configs, Endpoint, Image, LogCommand, MetaError, StandByStep, SubmitError,
-    HEALING_LEVEL, META_GROUP, RAFT_ENDPOINT,
+    Command, Configs, Endpoint, Image, MetaError, StandByStep, SubmitError, HEALING_LEVEL,
+    META_GROUP, RAFT_ENDPOINT,
 };
 use shards::nodes::raft_address;
 use shards::removal::has_member;
@@ -275,7 +275,7 @@ async fn admit(
             true => Command::StandBy { node, node_uuid, step: StandByStep::Admit },
             false => Command::AdmitNode { node, node_uuid },
         };
-        match broker.submit_for(Origin::Join, LogCommand::Base(command)).await {
+        match broker.submit_for(Origin::Join, command).await {
             Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
                 "node {node} is not admitted: a member with this id has another data directory; remove the \
@@ -395,7 +395,7 @@ async fn register(broker: &Broker, from: &Sender) -> Option<()> {
     let endpoints = vec![endpoint(&broker.options().listeners()[0].name, *kafka_port), raft];
     let (node_uuid, rack) = (from.uuid, known.and_then(|known| known.rack.clone()));
     let command = Command::RegisterBroker { node, node_uuid, endpoints, rack };
-    let registered = broker.submit_for(Origin::Join, LogCommand::Base(command)).await;
+    let registered = broker.submit_for(Origin::Join, command).await;
     registered
         .map_err(|error| tracing::warn!("node {node} cannot be admitted now: {error}"))
         .ok()?;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use shards::api::audit::Origin;
 use shards::config::{Profile, SecurityOptions};
 use shards::metadata::policy::{Policy, PolicyStep, Protection, Strictness};
-use shards::metadata::LogCommand;
+use shards::metadata::Command;
 use shards::protection::{self, Enforcement};
 use shards::Broker;
 
@@ -91,7 +91,7 @@ pub async fn check(broker: &Broker) -> Result<(), StartError> {
             _ => PolicyStep::Protect(Enforcement::of(security).protection()),
         };
         let origin = Origin::Setting("lower_security");
-        if let Err(error) = broker.submit_for(origin, LogCommand::Policy(step)).await {
+        if let Err(error) = broker.submit_for(origin, Command::Policy(step)).await {
             wait_after(broker, error).await?;
         }
     }
@@ -103,7 +103,7 @@ pub async fn raise_if_alone(broker: &Broker) -> Result<(), StartError> {
     if broker.nodes().network().is_none()
         && let Some(step) = protection::next_step(broker).await
     {
-        broker.submit_for(Origin::Start, LogCommand::Policy(step)).await?;
+        broker.submit_for(Origin::Start, Command::Policy(step)).await?;
     }
     Ok(())
 }

@@ -48,8 +48,8 @@ use shards::config::{FlushMode, Options};
 use shards::connections::waiting::{Reason, WaitingRoom};
 use shards::connections::{listener, users};
 use shards::metadata::{
-    Command, Endpoint, LogCommand, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL,
-    META_OWNER, SCALING_LEVEL,
+    Command, Endpoint, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, META_OWNER,
+    SCALING_LEVEL,
 };
 use shards::nodes::Membership;
 use shards::shard::feature::Feature;
@@ -578,7 +578,6 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
 
 /// Has a command of the start carried out. Each of them may be repeated.
 async fn submit(broker: &Broker, command: Command) -> Result<(), StartError> {
-    let command = LogCommand::Base(command);
     while let Err(error) = broker.submit_for(Origin::Start, command.clone()).await {
         wait_after(broker, error).await?;
     }
@@ -624,7 +623,7 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
         }
         let is_again = options.security.creates_user_again;
         let setting = if is_again { "initial_user_again" } else { "initial_password_file" };
-        let command = LogCommand::Base(Command::ChangeAccess { changes });
+        let command = Command::ChangeAccess { changes };
         match broker.submit_for(Origin::Setting(setting), command).await {
             Ok(_) => return Ok(()),
             Err(error) => wait_after(broker, error).await?,

@@ -21,7 +21,7 @@ use shards::log::{
     find_stored, BatchHead, IndexBlock, LogCheckpoint, Offset, PartitionIdentity, Seek, SegmentMap,
     StateChunks, INDEX_BLOCK_BYTES,
 };
-use shards::metadata::{LogCommand, State};
+use shards::metadata::{Command, State};
 use shards::partition::control::Control;
 use shards::partition::producers::ProducerStates;
 use wal::format::{FileHeader, Laxness, Pointer, BLOCK_BYTES};
@@ -210,9 +210,9 @@ pub fn raft_message(bytes: &[u8]) {
 
 /// A command of the metadata group.
 pub fn command(bytes: &[u8]) {
-    if let Ok((now_ms, command)) = LogCommand::decode(bytes) {
+    if let Ok((now_ms, command)) = Command::decode(bytes) {
         let again = command.encode(now_ms);
-        assert_eq!(LogCommand::decode(&again), Ok((now_ms, command)));
+        assert_eq!(Command::decode(&again), Ok((now_ms, command)));
     }
 }
 

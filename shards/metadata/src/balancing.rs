@@ -251,12 +251,12 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{Command, LogCommand, NewTopic, FORMAT_LEVEL};
+    use crate::{Command, NewTopic, FORMAT_LEVEL};
 
     const TOPIC: TopicId = TopicId(Uuid::max());
 
     /// Whether a move from node 1 to node 2 begins after this command.
-    fn begins_after(earlier: impl Fn(GroupId) -> LogCommand) -> bool {
+    fn begins_after(earlier: impl Fn(GroupId) -> Command) -> bool {
         let mut state = State::new();
         state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
         for node in [1, 2, 3].map(NodeId) {
@@ -279,10 +279,10 @@ mod tests {
         let group = state.image().topic("t").unwrap().partitions[0].group;
         let planned = PlannedMove { group, from, to: vec![NodeId(2)], reason: "why".into() };
         for command in
-            [earlier(group), LogCommand::Balance(BalanceStep::Begin { moves: vec![planned] })]
+            [earlier(group), Command::Balance(BalanceStep::Begin { moves: vec![planned] })]
         {
-            assert_eq!(LogCommand::decode(&command.encode(5)), Ok((5, command.clone())));
-            command.apply(&mut state, 5).unwrap();
+            assert_eq!(Command::decode(&command.encode(5)), Ok((5, command.clone())));
+            state.apply(command, 5).unwrap();
         }
         let image = State::restore(&state.snapshot()).unwrap().image();
         assert_eq!(image.balancing(), state.image().balancing());
@@ -291,16 +291,15 @@ mod tests {
 
     #[test]
     fn a_plan_yields_to_what_an_operator_has_done_meanwhile() {
-        let cordon = |node| {
-            LogCommand::Balance(BalanceStep::Cordon { node: NodeId(node), is_cordoned: true })
-        };
+        let cordon =
+            |node| Command::Balance(BalanceStep::Cordon { node: NodeId(node), is_cordoned: true });
         assert!(begins_after(|_| cordon(3)));
         assert!(!begins_after(|_| cordon(2)));
-        assert!(!begins_after(|_| LogCommand::Balance(BalanceStep::MarkManual {
+        assert!(!begins_after(|_| Command::Balance(BalanceStep::MarkManual {
             topics: vec![TOPIC]
         })));
-        assert!(!begins_after(|group| LogCommand::Base(Command::MoveReplicas {
+        assert!(!begins_after(|group| Command::MoveReplicas {
             partitions: vec![(group, vec![NodeId(3)])]
-        })));
+        }));
     }
 }

@@ -31,6 +31,10 @@
 //! 24 Restore          step, see `restore.rs`                                            from format level 4 on
 //! 25 MarkBackup       mark, see `backup_mark.rs`                                        from format level 6 on
 //! 26 Link              step, see `links.rs`                                              from format level 8 on
+//! 27 Stop              step, see `stops.rs`                                              from format level 10 on
+//! 28 Balance           step, see `balancing.rs`                                          from format level 10 on
+//! 29 Policy            step, see `policy.rs`                                             from format level 11 on
+//! 30 Retention         step, see `retention.rs`                                          from format level 13 on
 //! 31 Provisional       see `provisional.rs`                                              from format level 13 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
@@ -42,16 +46,19 @@ use wal::{FieldError, Fields};
 
 use super::access;
 use super::backup_mark::BackupMark;
+use super::balancing::BalanceStep;
 use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
 use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 use super::links::LinkStep;
-use super::log_command::{decode_entry, encode_entry};
+use super::policy::PolicyStep;
 use super::provisional::{self, Provisional};
 use super::restore::RestoreStep;
+use super::retention::RetentionStep;
 use super::shard_choice::ShardChoice;
+use super::stops::StopStep;
 
 /// The version this build writes and the newest it reads.
 pub const COMMAND_VERSION: u8 = 1;
@@ -122,6 +129,14 @@ pub enum Command {
     MarkBackup { mark: BackupMark },
     /// Changes a link to another cluster, or its mirrors.
     Link { step: LinkStep },
+    /// Changes the grants to stop, or the nodes in maintenance.
+    Stop(StopStep),
+    /// Cordons a node, marks placements, or begins the balancer's moves.
+    Balance(BalanceStep),
+    /// Changes the security policy.
+    Policy(PolicyStep),
+    /// Changes the cluster's defaults for retention.
+    Retention(RetentionStep),
     /// A command that creates topics, mirrors or partitions, and in the same step marks the topics whose
     /// placement is to be completed later.
     Provisional { marks: Vec<(TopicId, Provisional)>, creation: Box<Command> },
@@ -205,13 +220,30 @@ impl Command {
     /// Encodes the command as a Raft entry's payload. `now_ms` is the proposer's wall clock; every
     /// replica applies the command with this time.
     pub fn encode(&self, now_ms: i64) -> Bytes {
-        encode_entry(self.kind(), now_ms, |body| self.encode_body(body))
+        let mut entry = Writer::default();
+        entry.u8(COMMAND_VERSION);
+        entry.u8(self.kind());
+        entry.i64(now_ms);
+        self.encode_body(&mut entry);
+        entry.finish()
     }
 
-    /// Decodes an entry's payload into its time and command. Trailing bytes are an error, and so is
-    /// a command that only `LogCommand` has.
+    /// Decodes an entry's payload into its time and command. Trailing bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<(i64, Command), DecodeError> {
-        decode_entry(bytes, Command::decode_body)
+        let mut entry = Fields::new(bytes);
+        let version = entry.u8()?;
+        if version != COMMAND_VERSION {
+            return Err(DecodeError::Version {
+                what: "metadata command",
+                found: version.into(),
+                known: COMMAND_VERSION.into(),
+            });
+        }
+        let kind = entry.u8()?;
+        let now_ms = entry.i64()?;
+        let command = Command::decode_body(kind, &mut entry)?;
+        entry.end()?;
+        Ok((now_ms, command))
     }
 
     pub(super) fn kind(&self) -> u8 {
@@ -242,6 +274,10 @@ impl Command {
             Command::Restore { .. } => 24,
             Command::MarkBackup { .. } => 25,
             Command::Link { .. } => 26,
+            Command::Stop(_) => 27,
+            Command::Balance(_) => 28,
+            Command::Policy(_) => 29,
+            Command::Retention(_) => 30,
             Command::Provisional { .. } => 31,
         }
     }
@@ -308,6 +344,10 @@ impl Command {
             Command::Restore { step } => step.write(w),
             Command::MarkBackup { mark } => mark.write(w),
             Command::Link { step } => step.write(w),
+            Command::Stop(step) => step.write(w),
+            Command::Balance(step) => step.write(w),
+            Command::Policy(step) => step.write(w),
+            Command::Retention(step) => step.write(w),
             Command::Provisional { marks, creation } => {
                 provisional::write_command(w, marks, creation)
             }
@@ -372,6 +412,10 @@ impl Command {
             24 => Command::Restore { step: RestoreStep::read(r)? },
             25 => Command::MarkBackup { mark: BackupMark::read(r)? },
             26 => Command::Link { step: LinkStep::read(r)? },
+            27 => Command::Stop(StopStep::read(r)?),
+            28 => Command::Balance(BalanceStep::read(r)?),
+            29 => Command::Policy(PolicyStep::read(r)?),
+            30 => Command::Retention(RetentionStep::read(r)?),
             31 => provisional::read_command(r)?,
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })

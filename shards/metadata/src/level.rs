@@ -4,9 +4,11 @@
 //! reached it, so builds can run side by side and be rolled back until an operator raises the level. It
 //! never falls. Each change of a format takes the next level (CONTRIBUTING.md). Pure; any shard.
 
+use super::balancing::BalanceStep;
 use super::command::{Command, Outcome};
 use super::error::MetaError;
 use super::image::Image;
+use super::policy::PolicyStep;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
@@ -116,7 +118,13 @@ impl Command {
             Command::Restore { .. } => BUCKET_LEVEL,
             Command::MarkBackup { .. } => OWNERSHIP_LEVEL,
             Command::Link { .. } => LINKS_LEVEL,
-            Command::Provisional { .. } => SAFE_DEFAULTS_LEVEL,
+            Command::Provisional { .. }
+            | Command::Retention(_)
+            | Command::Balance(BalanceStep::Confirm { .. })
+            | Command::Policy(PolicyStep::Protect(_)) => SAFE_DEFAULTS_LEVEL,
+            Command::Stop(_) => STOPS_LEVEL,
+            Command::Balance(_) => BALANCING_LEVEL,
+            Command::Policy(_) => POLICY_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }

@@ -22,7 +22,6 @@ mod image;
 mod leaving;
 mod level;
 mod links;
-mod log_command;
 #[doc(hidden)]
 pub mod policy;
 mod provisional;
@@ -56,7 +55,6 @@ pub use level::{
     SITES_LEVEL, STOPS_LEVEL, WINDOW_CHANGES_LEVEL,
 };
 pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
-pub use log_command::LogCommand;
 pub use provisional::Provisional;
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;

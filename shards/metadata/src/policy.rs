@@ -200,12 +200,12 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LogCommand;
+    use crate::Command;
 
     /// Applies a step through the log and a snapshot.
     fn take(state: &mut State, step: PolicyStep) -> Policy {
-        let entry = LogCommand::Policy(step).encode(7);
-        LogCommand::decode(&entry).unwrap().1.apply(state, 7).unwrap();
+        let entry = Command::Policy(step).encode(7);
+        state.apply(Command::decode(&entry).unwrap().1, 7).unwrap();
         assert_eq!(State::restore(&state.snapshot()).as_ref(), Ok(&*state));
         Policy::clone(state.image.policy())
     }

@@ -121,27 +121,27 @@ mod tests {
 
     use super::*;
     use crate::balancing::BalanceStep;
-    use crate::{LogCommand, MorePartitions, NewTopic, NodeId, FORMAT_LEVEL};
+    use crate::{Command, MorePartitions, NewTopic, NodeId, FORMAT_LEVEL};
 
     const TOPIC: TopicId = TopicId(Uuid::max());
     const MARK: Provisional = Provisional { replicas: 3, first_partition: 0 };
 
-    fn creation(id: TopicId) -> LogCommand {
+    fn creation(id: TopicId) -> Command {
         let partitions = vec![vec![NodeId(1)]];
         let topics = vec![NewTopic { id, name: "t".into(), partitions, configs: vec![] }];
         let creation = Box::new(Command::CreateTopics { topics });
-        LogCommand::Base(Command::Provisional { marks: vec![(id, MARK)], creation })
+        Command::Provisional { marks: vec![(id, MARK)], creation }
     }
 
-    fn second_partition() -> LogCommand {
+    fn second_partition() -> Command {
         let more = MorePartitions { topic: TOPIC, expected: 1, added: vec![vec![NodeId(1)]] };
         let creation = Box::new(Command::CreatePartitions { topics: vec![more] });
         let marks = vec![(TOPIC, Provisional { replicas: 1, first_partition: 1 })];
-        LogCommand::Base(Command::Provisional { marks, creation })
+        Command::Provisional { marks, creation }
     }
 
     /// The marks in a snapshot after the topic's creation and these commands.
-    fn marks_after(commands: impl IntoIterator<Item = LogCommand>) -> Vec<(TopicId, Provisional)> {
+    fn marks_after(commands: impl IntoIterator<Item = Command>) -> Vec<(TopicId, Provisional)> {
         let mut state = State::new();
         state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
         let registration = Command::RegisterBroker {
@@ -152,8 +152,8 @@ mod tests {
         };
         state.apply(registration, 0).unwrap();
         for command in [creation(TOPIC)].into_iter().chain(commands) {
-            assert_eq!(LogCommand::decode(&command.encode(5)), Ok((5, command.clone())));
-            command.apply(&mut state, 5).unwrap();
+            assert_eq!(Command::decode(&command.encode(5)), Ok((5, command.clone())));
+            state.apply(command, 5).unwrap();
         }
         let image = State::restore(&state.snapshot()).unwrap().image();
         image.provisional().iter().map(|(topic, mark)| (*topic, *mark)).collect()
@@ -167,9 +167,9 @@ mod tests {
 
     #[test]
     fn a_mark_ends_with_a_deletion_a_manual_placement_or_a_current_confirmation() {
-        let manual = LogCommand::Balance(BalanceStep::MarkManual { topics: vec![TOPIC] });
-        let confirm = || LogCommand::Balance(BalanceStep::Confirm { topics: vec![(TOPIC, 1)] });
-        let deletion = LogCommand::Base(Command::DeleteTopics { topics: vec![TOPIC] });
+        let manual = Command::Balance(BalanceStep::MarkManual { topics: vec![TOPIC] });
+        let confirm = || Command::Balance(BalanceStep::Confirm { topics: vec![(TOPIC, 1)] });
+        let deletion = Command::DeleteTopics { topics: vec![TOPIC] };
         assert_eq!(marks_after([deletion]), []);
         assert_eq!(marks_after([manual, second_partition()]), []);
         assert_eq!(marks_after([confirm()]), []);

@@ -276,7 +276,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{Command, LogCommand, Member, NewTopic, ReplicaId, TopicId, FEATURE_LEVEL};
+    use crate::{Command, Member, NewTopic, ReplicaId, TopicId, FEATURE_LEVEL};
 
     const DEFAULT: &str = "7";
 
@@ -316,8 +316,8 @@ mod tests {
 
     /// Applies a step through the log and a snapshot, and returns the cluster's value.
     fn take(state: &mut State, step: RetentionStep) -> String {
-        let entry = LogCommand::Retention(step).encode(0);
-        LogCommand::decode(&entry).unwrap().1.apply(state, 0).unwrap();
+        let entry = Command::Retention(step).encode(0);
+        state.apply(Command::decode(&entry).unwrap().1, 0).unwrap();
         assert_eq!(State::restore(&state.snapshot()).as_ref(), Ok(&*state));
         state.image().retention().values()["key"].text.clone()
     }

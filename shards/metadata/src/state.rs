@@ -152,6 +152,10 @@ impl State {
             Command::Restore { step } => self.take_restore_step(step),
             Command::MarkBackup { mark } => Ok(self.mark_backup(mark)),
             Command::Link { step } => self.take_link_step(step, now_ms),
+            Command::Stop(step) => Ok(self.take_stop_step(step)),
+            Command::Balance(step) => Ok(self.take_balance_step(step, now_ms)),
+            Command::Policy(step) => Ok(self.take_policy_step(step)),
+            Command::Retention(step) => Ok(self.take_retention_step(&step)),
             Command::Provisional { marks, creation } => {
                 self.create_provisional(marks, *creation, now_ms)
             }

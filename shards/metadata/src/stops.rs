@@ -158,13 +158,13 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{Command, LogCommand};
+    use crate::Command;
 
     /// Applies a step through the log and a snapshot. Returns the nodes with a grant.
     fn take(state: &mut State, step: StopStep) -> Vec<i32> {
-        let entry = LogCommand::Stop(step).encode(7);
+        let entry = Command::Stop(step).encode(7);
         assert!(matches!(Command::decode(&entry), Err(DecodeError::Kind { found: 27, .. })));
-        LogCommand::decode(&entry).unwrap().1.apply(state, 7).unwrap();
+        state.apply(Command::decode(&entry).unwrap().1, 7).unwrap();
         assert_eq!(State::restore(&state.snapshot()).as_ref(), Ok(&*state));
         state.image.stops.grants.keys().map(|node| node.0).collect()
     }

@@ -11,8 +11,8 @@ use coordinators::consumer_groups::runtime::Coordinators;
 use metadata::balancing::BalanceStep;
 use metadata::sizes::Sizes;
 use metadata::{
-    Command, Image, LogCommand, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL,
-    HEALING_LEVEL, META_GROUP,
+    Command, Image, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL, HEALING_LEVEL,
+    META_GROUP,
 };
 use net::allowances::{Allowances, Claimant, Share};
 use net::audit::Origin;
@@ -98,7 +98,7 @@ impl Admin for Broker {
         let _reserved = reserve(self, &Sizes::added_by(&command, &before))?;
         let command = pack(command, &before, self.shards(), self.options().partitions_per_shard);
         let until = self.shard().now() + timeout;
-        let submitting = Broker::submit_for(self, origin, LogCommand::Base(command));
+        let submitting = Broker::submit_for(self, origin, command);
         let submitted = self.shard().timeout(timeout, submitting).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
         // The partitions exist, so the client must get its answer even if no leader is elected.
@@ -121,7 +121,7 @@ impl Admin for Broker {
         if topics.is_empty() || image.format_level() < BALANCING_LEVEL {
             return Ok(());
         }
-        let marking = self.submit_any(LogCommand::Balance(BalanceStep::MarkManual { topics }));
+        let marking = self.submit(Command::Balance(BalanceStep::MarkManual { topics }));
         self.shard()
             .timeout(SUBMIT_TIMEOUT, marking)
             .await

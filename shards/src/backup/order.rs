@@ -7,8 +7,8 @@ use std::time::Duration;
 use backup::format::{Quality, Summary};
 use backup::{history, time, Catalog, Error};
 use metadata::{
-    Command, Image, LogCommand, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term,
-    Topic, BUCKET_LEVEL,
+    Command, Image, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic,
+    BUCKET_LEVEL,
 };
 use net::audit::Origin;
 
@@ -195,7 +195,7 @@ async fn check_security(
 }
 
 async fn submit(broker: &Broker, step: RestoreStep) -> Result<(), SubmitError> {
-    broker.submit_for(Origin::Request, LogCommand::Base(Command::Restore { step })).await.map(drop)
+    broker.submit_for(Origin::Request, Command::Restore { step }).await.map(drop)
 }
 
 /// A wish while a restore is under way can only be about that one.

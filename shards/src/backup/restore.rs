@@ -12,8 +12,8 @@ use backup::{history, Catalog, Error, Store};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::retention::RetentionStep;
 use metadata::{
-    AlteredResource, Command, ConfigChange, ConfigResource, Image, LogCommand, MorePartitions,
-    NewTopic, Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL, SAFE_DEFAULTS_LEVEL,
+    AlteredResource, Command, ConfigChange, ConfigResource, Image, MorePartitions, NewTopic,
+    Outcome, Restore, RestoreStep, State, Topic, POLICY_LEVEL, SAFE_DEFAULTS_LEVEL,
 };
 use net::audit::Origin;
 use wal::GroupId;
@@ -162,10 +162,6 @@ struct Proposer<'a> {
 
 impl Proposer<'_> {
     async fn propose(&self, command: Command) -> Result<(), Setback> {
-        self.propose_any(LogCommand::Base(command)).await
-    }
-
-    async fn propose_any(&self, command: LogCommand) -> Result<(), Setback> {
         let (controller, refused) = (self.broker.controller(), |why: &dyn std::fmt::Display| {
             Setback::Metadata(why.to_string())
         });
@@ -210,13 +206,13 @@ impl Proposer<'_> {
             let needed =
                 image.require_level(SAFE_DEFAULTS_LEVEL, "a restore of the defaults for retention");
             needed.map_err(|error| Setback::Metadata(error.to_string()))?;
-            self.propose_any(LogCommand::Retention(step)).await?;
+            self.propose(Command::Retention(step)).await?;
         }
         // The groups come first, so that no ACL allows what one for a group denies.
         for step in old.policy().group_steps() {
             let needed = image.require_level(POLICY_LEVEL, "a restore of groups of users");
             needed.map_err(|error| Setback::Metadata(error.to_string()))?;
-            self.propose_any(LogCommand::Policy(step)).await?;
+            self.propose(Command::Policy(step)).await?;
         }
         for some in old.access().as_changes().chunks(ITEMS_AT_ONCE) {
             self.propose(Command::ChangeAccess { changes: some.to_vec() }).await?;

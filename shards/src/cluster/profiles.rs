@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use metadata::policy::{PolicyStep, Strictness};
-use metadata::{LogCommand, NodeId, POLICY_LEVEL};
+use metadata::{Command, NodeId, POLICY_LEVEL};
 
 use crate::cluster::membership::decides;
 use crate::cluster::protection::{self, Enforcement, ENFORCEMENT};
@@ -46,13 +46,13 @@ async fn follow(broker: Broker) {
     loop {
         if let Some(step) = next_step(&broker).await {
             // The next round repeats it if it fails.
-            if broker.submit_any(LogCommand::Policy(step)).await.is_ok() {
+            if broker.submit(Command::Policy(step)).await.is_ok() {
                 let state = broker.image().policy().strictness;
                 tracing::info!(target: "audit", "the cluster's strictness is now {state:?}");
             }
         }
         if let Some(step) = protection::next_step(&broker).await {
-            let _ = broker.submit_any(LogCommand::Policy(step)).await;
+            let _ = broker.submit(Command::Policy(step)).await;
         }
         broker.shard().sleep(INTERVAL).await;
     }

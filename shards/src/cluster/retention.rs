@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use metadata::retention::{RetentionStep, Value};
-use metadata::{Image, LogCommand, SubmitError, SAFE_DEFAULTS_LEVEL};
+use metadata::{Command, Image, SubmitError, SAFE_DEFAULTS_LEVEL};
 use net::audit::Origin;
 
 use crate::config::retention::{is_overridden, option};
@@ -39,7 +39,7 @@ pub async fn declare(broker: &Broker, origin: Origin) -> Result<(), SubmitError>
     if image.format_level() >= SAFE_DEFAULTS_LEVEL
         && image.retention_after(&step) != *image.retention()
     {
-        broker.submit_for(origin, LogCommand::Retention(step)).await?;
+        broker.submit_for(origin, Command::Retention(step)).await?;
     }
     Ok(())
 }

@@ -174,7 +174,7 @@ impl Order {
 #[cfg(test)]
 mod tests {
     use metadata::retention::RetentionStep;
-    use metadata::{Command, LogCommand, Member, NodeId, ReplicaId, State, FEATURE_LEVEL};
+    use metadata::{Command, Member, NodeId, ReplicaId, State, FEATURE_LEVEL};
     use uuid::Uuid;
 
     use super::*;
@@ -195,7 +195,7 @@ mod tests {
             node: NodeId(1),
             wishes: settings.wishes(&Retention::default()),
         };
-        LogCommand::Retention(step).apply(&mut state, 0).unwrap();
+        state.apply(Command::Retention(step), 0).unwrap();
         state
     }
 

@@ -9,7 +9,7 @@
 //! The answer comes at once, before the first replica has moved. `GET /cluster/status` shows how far it is. A
 //! request that cannot work is refused with what to change.
 
-use metadata::{Command, DrainStep, LogCommand, MetaError, NodeId, SubmitError};
+use metadata::{Command, DrainStep, MetaError, NodeId, SubmitError};
 use net::audit::Origin;
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
@@ -37,8 +37,7 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         Action::Cancel => DrainStep::Cancel,
         Action::Replace { accepts_loss } => return replace(broker, node, accepts_loss).await,
     };
-    match broker.submit_for(Origin::Request, LogCommand::Base(Command::Drain { node, step })).await
-    {
+    match broker.submit_for(Origin::Request, Command::Drain { node, step }).await {
         Ok(_) => json(200, &json!(Drain { node: node.0, leaving: action == Action::Drain })),
         Err(SubmitError::Refused(error)) => HttpAnswer::text(409, refusal(broker, &error) + "\n"),
         Err(error) => HttpAnswer::text(503, format!("{error}\n")),

@@ -14,8 +14,7 @@ use std::collections::BTreeMap;
 
 use metadata::balancing::BalanceStep;
 use metadata::{
-    Assignment, Command, GroupId, Image, LogCommand, Outcome, StandByStep, SubmitError, TopicId,
-    HEALING_LEVEL,
+    Assignment, Command, GroupId, Image, Outcome, StandByStep, SubmitError, TopicId, HEALING_LEVEL,
 };
 use net::audit::Origin;
 use net::{HttpAnswer, HttpRequest};
@@ -108,7 +107,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         submit(broker, &moves).await?;
         if asked.replicas > Some(SHOWN_REPLICAS) {
             while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
-                broker.submit_for(Origin::Request, LogCommand::Base(command)).await?;
+                broker.submit_for(Origin::Request, command).await?;
             }
         }
     }
@@ -131,7 +130,7 @@ async fn confirm_factor(
     let topics = BTreeMap::from_iter(moved.map(|it| (it.id, it.partitions.len() as u32)));
     for some in Vec::from_iter(topics).chunks(MOVED_PARTITIONS_MAX) {
         let step = BalanceStep::Confirm { topics: some.to_vec() };
-        broker.submit_any(LogCommand::Balance(step)).await?;
+        broker.submit(Command::Balance(step)).await?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::access::GROUP_PREFIX;
 use metadata::policy::{PolicyStep, Strictness, GROUPS_OF_USER_MAX};
-use metadata::{sizes, Image, LogCommand, SubmitError, POLICY_LEVEL};
+use metadata::{sizes, Command, Image, SubmitError, POLICY_LEVEL};
 use net::allowances::Claimant;
 use net::audit::Origin;
 use net::{HttpAnswer, HttpRequest};
@@ -171,7 +171,7 @@ fn members(image: &Image) -> BTreeMap<String, Vec<String>> {
 }
 
 async fn submit(broker: &Broker, step: PolicyStep) -> Result<(), HttpAnswer> {
-    broker.submit_for(Origin::Request, LogCommand::Policy(step)).await.map(drop).map_err(refusal)
+    broker.submit_for(Origin::Request, Command::Policy(step)).await.map(drop).map_err(refusal)
 }
 
 fn refusal(error: SubmitError) -> HttpAnswer {

@@ -7,7 +7,7 @@
 //! to be done again. The caller must see to it first that the other nodes, should they ever return, are refused:
 //! they could decide without this one.
 
-use ::metadata::{Command, GroupId, LogCommand, NodeId, Outcome, META_GROUP};
+use ::metadata::{Command, GroupId, NodeId, Outcome, META_GROUP};
 use coordinators::TERMS_SKIPPED;
 use net::audit::Origin;
 use raft::{Descriptor, EntryKind};
@@ -81,7 +81,7 @@ impl Site {
         // Clients may have seen later leaders on the other nodes, and ignore one with a lower epoch.
         let term = Term(terms.max().unwrap_or_default().0 + TERMS_SKIPPED);
         let (node, empty) = (self.node, survey.empty.clone());
-        let command = LogCommand::Base(Command::KeepOnly { node, term, empty });
+        let command = Command::KeepOnly { node, term, empty };
         let origin = Origin::Setting("force_bootstrap");
         let entries = Entries::begin(&origin, &command, &self.metadata.image);
         let command = command.encode(self.shard.wall_ms());

@@ -18,7 +18,7 @@ use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::transactions::runtime::Transactions;
 use metadata::sizes::Sizes;
 use metadata::{
-    Command, Image, LogCommand, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
+    Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
 use net::allowances::Allowances;
 use net::audit::Origin;
@@ -343,27 +343,18 @@ impl Broker {
     }
 
     /// Executes a command of `__meta`; resolves when its outcome is visible on every shard. The audit log
-    /// shows it as the cluster's own decision.
-    pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
-        self.submit_any(LogCommand::Base(command)).await
-    }
-
-    /// As [`Self::submit`], for any command of the log. It is not async, so that the crates that
-    /// submit commands do not each compile the submission.
-    #[doc(hidden)]
-    pub fn submit_any(
-        &self,
-        command: LogCommand,
-    ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
+    /// shows it as the cluster's own decision. It is not async, so that the crates that submit commands do not each
+    /// compile the submission.
+    pub fn submit(&self, command: Command) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
         self.submit_for(Origin::Cluster, command)
     }
 
-    /// As [`Self::submit_any`], with another origin. The handler of a request audits it itself.
+    /// As [`Self::submit`], with another origin. The handler of a request audits it itself.
     #[doc(hidden)]
     pub fn submit_for(
         &self,
         origin: Origin,
-        command: LogCommand,
+        command: Command,
     ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
         let now_ms = self.shard().wall_ms();
         self.call(META_SHARD, move |broker| async move {

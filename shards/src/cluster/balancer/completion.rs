@@ -4,7 +4,7 @@
 //! `placement/provisional.rs` plans them.
 
 use metadata::balancing::{BalanceStep, PlannedMove};
-use metadata::{Image, LogCommand, Topic};
+use metadata::{Command, Image, Topic};
 
 use super::{BalancerState, BalancerStatus};
 use crate::cluster::membership::MOVED_PARTITIONS_MAX;
@@ -55,8 +55,8 @@ pub(super) async fn confirm(broker: &Broker) {
     if topics.is_empty() {
         return;
     }
-    let confirmation = LogCommand::Balance(BalanceStep::Confirm { topics });
-    if let Err(error) = broker.submit_any(confirmation).await {
+    let confirmation = Command::Balance(BalanceStep::Confirm { topics });
+    if let Err(error) = broker.submit(confirmation).await {
         tracing::debug!("completed topics are still marked as provisional: {error}");
     }
 }

@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use metadata::balancing::{BalanceStep, PlannedMove};
-use metadata::{LogCommand, BALANCING_LEVEL, META_GROUP};
+use metadata::{Command, BALANCING_LEVEL, META_GROUP};
 use rt::{Instant, Semaphore};
 
 use super::membership::decides;
@@ -222,9 +222,7 @@ impl Run {
             return Some(status);
         }
         let described = status.clone().with(&image, moves.iter()).moves;
-        if let Err(error) =
-            broker.submit_any(LogCommand::Balance(BalanceStep::Begin { moves })).await
-        {
+        if let Err(error) = broker.submit(Command::Balance(BalanceStep::Begin { moves })).await {
             return Some(self.wait(broker, error.to_string()));
         }
         for BalancerMove { topic, partition, from, to, reason, .. } in described {

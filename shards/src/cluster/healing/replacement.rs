@@ -168,7 +168,7 @@ async fn give_up(
     let image = broker.image();
     let unknown = SubmitError::Refused(MetaError::UnknownBroker(node));
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
-    let submit = |command| broker.submit_for(origin, metadata::LogCommand::Base(command));
+    let submit = |command| broker.submit_for(origin, command);
     let stalled = stalled_without(broker, &image, node, patience).await?;
     if image.format_level() < HEALING_LEVEL {
         if let Some(first) = stalled.first().filter(|_| !accepts_loss) {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::{LogCommand, NodeId, StopStep};
+use metadata::{Command, NodeId, StopStep};
 use rt::Instant;
 
 use crate::cluster::membership::decides;
@@ -41,8 +41,7 @@ pub(crate) async fn follow(broker: Broker) {
                 && !broker.view_of(node).has(Reason::NewAddress);
             if is_back || now >= since + GRANTED_FOR && decides(&broker) {
                 // The next round repeats it if it fails.
-                let _ =
-                    broker.submit_any(LogCommand::Stop(StopStep::Expire { node, version })).await;
+                let _ = broker.submit(Command::Stop(StopStep::Expire { node, version })).await;
             }
         }
     }

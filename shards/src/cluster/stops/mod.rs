@@ -20,7 +20,7 @@ mod risks;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metadata::{LogCommand, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
+use metadata::{Command, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
 use replication::{CallError, Place};
 use rt::Semaphore;
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ pub async fn ask(broker: &Broker, request: StopRequest) -> Result<StopDecision, 
 /// Ends the grants and the maintenance of these nodes.
 pub async fn resume(broker: &Broker, nodes: Vec<NodeId>) -> Result<(), SubmitError> {
     if broker.image().format_level() >= STOPS_LEVEL {
-        broker.submit_any(LogCommand::Stop(StopStep::Resume { nodes })).await?;
+        broker.submit(Command::Stop(StopStep::Resume { nodes })).await?;
     }
     Ok(())
 }
@@ -184,7 +184,7 @@ async fn decide(broker: &Broker, request: &StopRequest) -> StopDecision {
         ));
     }
     let mut decision = request.decision(risks);
-    let submit = |step| broker.submit_any(LogCommand::Stop(step));
+    let submit = |step| broker.submit(Command::Stop(step));
     if !decision.allowed {
         // An earlier grant may be in use. One that cannot be withdrawn expires.
         let new = nodes.iter().filter(|node| !holders.contains(node));
@@ -215,7 +215,7 @@ enum GrantError {
 async fn grant(broker: &Broker, request: &StopRequest) -> Result<u64, GrantError> {
     let before = broker.image().version();
     let step = StopStep::Grant { nodes: request.nodes(), is_forced: request.force };
-    broker.submit_any(LogCommand::Stop(step)).await?;
+    broker.submit(Command::Stop(step)).await?;
     let after = broker.image();
     let version = |node| after.stops().grants.get(&node).map(|grant| grant.version);
     let oldest = request.nodes().into_iter().map(version).min().flatten();

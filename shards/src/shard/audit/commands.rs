@@ -10,33 +10,22 @@ use metadata::access::Change;
 use metadata::policy::PolicyStep;
 use metadata::retention::RetentionStep;
 use metadata::{
-    AlteredResource, Command, ConfigResource, DrainStep, Image, LinkStep, LogCommand, Mirror,
-    NewTopic, NodeId, RestoreStep, Stage, StandByStep, TopicId,
+    AlteredResource, Command, ConfigResource, DrainStep, Image, LinkStep, Mirror, NewTopic, NodeId,
+    RestoreStep, Stage, StandByStep, TopicId,
 };
 use net::audit::{json, Event};
 
 use super::access;
 use super::text::setting;
 
-/// The action of a command that this file does not list. Its contents may be secret.
-pub(super) const UNLISTED: &str = "ChangeMetadata";
-
 /// A command whose items succeed independently has one place for each, as its outcome has.
-pub(super) fn events(command: &LogCommand, image: &Image) -> Vec<Option<Event>> {
-    match command {
-        LogCommand::Base(command) => of_base(command, image),
-        LogCommand::Policy(step) => vec![Some(of_policy(step))],
-        LogCommand::Retention(step) => Vec::from_iter(of_retention(step, image).map(Some)),
-        LogCommand::Stop(_) | LogCommand::Balance(_) => Vec::new(),
-        _ => vec![Some(Event::new(UNLISTED))],
-    }
-}
-
-fn of_base(command: &Command, image: &Image) -> Vec<Option<Event>> {
+pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
     let event = match command {
-        Command::OnShards { command, .. } => return of_base(command, image),
-        Command::Provisional { creation, .. } => return of_base(creation, image),
+        Command::OnShards { command, .. } => return events(command, image),
+        Command::Provisional { creation, .. } => return events(creation, image),
         Command::Link { step } => return of_link(step, image),
+        Command::Policy(step) => of_policy(step),
+        Command::Retention(step) => return Vec::from_iter(of_retention(step, image).map(Some)),
         Command::ChangeAccess { changes } => {
             // This key grants nothing, and always comes with a user.
             let shown = changes.iter().filter(|it| !matches!(it, Change::SetDecoyKey(_)));
@@ -96,6 +85,8 @@ fn of_base(command: &Command, image: &Image) -> Vec<Option<Event>> {
         | Command::RevivePartitions { .. }
         | Command::AllocateProducerIds { .. }
         | Command::ReserveEpochs { .. }
+        | Command::Stop(_)
+        | Command::Balance(_)
         | Command::MarkBackup { .. } => return Vec::new(),
     };
     vec![Some(event)]
@@ -139,7 +130,7 @@ fn of_link(step: &LinkStep, image: &Image) -> Vec<Option<Event>> {
         LinkStep::Pause { name, is_paused: true } => on_link("PauseLink", name),
         LinkStep::Pause { name, is_paused: false } => on_link("ResumeLink", name),
         LinkStep::Delete { name } => on_link("DeleteLink", name),
-        LinkStep::Create { creation, .. } => of_base(creation, image),
+        LinkStep::Create { creation, .. } => events(creation, image),
         LinkStep::Adopt(mirrors) => mirrors.iter().map(|it| on_mirror("AdoptTopic", it)).collect(),
         // Only a promotion changes who may write. All else is the progress of the link.
         LinkStep::Update(mirrors) => {

@@ -17,7 +17,7 @@ pub(crate) mod text;
 
 use std::net::SocketAddr;
 
-use metadata::{Image, LogCommand, NodeId, Outcome, SubmitError};
+use metadata::{Command, Image, NodeId, Outcome, SubmitError};
 use net::audit::{self, json, Event, Kind, Origin};
 use net::ConnectionContext;
 
@@ -136,7 +136,7 @@ pub(crate) struct Entries(Vec<Option<Entry>>);
 
 impl Entries {
     /// `image` is from before the command.
-    pub fn begin(origin: &Origin, command: &LogCommand, image: &Image) -> Entries {
+    pub fn begin(origin: &Origin, command: &Command, image: &Image) -> Entries {
         let is_read = audit::is_on() || tracing::enabled!(target: "audit", tracing::Level::INFO);
         if *origin == Origin::Request || !is_read {
             return Entries(Vec::new());

@@ -7,14 +7,14 @@ use metadata::balancing::BalanceStep;
 use metadata::policy::PolicyStep;
 use metadata::{
     AlteredResource, BackupMark, Command, ConfigChange, ConfigResource, DecodeError, DrainStep,
-    GroupId, LinkStep, LogCommand, MorePartitions, NewTopic, NodeId, ReplicaId, RestoreStep,
-    ShardChoice, StandByStep, State, StopStep, Term, TopicId, COMMAND_VERSION,
+    GroupId, LinkStep, MorePartitions, NewTopic, NodeId, ReplicaId, RestoreStep, ShardChoice,
+    StandByStep, State, StopStep, Term, TopicId, COMMAND_VERSION,
 };
 use security::sasl::{Credential, Hash};
 use security::Secret;
 use uuid::Uuid;
 
-use super::commands::{events, UNLISTED};
+use super::commands::events;
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 const NODE: NodeId = NodeId(1);
@@ -39,7 +39,7 @@ fn configuration(resources: &[ConfigResource]) -> Command {
 }
 
 /// A command of each kind, with the action in the audit log. An empty one means that it has no event.
-fn samples() -> Vec<(LogCommand, &'static str)> {
+fn samples() -> Vec<(Command, &'static str)> {
     let (node, node_uuid, group, term) = (NODE, Uuid::nil(), GroupId(1), Term(1));
     let credential = Credential::of_password(Hash::Sha256, &Secret::new("hush"), [0; 16]);
     let changes =
@@ -47,7 +47,7 @@ fn samples() -> Vec<(LogCommand, &'static str)> {
     let more = MorePartitions { topic: TOPIC, expected: 1, added: vec![vec![node]] };
     let (choice, creates) = (ShardChoice::default(), Box::new(creation()));
     let mirrors = LinkStep::Create { link: "l".into(), sources: vec![], creation: creates.clone() };
-    let base = [
+    vec![
         (
             Command::Found { cluster_id: node_uuid, feature_level: 1, members: vec![] },
             "BootstrapCluster",
@@ -78,21 +78,18 @@ fn samples() -> Vec<(LogCommand, &'static str)> {
         (Command::MarkBackup { mark: BackupMark::default() }, ""),
         (Command::Link { step: mirrors }, "CreateTopics"),
         (Command::Provisional { marks: vec![], creation: Box::new(creation()) }, "CreateTopics"),
-    ];
-    let later = [
-        (LogCommand::Stop(StopStep::Expire { node, version: 1 }), ""),
-        (LogCommand::Balance(BalanceStep::Cordon { node, is_cordoned: true }), ""),
-        (LogCommand::Policy(PolicyStep::MatchGroups(true)), "SetGroupAcls"),
-        (LogCommand::Retention(metadata::retention::RetentionStep::Restore([].into())), ""),
-    ];
-    base.into_iter().map(|(it, action)| (LogCommand::Base(it), action)).chain(later).collect()
+        (Command::Stop(StopStep::Expire { node, version: 1 }), ""),
+        (Command::Balance(BalanceStep::Cordon { node, is_cordoned: true }), ""),
+        (Command::Policy(PolicyStep::MatchGroups(true)), "SetGroupAcls"),
+        (Command::Retention(metadata::retention::RetentionStep::Restore([].into())), ""),
+    ]
 }
 
 #[test]
 fn every_kind_of_command_is_classified() {
     let is_known = |kind: &u8| {
         let header = [&[COMMAND_VERSION, *kind][..], &[0; 8]].concat();
-        let decoded = LogCommand::decode(&header);
+        let decoded = Command::decode(&header);
         !matches!(decoded, Err(DecodeError::Kind { what: "metadata command", .. }))
     };
     let sampled = BTreeSet::from_iter(samples().iter().map(|(it, _)| it.encode(0)[1]));
@@ -106,7 +103,7 @@ fn every_kind_of_command_is_classified() {
     for (command, action) in samples() {
         let events = Vec::from_iter(events(&command, &state.image()).into_iter().flatten());
         let actions = String::from_iter(events.iter().map(|it| it.action.as_str()));
-        assert!(actions == action && actions != UNLISTED, "{command:?} is logged as {actions:?}");
+        assert!(actions == action, "{command:?} is logged as {actions:?}");
         assert!(!format!("{events:?}").contains("hush"), "{events:?}");
     }
 }
@@ -114,6 +111,6 @@ fn every_kind_of_command_is_classified() {
 #[test]
 fn an_item_without_an_event_keeps_its_place() {
     let groups = ["", "shop"].map(|name| ConfigResource::Group(name.into()));
-    let events = events(&LogCommand::Base(configuration(&groups)), &State::new().image());
+    let events = events(&configuration(&groups), &State::new().image());
     assert_eq!(Vec::from_iter(events.iter().map(Option::is_some)), [false, true]);
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use metadata::{
-    Command, LogCommand, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
+    Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
 };
 use net::audit::Origin;
 use replication::{CallError, Place};
@@ -140,7 +140,7 @@ impl Broker {
         }
         require_support(self, level).await?;
         if !only_check {
-            self.submit_for(origin, LogCommand::Base(Command::SetFormatLevel { level })).await?;
+            self.submit_for(origin, Command::SetFormatLevel { level }).await?;
         }
         Ok(())
     }
@@ -174,8 +174,8 @@ async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
 }
 
 /// Decodes a command, and checks that every member can apply it. On shard 0.
-pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<LogCommand, SubmitError> {
-    let (_, command) = LogCommand::decode(command).map_err(|error| {
+pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, SubmitError> {
+    let (_, command) = Command::decode(command).map_err(|error| {
         let (node, version) = (broker.node_id(), Release::own().version);
         SubmitError::Unavailable(format!(
             "node {node} (version {version}) cannot read the change: {error}; upgrade all nodes first"
@@ -183,20 +183,20 @@ pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<LogCommand,
     })?;
     let image = broker.controller().image();
     match command {
-        LogCommand::Base(Command::SetFormatLevel { level: 0 }) => {
+        Command::SetFormatLevel { level: 0 } => {
             return Err(MetaError::LevelFalls { current: image.format_level() }.into());
         }
-        LogCommand::Base(Command::SetFormatLevel { level }) if level > image.format_level() => {
+        Command::SetFormatLevel { level } if level > image.format_level() => {
             Box::pin(require_support(broker, level)).await?;
         }
-        LogCommand::Base(
-            Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked },
-        ) if asked > FEATURE_LEVEL => {
+        Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked }
+            if asked > FEATURE_LEVEL =>
+        {
             let current = image.feature_level();
             return Err(MetaError::FeatureLevel { asked, current, known: FEATURE_LEVEL }.into());
         }
         // The node that was asked may not know of a protection yet. It will when its client retries.
-        LogCommand::Base(Command::DeleteTopics { ref topics }) => {
+        Command::DeleteTopics { ref topics } => {
             for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
                 topic_rules::check_deletion(&image, topic).map_err(SubmitError::Unavailable)?;
             }

@@ -28,7 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::{Command, Image, LogCommand, MetaError, Outcome, State, SubmitError, META_GROUP};
+use metadata::{Command, Image, MetaError, Outcome, State, SubmitError, META_GROUP};
 use raft::driver::ProposeError;
 use raft::{Committed, Descriptor, EntryKind, Groups, Installed, Machine, Payload, Proposal};
 use rt::local::{oneshot, Notify};
@@ -357,7 +357,7 @@ impl Controller {
                         self.inner.borrow_mut().skip(entry.index);
                         continue;
                     };
-                    let command = LogCommand::decode(&payload);
+                    let command = Command::decode(&payload);
                     Some(command.map_err(|error| unreadable(error.to_string()))?)
                 }
                 _ => None,
@@ -459,7 +459,7 @@ impl Inner {
     }
 
     /// Applies one committed entry: a command and its time.
-    fn apply(&mut self, entry: &Committed, command: Option<(i64, LogCommand)>) {
+    fn apply(&mut self, entry: &Committed, command: Option<(i64, Command)>) {
         if entry.index <= self.applied.0 {
             // The state of another node, which includes it, has come while the entry was read.
             return;
@@ -468,12 +468,12 @@ impl Inner {
             // Each deleted partition keeps a tombstone in a write-ahead log until the next
             // snapshot.
             self.commands_since_snapshot += 1 + deleted_partitions(&command, &self.state.image());
-            if matches!(command, LogCommand::Base(Command::KeepOnly { .. })) {
+            if matches!(command, Command::KeepOnly { .. }) {
                 // Nodes that join begin with other voters than this log did. A snapshot names the right ones.
                 self.commands_since_snapshot += self.snapshot_threshold;
             }
             let version = self.state.image().version();
-            let result = command.apply(&mut self.state, now_ms);
+            let result = self.state.apply(command, now_ms);
             if self.state.image().version() == version {
                 self.ineffective.insert(entry.index);
             }
@@ -515,8 +515,8 @@ impl Inner {
     }
 }
 
-fn deleted_partitions(command: &LogCommand, image: &Image) -> u64 {
-    let LogCommand::Base(Command::DeleteTopics { topics }) = command else { return 0 };
+fn deleted_partitions(command: &Command, image: &Image) -> u64 {
+    let Command::DeleteTopics { topics } = command else { return 0 };
     let topics = topics.iter().filter_map(|id| image.topic_by_id(*id));
     topics.map(|topic| topic.partitions.len() as u64).sum()
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use metadata::{Image, LogCommand, State, META_GROUP};
+use metadata::{Command, Image, State, META_GROUP};
 use raft::EntryKind;
 use rt::{Dir, Shard};
 use wal::inspect::{read_replica, OfflineReplica};
@@ -91,9 +91,8 @@ pub(crate) fn apply(state: &mut State, index: Index, body: &Bytes) -> Result<boo
     let failed = |reason: String| OfflineError::Entry { index, reason };
     let entry = raft::entry_of(body).ok_or_else(|| failed("it is of no known kind".to_owned()))?;
     let (EntryKind::Control(COMMAND), payload) = entry else { return Ok(false) };
-    let (now_ms, command) =
-        LogCommand::decode(&payload).map_err(|error| failed(error.to_string()))?;
+    let (now_ms, command) = Command::decode(&payload).map_err(|error| failed(error.to_string()))?;
     // A refused command changed nothing then, and changes nothing now.
-    let _ = command.apply(state, now_ms);
+    let _ = state.apply(command, now_ms);
     Ok(true)
 }

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use metadata::access::Change;
 use metadata::balancing::BalanceStep;
 use metadata::{
-    Assignment, Command, GroupId, LogCommand, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
+    Assignment, Command, GroupId, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
 };
 use net::audit::Origin;
 use raft::driver::ProposeError;
@@ -118,12 +118,8 @@ pub(crate) async fn reassign(
     controller.outcome(placed.map_err(|error| SubmitError::Unavailable(error.to_string()))?).await
 }
 
-fn is_reassignment(command: &LogCommand) -> bool {
-    matches!(
-        command,
-        LogCommand::Base(Command::MoveReplicas { .. })
-            | LogCommand::Balance(BalanceStep::Begin { .. })
-    )
+fn is_reassignment(command: &Command) -> bool {
+    matches!(command, Command::MoveReplicas { .. } | Command::Balance(BalanceStep::Begin { .. }))
 }
 
 fn propose(
@@ -154,18 +150,41 @@ async fn take_the_lead(broker: &Broker, until: Instant) -> Result<(), SubmitErro
 }
 
 /// Whether the command can give somebody rights, or take them away.
-fn needs_trust(command: &LogCommand) -> bool {
-    // A new command needs trust until this function says otherwise.
-    let command = match command {
-        LogCommand::Base(command) => command,
-        LogCommand::Stop(_) | LogCommand::Balance(_) | LogCommand::Retention(_) => return false,
-        _ => return true,
-    };
+fn needs_trust(command: &Command) -> bool {
     let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));
     match command {
         Command::ChangeAccess { changes } => !changes.iter().all(is_harmless),
-        Command::AdmitNode { .. } | Command::StandBy { step: StandByStep::Admit, .. } => true,
-        _ => false,
+        Command::AdmitNode { .. }
+        | Command::StandBy { step: StandByStep::Admit, .. }
+        | Command::Policy(_) => true,
+        Command::Found { .. }
+        | Command::RegisterBroker { .. }
+        | Command::UnregisterBroker { .. }
+        | Command::CreateTopics { .. }
+        | Command::DeleteTopics { .. }
+        | Command::CreatePartitions { .. }
+        | Command::AlterConfigs { .. }
+        | Command::AllocateProducerIds { .. }
+        | Command::SetFeatureLevel { .. }
+        | Command::ReserveEpochs { .. }
+        | Command::MoveReplicas { .. }
+        | Command::FinishMove { .. }
+        | Command::Drain { .. }
+        | Command::KeepOnly { .. }
+        | Command::SetFormatLevel { .. }
+        | Command::ReplaceNode { .. }
+        | Command::RenewReplica { .. }
+        | Command::RevivePartitions { .. }
+        | Command::StandBy { .. }
+        | Command::LimitMoves { .. }
+        | Command::OnShards { .. }
+        | Command::Restore { .. }
+        | Command::MarkBackup { .. }
+        | Command::Link { .. }
+        | Command::Stop(_)
+        | Command::Balance(_)
+        | Command::Retention(_)
+        | Command::Provisional { .. } => false,
     }
 }
 
@@ -180,10 +199,7 @@ pub(crate) async fn propose_here(
     if caller == Caller::Distrusted && needs_trust(&checked) {
         return Err(Unplaced::Untrusted);
     }
-    if let LogCommand::Base(
-        Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. },
-    ) = checked
-    {
+    if let Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. } = checked {
         // The node that was asked may have lost only its own connection to that one.
         if broker.nodes().is_alive(node) {
             let reason = format!("broker {node} is alive; stop it before you unregister it");

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metadata::balancing::BalanceStep;
-use metadata::{Image, LogCommand, BALANCING_LEVEL};
+use metadata::{Command, Image, BALANCING_LEVEL};
 
 use crate::config::balancing::{includes, CORDONED};
 use crate::config::broker::parsed;
@@ -50,7 +50,7 @@ pub(crate) async fn follow(broker: Broker) {
         }
         let is_cordoned = !broker.image().balancing().cordoned.contains(&node);
         if let Err(error) =
-            broker.submit_any(LogCommand::Balance(BalanceStep::Cordon { node, is_cordoned })).await
+            broker.submit(Command::Balance(BalanceStep::Cordon { node, is_cordoned })).await
         {
             tracing::debug!("the cordon of this node is not recorded yet: {error}");
             broker.shard().sleep(RETRY_PAUSE).await;

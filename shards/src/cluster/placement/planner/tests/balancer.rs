@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use metadata::balancing::BalanceStep;
-use metadata::{Command, LogCommand, NewTopic, State, TopicId};
+use metadata::{Command, NewTopic, State, TopicId};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -107,8 +107,8 @@ impl Cluster {
         let pace = Pace::Step { moves_max, bytes_max: u64::MAX, now_ms: self.now_ms };
         let moves = plan(facts, &Goal::OF_BALANCER, pace).unwrap().moves;
         self.now_ms += 1000;
-        let begin = LogCommand::Balance(BalanceStep::Begin { moves: moves.clone() });
-        begin.apply(&mut self.state, self.now_ms).unwrap();
+        let begin = Command::Balance(BalanceStep::Begin { moves: moves.clone() });
+        self.state.apply(begin, self.now_ms).unwrap();
         for partition in self.partitions() {
             let (group, began) = (partition.group, partition.move_began());
             self.state.apply(Command::FinishMove { group, began }, 0).unwrap();
@@ -244,7 +244,7 @@ fn manual_topics_and_cordoned_nodes_are_left_alone() {
     let manual = BalanceStep::MarkManual { topics: vec![TopicId(Uuid::max())] };
     for step in [manual, BalanceStep::Cordon { node: NodeId(3), is_cordoned: true }] {
         let mut cluster = Cluster::new(&[0, 1, 2, 3], 3, &[(100, 100); 12]);
-        LogCommand::Balance(step).apply(&mut cluster.state, 0).unwrap();
+        cluster.state.apply(Command::Balance(step), 0).unwrap();
         assert_eq!(cluster.balance(), []);
     }
 }
