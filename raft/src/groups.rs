@@ -497,7 +497,7 @@ impl Groups {
     // Getters.
 
     /// Whether machines are to have this deliberate fault.
-    pub fn broken(&self, mutation: Mutation) -> bool {
+    pub fn is_mutated(&self, mutation: Mutation) -> bool {
         self.inner.shard.is_mutated(mutation)
     }
 

@@ -217,7 +217,7 @@ impl Core {
         self.state.borrow_mut()
     }
 
-    pub fn broken(&self, mutation: Mutation) -> bool {
+    pub fn is_mutated(&self, mutation: Mutation) -> bool {
         self.shard.is_mutated(mutation)
     }
 

@@ -585,7 +585,7 @@ impl Founding {
     }
 
     /// Always false outside of tests.
-    pub(crate) fn broken(&self, mutation: Mutation) -> bool {
+    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
         cfg!(test) && self.rules.mutation == Some(mutation)
     }
 }
