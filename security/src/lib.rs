@@ -14,23 +14,11 @@ use subtle::ConstantTimeEq;
 
 /// A password or a token. It is never printed, and it is compared in constant time.
 #[derive(Clone)]
-pub struct Secret(String, Option<Arc<sasl::kerberos::Client>>);
+pub struct Secret(String);
 
 impl Secret {
     pub fn new(text: impl Into<String>) -> Secret {
-        Secret(text.into(), None)
-    }
-
-    /// Stands for a keytab or a ticket. The released types of a client have no other place for one,
-    /// so a login with this secret uses GSSAPI whatever its [`sasl::Mechanism`]. Its text is empty.
-    #[doc(hidden)]
-    pub fn of_kerberos(client: sasl::kerberos::Client) -> Secret {
-        Secret(String::new(), Some(client.into()))
-    }
-
-    #[doc(hidden)]
-    pub fn kerberos(&self) -> Option<&sasl::kerberos::Client> {
-        self.1.as_deref()
+        Secret(text.into())
     }
 
     pub fn reveal(&self) -> &str {

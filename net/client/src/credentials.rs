@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use net::client::{Client, ClientError};
 use security::sasl::{kerberos, Mechanism};
@@ -12,8 +13,18 @@ use security::Secret;
 pub struct Credentials {
     pub client_id: &'static str,
     pub tls: Option<Trust>,
-    /// With the user and the password.
-    pub sasl: Option<(Mechanism, String, Secret)>,
+    pub sasl: Option<Login>,
+}
+
+#[derive(Clone)]
+pub enum Login {
+    /// For OAUTHBEARER the password is the token, and there is no user.
+    Password {
+        mechanism: Mechanism,
+        user: String,
+        password: Secret,
+    },
+    Kerberos(Arc<kerberos::Client>),
 }
 
 impl Credentials {
@@ -25,14 +36,16 @@ impl Credentials {
         address: SocketAddr,
     ) -> Result<Client, ClientError> {
         let mut client = self.open(shard, host, address).await?;
-        if let Some((mechanism, user, password)) = &self.sasl {
-            if let Some(kerberos) = password.kerberos() {
-                let again = self.open(shard, host, address);
-                return Box::pin(with_kerberos(client, again, kerberos, host)).await;
+        match &self.sasl {
+            None => Ok(client),
+            Some(Login::Password { mechanism, user, password }) => {
+                client.log_in(shard, *mechanism, user, password).await.map(|_| client)
             }
-            client.log_in(shard, *mechanism, user, password).await?;
+            Some(Login::Kerberos(kerberos)) => {
+                let again = self.open(shard, host, address);
+                Box::pin(with_kerberos(client, again, kerberos, host)).await
+            }
         }
-        Ok(client)
     }
 
     async fn open(

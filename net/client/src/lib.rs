@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use net::{ApiKey, StrBytes};
 
-pub use credentials::Credentials;
+pub use credentials::{Credentials, Login};
 pub use error::{checked, ClusterError, Error, FailedAttempt};
 pub use requests::Sent;
 pub use session::{leaders_of, Session, CONNECT_LIMIT};

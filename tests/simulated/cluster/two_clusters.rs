@@ -32,7 +32,11 @@ fn secured(node: usize, nodes: usize) -> Options {
 }
 
 async fn open(shard: &rt::Shard, node: usize, password: &str) -> Result<Session, Error> {
-    let sasl = Some((Mechanism::Plain, "admin".into(), Secret::new(password)));
+    let sasl = Some(client::Login::Password {
+        mechanism: Mechanism::Plain,
+        user: "admin".into(),
+        password: Secret::new(password),
+    });
     let credentials = Arc::new(Credentials { client_id: "test", tls: None, sasl });
     Session::open(shard.clone(), vec![(format!("broker{node}"), PORT)], credentials).await
 }

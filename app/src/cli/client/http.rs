@@ -183,9 +183,11 @@ fn token() -> Result<Option<Secret>, Failure> {
 /// The header with the password or the OAuth token of the client properties.
 pub fn user() -> Option<Secret> {
     Some(Secret::new(match credentials::of_process().sasl.as_ref()? {
-        (.., secret) if secret.kerberos().is_some() => return None,
-        (Mechanism::OauthBearer, _, token) => format!("Bearer {}", token.reveal()),
-        (_, user, password) => {
+        client::Login::Kerberos(_) => return None,
+        client::Login::Password { mechanism: Mechanism::OauthBearer, password: token, .. } => {
+            format!("Bearer {}", token.reveal())
+        }
+        client::Login::Password { user, password, .. } => {
             format!("Basic {}", BASE64.encode(format!("{user}:{}", password.reveal()).as_bytes()))
         }
     }))

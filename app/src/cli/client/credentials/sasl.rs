@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use client::Login;
 use data_encoding::BASE64;
 use percent_encoding::{utf8_percent_encode, NON_ALPHANUMERIC};
 use security::sasl::{kerberos, Mechanism};
@@ -83,7 +84,7 @@ pub(super) fn selects_oauth(property: &properties::Property) -> bool {
 }
 
 impl Properties {
-    pub(super) fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
+    pub(super) fn sasl(&self) -> Result<Login, String> {
         // It is the default of other clients.
         let is_implied =
             self.find(SERVICE).is_some() || self.value(JAAS)?.is_some_and(|it| it.contains("Krb5"));
@@ -91,7 +92,7 @@ impl Properties {
             .word(MECHANISM)?
             .map_or(is_implied, |it| it.eq_ignore_ascii_case(kerberos::MECHANISM))
         {
-            return Ok((Mechanism::Plain, String::new(), Secret::of_kerberos(self.kerberos()?)));
+            return Ok(Login::Kerberos(self.kerberos()?.into()));
         }
         let advice =
             "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
@@ -114,10 +115,18 @@ impl Properties {
                     &format!("the option {name} is not supported; use a client id and secret"),
                 ));
             }
-            return Ok((mechanism, String::new(), Secret::new(self.token()?)));
+            return Ok(Login::Password {
+                mechanism,
+                user: String::new(),
+                password: Secret::new(self.token()?),
+            });
         }
         let user = self.required(USER, "username")?;
-        Ok((mechanism, user, Secret::new(self.required(PASSWORD, "password")?)))
+        Ok(Login::Password {
+            mechanism,
+            user,
+            password: Secret::new(self.required(PASSWORD, "password")?),
+        })
     }
 
     /// With a keytab, the tickets stay in this process. Otherwise they come from `kinit`.
