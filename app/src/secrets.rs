@@ -19,7 +19,7 @@ use std::time::{Duration, SystemTime};
 use net::http::document::Proxy;
 use security::sasl::{kerberos, Issuer, KeySet};
 use security::{Reloadable, Secret};
-use shards::config::{ExtraSecurity, ListenerOptions, LoginOptions, SecurityOptions};
+use shards::config::{ListenerOptions, LoginOptions, SecurityOptions};
 
 use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
@@ -36,13 +36,11 @@ pub const SHARED_NAME_ADVICE: &str = "give this cluster's node certificates a na
 
 /// The listeners have their configured addresses, in which the port may be 0. The gossip key is put
 /// into `config`.
-pub fn load(config: &mut Config) -> Result<(SecurityOptions, ExtraSecurity, Reloader), Failure> {
+pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
     let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
     if let Some(path) = &config.gossip_key_file {
         config.gossip_key = Some(shared_key(path).map_err(usage)?.reveal().to_owned());
     }
-    let extra = extra(config, &mut reloader).map_err(usage)?;
-    let admin_token = extra.admin_token.as_ref().map(Reloadable::current);
     let options = options(config, &mut reloader).map_err(usage)?;
     tls::report_unused(&config.security, &mut reloader);
     let set = &config.security;
@@ -54,25 +52,15 @@ pub fn load(config: &mut Config) -> Result<(SecurityOptions, ExtraSecurity, Relo
     ];
     let files = Vec::from_iter(files.into_iter().flatten().cloned());
     reloader.report(move || files.iter().filter_map(|path| private::further_lines(path)).collect());
-    Ok((SecurityOptions { admin_token, ..options }, extra, reloader))
+    Ok((options, reloader))
 }
 
-fn extra(config: &Config, reloader: &mut Reloader) -> Result<ExtraSecurity, String> {
-    let set = &config.security;
-    let admin_token = set.admin_token_file.clone().map(|path| match path.is_file() {
+fn admin_token(path: PathBuf, reloader: &mut Reloader) -> Result<Reloadable<Secret>, String> {
+    match path.is_file() {
         true => reloader.watch(vec![path.clone()], move || token(&path)),
         // A pipe can be read only once.
         false => token(&path).map(Reloadable::new),
-    });
-    let offering = set.listeners.iter().filter(|it| it.has_sasl() && set.of(it).has_kerberos());
-    let services = offering.map(|it| Ok((it.name.clone(), kerberos_service(set.of(it))?)));
-    Ok(ExtraSecurity {
-        profile: set.profile,
-        admin_token: admin_token.transpose()?,
-        metrics_tls: tls::metrics_tls(set, reloader).transpose()?,
-        kerberos: services.collect::<Result<_, String>>()?,
-        groups_claim: set.groups_claim.clone(),
-    })
+    }
 }
 
 fn kerberos_service(set: &Security) -> Result<Arc<kerberos::Service>, String> {
@@ -101,26 +89,36 @@ fn initial_password(set: &Security, path: &Path) -> Result<Secret, String> {
 
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
     let set = &config.security;
+    let admin_token =
+        set.admin_token_file.clone().map(|path| admin_token(path, reloader)).transpose()?;
+    let metrics_tls = tls::metrics_tls(set, reloader).transpose()?;
+    let offering = set.listeners.iter().filter(|it| it.has_sasl() && set.of(it).has_kerberos());
+    let services = offering.map(|it| Ok((it.name.clone(), kerberos_service(set.of(it))?)));
+    let kerberos = services.collect::<Result<_, String>>()?;
     let listeners = set.listeners.iter().map(|it| listener(config, it, reloader));
     let logins = set.listeners.iter().map(|it| Ok((it.name.clone(), login(set.of(it), it)?)));
     let password =
         set.initial_password_file.as_deref().map(|it| initial_password(set, it)).transpose()?;
     Ok(SecurityOptions {
+        profile: set.profile,
         listeners: listeners.collect::<Result<_, _>>()?,
         principal_rules: set.principal_rules()?,
         mechanisms: set.all_mechanisms()?,
         session_max: session_max(set),
         logins: logins.collect::<Result<_, String>>()?,
         initial_user: password.map(|password| (set.initial_user.clone(), password)),
+        kerberos,
         issuer: issuer(config, reloader)?,
+        groups_claim: set.groups_claim.clone(),
         key_set_url: Some(set.key_set_url.clone()).filter(|url| !url.is_empty()),
         proxy: proxy(),
         delegation_key: set.delegation_key_file.as_deref().map(shared_key).transpose()?,
         has_acls: set.has_acls(),
         super_users: set.super_users.clone(),
         allows_without_acl: set.allows_without_acl,
-        admin_token: None,
+        admin_token,
         admin_tls: tls::admin_tls(set, reloader).transpose()?,
+        metrics_tls,
         node_tls: tls::node_tls(config, reloader).transpose()?,
         trusts_network: set.trusts_network,
         lowers_security: set.lowers_security,

@@ -6,9 +6,7 @@ use std::net::SocketAddr;
 use founding::{Address, Cluster, ConfigError, Founders, Message, Peer, PeerSet, Replaces, Stored};
 use replication::{ClusterId, Network, NodeUuid};
 use rt::{Dir, Shard};
-use shards::config::{
-    Bootstrap, ClusterOptions, Options, PeerOptions, Profile, ReplicationOptions,
-};
+use shards::config::{Bootstrap, ClusterOptions, Options, PeerOptions, ReplicationOptions};
 use shards::connections::waiting::Reason;
 use shards::metadata::{Endpoint, Member, NodeId, META_OWNER, RAFT_ENDPOINT};
 use shards::nodes::{founding_replica, raft_address, Membership};
@@ -136,7 +134,7 @@ async fn find(
     }
     let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
     let pinned = options.cluster_id;
-    let met = Demand::met_by(&options.security, Profile::of(shard));
+    let met = Demand::met_by(&options.security, options.security.profile);
     let qualities = Qualities { met, retention: options.settings.to_remember() };
     let knowledge =
         Knowledge { config, stored, places, has_metadata, wish, qualities, may_change_id, pinned };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_rt::disk::{Class, Commit, Commits, Disk, Work};
 use chronik_rt::sim::{CpuModel, DeviceModel, ModelledDevice, Operation, World, WorldOptions};
-use chronik_rt::{Buf, FileOptions, Instant, Shard};
+use chronik_rt::{FileOptions, Instant, Shard};
 
 const BATCH_BYTES: u64 = 16 << 10;
 const FRAME_MAX_BYTES: u64 = 2 << 20;

@@ -13,7 +13,6 @@
 //! lost, and no later sync makes them durable, only writing them again does. Pure: time and
 //! randomness are arguments.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};

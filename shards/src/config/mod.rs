@@ -41,8 +41,6 @@ mod topic_table;
 
 pub use self::security::{HttpExceptions, ListenerOptions, LoginOptions, SecurityOptions};
 pub(crate) use self::topic_table::WRITE_CACHING;
-#[doc(hidden)]
-pub use self::{profile::Profile, security::ExtraSecurity};
 pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use console_url::ConsoleUrl;
@@ -60,6 +58,8 @@ pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
     HealingOptions, Method, Options, PeerOptions, ReplicationOptions, SchemaRegistryOptions,
 };
+#[doc(hidden)]
+pub use profile::Profile;
 pub use timings::Timings;
 pub use topic::{CleanupPolicy, Compression, TimestampType, TopicConfig};
 

@@ -3,8 +3,6 @@
 //! Other code asks for the one demand that it enforces, and never for the profile's name. So this
 //! table is the whole difference between the profiles.
 
-use super::ExtraSecurity;
-
 /// The demands of a node's security profile.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +46,6 @@ impl Profile {
 
     pub fn named(name: &str) -> Option<Profile> {
         [Profile::DEFAULT, Profile::STRICT].into_iter().find(|it| it.name == name)
-    }
-
-    /// The profile of the node that runs this shard.
-    pub fn of(shard: &rt::Shard) -> Profile {
-        ExtraSecurity::of(shard).profile
     }
 
     pub fn accepts_password(&self, password: &str) -> bool {

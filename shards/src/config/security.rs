@@ -16,6 +16,7 @@ use super::{Options, Profile};
 /// The default is a broker that is open to everybody.
 #[derive(Clone, Debug, Default)]
 pub struct SecurityOptions {
+    pub profile: Profile,
     /// Empty: one plaintext listener on the Kafka port. Otherwise the first one is the Kafka port.
     pub listeners: Vec<ListenerOptions>,
     pub principal_rules: PrincipalRules,
@@ -28,8 +29,12 @@ pub struct SecurityOptions {
     pub initial_user: Option<(String, Secret)>,
     /// It is also created if all users were deleted.
     pub creates_user_again: bool,
+    /// By the name of each listener that offers GSSAPI.
+    pub kerberos: BTreeMap<String, Arc<kerberos::Service>>,
     /// For OAUTHBEARER.
     pub issuer: Option<Issuer>,
+    /// The claim of an OAuth token that lists its user's groups.
+    pub groups_claim: Option<String>,
     /// Where the keys of the issuer are: `https://…` or `file:…`.
     pub key_set_url: Option<String>,
     /// For that URL.
@@ -42,8 +47,9 @@ pub struct SecurityOptions {
     /// Whether everybody may use resources without any ACL, except for the cluster.
     pub allows_without_acl: bool,
     /// What HTTP requests must show to change something.
-    pub admin_token: Option<Secret>,
+    pub admin_token: Option<Reloadable<Secret>>,
     pub admin_tls: Option<Reloadable<Acceptor>>,
+    pub metrics_tls: Option<Reloadable<Acceptor>>,
     pub node_tls: Option<Reloadable<NodeTls>>,
     /// Only nodes can reach the Raft port.
     pub trusts_network: bool,
@@ -61,31 +67,6 @@ pub struct HttpExceptions {
     pub plaintext: bool,
     /// Users may sign in without the client certificate that the listeners demand.
     pub password_alone: bool,
-}
-
-/// The settings that [`SecurityOptions`] has no field for, because a released struct cannot grow.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default)]
-pub struct ExtraSecurity {
-    pub profile: Profile,
-    /// It replaces [`SecurityOptions::admin_token`].
-    pub admin_token: Option<Reloadable<Secret>>,
-    pub metrics_tls: Option<Reloadable<Acceptor>>,
-    /// By the name of each listener that offers GSSAPI.
-    pub kerberos: BTreeMap<String, Arc<kerberos::Service>>,
-    /// The claim of an OAuth token that lists its user's groups.
-    pub groups_claim: Option<String>,
-}
-
-impl ExtraSecurity {
-    /// The default, unless the process has given [`rt::Shard::common`] another one before the start.
-    pub fn of(shard: &rt::Shard) -> Arc<ExtraSecurity> {
-        shard.common(Arc::default)
-    }
-
-    pub fn admin_token(&self, security: &SecurityOptions) -> Option<Secret> {
-        self.admin_token.as_ref().map(Reloadable::current).or_else(|| security.admin_token.clone())
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -124,15 +105,20 @@ pub struct LoginOptions {
 }
 
 impl SecurityOptions {
+    /// What its file has now.
+    pub fn current_admin_token(&self) -> Option<Secret> {
+        self.admin_token.as_ref().map(Reloadable::current)
+    }
+
     /// How many keys of the OAuth issuer this node has; none without OAUTHBEARER.
     pub fn issuer_keys(&self) -> Option<usize> {
         self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
     }
 
     /// The ports with TLS, each with its name in the metrics. Those of listeners are in capitals.
-    pub(crate) fn tls_ports<'a>(&'a self, extra: &'a ExtraSecurity) -> Vec<(&'a str, Acceptor)> {
+    pub(crate) fn tls_ports(&self) -> Vec<(&str, Acceptor)> {
         let listeners = self.listeners.iter().map(|it| (it.name.as_str(), &it.tls));
-        let all = listeners.chain([("admin", &self.admin_tls), ("metrics", &extra.metrics_tls)]);
+        let all = listeners.chain([("admin", &self.admin_tls), ("metrics", &self.metrics_tls)]);
         let for_clients = all.filter_map(|(name, tls)| Some((name, tls.as_ref()?.current())));
         for_clients.chain(self.node_tls.iter().map(|it| ("raft", it.current().acceptor))).collect()
     }
@@ -205,13 +191,8 @@ impl Options {
     }
 
     /// The same for the metrics port.
-    pub(crate) fn metrics_listener(
-        &self,
-        shard: &rt::Shard,
-        port: u16,
-    ) -> (SocketAddr, net::listener::Listener) {
-        let demands =
-            self.http_listener("the metrics port", ExtraSecurity::of(shard).metrics_tls.clone());
+    pub(crate) fn metrics_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
+        let demands = self.http_listener("the metrics port", self.security.metrics_tls.clone());
         (SocketAddr::new(self.metrics_addr.unwrap_or(self.bind_addr), port), demands)
     }
 

@@ -36,7 +36,7 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
             "no user has a password, and {user:?} is created only once: remove initial_password_file, \
              or set initial_user_again for one start"
         ),
-        None if security.issuer.is_some() || !broker.extra_security().kerberos.is_empty() => {}
+        None if security.issuer.is_some() || !broker.options().security.kerberos.is_empty() => {}
         None => {
             tracing::warn!("no user has a password yet: set initial_password_file to create one")
         }

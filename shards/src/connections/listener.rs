@@ -69,7 +69,7 @@ pub fn open_admin(broker: &Broker, port: u16) -> io::Result<u16> {
 /// The same for the metrics port.
 pub fn open_metrics(broker: &Broker, port: u16) -> io::Result<u16> {
     let service = Rc::new(MetricsOnly(Rc::new(Service::new(broker.clone()))));
-    let listener = broker.options().metrics_listener(broker.shard(), port);
+    let listener = broker.options().metrics_listener(port);
     open_http(broker, listener, metrics_port::CONNECTIONS_MAX, service)
 }
 

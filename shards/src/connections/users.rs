@@ -70,11 +70,11 @@ impl Users for Broker {
     }
 
     fn kerberos(&self, listener: &str) -> Option<Arc<kerberos::Service>> {
-        self.extra_security().kerberos.get(listener).cloned()
+        self.options().security.kerberos.get(listener).cloned()
     }
 
     fn groups_claim(&self) -> Option<&str> {
-        self.extra_security().groups_claim.as_deref()
+        self.options().security.groups_claim.as_deref()
     }
 
     fn attempt(&self, address: IpAddr, name: &str) -> Option<Box<dyn Attempt>> {

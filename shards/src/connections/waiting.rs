@@ -19,7 +19,7 @@ use super::http_port::HttpPort;
 use super::listener::listen;
 use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
-use crate::config::{ExtraSecurity, Options, Profile};
+use crate::config::Options;
 use crate::http::login_rate::LoginRate;
 use crate::http::orders::{self, Order};
 use crate::http::{self, gate};
@@ -57,7 +57,7 @@ impl WaitingRoom {
             ports.push((listen(shard, options, addr, false)?, Some(Rc::new(demands)), false));
         }
         if let Some(port) = options.metrics_port.filter(|port| *port > 0) {
-            let (addr, demands) = options.metrics_listener(shard, port);
+            let (addr, demands) = options.metrics_listener(port);
             ports.push((listen(shard, options, addr, false)?, Some(Rc::new(demands)), true));
         }
         if ports.is_empty() {
@@ -69,7 +69,7 @@ impl WaitingRoom {
         let unnamed = Reason::default();
         // No user can sign in yet.
         unnamed.set("it starts, or waits for its cluster; its log says more");
-        let reason = if Profile::of(shard).http_needs_user { unnamed } else { reason };
+        let reason = if options.security.profile.http_needs_user { unnamed } else { reason };
         let answers = Rc::new(Answers {
             shard: shard.clone(),
             network,
@@ -182,7 +182,7 @@ impl net::Service for Answers {
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
-        let token = ExtraSecurity::of(&self.shard).admin_token(&self.options.security);
+        let token = self.options.security.current_admin_token();
         let verdict = gate::by_token(&request, &self.options, token, logins);
         let entry = match gate::audited(&self.shard, &self.network, &request, verdict) {
             Ok(entry) => entry,

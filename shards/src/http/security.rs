@@ -146,7 +146,7 @@ pub(super) async fn switch(broker: &Broker, request: &HttpRequest) -> Answered {
         submit(broker, PolicyStep::MatchGroups(enabled)).await?;
     }
     let (before, oauth_claim) =
-        (image.policy().matches_groups, broker.extra_security().groups_claim.clone());
+        (image.policy().matches_groups, broker.options().security.groups_claim.clone());
     let acls = acls.iter().map(|acl| format!("{:?}: {acl}", acl.resource)).collect();
     Ok(document(Switch { before, enabled, dry_run, oauth_claim, acls, groups }))
 }

@@ -13,8 +13,7 @@ use crate::shard::{expiries, Broker};
 const SERIES_PER_PORT_MAX: usize = 256;
 
 pub(super) fn gather(broker: &Broker) -> Samples {
-    let (ports, mut samples) =
-        (broker.options().security.tls_ports(broker.extra_security()), Samples::default());
+    let (ports, mut samples) = (broker.options().security.tls_ports(), Samples::default());
     if let Some(seconds) = ports.iter().map(|(_, it)| it.keystore.expires_s).min() {
         let help = "Earliest expiry of this node's TLS certificates, in Unix seconds.";
         let name = "chronik_certificate_expiry_time_seconds";

@@ -27,8 +27,8 @@ use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
 
+use crate::config::Profile;
 use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
-use crate::config::{ExtraSecurity, Profile};
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
@@ -77,7 +77,6 @@ const ROUTES_MAX: usize = 14_000;
 
 pub(super) struct Inner {
     parts: Parts,
-    extra_security: Arc<ExtraSecurity>,
     pub(super) image: Rc<RefCell<Arc<Image>>>,
     /// What [`Broker::node_of`] has found in that image. Each Raft message needs it.
     pub(super) routes: RefCell<rt::IdMap<(GroupId, ReplicaId), NodeId>>,
@@ -137,7 +136,6 @@ impl Broker {
         parts.options.kept.apply_to(&allowances);
         let inner = Inner {
             allowances,
-            extra_security: ExtraSecurity::of(&parts.shard),
             measured: RefCell::default(),
             routes: RefCell::default(),
             image,
@@ -197,13 +195,8 @@ impl Broker {
     }
 
     #[doc(hidden)]
-    pub fn extra_security(&self) -> &ExtraSecurity {
-        &self.inner.extra_security
-    }
-
-    #[doc(hidden)]
     pub fn profile(&self) -> &Profile {
-        &self.inner.extra_security.profile
+        &self.options().security.profile
     }
 
     pub(crate) fn timings(&self) -> &crate::config::Timings {

@@ -29,7 +29,7 @@ impl OfLinks {
 }
 
 pub(crate) fn of_node(broker: &Broker) -> Vec<Named> {
-    let ports = broker.options().security.tls_ports(broker.extra_security());
+    let ports = broker.options().security.tls_ports();
     let ports = ports.into_iter().map(|(name, it)| (name.to_owned(), it.expiries()));
     ports.chain(OfLinks::of(broker).0.current()).collect()
 }

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use bootstrap::{FormationError, StartError};
 use rt::thread_channel::ThreadReceiver;
 use rt::{uring, IoBackend, Shard};
-use shards::config::ExtraSecurity;
 use shards::config::{
     Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
     Settings,
@@ -78,7 +77,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let Validated { mut security, extra, mut reloader, bucket, warnings: of_files } =
+    let Validated { mut security, mut reloader, bucket, warnings: of_files } =
         validate(&mut config)?;
     reloader.report(move || warnings.clone());
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
@@ -100,7 +99,6 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
     let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
-    let extra = Arc::new(extra);
     let stop = StopSwitch::default();
     signals.handle(signals::handler(stop.clone(), logging, sources, reloader)?);
     let switch = stop.clone();
@@ -117,9 +115,8 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
         let options = options.with_schema_registry(schema_registry(&attempt.config, descriptors));
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
-        let (cache, extra) = (cache.clone(), extra.clone());
-        let start =
-            Start { options, extra, stop: stop.clone(), screen, ports: ports.clone(), cache };
+        let cache = cache.clone();
+        let start = Start { options, stop: stop.clone(), screen, ports: ports.clone(), cache };
         let served = serve(attempt.backend.kind(), launch, start);
         audit.iter().for_each(AuditLog::flush);
         match served {
@@ -298,7 +295,6 @@ fn security_facts(config: &Config, security: &SecurityOptions) -> Vec<(&'static 
 #[derive(Clone)]
 struct Start {
     options: Arc<Options>,
-    extra: Arc<ExtraSecurity>,
     stop: StopSwitch,
     screen: Screen,
     /// Held until every shard listens.
@@ -337,8 +333,7 @@ fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(),
 /// Runs one shard from its start to its stop.
 async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let stop = start.stop.subscribe();
-    let Start { options, extra, screen, ports, stop: all, cache } = start;
-    shard.common(|| extra);
+    let Start { options, screen, ports, stop: all, cache } = start;
     if let Some(budget) = cache {
         shard.common(|| budget);
     }

@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use rt::preflight::Severity;
-use shards::config::ExtraSecurity;
 use shards::config::{BucketOptions, Options, SecurityOptions};
 use shards::metadata::NodeId;
 
@@ -26,7 +25,6 @@ use crate::{further_folders, logging};
 /// What a start needs, and gets only from [`validate`].
 pub(super) struct Validated {
     pub security: SecurityOptions,
-    pub extra: ExtraSecurity,
     pub reloader: Reloader,
     pub bucket: Option<BucketOptions>,
     pub warnings: Vec<String>,
@@ -104,17 +102,17 @@ pub(super) fn compare_with_last_start(
 
 pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
     logging::check(&config.log_filter)?;
-    let ((security, extra, reloader), bucket) = (secrets::load(config)?, config.open_bucket()?);
+    let ((security, reloader), bucket) = (secrets::load(config)?, config.open_bucket()?);
     check_settings(config, &security)?;
     if config.force_bootstrap {
         force::own_peer(config)?;
     }
     port::check_distinct(config)?;
     let mut warnings = reloader.warnings();
-    if extra.profile.refuses_openings && secrets::has_shared_name(config) {
+    if security.profile.refuses_openings && secrets::has_shared_name(config) {
         warnings.push(format!("{}: {}", secrets::SHARED_NAME, secrets::SHARED_NAME_ADVICE));
     }
-    let lack = config.lack_of_http_users().filter(|_| extra.profile.http_needs_user);
+    let lack = config.lack_of_http_users().filter(|_| security.profile.http_needs_user);
     warnings.extend(lack.map(|it| format!("{}: {}", it.found, it.change)));
     let has_port = config.admin_port.or(config.schema_registry_port).is_some();
     if has_port && security.http_needs_certificate() && config.security.admin_truststore.is_none() {
@@ -124,7 +122,7 @@ pub(super) fn validate(config: &mut Config) -> Result<Validated, Failure> {
                 .to_owned(),
         );
     }
-    Ok(Validated { security, extra, reloader, bucket, warnings })
+    Ok(Validated { security, reloader, bucket, warnings })
 }
 
 /// Returns the I/O backend, and warnings.

@@ -69,7 +69,7 @@ async fn compare(
         changes.extend(removed.cloned().map(Change::RemoveAcl));
     }
     let (policy, has_groups_claim) =
-        (image.policy(), broker.extra_security().groups_claim.is_some());
+        (image.policy(), broker.options().security.groups_claim.is_some());
     let here = Circumstances { policy, has_groups_claim, is_open, is_source_chronik, syncs };
     let mut wider =
         Vec::from_iter(wider_access::warnings(&listed, &here).iter().map(|it| shortened(it)));

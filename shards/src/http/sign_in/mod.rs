@@ -259,7 +259,7 @@ pub(super) fn audit_wrong_admin_token(peer: SocketAddr) {
 }
 
 pub(super) fn admin_token(broker: &Broker) -> Option<Secret> {
-    broker.extra_security().admin_token(&broker.options().security)
+    broker.options().security.current_admin_token()
 }
 
 fn state(broker: &Broker) -> Rc<SignIns> {

@@ -229,7 +229,7 @@ impl Findings {
 
     fn report_expiries(&mut self, broker: &Broker) {
         let (own, security) = (broker.node_id(), &broker.options().security);
-        let ports = security.tls_ports(broker.extra_security());
+        let ports = security.tls_ports();
         let now_s = u64::try_from(broker.shard().wall_ms() / 1000).unwrap_or(0);
         if ports.iter().any(|(_, it)| it.keystore.expires_s < now_s) {
             let text = format!("a TLS certificate of node {own} has expired");

@@ -272,7 +272,8 @@ fn acls_are_compared_or_synced_until_the_promotion() {
     fn secure(options: &mut Options) {
         *options = with_sources(options.clone(), vec![OTHER.into()]);
         options.security.has_acls = true;
-        options.security.admin_token = Some(security::Secret::new("token"));
+        options.security.admin_token =
+            Some(security::Reloadable::new(security::Secret::new("token")));
         options.security.super_users = vec!["User:ANONYMOUS".into()];
     }
     let cluster = Cluster::tuned(8, &[Duration::ZERO; 3], secure);

@@ -21,7 +21,7 @@ use net::client::{Client, ClientError};
 use rt::sim::{World, WorldOptions};
 use security::sasl::{Credential, Hash, Mechanism};
 use security::Secret;
-use shards::config::{ExtraSecurity, ListenerOptions, Options, Profile, SecurityOptions};
+use shards::config::{ListenerOptions, Options, Profile, SecurityOptions};
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
 use shards::metadata::Command;
 
@@ -60,14 +60,15 @@ fn run_with<F: std::future::Future<Output = ()> + 'static>(
     adjust: impl FnOnce(&mut SecurityOptions),
     test: impl FnOnce(Node) -> F + 'static,
 ) {
-    let (options, test) = (Arc::new(options(adjust)), Cell::new(Some(test)));
+    let mut options = options(adjust);
+    options.security.profile = profile;
+    let (options, test) = (Arc::new(options), Cell::new(Some(test)));
     let (world, is_over) = (World::new(1, WorldOptions::default()), Rc::new(Cell::new(false)));
     let seen = is_over.clone();
     world.add_node("node", shards, move |shard| {
         let test = (shard.id().0 == 0).then(|| test.take()).flatten();
         let (options, is_over) = (options.clone(), is_over.clone());
         async move {
-            shard.common(|| Arc::new(ExtraSecurity { profile, ..ExtraSecurity::default() }));
             let node = start(shard, &options).await;
             let Some(test) = test else { return std::future::pending().await };
             Box::pin(test(node)).await;
