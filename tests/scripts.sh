@@ -72,7 +72,7 @@ simulation sim-founding sim-mutations sim-broker sim-cluster sim-distant sim-ope
 simulation sim-long fuzzers-build fuzzers
 clients clients exactly-once differential differential-faults restarts security stores issuer console links schemas
 faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
-release last-release upgrade upgrade-0-6 upgrade-0-5 upgrade-0-4 upgrade-0-3 upgrade-0-2 upgrade-levels deploy monitoring outages benches measure measure-kafka measure-compare advisories
+release last-release upgrade upgrade-0-6 full-stop deploy monitoring outages benches measure measure-kafka measure-compare advisories
 release release-build release-readme release-kills without-registry oldest-rust rustdoc soak-nodes production
 soak sim-large sim-day
 END

@@ -83,17 +83,6 @@ pub struct Shown {
     pub retention: Option<Configs>,
 }
 
-impl Wish {
-    /// Older releases know only the plain question, so the other one is asked only if it makes a difference.
-    fn question(self, is_taken: bool) -> Body {
-        let Wish { replaces, stands_by } = self;
-        match stands_by || is_taken && replaces != Replaces::Nobody {
-            true => Body::Apply { replaces, stands_by },
-            false => Body::Admit,
-        }
-    }
-}
-
 /// What a new node tells a member that asks for it.
 #[derive(Clone, Default)]
 pub struct Qualities {
@@ -139,7 +128,7 @@ pub async fn ask(
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
     let (mut taken, mut marks) = (Taken::default(), Marks { own: qualities, ..Marks::default() });
-    question.body = wish.question(false);
+    question.body = Body::Apply { replaces: wish.replaces, stands_by: wish.stands_by };
     loop {
         let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
@@ -167,8 +156,7 @@ pub async fn ask(
                         break;
                     }
                     Ok(Body::OtherUuid { node, .. }) if node == own => {
-                        question.body = wish.question(true);
-                        if question.body == Body::Admit || taken.is_certain(shard) {
+                        if wish.replaces == Replaces::Nobody || taken.is_certain(shard) {
                             return Err(FormationError::Taken(own));
                         }
                         "it knows this id with another data directory".to_owned()

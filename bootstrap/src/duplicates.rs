@@ -17,7 +17,7 @@ use shards::Broker;
 use uuid::Uuid;
 use wal::NodeId;
 
-/// The reason in the `Waits` response to a duplicate. Earlier releases show it, and ask again.
+/// The reason in the `Waits` response to a duplicate.
 pub const REASON: &str = "it was rejected while that node was running, so it cannot replace it";
 /// On an applicant: the node id with which it was rejected.
 pub const REJECTED_FILE: &str = "rejected";

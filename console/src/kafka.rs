@@ -92,11 +92,6 @@ impl Client {
         }
     }
 
-    /// The APIs of share and streams groups are the only ones that 0.2.0 lacks.
-    fn has_queues(&self) -> bool {
-        self.console.broker.image().format_level() >= QUEUES_LEVEL
-    }
-
     /// The coordinator of a name in an internal topic. None if that topic does not exist yet.
     pub fn coordinator(&self, topic: &str, name: &str) -> Result<Option<NodeId>> {
         let broker = &self.console.broker;
@@ -153,8 +148,9 @@ impl Cluster for Client {
         self.send_to(broker.map_or(self.console.broker.node_id(), NodeId), request).await
     }
 
+    /// Callers only ask about the APIs of share and streams groups.
     async fn serves(&self, _: i32, _: ApiKey) -> Result<bool> {
-        Ok(self.has_queues())
+        Ok(self.console.broker.image().format_level() >= QUEUES_LEVEL)
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders> {

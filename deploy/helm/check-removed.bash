@@ -18,9 +18,8 @@ state_by_metrics() {
     local found
     # Only a response that has reached this metric is long enough to show a member.
     found=$(metrics "$1") && [[ $found == "HTTP/1.1 200"*'raft_is_leader{topic="__meta"'* ]] || return
-    # Releases before 0.5.0 lack the first metric, but show their replicas.
     # A here-string would need a writable file system.
-    echo "$found" | grep -qP '^(chronik_node_stands_by 0|raft_is_leader\{topic="(?!__meta"))' && echo member || echo removed
+    echo "$found" | grep -q '^chronik_node_stands_by 0' && echo member || echo removed
 }
 
 state_by_status() {

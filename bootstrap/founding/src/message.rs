@@ -66,7 +66,7 @@ pub enum Body {
     /// Question of a member to a node that waits for an operator: will you join this cluster? It answers with
     /// [`Body::Admit`] if it will.
     Invite { cluster: Cluster },
-    /// Question: as [`Body::Admit`], from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
+    /// Question: as [`Body::Admit`], with wishes that count from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
     Apply { replaces: Replaces, stands_by: bool },
     /// Answer: the asker cannot take the place of the member with its id yet, for this reason.
     Waits { reason: String },

@@ -4,7 +4,7 @@
 //! call 16, 0x8006  question: kind u8, then a protobuf message
 //!                  answer:   0, then a protobuf message | 1, then an error
 //! ```
-//! A node of an older release refuses these calls, and so does one whose console is off. Then
+//! A node whose console is off refuses these calls, and an older release those that it lacks. Then
 //! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
 
 pub mod abort;

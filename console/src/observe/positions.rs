@@ -1,6 +1,6 @@
 //! Asks the consoles of other nodes for the positions of partitions. On shard 0.
 //!
-//! The broker has a call of its own for that, which releases up to 0.4.0 lack.
+//! Unlike the broker's own call, this one tells why a position is missing.
 
 use std::time::Duration;
 

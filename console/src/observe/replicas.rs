@@ -17,7 +17,7 @@ use crate::Console;
 
 /// A transaction is reported when it has held a partition back for this long.
 pub const HELD_MIN: Duration = Duration::from_secs(20);
-/// Damaged partitions, and held ones, that a shard reports.
+/// Held partitions that a shard reports.
 const TROUBLED_MAX: usize = 100;
 
 #[derive(Clone, Copy, prost::Message)]
@@ -69,20 +69,11 @@ pub struct Held {
     pub age_ms: i64,
 }
 
-#[derive(Clone, prost::Message)]
-pub struct Damaged {
-    #[prost(uint64, tag = 1)]
-    pub group: u64,
-    #[prost(string, tag = 2)]
-    pub reason: String,
-}
-
 #[derive(Default)]
 pub struct Counted {
     at: Option<Instant>,
     topics: BTreeMap<u64, Count>,
     pub held: Vec<Held>,
-    pub damaged: Vec<Damaged>,
     pub is_disk_full: bool,
 }
 
@@ -134,7 +125,6 @@ async fn count(console: &Console) -> Counted {
     let mut all = Counted { at: Some(now), ..Counted::default() };
     for shard in console.broker.call_all(count_shard).await {
         all.held.extend(shard.held);
-        all.damaged.extend(shard.damaged);
         all.is_disk_full |= shard.is_disk_full;
         for (key, count) in shard.topics {
             all.topics.entry(key).or_default().add(&count);
@@ -156,10 +146,8 @@ async fn count(console: &Console) -> Counted {
 async fn count_shard(broker: Broker) -> Counted {
     let (table, image, mut pace) =
         (broker.partition_table(), broker.image(), Pace::on(broker.shard()));
-    let damaged = |group: u64, reason: &str| Damaged { group, reason: format!("{reason:.300}") };
     let mut all = Counted {
         is_disk_full: broker.is_disk_full() || table.storage().context().stats().disk_full,
-        damaged: table.offline().iter().map(|(group, reason)| damaged(group.0, reason)).collect(),
         ..Counted::default()
     };
     for topic in image.topics() {
@@ -175,11 +163,9 @@ async fn count_shard(broker: Broker) -> Counted {
                 .entry(key_of(topic))
                 .or_default()
                 .add(&Count::of(&partition, stands_for_all(&broker, placed)));
-            all.damaged.extend(partition.unreadable().map(|reason| damaged(group.0, reason)));
             all.held.extend(held(&partition));
         }
     }
-    all.damaged.truncate(TROUBLED_MAX);
     all.held.sort_by_key(|it| -it.age_ms);
     all.held.truncate(TROUBLED_MAX);
     all

@@ -6,7 +6,7 @@ use shards::coordinators::transactions::Transaction;
 use shards::Broker;
 
 use super::groups::{self, Summary};
-use super::replicas::{self, Damaged, Held, TopicFigures, HELD_MIN};
+use super::replicas::{self, Held, TopicFigures, HELD_MIN};
 use super::traffic::Point;
 use crate::error::Result;
 use crate::nodes::{Kind, Question};
@@ -17,6 +17,7 @@ const NEAR: f64 = 0.8;
 /// The same for transactional ids, which stay at 90% for as long as old ones give way.
 const NEAR_FOR_IDS: f64 = 0.95;
 
+/// The tags 5 and 10 are reserved.
 #[derive(Clone, prost::Message)]
 pub struct Report {
     #[prost(string, tag = 1)]
@@ -27,9 +28,6 @@ pub struct Report {
     pub disk_available_bytes: Option<u64>,
     #[prost(bool, tag = 4)]
     pub is_disk_full: bool,
-    /// This and `damaged` are for consoles of release 0.2.0.
-    #[prost(bool, tag = 5)]
-    pub lacks_oauth_keys: bool,
     #[prost(double, repeated, tag = 6)]
     pub shard_loads: Vec<f64>,
     #[prost(message, optional, tag = 7)]
@@ -38,8 +36,6 @@ pub struct Report {
     pub topics: Vec<TopicFigures>,
     #[prost(message, repeated, tag = 9)]
     pub groups: Vec<Summary>,
-    #[prost(message, repeated, tag = 10)]
-    pub damaged: Vec<Damaged>,
     #[prost(message, repeated, tag = 11)]
     pub held: Vec<Held>,
     /// The settings whose limits are near.
@@ -100,12 +96,10 @@ impl Question for AboutNode {
             disk_size_bytes: space.as_ref().map(|it| it.total_bytes),
             disk_available_bytes: space.as_ref().map(|it| it.available_bytes),
             is_disk_full: counted.is_disk_full,
-            lacks_oauth_keys: broker.options().security.issuer_keys() == Some(0),
             shard_loads: traffic.shard_loads.borrow().clone(),
             traffic: traffic.last(broker.node_id()),
             topics: counted.topics(),
             groups,
-            damaged: counted.damaged.clone(),
             held: counted.held.clone(),
             near_limits: near.map(|it| it.setting().to_owned()).collect(),
             group_notes,

@@ -55,7 +55,7 @@ pub trait Cluster {
         request: R,
     ) -> impl Future<Output = Result<R::Response, Self::Error>>;
 
-    /// Whether a broker takes an API that older releases lack. If so, it may still respond with UNSUPPORTED_VERSION.
+    /// Whether a broker takes an API that older brokers lack. If so, it may still respond with UNSUPPORTED_VERSION.
     fn serves(&self, broker: i32, api: ApiKey) -> impl Future<Output = Result<bool, Self::Error>>;
 
     /// The current leaders of a topic, which must exist.

@@ -1,7 +1,7 @@
 //! The requests that a [`crate::Cluster`] sends, and the versions in which their callers' fields mean the same.
 //!
-//! The console uses the highest one without asking, so every release from 0.2.0 on must serve it. Before an API
-//! that 0.2.0 lacks, callers ask [`crate::Cluster::serves`].
+//! The console uses the highest one without asking, so the last two releases must serve it. Before an API
+//! that a Kafka cluster may lack, callers ask [`crate::Cluster::serves`].
 
 use std::ops::RangeInclusive;
 

@@ -1,7 +1,6 @@
 //! Starts a leadership transfer, and lets the caller await its outcome.
 //!
-//! The transfer never depends on the future: programs written against 0.1.0 (November) call
-//! [`Groups::transfer_leader`] as a statement. It runs on the shard of its [`Groups`].
+//! The transfer never depends on the future. It runs on the shard of its [`Groups`].
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,7 +14,6 @@ use crate::driver::{ProposeError, TransferError};
 
 /// Resolves when the other replica leads, or when the transfer has failed. Dropping it does not
 /// cancel the transfer.
-// It is a named type because the compiler warns of an `impl Future` that is not awaited.
 pub struct TransferOutcome(Receiver<Result<(), TransferError>>);
 
 impl Groups {

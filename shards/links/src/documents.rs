@@ -132,7 +132,7 @@ pub struct Promotion {
     pub waiting: Option<String>,
     /// Those that take writes.
     pub promoted: Vec<String>,
-    /// By promoted topic: how the ACLs keep clients from writing. Release 0.5.0 does not check that.
+    /// By promoted topic: how the ACLs keep clients from writing.
     #[doc(hidden)]
     pub write_restrictions: Option<BTreeMap<String, String>>,
 }

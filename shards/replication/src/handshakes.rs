@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rt::{AcceptedStream, Instant, Listener, ShardId, Task};
 
-use crate::hello::{Answer, Hello, Message, Purpose};
+use crate::hello::{Answer, Hello, Message, Purpose, VERSION_MIN};
 use crate::network::Inner;
 use crate::peers::heartbeat_shard;
 use crate::refusal::{too_old, Refusal, Stranger};
@@ -153,8 +153,10 @@ impl Inner {
         let (here, shards) = (self.shard.id(), self.shard.count());
         let (own, other) = (self.identity(), &hello.identity);
         let is_member = other.cluster.is_some() && other.cluster_name == own.cluster_name;
-        // A question may be an invitation. Other connections are for a node that belonged to their cluster.
-        if is_member && own.cluster.is_none() && hello.purpose != Purpose::Founding {
+        // A question may be an invitation, unless it is refused unread. Other connections are for a node that belonged
+        // to their cluster.
+        let may_invite = hello.purpose == Purpose::Founding && hello.version_max >= VERSION_MIN;
+        if is_member && own.cluster.is_none() && !may_invite {
             // The shard that is meant may not have started yet.
             self.founding.called_by_member(other);
         }

@@ -11,10 +11,16 @@ use wal::NodeId;
 use crate::ids::{ClusterId, Identity, NodeUuid};
 use crate::refusal::{Refusal, Stranger};
 
-/// The protocol versions that this build supports. Version n is that of format level n - 1. A node
-/// demands the version of its cluster's level. Only `relays.rs` depends on it otherwise.
-pub const VERSION_MIN: u16 = 1;
+/// The protocol versions that this build supports. Version n is that of format level n - 1, and a
+/// release offers all up to that of its highest level. A node demands the version of its cluster's
+/// level, and at least that of the release before the last.
+pub const VERSION_MIN: u16 = 12;
 pub const VERSION_MAX: u16 = 14;
+
+/// The release that has introduced [`VERSION_MIN`].
+pub(crate) const OLDEST_PEER_RELEASE: &str = "0.6.0";
+/// The newest release that runs beside those before it.
+pub(crate) const LAST_RELEASE_FOR_OLDER_PEERS: &str = "0.7.0";
 
 /// The longest cluster name.
 pub const CLUSTER_NAME_MAX_BYTES: usize = 200;
@@ -83,7 +89,8 @@ pub struct Hello {
     pub identity: Identity,
     /// The node that is meant; `None` if the sender knows only an address.
     pub meant: Option<NodeId>,
-    /// A random number that identifies the sender's process; 0 from releases before 0.3.0.
+    /// A random number that identifies the sender's process. Releases before 0.3.0 lack it, and are read
+    /// only so that their refusal names the cause.
     pub incarnation: u64,
 }
 

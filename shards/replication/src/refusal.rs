@@ -8,7 +8,7 @@ use std::fmt;
 
 use wal::NodeId;
 
-use crate::hello::VERSION_MAX;
+use crate::hello::{LAST_RELEASE_FOR_OLDER_PEERS, OLDEST_PEER_RELEASE, VERSION_MAX, VERSION_MIN};
 use crate::ids::Identity;
 
 /// Why a node refuses another one. The numbers are part of the protocol.
@@ -172,6 +172,12 @@ pub(crate) fn too_old(other: NodeId, others: u16, own: u16) -> String {
             "this release is too old for the cluster of node {other}, which is at format level {}: install the \
              release that node {other} runs",
             others - 1
+        ),
+        false if own == VERSION_MIN => format!(
+            "node {other} runs a release before {OLDEST_PEER_RELEASE}, which cannot be in a cluster with version {}. \
+             Either upgrade all nodes to {LAST_RELEASE_FOR_OLDER_PEERS} first, one at a time, or stop all nodes and then start \
+             them with the new version",
+            env!("CARGO_PKG_VERSION")
         ),
         false => format!(
             "node {other} runs a release that is too old for this cluster, which is at format level {}: install \

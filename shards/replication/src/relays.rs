@@ -19,8 +19,6 @@ use crate::shard_messages::ShardMessage;
 
 /// Up to this many connections for each shard of the larger node are better than another hop.
 const DIRECT_MAX: u16 = 4;
-/// Nodes relay appends from this protocol version on, which is that of format level 10.
-const RELAY_VERSION: u16 = 11;
 
 fn needs_relay(ours: u16, theirs: u16) -> bool {
     let larger = u32::from(ours.max(theirs));
@@ -31,7 +29,7 @@ fn needs_relay(ours: u16, theirs: u16) -> bool {
 impl Inner {
     /// The shard of a peer with `theirs` shards to which this one sends the appends of a group.
     pub(crate) fn target_of_appends(&self, group: GroupId, theirs: u16) -> ShardId {
-        match needs_relay(self.shard.count(), theirs) && self.demanded.get() >= RELAY_VERSION {
+        match needs_relay(self.shard.count(), theirs) {
             true => ShardId(self.shard.id().0 % theirs),
             false => shard_of(group, theirs),
         }

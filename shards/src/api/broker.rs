@@ -169,10 +169,9 @@ impl Admin for Broker {
         mut groups: Vec<GroupId>,
     ) -> Result<(Vec<GroupId>, Vec<GroupId>), SubmitError> {
         let stalled = revival::stalled(self, groups.clone(), None, revival::PATIENCE).await;
-        if stalled.as_ref().is_none_or(|stalled| !stalled.is_empty()) {
+        if !stalled.is_empty() {
             self.image().require_level(HEALING_LEVEL, "an unclean election")?;
         }
-        let stalled = stalled.unwrap_or_default();
         let all: BTreeSet<GroupId> = stalled.iter().map(|it| it.group).collect();
         groups.retain(|group| !all.contains(group));
         let (kept, lost): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|it| it.keep.is_some());

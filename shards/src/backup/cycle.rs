@@ -86,7 +86,7 @@ async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
         let mut taken = taken.into_iter();
         nodes.retain(|_| taken.next() == Some(true));
     };
-    // Nodes of an older release cannot note their partitions while transactions commit.
+    // Only from this level on do nodes note their partitions while transactions commit.
     let resumes_early = broker.image().format_level() >= OWNERSHIP_LEVEL;
     take(Step::Pause).await;
     let notes = async {
@@ -142,7 +142,7 @@ async fn confirm(
                 let silent = partition.replicas.iter().find(|it| !standings.contains_key(&it.node));
                 let reason = match silent.map(|it| it.node) {
                     Some(node) if broker.nodes().is_alive(node) => {
-                        format!("node {node} takes no part: it starts, has no object store, or runs an older release")
+                        format!("node {node} takes no part: it starts, or has no object store")
                     }
                     _ if is_copied(topic) => "it has had no leader with a majority".to_owned(),
                     _ => "it has had no coordinator, or a commit has lacked markers".to_owned(),

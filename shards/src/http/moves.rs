@@ -61,7 +61,7 @@ impl Move {
         let plan = |bytes| Reassignment { topic, partition: of.number, from, to, bytes };
         let Some((source, leader)) = survey.leader(group) else {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
-            let waits_for = (!survey.is_refused).then(|| advice.to_owned());
+            let waits_for = Some(advice.to_owned());
             return Some(Move { plan: plan(0), bytes_left: 0, waits_for });
         };
         let wanted = of.partition.wanted();

@@ -22,7 +22,6 @@ use serde_json::json;
 
 use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
-use crate::api::Admin;
 use crate::cluster::balancer::ExcludedTopics;
 use crate::cluster::membership::budget::Moves;
 use crate::cluster::membership::{pace, standing_by, MOVED_PARTITIONS_MAX};
@@ -135,15 +134,12 @@ async fn confirm_factor(
     Ok(())
 }
 
-/// The bytes of the partitions that have a leader, and the room for them. Older releases tell neither.
+/// The bytes of the partitions that have a leader, and the room for them.
 async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, Load>, Budget) {
     let groups: Vec<GroupId> =
         image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();
     let survey = Survey::of(broker, image, &groups).await;
-    let size = |group| match survey.leader(group) {
-        Some((_, report)) => Some((group, report.bytes)),
-        None => broker.leadership(group).leader.filter(|_| survey.is_refused).map(|_| (group, 0)),
-    };
+    let size = |group| Some((group, survey.leader(group)?.1.bytes));
     let budget = Budget::of(broker, &survey, &groups);
     let load = |(group, bytes)| (group, Load { bytes, ..Load::default() });
     (groups.into_iter().filter_map(size).map(load).collect(), budget)

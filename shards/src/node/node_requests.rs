@@ -8,12 +8,12 @@
 //!                     their delay class u8 (`slow.rs`); once measured, its room u64 u64 u64 (`room.rs`)
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
-//! notice 5  draining  the sender is about to stop; repeated until it has. Releases up to 0.3.0 ignore it
+//! notice 5  draining  the sender is about to stop; repeated until it has
 //! notice 10 unplaced  see `room.rs`
 //! notice 11 stale     see `stale_names.rs`
 //! notice 12 overload  a shard of the sender may send its heartbeats late, so election timeouts are to be longer
 //! ```
-//! Numbers are little-endian. Older releases send fewer fields, and ignore those that they do not know.
+//! Numbers are little-endian. A node ignores notices and trailing fields that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -65,15 +65,13 @@ impl NodeRequests {
     fn note_health(&self, node: NodeId, body: &[u8]) {
         let mut fields = Fields::new(body);
         let health = fields.u8().and_then(|is_full| {
-            let wall_ms = fields.u64()?;
-            // A message without this field sets no limit.
-            Ok((is_full == 1, wall_ms, fields.u64().unwrap_or(u64::MAX)))
+            Ok((is_full == 1, fields.u64()?, fields.u64()?, fields.u8()? == 1, fields.u8()?))
         });
         match health {
-            Ok((is_full, wall_ms, batch_max_bytes)) => {
+            Ok((is_full, wall_ms, batch_max_bytes, is_slow, delay)) => {
                 let (nodes, shard) = (self.broker.nodes(), self.broker.shard());
                 nodes.note_full(node, is_full);
-                nodes.slow_disks().note(node, fields.u8() == Ok(1), fields.u8().ok());
+                nodes.slow_disks().note(node, is_slow, delay);
                 nodes.rooms().note(node, Room::read(&mut fields).ok());
                 nodes.note_clock(shard, node, i64::try_from(wall_ms).unwrap_or(i64::MAX));
                 nodes.batch_limits().note(node, batch_max_bytes);

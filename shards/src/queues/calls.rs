@@ -210,7 +210,6 @@ pub async fn bind_to_term(
     let response = ask(broker, topic.partition(number)?.group, BOUNDS, &[group.as_bytes()]).await?;
     let mut fields = Fields::new(response.get(8..)?);
     (0..=fields.i64().ok()?).contains(&start).then_some(())?;
-    // A node of 0.3.0 does not send it.
     let fenced = FencedWindow { term: fields.u64().ok()?, ..FencedWindow::default() };
     let window = NamedWindow { group: group.to_owned(), partition: (topic.id.0, number), fenced };
     load(broker, window).await.ok().map(drop)

@@ -31,6 +31,7 @@ const ASKED_MAX: usize = 500;
 /// ends soon, and many reads leave the disks to consumers.
 const RETRY_PAUSES: Range<Duration> = Duration::from_millis(25)..Duration::from_secs(1);
 
+/// Tag 3 is reserved.
 #[derive(Clone, Copy, prost::Message)]
 pub struct Asked {
     #[prost(uint64, tag = 1)]
@@ -38,15 +39,12 @@ pub struct Asked {
     /// The offset whose age is wanted.
     #[prost(int64, optional, tag = 2)]
     pub offset: Option<i64>,
-    /// Without this, releases up to 0.5.0 read no segment for it.
-    #[prost(bool, tag = 3)]
-    pub reads_disk: bool,
 }
 
 impl Asked {
     /// Also asks for the age at a committed offset, unless that is negative.
     pub fn at(group: GroupId, offset: i64) -> Asked {
-        Asked { group: group.0, offset: (offset >= 0).then_some(offset), reads_disk: true }
+        Asked { group: group.0, offset: (offset >= 0).then_some(offset) }
     }
 }
 

@@ -15,29 +15,17 @@ pub struct Release {
     name: &'static str,
     /// The highest format level that it supports.
     pub level: u16,
-    /// What else a rollback to it needs.
-    condition: &'static str,
 }
 
 /// The releases that have clusters, oldest first.
 const RELEASES: [Release; 7] = [
-    Release {
-        commit: BEFORE_LEVELS,
-        name: "0.1.0 (December)",
-        level: 0,
-        condition: " Follow [its steps](reference/older-releases.md#from-010-december).",
-    },
-    Release {
-        commit: WITH_LEVELS,
-        name: "0.2.0",
-        level: 5,
-        condition: " No data directory is [offline](recovery.md#one-of-several-disks-fails).",
-    },
-    Release { commit: WITH_LINKS, name: "0.3.0", level: 8, condition: "" },
-    Release { commit: WITH_HOLES, name: "0.4.0", level: 9, condition: "" },
-    Release { commit: WITH_GRANTS, name: "0.5.0", level: 10, condition: "" },
-    Release { commit: WITH_POLICY, name: "0.6.0", level: 11, condition: "" },
-    Release { commit: WITH_WINDOW_CHANGES, name: "0.7.0", level: 12, condition: "" },
+    Release { commit: BEFORE_LEVELS, name: "0.1.0 (December)", level: 0 },
+    Release { commit: WITH_LEVELS, name: "0.2.0", level: 5 },
+    Release { commit: WITH_LINKS, name: "0.3.0", level: 8 },
+    Release { commit: WITH_HOLES, name: "0.4.0", level: 9 },
+    Release { commit: WITH_GRANTS, name: "0.5.0", level: 10 },
+    Release { commit: WITH_POLICY, name: "0.6.0", level: 11 },
+    Release { commit: WITH_WINDOW_CHANGES, name: "0.7.0", level: 12 },
 ];
 
 /// The pages that describe each level, from level 1 on.
@@ -58,9 +46,27 @@ const DETAILS: [&str; FORMAT_LEVEL as usize] = [
     "[Defaults for retention](configuration.md#defaults-for-retention)",
 ];
 
+/// Those that can be in a cluster with this build.
+const LAST_TWO: &[Release] = RELEASES.last_chunk::<2>().unwrap();
+
+pub fn runs_beside(commit: &str) -> bool {
+    LAST_TWO.iter().any(|release| release.commit == commit)
+}
+
+#[test]
+fn peers_of_the_last_two_releases_are_accepted() {
+    assert_eq!(shards::replication::hello::VERSION_MIN, LAST_TWO[0].level + 1);
+}
+
 /// The newest release that cannot open a cluster of this level.
 pub fn newest_below(level: u16) -> &'static Release {
     RELEASES.iter().rfind(|release| release.level < level).unwrap()
+}
+
+pub fn stored_level(commit: &str, archive: &str) -> u16 {
+    let node = std::fs::read_to_string(unpack(commit, archive).path().join("data/node")).unwrap();
+    let stored = node.lines().find_map(|line| line.strip_prefix("format_level = "));
+    stored.map_or(0, |level| level.parse().unwrap())
 }
 
 #[test]
@@ -69,10 +75,7 @@ fn every_release_is_listed_with_the_level_that_it_has_stored() {
     recorded.retain(|commit| commit != FIRST);
     assert_eq!(recorded.len(), RELEASES.len(), "{recorded:?}");
     for release in &RELEASES {
-        let unpacked = unpack(release.commit, "node-killed");
-        let node = std::fs::read_to_string(unpacked.path().join("data/node")).unwrap();
-        let stored = node.lines().find_map(|line| line.strip_prefix("format_level = "));
-        assert_eq!(stored.unwrap_or("0"), release.level.to_string(), "{}", release.name);
+        assert_eq!(stored_level(release.commit, "node-killed"), release.level, "{}", release.name);
     }
 }
 
@@ -102,17 +105,16 @@ fn rollbacks() -> String {
          | rollback to | condition |\n|---|---|\n",
         newest_below(FORMAT_LEVEL).name
     );
-    for Release { name, level, condition, .. } in RELEASES.iter().rev() {
+    for Release { name, level, .. } in LAST_TWO.iter().rev() {
         let limit = match *level {
             FORMAT_LEVEL => {
                 format!("It supports every format level of this version, up to {level}.")
             }
-            0 => "The format level is still 0.".to_owned(),
             _ => format!("The format level is at most {level}."),
         };
-        writeln!(text, "| {name} | {limit}{condition} |").unwrap();
+        writeln!(text, "| {name} | {limit} |").unwrap();
     }
-    text + "| 0.1.0 (November) | You restore a copy of the data directory from before the [migration](reference/older-releases.md#from-010-november). |\n"
+    text
 }
 
 fn levels() -> String {

@@ -87,7 +87,7 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
     refuses(&[], "node 3 does not respond");
-    assert!(Mock::connect(&mut cluster, 1, 1).is_ok(), "an old release is welcome at level 0");
+    assert!(Mock::connect(&mut cluster, 1, 13).is_ok(), "an old release is welcome at level 0");
     cluster.node(3).restart();
     assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
 
@@ -182,13 +182,49 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
     ];
     for node in [1, 2] {
         for (kind, body, reason) in commands {
-            let answer = Mock::connect(&mut cluster, node, 9).unwrap().propose(kind, body);
+            let answer = Mock::connect(&mut cluster, node, 12).unwrap().propose(kind, body);
             assert!(answer.contains(reason), "{answer}");
         }
     }
     cluster.node(3).restart();
     cluster.create_topic("afterwards", 1);
 }
+
+#[test]
+fn a_peer_before_the_last_two_releases_is_refused_at_any_level() {
+    let mut cluster = open_cluster(&Setup::of(BEFORE_LEVELS), "cluster-stopped");
+    cluster.node(3).terminate();
+    assert_eq!(Mock::connect(&mut cluster, 1, 11).err(), Some(Some(1)));
+    cluster
+        .node(1)
+        .wait_for_line("upgrade all nodes to 0.7.0 first, one at a time, or stop all nodes");
+    cluster.node(3).restart();
+    cluster.create_topic("afterwards", 1);
+}
+
+/// A member looks for a replaced node only with questions, which are refused unread.
+#[test]
+fn a_refused_member_keeps_an_empty_node_from_bootstrapping() {
+    let port = crate::cluster::growing::reserve_pair();
+    let flags = [
+        "--kafka-port",
+        &port.to_string(),
+        "--advertised-addr=127.0.0.1",
+        "--node-id=1",
+        "--bootstrap",
+    ];
+    let mut node = Broker::begin_in(&std::env::temp_dir(), &flags);
+    eventually("it is refused", || {
+        Mock::greet((1, port + 1), QUESTIONS, 11, [[3; 16], [7; 16]]).err() == Some(Some(1))
+    });
+    node.wait_for_line("or stop all nodes");
+    node.wait_for_line("node 3 belongs to a cluster that knows this node");
+    assert!(!node.wait_for_end().success());
+}
+
+/// The purposes of a connection.
+const QUESTIONS: u16 = 1;
+const CALL: u16 = 4;
 
 /// Node 3 with another release, which opens a connection for calls.
 struct Mock(TcpStream);
@@ -201,12 +237,21 @@ impl Mock {
             let value = identity.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             uuid::Uuid::parse_str(value).unwrap().into_bytes()
         };
-        let shards = [1_u16, highest, 0x0104, 1, 0, 0, 2, 0].map(u16::to_le_bytes).concat();
+        let uuids = [uuid("node_uuid = "), uuid("cluster_id = ")];
+        Mock::greet((node, cluster.raft_ports[node - 1]), CALL, highest, uuids)
+    }
+
+    fn greet(
+        (node, port): (usize, u16),
+        purpose: u16,
+        highest: u16,
+        uuids: [[u8; 16]; 2],
+    ) -> Result<Mock, Option<u16>> {
+        let shards =
+            [1_u16, highest, 0x0100 | purpose, 1, 0, 0, 2, 0].map(u16::to_le_bytes).concat();
         let nodes = [3, node as i32].map(i32::to_le_bytes).concat();
-        let hello =
-            [&shards, &nodes, &uuid("node_uuid = ")[..], &uuid("cluster_id = "), b"\x07chronik"]
-                .concat();
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, cluster.raft_ports[node - 1]));
+        let hello = [&shards, &nodes, uuids.as_flattened(), b"\x07chronik"].concat();
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port));
         let mut mock = Mock(stream.map_err(|_| None)?);
         mock.0.set_read_timeout(Some(PATIENCE)).unwrap();
         let head = [&b"CHRONODE"[..], &(hello.len() as u32).to_le_bytes()].concat();

@@ -178,13 +178,15 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
     }
 }
 
+/// This is the upgrade by a stop of all nodes, which raises no format level.
 #[test]
 fn a_cluster_of_every_release_opens_whole_and_goes_on() {
     let releases = releases();
     for release in releases.iter().filter(|release| *release != FIRST) {
         for name in endings().map(|ending| format!("cluster-{ending}")) {
             let setup = Setup::of(release);
-            let cluster = open_cluster(&setup, &name);
+            let stored = history::stored_level(release, &format!("{name}-1"));
+            let mut cluster = open_cluster(&setup, &name);
             let nodes = Nodes::of_cluster(&cluster);
             assert_whole(&setup, &nodes, &name);
             workload::go_on(&nodes, &recorded(release, &name));
@@ -192,6 +194,7 @@ fn a_cluster_of_every_release_opens_whole_and_goes_on() {
             if short_or_long(false, true) {
                 workload::go_on_with_level_8(&setup, &nodes);
             }
+            assert!((1..=3).all(|node| levels::is_at(cluster.node(node), stored)), "{release}");
         }
     }
 }

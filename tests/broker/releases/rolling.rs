@@ -2,6 +2,7 @@
 //!
 //! All nodes then go back to the release, and forward again. If this build has a higher format level,
 //! the raise must wait for all nodes. At the end, the newest release that lacks the level is refused.
+//! A release before the last two is refused as a peer, so all its nodes must stop.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +17,7 @@ use super::links::Source;
 use super::nodes::Nodes;
 use super::recording::given;
 use super::setup::Setup;
-use super::{contents, files_below, has_holes, has_levels, has_links, history, level_9};
+use super::{contents, files_below, history, level_9};
 use super::{queues, schemas, workload};
 use crate::cluster::{judge, tell, Cluster, TOPIC};
 use crate::load::Load;
@@ -26,18 +27,54 @@ const PARTITIONS: usize = 6;
 
 #[test]
 #[ignore = "tests/releases/upgrade runs it"]
-fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
+fn a_cluster_of_the_release_is_upgraded() {
     let (release, program) = given();
-    let (old, new) = (|| running(&program), || -> Host { Box::new(|_| {}) });
-    let setup = Setup::of(&release);
-    let source = has_links(&release).then(|| Source::create(old()));
-    let mut cluster = Cluster::new();
+    let (setup, mut cluster) = (Setup::of(&release), Cluster::new());
     for node in 1..=3 {
-        cluster.begin_at(node, old(), tempfile::tempdir().unwrap(), &setup.flags(node));
+        cluster.begin_at(node, running(&program), tempfile::tempdir().unwrap(), &setup.flags(node));
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
-    let has_new_level = wait_for_highest_level(&mut cluster) < FORMAT_LEVEL;
+    let level = wait_for_highest_level(&mut cluster);
+    match history::runs_beside(&release) {
+        true => roll(cluster, &setup, &program, level < FORMAT_LEVEL),
+        false => stop_all(cluster, &program, level),
+    }
+}
+
+fn new() -> Host {
+    Box::new(|_| {})
+}
+
+/// An operator tries node by node, goes back, and then stops all nodes. The clients keep running.
+fn stop_all(mut cluster: Cluster, program: &Path, level: u16) {
+    cluster.create_topic(TOPIC, PARTITIONS);
+    let load = Load::start_slow(&cluster.addresses(), TOPIC);
+    load.wait_for_group();
+    let first = cluster.node(1);
+    assert!(first.terminate().success());
+    first.move_to(new());
+    first.begin_again();
+    first.wait_for_line("upgrade all nodes to 0.7.0 first, one at a time, or stop all nodes");
+    load.wait_for_acknowledged(500);
+    assert!(first.terminate().success());
+    first.move_to(running(program));
+    first.restart();
+    load.wait_for_acknowledged(500);
+    for node in 1..=3 {
+        assert!(cluster.node(node).terminate().success());
+        cluster.node(node).move_to(new());
+    }
+    cluster.begin(&[1, 2, 3]);
+    cluster.wait_until_ready();
+    load.wait_for_acknowledged(500);
+    judge(&cluster, load);
+    assert!((1..=3).all(|node| is_at(cluster.node(node), level)));
+}
+
+fn roll(mut cluster: Cluster, setup: &Setup, program: &Path, has_new_level: bool) {
+    let old = || running(program);
+    let source = Source::create(old());
     let nodes = Nodes::of_cluster(&cluster);
     workload::begin(&nodes);
     cluster.create_topic(TOPIC, PARTITIONS);
@@ -54,15 +91,11 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
         replace(&mut cluster, &load, 2, new());
         // The old release must read what the new one writes and sends.
         workload::later_features(&nodes);
-        if has_levels(&release) {
-            workload::leader_racks(&nodes);
-        }
-        source.iter().for_each(|source| workload::level_8(&setup, &nodes, source));
+        workload::leader_racks(&nodes);
+        workload::level_8(setup, &nodes, &source);
         replace(&mut cluster, &load, 3, new());
-        if has_holes(&release) {
-            level_9::store(&nodes);
-            workload::alter(&nodes, 4, "", "wal.keep.files", "always");
-        }
+        level_9::store(&nodes);
+        workload::alter(&nodes, 4, "", "wal.keep.files", "always");
         workload::end(&nodes);
         (1..=3).for_each(|node| replace(&mut cluster, &load, node, old()));
         (1..=3).for_each(|node| replace(&mut cluster, &load, node, new()));
@@ -73,7 +106,7 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     judge(&cluster, load);
     let allowed = std::env::var("CHRONIK_SILENCE_SECONDS").map_or(1, |it| it.parse().unwrap());
     assert!(silence <= Duration::from_secs(allowed));
-    let before = contents::all(&setup, &nodes);
+    let before = contents::all(setup, &nodes);
     eventually("all have the level", || {
         (1..=3).all(|node| is_at(cluster.node(node), FORMAT_LEVEL))
     });
@@ -82,15 +115,9 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     assert_refused_by_older_release(node);
     node.move_to(if has_new_level { new() } else { old() });
     node.restart();
-    contents::assert_same(
-        &before,
-        &contents::all(&setup, &nodes),
-        "after the start of the release",
-    );
-    if has_links(&release) {
-        queues::go_on(&nodes);
-        schemas::go_on(&setup);
-    }
+    contents::assert_same(&before, &contents::all(setup, &nodes), "after the start of the release");
+    queues::go_on(&nodes);
+    schemas::go_on(setup);
 }
 
 /// The release says why it does not start, and changes no file.

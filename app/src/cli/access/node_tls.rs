@@ -23,7 +23,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let found: Progress = http::ask("GET", "/security/node-tls".into())?.recent_document()?;
+    let found: Progress = http::ask("GET", "/security/node-tls".into())?.document()?;
     let (mut table, mut failures) = (Table::new(&["NODE", "MODE"]), String::new());
     for Node { node_id, mode, failures: own } in &found.nodes {
         table.row([node_id.to_string(), mode.as_deref().unwrap_or("unknown").to_owned()]);

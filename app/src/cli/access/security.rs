@@ -80,7 +80,7 @@ fn profile(matches: &ArgMatches) -> Result<(), Failure> {
         (false, false) => http::ask("GET", "/security/profile".into()),
         (_, strict) => http::ask("POST", format!("/security/profile?strict={strict}")),
     };
-    let profile: Profile = answer?.recent_document()?;
+    let profile: Profile = answer?.document()?;
     let mut table = Table::new(&["NODE", "PROFILE"]);
     for (node, is_strict) in &profile.nodes {
         let word = is_strict.map_or("unknown", |it| if it { "strict" } else { "default" });
@@ -109,9 +109,9 @@ fn groups(matches: &ArgMatches) -> Result<(), Failure> {
             note("warning: a name with a comma is one group; repeat --add for several");
         }
         let path = format!("/security/groups?{}", query(matches, &["user", "add", "remove"]));
-        http::ask("POST", path)?.recent_document::<Value>()?;
+        http::ask("POST", path)?.document::<Value>()?;
     }
-    let mut found: Groups = http::ask("GET", "/security/groups".into())?.recent_document()?;
+    let mut found: Groups = http::ask("GET", "/security/groups".into())?.document()?;
     if let Some(user) = matches.get_one::<String>("user") {
         found
             .groups
@@ -136,7 +136,7 @@ fn group_acls(matches: &ArgMatches) -> Result<(), Failure> {
     let state = matches.get_one::<String>("state").expect("it is required");
     let send = |dry_run: bool| -> Result<Switch, Failure> {
         let query = format!("enabled={}&dry_run={dry_run}", state == "on");
-        http::ask("POST", format!("/security/group-acls?{query}"))?.recent_document()
+        http::ask("POST", format!("/security/group-acls?{query}"))?.document()
     };
     let plan = send(true)?;
     let verb = if plan.enabled { "begin" } else { "cease" };
@@ -165,7 +165,7 @@ fn group_acls(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn holdings(matches: &ArgMatches) -> Result<(), Failure> {
-    let found: Holdings = http::ask("GET", "/security/holdings".into())?.recent_document()?;
+    let found: Holdings = http::ask("GET", "/security/holdings".into())?.document()?;
     let mut table = Table::new(&["NODE", "LIMIT", "MAX", "USED", "USER", "HELD"]);
     for limit in &found.limits {
         let named = limit.users.iter().map(|it| (it.user.as_str(), it.amount));

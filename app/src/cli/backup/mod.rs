@@ -69,7 +69,7 @@ fn point_flag(help: &'static str) -> Arg {
 fn document<T: DeserializeOwned>(answer: Answer) -> Result<Verbatim<T>, Failure> {
     match answer.status {
         200 => answer.document(),
-        _ => Err(answer.recent_refusal()),
+        _ => Err(answer.refusal()),
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn collect() -> Result<Report, Failure> {
         let asking = async {
             for address in addresses.split(',').filter(|it| http::may_serve_http(it.trim())) {
                 let asked = http::of_any(&shard, address, "POST", "/admin/report").await;
-                match asked.and_then(|it| it.recent_document()) {
+                match asked.and_then(|it| it.document()) {
                     Ok(report) => reports.push(report),
                     Err(failure) => failures.push((address, failure)),
                 }

@@ -50,22 +50,6 @@ impl Answer {
         Failure::new(if self.status == 400 { Exit::Usage } else { Exit::Failed }, self.body.trim())
     }
 
-    /// Adds a hint to the refusal if the broker's release lacks the route or a parameter.
-    pub fn recent_document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        self.document().map_err(|_| self.recent_refusal())
-    }
-
-    /// Only a broker's own words prove an older release, because any HTTP server can send 404.
-    pub(crate) fn recent_refusal(&self) -> Failure {
-        let of_old = ["try /metrics", "only GET is supported", "this request has no parameters"];
-        match of_old.iter().any(|start| self.body.starts_with(start)) {
-            true => {
-                self.refusal().hint("the broker runs an older release: upgrade the cluster first")
-            }
-            false => self.refusal(),
-        }
-    }
-
     fn is_of_waiting_node(&self) -> bool {
         self.status == 503
             && (self.body.starts_with(WAITS) || self.body.contains(r#""status":"waiting""#))

@@ -30,7 +30,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         true => ("POST", "/cluster/balancer/dry-run", "dry run"),
         false => ("GET", "/cluster/balancer", "balancer"),
     };
-    let status: Verbatim<BalancerStatus> = http::ask(method, path.to_owned())?.recent_document()?;
+    let status: Verbatim<BalancerStatus> = http::ask(method, path.to_owned())?.document()?;
     let mut text = summary(title, &status);
     if !status.moves.is_empty() {
         let mut table = Table::new(&["TOPIC", "PARTITION", "KIND", "FROM", "TO", "REASON"]);

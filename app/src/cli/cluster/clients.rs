@@ -31,8 +31,7 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut loads: ClientLoads =
-        http::ask("GET", "/cluster/clients".to_owned())?.recent_document()?;
+    let mut loads: ClientLoads = http::ask("GET", "/cluster/clients".to_owned())?.document()?;
     let sort = matches.get_one::<String>("sort");
     if let Some(rate) = RATES.iter().position(|name| sort.is_some_and(|sort| sort == name)) {
         loads.clients.sort_by(|left, right| rates(right)[rate].total_cmp(&rates(left)[rate]));

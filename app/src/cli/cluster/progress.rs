@@ -18,7 +18,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Moves that wait and are named.
 const NAMED_MAX: usize = 5;
 
-/// The answer of the first broker that gives one. Older releases do not.
+/// The answer of the first broker that gives one.
 pub async fn ask(
     shard: &Shard,
     brokers: &[String],

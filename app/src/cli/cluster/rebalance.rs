@@ -98,8 +98,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     on_shard(move |shard| async move {
         let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
         let (answer, cancelled) = match cancels {
-            true => (Rebalance::default(), answer.recent_document::<Cancellation>()?.cancelled),
-            false => (answer.recent_document()?, 0),
+            true => (Rebalance::default(), answer.document::<Cancellation>()?.cancelled),
+            false => (answer.document()?, 0),
         };
         let replicas = &answer.replicas;
         let show = |text: &str, is_finished: bool| {
@@ -149,8 +149,7 @@ async fn check_factor(
     planned: &[Verbatim<Reassignment>],
 ) -> Result<(), Failure> {
     let path = format!("/admin/rebalance?replication_factor={factor}&dry_run=true");
-    let again: Rebalance =
-        http::of_any(shard, bootstrap, "POST", &path).await?.recent_document()?;
+    let again: Rebalance = http::of_any(shard, bootstrap, "POST", &path).await?.document()?;
     let planned = BTreeSet::from_iter(planned.iter().map(|it| (&it.topic, it.partition)));
     let mut short = again.replicas.iter().filter(|it| it.from.len() < usize::from(factor));
     let Some(it) = short.find(|it| planned.contains(&(&it.topic, it.partition))) else {

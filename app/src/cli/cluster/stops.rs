@@ -64,8 +64,7 @@ pub fn allow(matches: &ArgMatches) -> Result<(), Failure> {
         let response = http::ask(method, path.clone());
         let is_denied =
             response.as_ref().is_ok_and(|response| matches!(response.status, 401 | 403));
-        let decision =
-            response.and_then(|response| response.recent_document::<Verbatim<StopDecision>>());
+        let decision = response.and_then(|response| response.document::<Verbatim<StopDecision>>());
         match decision {
             _ if is_denied || began.elapsed() >= wait => break decision?,
             Ok(decision) if !decision.allowed => {
@@ -109,7 +108,7 @@ pub fn allow(matches: &ArgMatches) -> Result<(), Failure> {
 
 pub fn resume(matches: &ArgMatches) -> Result<(), Failure> {
     let path = format!("/cluster/resume?{}", selection(matches));
-    let response: Verbatim<Resumed> = http::ask("POST", path)?.recent_document()?;
+    let response: Verbatim<Resumed> = http::ask("POST", path)?.document()?;
     Format::of(matches).show(&format!("resumed {}\n", named(&response.resumed)), &json!(response));
     Ok(())
 }

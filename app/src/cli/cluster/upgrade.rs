@@ -76,11 +76,6 @@ fn ask(query: &str) -> Result<Verbatim<Upgrade>, Failure> {
     let answer = http::ask("POST", format!("/cluster/upgrade?{query}"))?;
     match answer.status {
         200 => answer.document(),
-        405 => Err(Failure::new(
-            Exit::Failed,
-            "the broker runs version 0.1.0, which has no format levels",
-        )
-        .hint("install the new release on all nodes first")),
         _ => Err(Failure::new(Exit::Failed, answer.body.trim())),
     }
 }

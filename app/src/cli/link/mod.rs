@@ -109,7 +109,7 @@ async fn ask<T: DeserializeOwned>(
         match answer.status {
             200 => return answer.document(),
             503 if shard.now() < until => shard.sleep(RETRY_PAUSE).await,
-            _ => return Err(answer.recent_refusal()),
+            _ => return Err(answer.refusal()),
         }
     }
 }

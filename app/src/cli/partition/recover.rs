@@ -46,7 +46,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let partition =
         matches.get_one::<i32>("partition").map(|number| format!("&partition={number}"));
     let path = format!("/admin/recover-partition?topic={topic}{}", partition.unwrap_or_default());
-    let ask = |path| http::ask("POST", path)?.recent_document::<Recovery>();
+    let ask = |path| http::ask("POST", path)?.document::<Recovery>();
     let Recovery { partitions, confirm: token, .. } = &ask(path.clone())?;
     let (format, dry_run) = (Format::of(matches), matches.get_flag("dry-run"));
     let document = |recovered: bool| {

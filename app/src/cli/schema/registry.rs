@@ -165,7 +165,7 @@ impl Registry {
     /// The id and the parsed schema of a path. A schema that is invalid counts as one that does not exist.
     pub fn load(&mut self, path: &str) -> Found<(Option<i32>, Schema)> {
         let mut imports = Vec::new();
-        let mut root = match self.with_imports(path, 0, &mut imports)? {
+        let root = match self.with_imports(path, 0, &mut imports)? {
             Ok(root) => root,
             Err(failure) => return Ok(Err(failure)),
         };
@@ -174,15 +174,6 @@ impl Registry {
         let Some(format) = Format::named(root.format()) else {
             return Ok(Err(unusable(format!("its type is {}", root.format()))));
         };
-        // A node of 0.3.0 counts the messages of this text differently. Its descriptor shows how.
-        if format == Format::Protobuf && schemas::pin_message_indexes(&root.schema).is_some() {
-            let separator = if path.contains('?') { '&' } else { '?' };
-            match self.get::<Version>(&format!("{path}{separator}format=serialized"))? {
-                Ok(serialized) if serialized.id == root.id => root.schema = serialized.schema,
-                Ok(_) => return Err(unusable("it has just changed; try again".to_owned())),
-                Err(failure) => return Ok(Err(failure)),
-            }
-        }
         let imports = Vec::from_iter(imports.iter().map(|(name, text)| Import { name, text }));
         let parsed = Schema::parse(format, &root.schema, &imports);
         Ok(parsed

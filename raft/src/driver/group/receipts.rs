@@ -2,7 +2,7 @@
 //!
 //! raft-rs never sees a receipt, so commits stay durable. A replica's vote reflects its entries in
 //! memory. So an entry that a majority has received is lost only if one of them crashes before
-//! its fsync. A follower of an older release sends no receipts, and counts once it is durable.
+//! its fsync.
 
 use bytes::Bytes;
 use raft_rs::eraftpb::{Message, MessageType};

@@ -223,7 +223,7 @@ pub(crate) fn config(broker: &Broker, topic: &Topic) -> TopicConfig {
 
 fn unavailable(broker: &Broker) -> Error {
     Code::Unavailable.because(format!(
-        "Node {} cannot read {TOPIC}: it has no leader, or its leader runs an older release. Try again.",
+        "Node {} cannot read {TOPIC}: it has no leader that responds. Try again.",
         broker.node_id()
     ))
 }

@@ -7,7 +7,7 @@
 //!                      response: 0 committed | 1 the log has moved on | 2, text: nothing was appended
 //! position             next offset i64, the term of the leader that has served it u64
 //! ```
-//! Numbers are little-endian. A node of an older release refuses both calls, so they need no format level.
+//! Numbers are little-endian.
 
 pub(crate) mod follower;
 pub(crate) mod leader;

@@ -59,7 +59,7 @@ fn what_is_written_is_read() {
     for hello in [hello(), fresh] {
         assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
     }
-    let verdicts = Refusal::ALL.into_iter().map(Err).chain([Ok(1)]);
+    let verdicts = Refusal::ALL.into_iter().map(Err).chain([Ok(VERSION_MIN)]);
     let too_old = Answer { demanded: 7, ..answer(Err(Refusal::Version)) };
     for answer in verdicts.map(answer).chain([too_old]) {
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));

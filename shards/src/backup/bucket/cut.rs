@@ -29,7 +29,7 @@ pub(crate) enum Step {
     NoteOffsets = 2,
     NoteRecords = 3,
     Resume = 4,
-    /// Notes the state topics of features again, since other records refer to theirs. An older release refuses it.
+    /// Notes the state topics of features again, since other records refer to theirs.
     NoteState = 5,
 }
 

@@ -139,8 +139,7 @@ async fn stalled_without(
     };
     check_silent()?;
     let groups = partitions_on(image, node).map(|partition| partition.group).collect();
-    // Among older releases, only the metadata decide.
-    let stalled = revival::stalled(broker, groups, Some(node), patience).await.unwrap_or_default();
+    let stalled = revival::stalled(broker, groups, Some(node), patience).await;
     // It may have been paused.
     check_silent()?;
     Ok(stalled)

@@ -114,25 +114,21 @@ impl Stalled {
     }
 }
 
-/// The partitions among `groups` that have no majority without a node, after `patience` at the latest. `None` if a
-/// node runs a release that cannot say.
+/// The partitions among `groups` that have no majority without a node, after `patience` at the latest.
 pub async fn stalled(
     broker: &Broker,
     mut groups: Vec<GroupId>,
     without: Option<NodeId>,
     patience: Duration,
-) -> Option<Vec<Stalled>> {
+) -> Vec<Stalled> {
     let since = broker.shard().now();
     loop {
         let image = broker.image();
         let survey = Survey::of(broker, &image, &groups).await;
-        if survey.is_refused {
-            return None;
-        }
         groups.retain(|group| !survey.has_majority(*group, without));
         if groups.is_empty() || broker.nodes().awake(since, broker.shard().now()) >= patience {
             let left = |group| Stalled::of(&image, &survey, group, without);
-            return Some(groups.into_iter().filter_map(left).collect());
+            return groups.into_iter().filter_map(left).collect();
         }
         broker.shard().sleep(PAUSE).await;
     }

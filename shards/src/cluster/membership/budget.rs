@@ -49,7 +49,7 @@ impl Budget {
         let size = |group: &GroupId| {
             let replicas = &image.partition_by_group(*group)?.partition.replicas;
             // Waiting does not help if no node can tell the size.
-            let is_untold = survey.is_refused || !replicas.iter().any(|it| nodes.is_alive(it.node));
+            let is_untold = !replicas.iter().any(|it| nodes.is_alive(it.node));
             Some((*group, survey.bytes(*group).or(is_untold.then_some(0))?))
         };
         Budget { rooms, sizes: groups.iter().filter_map(size).collect() }

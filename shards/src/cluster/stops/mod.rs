@@ -9,7 +9,7 @@
 //! ```text
 //! call 60  request: a StopRequest as JSON; response: a StopDecision as JSON
 //! ```
-//! Releases up to 0.4.0 reject the call, and so does a node that is not the controller.
+//! A node that is not the controller rejects the call.
 
 mod effects;
 pub(crate) mod expiry;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::{Command, MetaError, NodeId, StopStep, SubmitError, META_GROUP, STOPS_LEVEL};
-use replication::{CallError, Place};
+use replication::Place;
 use rt::Semaphore;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -123,18 +123,15 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     let image = broker.image();
     let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
     let leader = leader.and_then(|replica| broker.node_of(META_GROUP, replica));
-    let mut is_old = false;
     if let Some(leader) = leader.filter(|leader| *leader != broker.node_id()) {
         let body = json!(request).to_string().into();
         let response = network.call(leader, Place::Shard(META_SHARD), STOP, body, TIMEOUT).await;
-        is_old =
-            matches!(response, Err(CallError::Refused(_))) && image.format_level() < STOPS_LEVEL;
         if let Some(decision) = response.ok().and_then(|body| serde_json::from_slice(&body).ok()) {
             return decision;
         }
     }
     // During an election, two nodes would each find the cluster healthy, and both would stop.
-    let awaits_controller = !is_old && !request.force && broker.nodes().unreachable(&image).1;
+    let awaits_controller = !request.force && broker.nodes().unreachable(&image).1;
     match Risks::if_down_for_all(broker, &request.nodes()).await {
         Some(risks) if !request.maintenance => request.decision(risks),
         _ if awaits_controller || request.maintenance => {

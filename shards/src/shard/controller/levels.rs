@@ -16,7 +16,7 @@ use metadata::{
     Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
 };
 use net::audit::Origin;
-use replication::{CallError, Place};
+use replication::Place;
 use wal::Fields;
 
 use crate::config::{topic_rules, PeerOptions};
@@ -151,13 +151,7 @@ async fn release_of(broker: Broker, node: NodeId, patience: Duration) -> Option<
         return Some(Release::own());
     }
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
-    match network.call(node, place, RELEASE, Bytes::new(), patience).await {
-        Ok(answer) => Release::decode(&answer),
-        Err(CallError::Refused(_)) => {
-            Some(Release { version: "0.1.0".to_owned(), format_level_max: 0 })
-        }
-        Err(_) => None,
-    }
+    Release::decode(&network.call(node, place, RELEASE, Bytes::new(), patience).await.ok()?)
 }
 
 async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {

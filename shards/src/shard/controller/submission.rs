@@ -251,7 +251,6 @@ pub(crate) fn encode_placed(placed: Result<Placed, Unplaced>) -> Bytes {
         Err(Unplaced::NotLeader) => out.put_u8(1),
         Err(Unplaced::Failed(SubmitError::TooLarge)) => out.put_u8(2),
         Err(Unplaced::Failed(error)) => put_text(&mut out, 3, &error.to_string()),
-        // Older releases show the text.
         Err(Unplaced::Untrusted) => put_text(&mut out, 4, UNTRUSTED),
     }
     out.freeze()

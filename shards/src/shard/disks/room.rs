@@ -1,7 +1,7 @@
 //! How much room each node has for more replicas, as far as one shard knows.
 //!
-//! `space.rs` measures this node, and the health notices bring the others' results. A node of an older release
-//! reports none, and has room until its disk is full. Margins are fractions of a node's replicas, not of its disk:
+//! `space.rs` measures this node, and the health notices bring the others' results. A node that has
+//! reported none has room until its disk is full. Margins are fractions of a node's replicas, not of its disk:
 //! replicas grow with their size, and a large disk may be shared with other programs.
 //!
 //! ```text

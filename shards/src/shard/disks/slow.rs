@@ -98,9 +98,8 @@ impl SlowDisks {
         self.delay_of(node) >= self.delay_of(other).saturating_sub(1).max(1)
     }
 
-    /// Older releases report no delay class, so their slow disks may hang.
-    pub fn note(&self, node: NodeId, is_slow: bool, delay: Option<u8>) {
-        self.delays.borrow_mut().insert(node, delay.unwrap_or(if is_slow { u8::MAX } else { 0 }));
+    pub fn note(&self, node: NodeId, is_slow: bool, delay: u8) {
+        self.delays.borrow_mut().insert(node, delay);
         match is_slow {
             true => self.nodes.borrow_mut().insert(node),
             false => self.nodes.borrow_mut().remove(&node),
@@ -129,7 +128,7 @@ impl SlowDisks {
     fn note_own(&self, node: NodeId, shard: ShardId, found: (Option<String>, u8)) {
         self.own.borrow_mut().insert(shard, found);
         let delay = self.own.borrow().values().map(|(_, delay)| *delay).max();
-        self.note(node, self.own().is_some(), delay);
+        self.note(node, self.own().is_some(), delay.unwrap_or(0));
     }
 }
 

@@ -107,7 +107,7 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         );
         problems.push(Problem::new(Kind::ReplicasWithoutNode, Some(*node), text));
     }
-    // Older releases report nothing else about themselves.
+    // The notices tell this even if that node does not respond to the call.
     let is_full =
         |node: &NodeId| *node != own && broker.view_of(*node).may_store() == Err(Reason::FullDisk);
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));

@@ -8,7 +8,6 @@
 //! ```text
 //! call 50  problems   response: a JSON array of the problems that only the asked node can detect
 //! ```
-//! Releases up to 0.2.0 reject the call.
 
 mod cluster;
 mod failures;
@@ -22,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::NodeId;
-use replication::{CallError, Place};
+use replication::Place;
 use rt::Instant;
 use serde_json::Value;
 
@@ -111,7 +110,6 @@ async fn ask(broker: &Broker, node: NodeId) -> Vec<Problem> {
             let problems: Vec<Value> = serde_json::from_slice(&response).unwrap_or_default();
             problems.iter().filter_map(Problem::from_json).collect()
         }
-        Err(CallError::Refused(_)) => Vec::new(),
         Err(error) => {
             let text = format!("the health of node {node} is unknown: {error}");
             vec![Problem::new(Kind::NodeUnresponsive, Some(node), text)]

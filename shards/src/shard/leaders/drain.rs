@@ -38,7 +38,7 @@ pub(crate) async fn drain(broker: &Broker) {
     let stays = |node| network.is_up(node) && !broker.is_draining(node);
     let end = shard.now() + DRAIN_TIME;
     while shard.now() < end && network.peers().into_iter().any(stays) {
-        // This node may have won an election since, or got a leadership back from an older release.
+        // This node may have won an election since.
         let _ = shard.timeout_at(end, transfer_all(broker)).await;
         shard.sleep(INTERVAL).await;
     }

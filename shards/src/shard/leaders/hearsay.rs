@@ -8,7 +8,7 @@
 //! call 15  hearsay: list of node i32
 //!                   answer: list of { node i32, its leaders as in notice 1 }, for those that the asked node hears
 //! ```
-//! Numbers are little-endian. An older release refuses the call.
+//! Numbers are little-endian.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

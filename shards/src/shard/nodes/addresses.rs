@@ -8,7 +8,7 @@
 //! call 55  request:  empty
 //!          response: list of { node i32, uuid 16 bytes, Raft address str }, the members that the asked node reaches
 //! ```
-//! Numbers are little-endian. Older releases refuse the call.
+//! Numbers are little-endian.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@
 //! stored. Every shard has a [`StaleNames`], and [`follow`] runs on shard 0.
 //!
 //! ```text
-//! notice 11  node i32, little-endian: its name is stale. Releases up to 0.4.0 ignore it
+//! notice 11  node i32, little-endian: its name is stale
 //! ```
 
 use std::cell::RefCell;

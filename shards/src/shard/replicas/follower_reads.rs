@@ -2,7 +2,7 @@
 //!
 //! A follower usually learns of a commit with the next append or heartbeat, which saves a message
 //! for each batch. One with consumers asks its leader to send that message, and renews the request
-//! for as long as they stay. An older release refuses the call, which only leaves the delay.
+//! for as long as they stay.
 //!
 //! ```text
 //! call 41  request:  group u64; it goes to the shard of the group

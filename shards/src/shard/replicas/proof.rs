@@ -93,9 +93,6 @@ pub(crate) async fn needing(broker: &Broker, image: &Image, node: NodeId) -> Vec
 /// leader checks separately that the remaining replicas have all committed entries.
 pub(crate) async fn removable(broker: &Broker, image: &Image, groups: &[GroupId]) -> Vec<GroupId> {
     let survey = Survey::of(broker, image, groups).await;
-    if survey.is_refused {
-        return groups.to_vec();
-    }
     let (mut proven, mut unverified) = (Vec::new(), Vec::new());
     for partition in groups.iter().filter_map(|it| image.partition_by_group(*it)) {
         let (partition, group) = (partition.partition, partition.partition.group);

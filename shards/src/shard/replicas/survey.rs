@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use metadata::{Image, NodeId};
-use replication::{CallError, Place};
+use replication::Place;
 use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
 
 use crate::shard::{Broker, META_SHARD};
@@ -54,8 +54,6 @@ pub struct Report {
 #[derive(Debug, Default)]
 pub struct Survey {
     reports: BTreeMap<GroupId, BTreeMap<NodeId, Report>>,
-    /// A node runs a release that does not know the question.
-    pub is_refused: bool,
 }
 
 impl Survey {
@@ -70,8 +68,7 @@ impl Survey {
         let ask = |(node, groups)| (node, broker.shard().spawn(ask(broker.clone(), node, groups)));
         let mut survey = Survey::default();
         for (node, asking) in asked.into_iter().map(ask).collect::<Vec<_>>() {
-            let (reports, failure) = asking.await;
-            survey.is_refused |= matches!(failure, Some(CallError::Refused(_)));
+            let reports = asking.await;
             // The metadata of that node may be older or newer.
             let is_known = |(group, report): &(GroupId, Report)| {
                 let placed =
@@ -116,9 +113,9 @@ impl Survey {
 
 type Reports = Vec<(GroupId, Report)>;
 
-async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> (Reports, Option<CallError>) {
+async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> Reports {
     let Some(network) = broker.nodes().network().filter(|_| node != broker.node_id()) else {
-        return (reports(&broker, groups).await, None);
+        return reports(&broker, groups).await;
     };
     let mut all = Vec::new();
     for some in groups.chunks(GROUPS_MAX) {
@@ -127,10 +124,10 @@ async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> (Reports, Op
         match network.call(node, Place::Shard(META_SHARD), SURVEY, question.into(), PATIENCE).await
         {
             Ok(answer) => all.extend(decode(&answer).unwrap_or_default()),
-            Err(error) => return (all, Some(error)),
+            Err(_) => break,
         }
     }
-    (all, None)
+    all
 }
 
 pub(crate) async fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
@@ -237,7 +234,7 @@ mod tests {
         let reports = vec![(group, leader.clone()), (group, damaged.clone())];
         assert_eq!(decode(&encode(&reports)), Ok(reports));
         let reports = [(NodeId(1), leader), (NodeId(2), damaged), (NodeId(3), of(4))];
-        let survey = Survey { reports: [(group, reports.into())].into(), is_refused: false };
+        let survey = Survey { reports: [(group, reports.into())].into() };
         assert!(survey.has_majority(group, Some(NodeId(3))));
         assert!(!survey.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");
     }

@@ -46,7 +46,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     });
     let query = query(matches, &["user", "operation", "host", "groups"]);
     let path = format!("/security/explain?{query}resource_type={resource}");
-    let found: Explanation = http::ask("GET", path)?.recent_document()?;
+    let found: Explanation = http::ask("GET", path)?.document()?;
     let mut text =
         format!("{}: {}\n", if found.allowed { "allowed" } else { "denied" }, plain(&found.reason));
     text.extend(found.acls.iter().map(|acl| format!("  {}\n", plain(acl))));

@@ -162,7 +162,7 @@ fn measure(matches: &ArgMatches, mut setup: Setup, results: &mut Results) -> Res
     ));
     let mut ticker = Ticker::new(time);
     if usage.nodes.is_empty() {
-        results.notes.push("The cluster has not reported its resources, so only a limit of the client can be named. That needs Chronik 0.5.0 or later. With TLS or SASL, also name the admin port: -b HOST:9092,[https://]HOST:ADMIN_PORT.".into());
+        results.notes.push("The cluster has not reported its resources, so only a limit of the client can be named. With TLS or SASL, also name the admin port: -b HOST:9092,[https://]HOST:ADMIN_PORT.".into());
     } else if !matches.get_flag("no-hardware") {
         let seconds = (time.as_secs() / 20).clamp(1, SECONDS_MAX);
         let both = Duration::from_secs(seconds * usage.nodes.len().min(2) as u64);

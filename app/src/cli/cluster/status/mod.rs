@@ -22,8 +22,8 @@ use crate::cli::output::{note, or_dash};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
-const NO_RELEASES: &str = "note: to see health problems, versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
-                           name its admin port too: -b HOST:PORT,[https://]HOST:ADMIN_PORT";
+const NO_HTTP: &str = "note: to see health problems, versions and format levels of a cluster with TLS or SASL, name a node's \
+                       admin port too: -b HOST:PORT,[https://]HOST:ADMIN_PORT";
 
 pub fn command() -> Command {
     Command::new("status")
@@ -40,7 +40,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let bootstrap = bootstrap();
     let status = on_shard(move |shard| status(shard, bootstrap))?;
     if status.http.format_level.is_none() {
-        note(NO_RELEASES);
+        note(NO_HTTP);
     }
     Format::of(matches).show(&text::of(&status), &json::of(&status));
     match status.is_serving() {
@@ -130,7 +130,7 @@ impl Status {
         Some(self.http.partitions.rejecting_writes? > 0 || fails)
     }
 
-    /// A node of 0.4.0 counts spare replicas only in its HTTP response.
+    /// The HTTP response may be newer than the metadata, or missing.
     fn under_replicated(&self) -> usize {
         let shown = self.partitions.iter().filter(|it| it.is_under_replicated()).count();
         shown.max(self.http.partitions.under_replicated)
@@ -141,8 +141,8 @@ impl Status {
         voters.iter().filter(|node| node.is_up()).count() > voters.len() / 2
     }
 
-    /// During an election or without a majority there is none, whatever the protocol needs to name. A single
-    /// node of an older release names none over HTTP.
+    /// During an election or without a majority there is none, whatever the protocol needs to name. Without
+    /// an HTTP response, the size is 0.
     fn controller(&self) -> Option<i32> {
         let named =
             if self.http.size > 1 { self.http.controller_id } else { Some(self.controller_id) };

@@ -85,7 +85,7 @@ fn nodes_table(status: &Status) -> Table {
     table
 }
 
-/// A paragraph about the format level. A broker of version 0.1.0 says nothing of it.
+/// A paragraph about the format level. Only the HTTP response has it.
 fn level(status: &Status) -> String {
     let Some(level) = status.http.format_level else { return String::new() };
     let common = status.members().map(|node| node.http.format_level_max).min().flatten();
