@@ -73,6 +73,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
     options::refuse_doubts(&resolved)?;
+    crate::config::check_confirmed(&resolved)?;
     resolved
         .warnings
         .extend(validation::dry_run(resolved.config.clone(), matches.get_flag("this-host"))?);

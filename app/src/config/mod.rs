@@ -48,7 +48,7 @@ use crate::input::{path, word};
 
 pub use cluster::EXPECT_ADVICE;
 pub use kafka::convert;
-pub use kafka::upgraded::mark;
+pub use kafka::upgraded::{check_confirmed, mark};
 pub use keys::KEYS;
 pub use listeners::Listener;
 pub use node_id::another_node_id;
@@ -234,8 +234,10 @@ pub struct Resolved {
     pub doubts: Vec<String>,
     /// Settings about membership, security or retention that cannot take effect. They stop only a new node.
     pub unmet: Vec<String>,
-    /// Whether it has settings of Kafka, and holds none of them back. The node must [`mark`] its data directory then.
-    pub applies_all_of_kafka: bool,
+    /// Whether it has settings of Kafka. The node must [`mark`] its data directory then.
+    pub has_kafka_settings: bool,
+    /// Those of them that release 0.2.0 ignored, each with its origin. See [`check_confirmed`].
+    pub once_ignored: Vec<String>,
     /// Empty until [`sizing::fit`] has run.
     pub sizing: Sizing,
 }
@@ -307,27 +309,15 @@ fn unknown(origin: String, name: String) -> Mistake {
 
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
-    let (upgraded, file) = (read(sources, true), file_path(sources));
-    let with_all = || read(sources, false).finish(file.clone());
-    let Some(held_back) = upgraded.held_back.first().cloned() else { return with_all() };
-    let holds_back = |resolved: &Resolved| kafka::upgraded::applies(resolved, sources);
-    match upgraded.finish(file.clone()) {
-        Ok(resolved) if holds_back(&resolved) => Ok(resolved),
-        Ok(_) => with_all(),
-        // Only the operator may decide that one new setting brings all the others into effect.
-        Err(mut mistakes) => Some(with_all()?).filter(|it| !holds_back(it)).ok_or_else(|| {
-            mistakes.push(Mistake::Contradiction(kafka::upgraded::warning(&held_back)));
-            mistakes
-        }),
-    }
+    read(sources).finish(file_path(sources))
 }
 
 /// In the paths of a configuration file, this variable stands for the file's directory.
 pub const DIRECTORY_VARIABLE: &str = "CHRONIK_CONFIG_DIR";
 
-fn read(sources: &Sources, is_upgraded: bool) -> Resolver {
+fn read(sources: &Sources) -> Resolver {
     let environment = sources.environment.clone();
-    let mut resolver = Resolver { environment, is_upgraded, ..Resolver::default() };
+    let mut resolver = Resolver { environment, ..Resolver::default() };
     if let Some(path) = &file_path(sources) {
         let directory = std::path::absolute(path).unwrap_or_default().with_file_name("");
         let directory = directory.components().as_path().to_string_lossy().into_owned();
@@ -369,9 +359,7 @@ struct Resolver {
     /// Those that no option implements, until all sources are read.
     skipped: Vec<kafka::Skipped>,
     unmet: Vec<String>,
-    /// Whether Kafka's settings that release 0.2.0 ignored are put into `held_back`.
-    is_upgraded: bool,
-    held_back: Vec<Origin>,
+    once_ignored: Vec<String>,
     /// The result is a file for any machine, so the data on this one does not matter.
     is_converting: bool,
     /// The port that `advertised_addr` was written with.
@@ -489,7 +477,8 @@ impl Resolver {
             warnings: self.warnings,
             doubts: self.doubts.into_values().collect(),
             unmet: self.unmet,
-            applies_all_of_kafka: !self.kafka_entries.is_empty() && self.held_back.is_empty(),
+            has_kafka_settings: !self.kafka_entries.is_empty(),
+            once_ignored: self.once_ignored,
             sizing: Sizing::default(),
         })
     }
@@ -501,7 +490,6 @@ impl Resolver {
         self.warnings.extend(ineffective::warnings(&config.security));
         self.warnings.extend(access::warnings(config));
         self.warnings.extend(object_store::warnings(config));
-        self.warnings.extend(self.held_back.iter().map(kafka::upgraded::warning));
         self.judge_issuer_settings(&config.security);
         self.unmet.extend(overrides::unused(&config.security.listeners, &self.overrides));
         self.unmet.extend(config.conversion_incomplete.then(|| {

@@ -147,16 +147,17 @@ fn a_node_with_data_opens_nothing_that_release_0_2_kept_closed() {
 
     let mark = path.join("data/all-kafka-settings");
     std::fs::remove_file(&mark).unwrap();
-    let mut broker = start(path, &properties, &[]);
-    broker.wait_for_line("create the empty file all-kafka-settings");
-    broker.wait_for_line("acls_enabled=false");
+    assert_refused(begin(path, &properties, &[]), ": listener.name.ssl.ssl.client.auth");
+    let checked =
+        output(chronik().args(["config", "check", "--config=server.properties"]).current_dir(path));
+    assert!(String::from_utf8_lossy(&checked.stderr).contains("all-kafka-settings"), "{checked:?}");
+    assert!(!checked.status.success() && !mark.exists());
+    let without = properties.replace("listener.name.ssl.ssl.client.auth=none", "");
+    let mut broker = start(path, &without, &[]);
     broker.wait_for_line("clients must authenticate; ACLs apply to all");
-    assert!(!is_open() && !mark.exists());
+    assert!(!is_open());
     broker.terminate();
-    let stricter = format!("{properties}\nlog.cleanup.policy=compact\n");
-    assert_refused(begin(path, &stricter, &[]), "create the empty file all-kafka-settings");
-    assert!(!mark.exists());
-    std::fs::write(mark, "").unwrap();
+    assert!(mark.exists());
     assert_refused(begin(path, &properties, &[]), "the cluster is secured with ACLs");
     let _broker = start(path, &format!("{properties}lower_security=true"), &[]);
     assert!(is_open());

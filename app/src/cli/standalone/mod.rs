@@ -41,12 +41,13 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let sources = options::sources(matches);
     let mut resolved = options::resolve(&sources)?;
     if crate::late_mounts::wait(&resolved.config)? {
-        // Which settings apply depends on what the data directory contains.
+        // Which settings it refuses depends on what the data directory contains.
         resolved = options::resolve(&sources)?;
     }
     if !holds_data(&resolved.config.data_dir).unwrap_or(true) {
         options::refuse_doubts(&resolved)?;
     }
+    crate::config::check_confirmed(&resolved)?;
     // Not through the log, whose filter may be the ambiguous value.
     resolved.doubts.iter().for_each(|doubt| note(&format!("warning: {doubt}")));
     run::run(resolved, sources, signals)

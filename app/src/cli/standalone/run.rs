@@ -61,7 +61,7 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 16..=8192;
 /// Runs a broker until it is told to stop.
 pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Result<(), Failure> {
     let reported = resolved.clone();
-    let Resolved { mut config, file, warnings, sizing, applies_all_of_kafka, .. } = resolved;
+    let Resolved { mut config, file, warnings, sizing, has_kafka_settings, .. } = resolved;
     offline_dirs::check_restart(&config)?;
     signals.defer();
     let logging = start_logging(reported)?;
@@ -82,7 +82,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     reloader.report(move || warnings.clone());
     let (backend, of_host) = validate_host(&mut config, Probe::Write)?;
     of_files.iter().chain(&of_host).for_each(|warning| tracing::warn!("{warning}"));
-    let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
+    let _folders = prepare_data_dirs(&mut config, has_kafka_settings)?;
     let audit = audit_log(&config, &mut reloader)?;
     force_bootstrap(&config, &security, audit.as_ref())?;
     let port = PortClaim::of(&config, (config.bind_addr, config.kafka_port).into(), Use::Kafka)?;
@@ -190,10 +190,10 @@ fn elastic_cache(
 /// Locks the usable data directories, and takes the node id from the first one.
 fn prepare_data_dirs(
     config: &mut Config,
-    applies_all_of_kafka: bool,
+    has_kafka_settings: bool,
 ) -> Result<Vec<DataFolder>, Failure> {
     let folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
-    if applies_all_of_kafka {
+    if has_kafka_settings {
         crate::config::mark(&config.data_dir)
             .map_err(|error| machine("the data directory cannot be written", &error))?;
     }

@@ -43,6 +43,11 @@ impl Entry {
         word::bare(self.value.as_deref().unwrap_or_default())
     }
 
+    /// Where it is set, and its name. The value may be a secret.
+    fn described(&self) -> String {
+        format!("{}: {}", self.origin, self.name)
+    }
+
     fn is_of_bitnami(&self) -> bool {
         self.variable.as_ref().is_some_and(|it| it.starts_with("KAFKA_CFG_"))
     }

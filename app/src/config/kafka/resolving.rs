@@ -19,19 +19,17 @@ impl Resolver {
     pub(in crate::config) fn take_kafka(&mut self, mut entries: Vec<Entry>) {
         entries.retain(|entry| {
             let Some(finer) = finer_unit(entry, &self.kafka_entries) else { return true };
-            match self.is_upgraded {
-                true => self.held_back.push(finer.origin.clone()),
-                false => self.warnings.push(format!(
-                    "{}: it has no effect, because {} sets {}",
-                    entry.origin, finer.origin, finer.name
-                )),
-            }
-            self.is_upgraded
+            self.once_ignored.push(finer.described());
+            self.warnings.push(format!(
+                "{}: it has no effect, because {} sets {}",
+                entry.origin, finer.origin, finer.name
+            ));
+            false
         });
-        let translation = translate(&entries, self.is_upgraded);
+        let translation = translate(&entries);
         self.warnings.extend(translation.notes);
         self.mistakes.extend(translation.mistakes);
-        self.held_back.extend(translation.held_back);
+        self.once_ignored.extend(translation.once_ignored);
         self.skipped.retain(|it| last(&entries, &it.entry.name).is_none());
         self.skipped.extend(translation.skipped);
         self.kafka_entries.extend(entries);
@@ -76,7 +74,7 @@ impl Resolver {
             self.judge_ignored_variables(&entries);
         }
         for entry in entries {
-            let translation = translate(std::slice::from_ref(&entry), false);
+            let translation = translate(std::slice::from_ref(&entry));
             let origin = &entry.origin;
             self.warnings.push(match (translation.settings.first(), translation.skipped.first()) {
                 (Some(Setting { key, listener: None, .. }), _) => format!(
@@ -220,13 +218,10 @@ impl Resolver {
             return None;
         }
         let port = Value::Integer(all.first()?.2.into());
-        match self.is_upgraded {
-            true => self.held_back.push(origin),
-            false => {
-                self.chosen.insert("kafka_port", (port, origin));
-                self.of_kafka.insert("kafka_port");
-            }
-        }
+        let described = entry.described();
+        self.once_ignored.push(described);
+        self.chosen.insert("kafka_port", (port, origin));
+        self.of_kafka.insert("kafka_port");
         Some(())
     }
 

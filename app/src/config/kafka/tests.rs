@@ -31,7 +31,7 @@ fn outcome(name: &str) -> &'static str {
         let stops_on = |node| !objections(&format!("{SECURED}{node}\n{name}={value}")).is_empty();
         ["", "bootstrap=true"].into_iter().any(stops_on)
     };
-    match translate(&entries(&format!("{name}=1")), false).settings.is_empty() {
+    match translate(&entries(&format!("{name}=1"))).settings.is_empty() {
         false => "applies",
         true if values.iter().any(stops) => "stops",
         true => "warns",
@@ -197,7 +197,7 @@ fn only_the_brokers_own_kerberos_line_is_taken() {
             "sasl.kerberos.service.name=kafka\n\
              {prefix}sasl.jaas.config=a.Krb5LoginModule required keytab=k principal={principal};"
         );
-        let found = translate(&entries(&text), false);
+        let found = translate(&entries(&text));
         let has_principal = found.settings.iter().any(|it| it.text == principal);
         assert_eq!((has_principal, found.skipped.is_empty()), (is_taken, is_taken), "{text}");
         assert_eq!(found.notes.concat().contains("keytab in"), is_taken, "{text}");

@@ -71,8 +71,8 @@ pub struct Translation {
     pub skipped: Vec<Skipped>,
     /// A sentence for each other key without effect.
     pub notes: Vec<String>,
-    /// Those that would take effect on a new node.
-    pub held_back: Vec<Origin>,
+    /// See [`crate::config::Resolved::once_ignored`].
+    pub once_ignored: Vec<String>,
     pub mistakes: Vec<Mistake>,
 }
 
@@ -88,8 +88,7 @@ pub(super) fn is_about_security(name: &str) -> bool {
         || option_of(name).is_some_and(|(_, key, _)| key.section == registry::Section::Security)
 }
 
-/// `is_upgraded` holds back the settings that release 0.2.0 ignored.
-pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
+pub fn translate(entries: &[Entry]) -> Translation {
     let mut result = Translation::default();
     let controllers = last(entries, "controller.listener.names").map_or("", Entry::word);
     let mut ranked = Vec::from_iter(entries.iter().map(|entry| (option_of(&entry.name), entry)));
@@ -105,18 +104,16 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
             || (option.is_some() && upgraded::was_ignored(name))
             || OF_IMAGES.iter().any(|it| it.0 == name);
         let kerberos = KerberosLogin::of(entry, entries);
+        let has_effect = !value.trim().is_empty() && !is_of_controllers(name, controllers);
+        if (is_new || kerberos.is_some()) && has_effect {
+            result.once_ignored.push(entry.described());
+        }
         match (option, of_listener) {
             _ if entry.word().is_empty() && name == "log.cleanup.policy" => result.skip(entry),
             _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
-            _ if is_upgraded && upgraded::was_refused(name, entry.word()) => {
-                result.refuse(entry, "it cannot take effect while other settings are held back")
-            }
             _ if is_of_controllers(name, controllers) => result.notes.push(format!(
                 "{origin}: {name} has no effect: the Raft port takes the place of this listener"
             )),
-            _ if is_upgraded && (is_new || kerberos.is_some()) => {
-                result.held_back.push(origin.clone())
-            }
             _ if kerberos.is_some() => {
                 kerberos.iter().for_each(|it| result.set_kerberos(it, entry))
             }

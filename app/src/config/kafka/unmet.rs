@@ -135,7 +135,7 @@ impl Resolver {
 
     /// Reports the variables that matter, and that are ignored only because `kafka_environment` is not set.
     pub(super) fn judge_ignored_variables(&mut self, entries: &[Entry]) {
-        let (node, translation) = (Node(self), translate(entries, false));
+        let (node, translation) = (Node(self), translate(entries));
         let settings = &translation.settings;
         let changing = settings.iter().filter(|it| would_change(it, settings, &node));
         let mut origins = Vec::from_iter(changing.map(|it| it.origin.to_string()));

@@ -1,13 +1,14 @@
-//! Keeps an upgrade from changing what a node does with the same settings of Kafka.
+//! Keeps an upgrade from silently applying settings of Kafka that a node has run without.
 //!
-//! Release 0.2.0 ignored some settings that now take effect. Applying them could open a listener or delete records. So
-//! they are held back on a node that has data, unless its data directory has the file [`MARK`]. A node creates that
-//! file whenever it starts from Kafka's settings without holding any back.
+//! Release 0.2.0 ignored some settings that now take effect, and the releases up to 0.7.0 held them back on a node
+//! that had data. They can open a listener or delete records. So such a node does not start with one, unless its data
+//! directory has the file [`MARK`]. A node creates that file whenever it starts from Kafka's settings.
 
 use std::io;
 
-use crate::config::data_dir::{self, holds_data};
-use crate::config::{Origin, Resolved, Sources};
+use crate::config::data_dir::holds_data;
+use crate::config::Resolved;
+use crate::failure::{Exit, Failure};
 
 const MARK: &str = "all-kafka-settings";
 
@@ -30,26 +31,20 @@ pub(super) fn was_ignored(name: &str) -> bool {
     NEWLY_APPLIED.iter().any(|start| name.starts_with(start))
 }
 
-/// Whether release 0.2.0 refused to start with it. Then it is new, and must not be held back.
-pub(super) fn was_refused(name: &str, value: &str) -> bool {
-    let asks = name.starts_with("listener.name.") && name.ends_with(".ssl.client.auth");
-    (asks && value != "none") || (name == "log.cleanup.policy" && !value.contains("delete"))
-}
-
-/// Whether the node must run with this configuration, in which settings are held back.
-pub fn applies(resolved: &Resolved, sources: &Sources) -> bool {
-    let mut resolved = resolved.clone();
-    // The caller's own choice of the directory reports a failure.
-    let _ = data_dir::choose(&mut resolved, &sources.environment);
-    let folder = &resolved.config.data_dir;
-    holds_data(folder).unwrap_or(true) && !folder.join(MARK).exists()
-}
-
-pub fn warning(held_back: &Origin) -> String {
-    format!(
-        "{held_back}: it is not applied in full, because this node has run without it. To apply it, create the \
-         empty file {MARK} in the data directory and restart"
-    )
+/// Fails if the node has data, and the operator has not confirmed settings that it may have run without.
+pub fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
+    let directory = &resolved.config.data_dir;
+    let mark = directory.join(MARK);
+    let is_new = || !holds_data(directory).unwrap_or(true);
+    if resolved.once_ignored.is_empty() || is_new() || mark.exists() {
+        return Ok(());
+    }
+    let listed = String::from_iter(resolved.once_ignored.iter().map(|it| format!("\n  {it}")));
+    let text = format!(
+        "this node has run without these settings of Kafka, which can delete records or open a listener:{listed}"
+    );
+    let hint = format!("remove them, or confirm them: create the empty file {}", mark.display());
+    Err(Failure::new(Exit::Usage, text).hint(hint))
 }
 
 /// Records that later starts apply all settings too. The data directory must exist.

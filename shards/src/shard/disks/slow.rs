@@ -274,7 +274,7 @@ mod tests {
         let stands_out = |own: u8, others: &[u8]| {
             let disks = SlowDisks::default();
             for (node, delay) in (0..).map(NodeId).zip([own].iter().chain(others)) {
-                disks.note(node, node.0 == 0, Some(*delay));
+                disks.note(node, node.0 == 0, *delay);
             }
             disks.stands_out(NodeId(0), (1..=others.len() as i32).map(NodeId))
         };
