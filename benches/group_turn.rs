@@ -37,7 +37,7 @@ struct Counter(u64);
 impl Machine for Counter {
     fn leadership(&mut self, _: Leadership) {}
     fn truncated(&mut self, _: Index) {}
-    fn committed(&mut self, entries: Vec<Committed>) {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
         self.0 += entries.len() as u64;
     }
     fn persisted(&mut self, _: Index) {}

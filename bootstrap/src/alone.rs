@@ -41,16 +41,11 @@ pub struct Remains {
 
 impl Remains {
     /// Reads the folder of a stopped node, and changes nothing.
-    pub async fn read(shard: &Shard, data: &Dir) -> Result<Remains, AloneError> {
-        Remains::read_in(shard, &data.into()).await
-    }
-
-    /// The same with all data folders.
-    pub async fn read_in(shard: &Shard, folders: &Folders) -> Result<Remains, AloneError> {
+    pub async fn read(shard: &Shard, folders: &Folders) -> Result<Remains, AloneError> {
         let data = folders.first();
         let identity = Identity::load(data).await?.ok_or(AloneError::NoCluster)?;
         let stored = formation::stored(data).await?.ok_or(AloneError::NoCluster)?;
-        let site = Site::open_in(shard, folders.clone(), NodeId(identity.node_id)).await?;
+        let site = Site::open(shard, folders.clone(), NodeId(identity.node_id)).await?;
         let site = site.ok_or(AloneError::NoCluster)?;
         let survey = site.survey_alone()?;
         Ok(Remains { site, stored, survey })

@@ -134,13 +134,10 @@ mod tests {
                 set_aside(&data, more).await.unwrap();
                 let paths = Vec::from_iter(more.iter().map(|dir| PathBuf::from(dir.path())));
                 let folders = Folders::open(&shard, &data, &paths, 1 - more.len()).await.unwrap();
-                let layout = Layout::open_in(&shard, &folders, 1).await.unwrap();
+                let layout = Layout::open(&shard, &folders, 1).await.unwrap();
                 if !more.is_empty() {
                     let options = wal::WalOptions::for_shards(64 << 20, 1);
-                    layout
-                        .change_in(&shard, &folders, 1, options, |_| rt::ShardId(0))
-                        .await
-                        .unwrap();
+                    layout.change(&shard, &folders, 1, options, |_| rt::ShardId(0)).await.unwrap();
                 }
                 layout.node
             };

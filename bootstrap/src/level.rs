@@ -30,7 +30,7 @@ pub async fn raise(broker: Broker, level: u16) {
     }
     let mut pause = PAUSE_MIN;
     loop {
-        match broker.raise_format_level_for(Origin::Start, level, false).await {
+        match broker.raise_format_level(Origin::Start, level, false).await {
             Ok(()) | Err(SubmitError::Refused(MetaError::LevelFalls { .. })) => return,
             Err(SubmitError::Refused(error @ MetaError::TooOld { .. })) => {
                 return tracing::info!("the format level stays as it is: {error}");

@@ -315,7 +315,7 @@ async fn prepare(
     }
     let offline = options.offline_data_dirs.len();
     let folders = Folders::open(shard, data, &options.more_data_dirs, offline).await?;
-    let layout = Layout::open_in(shard, &folders, shard.count()).await?;
+    let layout = Layout::open(shard, &folders, shard.count()).await?;
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
     let identity = Identity::load_or_create(shard, data, node_id, node_uuid).await?;
@@ -344,7 +344,7 @@ async fn prepare(
         }
         let wal_options = options.wal_options(is, flush);
         let place = move |owner: Owner| shard_of(owner.group, is);
-        layout.change_in(shard, &folders, is, wal_options, place).await?
+        layout.change(shard, &folders, is, wal_options, place).await?
     };
     let folders = folders.next();
     for id in 0..shard.count() {
@@ -413,7 +413,7 @@ async fn start_shard(
         [backup, links, Rc::new(registry::Registry::new(shard, options))];
     #[cfg(not(feature = "schema-registry"))]
     let features: [Rc<dyn Feature>; 2] = [backup, links];
-    let broker = lifecycle::start_with(start, features.into()).await?;
+    let broker = lifecycle::start(start, features.into()).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)
 }

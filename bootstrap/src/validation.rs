@@ -106,7 +106,7 @@ pub(crate) async fn check_layout(
     folders: &Folders,
 ) -> Result<bool, StartError> {
     if identity.founded {
-        layout.require_logs_in(folders).await?;
+        layout.require_logs(folders).await?;
     }
     let adds_folders = folders.all().len() > usize::from(layout.folders);
     if adds_folders && identity.founded && identity.format_level < SCALING_LEVEL {

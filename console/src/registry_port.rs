@@ -39,7 +39,7 @@ impl net::Service for Port {
         Box::pin(std::future::ready(Answer::Close { reason: "this port serves only HTTP" }))
     }
 
-    fn http(&self, _: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
         unreachable!("every path has a site")
     }
 

@@ -99,13 +99,7 @@ pub trait Service {
     }
 
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;
-
-    /// The same, with all that identifies the sender.
-    #[doc(hidden)]
-    fn http_as(&self, request: HttpRequest, _: Proofs) -> LocalFuture<HttpAnswer> {
-        self.http(request)
-    }
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer>;
 
     /// What answers the HTTP requests for this path, if [`Service::http`] does not.
     fn site(&self, _path: &str) -> Option<crate::http::site::Site> {

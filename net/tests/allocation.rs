@@ -73,7 +73,11 @@ impl Service for Refusing {
         Box::pin(async { Answer::Close { reason: "the test answers nothing" } })
     }
 
-    fn http(&self, _request: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(
+        &self,
+        _request: HttpRequest,
+        _: chronik_net::service::Proofs,
+    ) -> LocalFuture<HttpAnswer> {
         Box::pin(async { HttpAnswer::text(404, "") })
     }
 }

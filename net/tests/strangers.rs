@@ -78,7 +78,7 @@ impl Service for Empty {
         Box::pin(async { Answer::None })
     }
 
-    fn http(&self, _: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(&self, _: HttpRequest, _: chronik_net::service::Proofs) -> LocalFuture<HttpAnswer> {
         Box::pin(async { HttpAnswer::text(404, "") })
     }
 }
@@ -131,7 +131,9 @@ fn certificates() -> (Authorities, String) {
 }
 
 fn tls_listener(pem: &str, clients: &ClientAuth) -> Listener {
-    let acceptor = Acceptor::new(Keystore::parse(pem.as_bytes()).unwrap(), clients).unwrap();
+    let acceptor =
+        Acceptor::new(Keystore::parse(pem.as_bytes()).unwrap(), clients, &Default::default())
+            .unwrap();
     Listener { tls: Some(Reloadable::new(acceptor)), ..Listener::plaintext() }
 }
 

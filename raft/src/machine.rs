@@ -68,13 +68,8 @@ pub trait Machine {
     /// committed.
     fn truncated(&mut self, from: Index);
     /// Committed entries, in order and without gaps, each exactly once while the process runs. The
-    /// first one follows the checkpoint.
-    fn committed(&mut self, entries: Vec<Committed>);
-    /// As [`Machine::committed`], for a machine that leaves the list's memory to the caller.
-    #[doc(hidden)]
-    fn drain_committed(&mut self, entries: &mut Vec<Committed>) {
-        self.committed(std::mem::take(entries));
-    }
+    /// first one follows the checkpoint. The caller reuses the memory of the list.
+    fn committed(&mut self, entries: &mut Vec<Committed>);
     /// All entries up to `index` are durable on this replica.
     fn persisted(&mut self, index: Index);
     /// [`crate::Groups::received`] or [`crate::Groups::committed_elsewhere`] may have advanced.

@@ -128,10 +128,10 @@ impl Machine for Recorder {
 
     fn truncated(&mut self, _: Index) {}
 
-    fn committed(&mut self, entries: Vec<Committed>) {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
         self.unflushed.extend(entries.iter().cloned());
         let mut model = self.model.borrow_mut();
-        for entry in entries {
+        for entry in entries.drain(..) {
             let payload = match entry.payload {
                 Payload::Bytes(bytes) => Some(bytes),
                 Payload::Wal { .. } => {

@@ -107,9 +107,9 @@ impl Machine for Recorder {
         self.model.borrow_mut().violate(format!("group {} truncated from {from}", self.group));
     }
 
-    fn committed(&mut self, entries: Vec<Committed>) {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
         let mut model = self.model.borrow_mut();
-        for entry in entries {
+        for entry in entries.drain(..) {
             if entry.index > self.persisted && matches!(entry.payload, Payload::Bytes(_)) {
                 // The checks after a crash would find this too, but later.
                 model.violate(format!("group {}: {} is not durable", self.group, entry.index));
@@ -592,7 +592,7 @@ impl Machine for Knowing {
 
     fn truncated(&mut self, _: Index) {}
 
-    fn committed(&mut self, _: Vec<Committed>) {}
+    fn committed(&mut self, _: &mut Vec<Committed>) {}
 
     fn persisted(&mut self, _: Index) {}
 }
@@ -666,7 +666,8 @@ impl Outbound for Beside {
             let payloads: Vec<_> = payloads.collect();
             let frame = transport::encode(from.group, &message, &payloads).concat().into();
             let to = self.replicas.borrow()[message.to as usize - 1].clone();
-            let delivery = async move { to.receive(transport::decode(&frame).expect("our own")) };
+            let delivery =
+                async move { to.receive(transport::decode(&frame).expect("our own"), None) };
             self.shard.spawn(delivery).detach();
         }
     }

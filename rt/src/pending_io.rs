@@ -80,13 +80,9 @@ pub(crate) struct Guard(PendingIo, u64);
 
 impl PendingIo {
     /// Takes a sample. Returns the path of the oldest operation, and the number of earlier samples that saw it.
-    pub fn sample(&self) -> Option<(Rc<PathBuf>, u64)> {
-        self.sample_outside(&[])
-    }
-
-    /// The same, without the operations in and below these directories.
+    /// It leaves out the operations in and below these directories.
     #[doc(hidden)]
-    pub fn sample_outside(&self, ignored: &[PathBuf]) -> Option<(Rc<PathBuf>, u64)> {
+    pub fn sample(&self, ignored: &[PathBuf]) -> Option<(Rc<PathBuf>, u64)> {
         let sample = self.0.samples.replace(self.0.samples.get() + 1);
         self.0.disks.borrow().values().for_each(|disk| disk.look(sample + 1));
         let operations = self.0.operations.borrow();
@@ -235,13 +231,13 @@ mod tests {
         let disk = io.on(1);
         let [a, b, c] = ["a", "b", "c"].map(|name| Rc::new(PathBuf::from(name)));
         let (_removal, first) = (disk.begin_removal(&c), disk.begin(&a, Write));
-        assert_eq!((io.sample(), io.has_queued()), (Some((a.clone(), 0)), false));
+        assert_eq!((io.sample(&[]), io.has_queued()), (Some((a.clone(), 0)), false));
         let second = disk.begin(&b, Read);
-        assert_eq!((io.sample(), io.has_queued()), (Some((a, 1)), true));
+        assert_eq!((io.sample(&[]), io.has_queued()), (Some((a, 1)), true));
         drop(first);
-        assert_eq!(io.sample(), Some((b, 1)));
+        assert_eq!(io.sample(&[]), Some((b, 1)));
         drop(second);
-        assert_eq!((io.sample(), io.has_queued()), (Some((c, 0)), false));
+        assert_eq!((io.sample(&[]), io.has_queued()), (Some((c, 0)), false));
     }
 
     #[test]
@@ -253,7 +249,7 @@ mod tests {
             for _ in 0..HANGING_SAMPLES {
                 assert!(!own.hangs_below(&path));
                 end(other.on(device).begin(&path, access));
-                own.sample();
+                own.sample(&[]);
             }
             (own.hangs_below(&path), own.is_silent_below(&path))
         };
@@ -263,7 +259,7 @@ mod tests {
         assert_eq!(verdicts(Read, (1, Read), direct), (false, false));
         assert_eq!(verdicts(Write, (1, Read), direct), (true, false), "it is frozen");
         let queued = |it: Guard| {
-            (0..QUEUED_SAMPLES).for_each(|_| drop(it.0.sample()));
+            (0..QUEUED_SAMPLES).for_each(|_| drop(it.0.sample(&[])));
             it.transferred(true);
         };
         assert_eq!(verdicts(Write, (1, Read), queued), (false, false));

@@ -103,7 +103,11 @@ impl Replicas for Others {
         let partition = self.model.borrow().partitions.get(&of.replica.0).and_then(Weak::upgrade);
         Box::pin(async move {
             let log = partition.ok_or("its node is down")?.borrow().log().clone();
-            Ok(log.read_old(swaps, from, skip).await.unwrap().ok_or("its log has changed")?)
+            Ok(log
+                .read_old(swaps, from, skip, 1 << 20)
+                .await
+                .unwrap()
+                .ok_or("its log has changed")?)
         })
     }
 

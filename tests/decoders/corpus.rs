@@ -363,7 +363,7 @@ fn subscription() -> Vec<u8> {
 fn folder() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     async fn write(shard: Shard) -> Vec<(&'static str, &'static str, Vec<u8>)> {
         let data = shard.create_dir("/data").await.expect("a folder");
-        let layout = wal::layout::Layout::open(&shard, &data, 1).await.expect("a layout");
+        let layout = wal::layout::Layout::open(&shard, &(&data).into(), 1).await.expect("a layout");
         let node = Uuid::from_bytes(layout.node);
         bootstrap::Identity::load_or_create(&shard, &data, 1, node).await.expect("an identity");
         wal::probe::probe(&shard, &data).await.expect("a result");

@@ -77,7 +77,7 @@ impl Service for Locked {
         Box::pin(async { Answer::None })
     }
 
-    fn http(&self, _: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(&self, _: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
         panic!("HTTP reached the broker without a login")
     }
 }

@@ -67,7 +67,7 @@ fn reached(content: &[u8]) -> Vec<u8> {
 }
 
 async fn read_folder(shard: &Shard, data: &Dir) {
-    if let Ok(layout) = Layout::open(shard, data, 1).await {
+    if let Ok(layout) = Layout::open(shard, &data.into(), 1).await {
         let again = Layout::load(data).await.expect("what was read is read again");
         assert_eq!(again, Some(layout));
         let node = uuid::Uuid::from_bytes(layout.node);
@@ -157,7 +157,7 @@ struct Deaf;
 impl Machine for Deaf {
     fn leadership(&mut self, _: Leadership) {}
     fn truncated(&mut self, _: Index) {}
-    fn committed(&mut self, entries: Vec<Committed>) {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
         assert!(entries.windows(2).all(|pair| pair[0].index.next() == pair[1].index));
     }
     fn persisted(&mut self, _: Index) {}
@@ -306,7 +306,7 @@ impl Service for Echo {
         })
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
         Box::pin(async move { HttpAnswer::text(200, request.path + &request.query) })
     }
 }

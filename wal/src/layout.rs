@@ -128,12 +128,8 @@ impl Layout {
     /// Loads the layout, or creates the first one, durably. Remains of an interrupted change are
     /// removed, but only if the layout matches the folders. The number of shards is that of the
     /// data folder. If it differs from `shards`, call [`Self::change`].
-    pub async fn open(shard: &Shard, data: &Dir, shards: u16) -> Result<Layout, LayoutError> {
-        Layout::open_in(shard, &data.into(), shards).await
-    }
-
-    /// The same for all data folders. If there are more than the layout has, call [`Self::change_in`].
-    pub async fn open_in(
+    /// If there are more than the layout has, call [`Self::change`].
+    pub async fn open(
         shard: &Shard,
         folders: &Folders,
         shards: u16,
@@ -203,12 +199,7 @@ impl Layout {
 
     /// Checks that every shard has a log. Only for a node whose logs were all opened once; before
     /// that, some may not exist yet.
-    pub async fn require_logs(&self, data: &Dir) -> Result<(), LayoutError> {
-        self.require_logs_in(&data.into()).await
-    }
-
-    /// The same for all data folders.
-    pub async fn require_logs_in(&self, folders: &Folders) -> Result<(), LayoutError> {
+    pub async fn require_logs(&self, folders: &Folders) -> Result<(), LayoutError> {
         // The logs of a substitute are created by the start that settles it.
         if offline::is_unsettled(folders.first()).await? {
             return Ok(());
@@ -252,19 +243,8 @@ impl Layout {
     /// Copies all live records to the logs of the next generation, with `shards` shards. `place`
     /// returns the new shard of each owner. Returns the new layout. `options` are for a shard of
     /// the new generation.
+    /// The next generation uses [`Folders::next`].
     pub async fn change(
-        &self,
-        shard: &Shard,
-        data: &Dir,
-        shards: u16,
-        options: WalOptions,
-        place: impl Fn(Owner) -> ShardId,
-    ) -> Result<Layout, LayoutError> {
-        self.change_in(shard, &data.into(), shards, options, place).await
-    }
-
-    /// The same for all data folders. The next generation uses [`Folders::next`].
-    pub async fn change_in(
         &self,
         shard: &Shard,
         folders: &Folders,
@@ -305,7 +285,7 @@ impl Layout {
             let finished = import.finish().await;
             moved.and(finished).map_err(error)?;
         }
-        next.switch_in(folders).await?;
+        next.switch(folders).await?;
         Ok(next)
     }
 
@@ -318,11 +298,7 @@ impl Layout {
 
     /// Makes this generation the current one, and removes the others. Its logs must be durable. After
     /// an error, either generation may be the current one.
-    pub async fn switch(&self, data: &Dir) -> Result<(), LayoutError> {
-        self.switch_in(&data.into()).await
-    }
-
-    async fn switch_in(&self, folders: &Folders) -> Result<(), LayoutError> {
+    async fn switch(&self, folders: &Folders) -> Result<(), LayoutError> {
         folders.first().replace(LAYOUT_FILE, self.render().as_bytes()).await?;
         self.replace_others(folders).await
     }

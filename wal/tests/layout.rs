@@ -80,12 +80,15 @@ async fn node(shard: Shard, model: Rc<RefCell<Model>>) {
     let data = shard.create_dir("/data").await.expect("the folder can be made");
     loop {
         let wanted = model.borrow().shards;
-        let layout = Layout::open(&shard, &data, wanted).await.expect("a layout");
+        let layout = Layout::open(&shard, &(&data).into(), wanted).await.expect("a layout");
         let layout = if layout.shards == wanted {
             layout
         } else {
             let place = |owner| shard_of(owner, wanted);
-            layout.change(&shard, &data, wanted, settings(wanted), place).await.expect("a change")
+            layout
+                .change(&shard, &(&data).into(), wanted, settings(wanted), place)
+                .await
+                .expect("a change")
         };
         let wals = check(&shard, &data, &layout, &model).await;
         work(&wals, &model).await;
@@ -206,7 +209,7 @@ fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
             let written = Rc::clone(&told);
             async move {
                 let data = shard.create_dir("/data").await.expect("the folder can be made");
-                let layout = Layout::open(&shard, &data, 1).await.expect("a layout");
+                let layout = Layout::open(&shard, &(&data).into(), 1).await.expect("a layout");
                 let dir = layout.wal_dir(&data, ShardId(0)).await.expect("a folder");
                 dir.replace("file", b"durable").await.expect("it is written");
                 written.set(true);
@@ -228,33 +231,33 @@ fn a_folder_that_a_killed_process_made_is_there_after_a_power_cut() {
 fn an_old_layout_is_refused_and_nothing_is_removed() {
     rt::sim::run(1, |shard| async move {
         let data = shard.create_dir("/data").await.unwrap();
-        let first = Layout::open(&shard, &data, 1).await.unwrap();
+        let first = Layout::open(&shard, &(&data).into(), 1).await.unwrap();
         first.wal_dir(&data, ShardId(0)).await.unwrap();
         let old = data.read("layout").await.unwrap();
         let place = |_| ShardId(0);
-        let second = first.change(&shard, &data, 2, settings(2), place).await.unwrap();
-        assert!(second.require_logs(&data).await.is_ok());
+        let second = first.change(&shard, &(&data).into(), 2, settings(2), place).await.unwrap();
+        assert!(second.require_logs(&(&data).into()).await.is_ok());
         let current = data.read("layout").await.unwrap();
         data.replace("layout", &old).await.unwrap();
-        let refused = Layout::open(&shard, &data, 2).await.unwrap_err();
+        let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Old { named: 1, found: 2 }), "{refused}");
         // Without the copy, as in a folder from before there were any.
         let folder = data.open_subdir("wal").await.unwrap().open_subdir("2").await.unwrap();
         let copy = folder.read("layout").await.unwrap();
         assert_eq!(copy, current);
         folder.unlink("layout").await.unwrap();
-        let refused = Layout::open(&shard, &data, 2).await.unwrap_err();
+        let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Absent { named: 1, found: 2 }), "{refused}");
         // Also beside what is left of the generation that it names.
         folder.replace("layout", &copy).await.unwrap();
         first.wal_dir(&data, ShardId(0)).await.unwrap();
-        let refused = Layout::open(&shard, &data, 2).await.unwrap_err();
+        let refused = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(refused, LayoutError::Old { .. }), "{refused}");
         data.replace("layout", &copy).await.unwrap();
-        assert_eq!(Layout::open(&shard, &data, 2).await.unwrap(), second);
-        assert!(second.require_logs(&data).await.is_ok());
+        assert_eq!(Layout::open(&shard, &(&data).into(), 2).await.unwrap(), second);
+        assert!(second.require_logs(&(&data).into()).await.is_ok());
         folder.remove_subdir_all("1").await.unwrap();
-        let refused = second.require_logs(&data).await.unwrap_err();
+        let refused = second.require_logs(&(&data).into()).await.unwrap_err();
         assert!(matches!(refused, LayoutError::LogMissing { shard: 1, .. }), "{refused}");
     });
 }
@@ -263,7 +266,7 @@ fn an_old_layout_is_refused_and_nothing_is_removed() {
 fn a_damaged_log_keeps_its_shards_until_the_damage_is_dealt_with() {
     rt::sim::run(1, |shard| async move {
         let data = shard.create_dir("/data").await.unwrap();
-        let layout = Layout::open(&shard, &data, 1).await.unwrap();
+        let layout = Layout::open(&shard, &(&data).into(), 1).await.unwrap();
         let dir = layout.wal_dir(&data, ShardId(0)).await.unwrap();
         let open = || Wal::open(&shard, dir.clone(), settings(1), layout.identity(ShardId(0)));
         let (wal, _) = open().await.unwrap();
@@ -275,7 +278,8 @@ fn a_damaged_log_keeps_its_shards_until_the_damage_is_dealt_with() {
         let content = dir.read(&log).await.unwrap();
         let emptied = [&content[..4096], &vec![0; content.len() - 4096]].concat();
         dir.replace(&log, &emptied).await.unwrap();
-        let change = || layout.change(&shard, &data, 2, settings(2), |_| ShardId(0));
+        let directories = (&data).into();
+        let change = || layout.change(&shard, &directories, 2, settings(2), |_| ShardId(0));
         for settles in [false, true] {
             let refused = change().await.unwrap_err();
             assert!(matches!(refused, LayoutError::Lost { shard: 0, shards: 1, .. }), "{refused}");
@@ -294,17 +298,17 @@ fn a_damaged_log_keeps_its_shards_until_the_damage_is_dealt_with() {
 fn leftovers_go_and_a_lost_layout_is_noticed() {
     rt::sim::run(1, |shard| async move {
         let data = shard.create_dir("/data").await.unwrap();
-        let layout = Layout::open(&shard, &data, 2).await.unwrap();
+        let layout = Layout::open(&shard, &(&data).into(), 2).await.unwrap();
         assert_eq!((layout.generation, layout.shards), (1, 2));
         layout.wal_dir(&data, ShardId(0)).await.unwrap();
         let leftover = Layout { generation: 2, ..layout };
         leftover.wal_dir(&data, ShardId(0)).await.unwrap();
         // What the file says wins over what is asked for.
-        assert_eq!(Layout::open(&shard, &data, 5).await.unwrap(), layout);
+        assert_eq!(Layout::open(&shard, &(&data).into(), 5).await.unwrap(), layout);
         let wal = data.open_subdir("wal").await.unwrap();
         assert!(wal.exists("1").await.unwrap() && !wal.exists("2").await.unwrap());
         data.unlink("layout").await.unwrap();
-        let error = Layout::open(&shard, &data, 2).await.unwrap_err();
+        let error = Layout::open(&shard, &(&data).into(), 2).await.unwrap_err();
         assert!(matches!(error, LayoutError::Missing), "{error}");
     });
 }

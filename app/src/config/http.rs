@@ -85,7 +85,7 @@ pub(super) fn contradictions(config: &Config) -> Vec<String> {
             "console_url must be an http or https URL whose path has only letters, digits and \
              -._~ between its slashes\n  hint: write it like https://ops.example.com/kafka/",
         ),
-        Some(url) if shards::http::MONITORED.contains(&url.path.as_str()) => Some(
+        Some(url) if shards::http::is_monitored(&url.path) => Some(
             "console_url has the path of the metrics or of a health check\n  hint: choose another path",
         ),
         _ => None,

@@ -126,8 +126,7 @@ fn acceptor(
     move |loaded, _| {
         let clients = loaded.trusted.clone().map_or(ClientAuth::None, mode);
         let policy = policy.clone().revoking(&loaded.revocations);
-        Acceptor::with_policy(loaded.keystore.clone(), &clients, &policy)
-            .map_err(|it| it.to_string())
+        Acceptor::new(loaded.keystore.clone(), &clients, &policy).map_err(|it| it.to_string())
     }
 }
 
@@ -140,7 +139,7 @@ pub(super) fn node_tls(config: &Config, reloader: &mut Reloader) -> Opened<NodeT
     let opened = Port::open(RAFT_PORT.into(), stores, reloader, move |loaded, renewal| {
         let trusted = loaded.trusted.clone().expect("the Raft port has a truststore");
         let policy = Policy::default().revoking(&loaded.revocations);
-        let tls = NodeTls::with_policy(loaded.keystore.clone(), trusted, &names, &policy);
+        let tls = NodeTls::new(loaded.keystore.clone(), trusted, &names, &policy);
         let tls = tls.map_err(|error| error.to_string())?.with_mode(mode);
         if let Some(Renewal { keystore, in_use }) = renewal {
             let has_lost_issuer = loaded.accepts(keystore) && !loaded.accepts(&loaded.keystore);

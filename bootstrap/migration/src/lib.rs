@@ -85,7 +85,7 @@ async fn migrate(
             return Err(MigrationError::Unchanged(cause));
         }
     };
-    next.switch(data).await.map_err(|error| MigrationError::Unknown(error.into()))?;
+    next.switch(&data.into()).await.map_err(|error| MigrationError::Unknown(error.into()))?;
     let took = shard.now().saturating_since(began);
     tracing::info!(
         "migration: done after {took:.1?}; release 444127c cannot open the directory any more"

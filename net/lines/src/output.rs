@@ -58,19 +58,8 @@ pub struct Fetched {
 impl Printer {
     /// Prints the records from `place` on, at most `left` of them, and advances both. If the output
     /// fails, `place` stays where it was, so it never passes a record that was not written.
+    /// Text has the decoded keys and values instead of the bytes, and JSON beside.
     pub fn print(
-        &self,
-        topic: &str,
-        fetched: Fetched,
-        place: &mut Place,
-        left: &mut Option<u64>,
-        out: &mut dyn Write,
-    ) -> Result<Result<(), Enough>, Problem> {
-        self.print_decoded(topic, fetched, place, left, out, None)
-    }
-
-    /// The same with decoded keys and values. Text has them instead of the bytes, and JSON beside.
-    pub fn print_decoded(
         &self,
         topic: &str,
         fetched: Fetched,
@@ -252,7 +241,7 @@ mod tests {
         ) -> Result<Result<(), Enough>, Problem> {
             let style = Style::Text(Template::columns(self, false, false));
             let printer = Printer { style, is_terminal: false, period: Period::default() };
-            printer.print("", fetched, place, left, out)
+            printer.print("", fetched, place, left, out, None)
         }
     }
 
@@ -295,7 +284,8 @@ mod tests {
             let style = Style::Text(Template::parse("%o ").unwrap());
             let (mut place, mut out) = (Place { next: 0, end: None }, Vec::new());
             let printer = Printer { style, is_terminal: false, period };
-            let _ = printer.print("t", fetched(two_batches()), &mut place, &mut None, &mut out);
+            let _ =
+                printer.print("t", fetched(two_batches()), &mut place, &mut None, &mut out, None);
             (String::from_utf8(out).unwrap(), place.next)
         };
         assert_eq!(offsets(Period { from_ms: Some(8), until_ms: None }), ("11 13 ".into(), 14));

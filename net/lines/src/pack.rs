@@ -89,17 +89,8 @@ struct Entry<'a> {
 
 impl Packer<'_> {
     /// Takes the lines that are not yet written, up to a full batch or a bad line.
-    pub fn pack(&self, block: &Block, resume: &Resume) -> Round {
-        self.pack_encoded(block, resume, None)
-    }
-
-    /// The same with encoded keys and values. Their input is JSON, so a blank line is no record.
-    pub fn pack_encoded(
-        &self,
-        block: &Block,
-        resume: &Resume,
-        mut encode: Option<Encode<'_>>,
-    ) -> Round {
+    /// With an encoder the input is JSON, so a blank line is no record.
+    pub fn pack(&self, block: &Block, resume: &Resume, mut encode: Option<Encode<'_>>) -> Round {
         let mut round = Round { next_line: block.next_line(), ..Round::default() };
         let headers: Vec<_> = self.headers.iter().map(borrowed).collect();
         for (number, line) in block.lines_from(resume.line()) {
@@ -255,7 +246,7 @@ mod tests {
             needs_keys: false,
             begin,
         };
-        packer.pack(&splitter.take().unwrap(), resume)
+        packer.pack(&splitter.take().unwrap(), resume, None)
     }
 
     fn lines_for(partitions: &[i32]) -> String {

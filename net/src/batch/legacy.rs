@@ -13,7 +13,6 @@ use super::{Batch, COMPRESSION_MASK, LENGTH_PREFIX_BYTES, LOG_APPEND_TIME_BIT};
 use crate::reader::{Malformed, Reader};
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LegacyError {
     #[error("a message of format 0 or 1 is corrupt")]
     Corrupt,

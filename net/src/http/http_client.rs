@@ -55,11 +55,6 @@ pub async fn send(
     answered.unwrap_or_else(|_| Err(io::Error::other(format!("no response within {limit:?}"))))
 }
 
-/// Fetches a document from a server that the authorities of this machine vouch for, without a proxy.
-pub async fn fetch(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Bytes> {
-    super::document::fetch(shard, url, None, limit).await
-}
-
 /// Asks a server without TLS for a document.
 pub async fn get(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Answer> {
     let request = hyper::Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;

@@ -211,7 +211,7 @@ async fn answer(
         has_origin: head.headers.contains_key(header::ORIGIN),
         token: token(&head),
     };
-    activity.during(service.http_as(request, proofs)).await
+    activity.during(service.http(request, proofs)).await
 }
 
 async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response<Full<Bytes>> {

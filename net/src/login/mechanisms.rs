@@ -145,7 +145,7 @@ impl Login {
     async fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
         let sasl = self.sasl.clone();
         let issuer = sasl.issuer.as_ref().ok_or(Refused::Missing("issuer"))?;
-        let verify = |now_ms| issuer.verify_with_groups(token, now_ms, sasl.users.groups_claim());
+        let verify = |now_ms| issuer.verify(token, now_ms, sasl.users.groups_claim());
         let mut verified = verify(self.shard.wall_ms());
         if verified.as_ref().is_err_and(|reason| reason == Issuer::UNKNOWN_KEY) {
             // Java's clients do not try again after a refusal.

@@ -88,7 +88,11 @@ impl Service for RecorderService {
         })
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(
+        &self,
+        request: HttpRequest,
+        _: chronik_net::service::Proofs,
+    ) -> LocalFuture<HttpAnswer> {
         Box::pin(async move {
             let HttpRequest { method, path, query, body, .. } = request;
             HttpAnswer::text(200, format!("{method} {path} {query} {}", body.len()))

@@ -126,7 +126,7 @@ impl Call {
             Call::Leadership(leadership) => machine.leadership(leadership),
             Call::Truncated(from) => machine.truncated(from),
             Call::Committed(mut entries) => {
-                machine.drain_committed(&mut entries);
+                machine.committed(&mut entries);
                 spares::COMMITTED.with(|spares| spares.keep(entries));
             }
             Call::Persisted(index) => machine.persisted(index),

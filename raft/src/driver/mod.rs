@@ -351,12 +351,8 @@ impl Driver {
     /// Handles a message from another node. The transport has checked its form; this checks that it
     /// is addressed to the replica on this node. Gives the replica if the message proves that it has forgotten what
     /// it had acknowledged: it must be fenced.
-    pub fn receive(&mut self, incoming: Incoming) -> Option<(Owner, Damage)> {
-        self.receive_summed(incoming, None)
-    }
-
-    /// The same if the transport knows the CRC-32C of all payloads in a row, which saves reading them.
-    pub(crate) fn receive_summed(
+    /// The CRC-32C of all payloads in a row, if the transport knows it, saves reading them.
+    pub fn receive(
         &mut self,
         incoming: Incoming,
         payloads_crc: Option<u32>,

@@ -34,12 +34,6 @@ impl Groups {
         self.inner.driver.borrow().standing(group)
     }
 
-    /// See [`crate::driver::Driver::limit_reads`].
-    pub fn limit_reads(&self, groups: BTreeSet<GroupId>, bytes: u64) {
-        self.inner.driver.borrow_mut().limit_reads(groups, bytes);
-        self.wake();
-    }
-
     /// The same for one of several budgets; key 0 is that of [`Groups::limit_reads`]. A group reads only while all of
     /// its budgets have bytes left.
     pub fn limit_reads_of(&self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {

@@ -22,20 +22,16 @@ pub type AcceptsRecords = Box<dyn Fn(GroupId, bool) -> bool>;
 impl Groups {
     /// Handles a message from another node. Records for which there is no room are dropped, as if the
     /// message was lost: the leader sends them again. So are corrupt ones. Everything else is always accepted.
-    pub fn receive(&self, incoming: Incoming) {
-        self.receive_summed(incoming, None);
-    }
-
-    /// The same if the transport knows the CRC-32C of all payloads in a row, which saves reading them.
+    /// The CRC-32C of all payloads in a row, if the transport knows it, saves reading them.
     #[doc(hidden)]
-    pub fn receive_summed(&self, mut incoming: Incoming, payloads_crc: Option<u32>) {
+    pub fn receive(&self, mut incoming: Incoming, payloads_crc: Option<u32>) {
         self.inner.drop_unaccepted(&mut incoming);
         let is_oversized = self.inner.driver.borrow().is_oversized(&incoming);
         if is_oversized {
             self.inner.write();
         }
         if self.inner.failed.borrow().is_none() && self.inner.has_room_for(&incoming) {
-            let lost = self.inner.driver.borrow_mut().receive_summed(incoming, payloads_crc);
+            let lost = self.inner.driver.borrow_mut().receive(incoming, payloads_crc);
             self.reread_refused();
             if is_oversized
                 || (lost.is_none() && self.inner.driver.borrow().ready_count() >= READY_MAX)

@@ -276,8 +276,8 @@ impl Machine for Recorder {
         self.trace.push(format!("truncated from {from}"));
     }
 
-    fn committed(&mut self, entries: Vec<Committed>) {
-        for entry in entries {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
+        for entry in entries.drain(..) {
             let last = self.committed.last().map(|last| last.index);
             let expected = last.or(self.installed.map(|(index, _)| index)).map(Index::next);
             assert!(expected.is_none_or(|expected| expected == entry.index), "{entry:?}");
@@ -561,7 +561,7 @@ impl Net {
             panic!("our own frame is refused: {error}\n{}", tail.join("\n"))
         });
         if let Some(node) = self.nodes.get_mut(&route.to.0) {
-            node.driver.receive(incoming);
+            node.driver.receive(incoming, None);
         }
         true
     }

@@ -52,7 +52,7 @@ fn message(kind: MessageType, from: u64, to: u64) -> Message {
 fn receive(net: &mut Net, message: Message) {
     let payloads = vec![Bytes::new(); message.entries.len()];
     let to = message.to;
-    net.node(to).driver.receive(Incoming { group: GROUP, message, payloads });
+    net.node(to).driver.receive(Incoming { group: GROUP, message, payloads }, None);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn append(
     let sent = message(MessageType::MsgAppend, leader, 2);
     let message = Message { term, index: index - 1, log_term: 6, entries: vec![entry], ..sent };
     let payloads = vec![Bytes::from_static(payload)];
-    net.node(2).driver.receive(Incoming { group: GROUP, message, payloads });
+    net.node(2).driver.receive(Incoming { group: GROUP, message, payloads }, None);
     net.turn(2);
 }
 
@@ -322,7 +322,7 @@ fn messages_with_an_index_beyond_the_log_are_refused() {
 fn messages_for_another_replica_are_dropped() {
     let mut net = three_voters();
     let other = Message { term: 99, ..message(MessageType::MsgHeartbeat, 1, 77) };
-    net.node(2).driver.receive(Incoming { group: GROUP, message: other, payloads: vec![] });
+    net.node(2).driver.receive(Incoming { group: GROUP, message: other, payloads: vec![] }, None);
     net.settle();
     assert_eq!(net.node(2).driver.status(GROUP).expect("the group").term, Term(6));
 }
@@ -361,7 +361,7 @@ fn a_fenced_replica_takes_no_part() {
     fresh.node(1).driver.campaign(GROUP);
     let vote =
         Message { term: 9, index: 99, log_term: 9, ..message(MessageType::MsgRequestVote, 1, 2) };
-    fresh.node(1).driver.receive(Incoming { group: GROUP, message: vote, payloads: vec![] });
+    fresh.node(1).driver.receive(Incoming { group: GROUP, message: vote, payloads: vec![] }, None);
     fresh.settle();
     assert!(fresh.links.is_empty() && fresh.trace.is_empty(), "{:?}", fresh.trace);
     let payload = [Bytes::from_static(b"x")];

@@ -99,7 +99,7 @@ pub async fn listen(shard: Shard, groups: Groups) {
                         break;
                     }
                     let frame = buffer.split_to(length).freeze();
-                    groups.receive(transport::decode(&frame).expect("a peer's frame"));
+                    groups.receive(transport::decode(&frame).expect("a peer's frame"), None);
                 }
                 buffer.reserve(64 << 10);
             }

@@ -108,13 +108,9 @@ impl Issuer {
 
     /// Takes the client's first message. Returns the user and the time for which the token is still
     /// valid, or the reason for the log.
-    pub fn verify(&self, message: &[u8], now_ms: i64) -> Result<(String, Duration), String> {
-        self.verify_with_groups(message, now_ms, None).map(|(user, left, _)| (user, left))
-    }
-
     /// Also returns the groups in a [`GroupsClaim`], if the token has that.
     #[doc(hidden)]
-    pub fn verify_with_groups(
+    pub fn verify(
         &self,
         message: &[u8],
         now_ms: i64,
@@ -294,7 +290,7 @@ mod tests {
             let text = parts.map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
             let signed = BASE64.encode(&sign(text.as_bytes()));
             let message = format!("n,a=al,\x01auth=Bearer {text}.{signed}\x01\x01");
-            issuer.verify(message.as_bytes(), 1_000_000)
+            issuer.verify(message.as_bytes(), 1_000_000, None).map(|(user, left, _)| (user, left))
         };
         assert_eq!(verify("iat", json!(1020), &sign), Ok(("al".into(), Duration::from_secs(130))));
         assert!(verify("kid", json!(null), &sign).is_ok());

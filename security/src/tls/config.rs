@@ -129,16 +129,8 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    pub fn new(keystore: Keystore, clients: &ClientAuth) -> io::Result<Acceptor> {
-        Acceptor::with_policy(keystore, clients, &Policy::default())
-    }
-
     #[doc(hidden)]
-    pub fn with_policy(
-        keystore: Keystore,
-        clients: &ClientAuth,
-        policy: &Policy,
-    ) -> io::Result<Acceptor> {
+    pub fn new(keystore: Keystore, clients: &ClientAuth, policy: &Policy) -> io::Result<Acceptor> {
         let trusted = match clients {
             ClientAuth::None => None,
             ClientAuth::Requested(it) | ClientAuth::Required(it) => Some(it),

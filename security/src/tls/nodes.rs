@@ -67,13 +67,9 @@ pub struct NodeTls {
 }
 
 impl NodeTls {
-    pub fn new(own: Keystore, trusted: Authorities, name: &str) -> io::Result<NodeTls> {
-        NodeTls::with_policy(own, trusted, &[name.to_owned()], &Policy::default())
-    }
-
     /// Without `names`, those of its own certificate are accepted.
     #[doc(hidden)]
-    pub fn with_policy(
+    pub fn new(
         own: Keystore,
         trusted: Authorities,
         names: &[String],
@@ -84,7 +80,7 @@ impl NodeTls {
             _ => names.iter().map(|name| name.to_ascii_lowercase()).collect(),
         };
         let trust = Trust::of_nodes(&trusted, &own, &policy.revocations)?;
-        let acceptor = Acceptor::with_policy(own, &ClientAuth::Required(trusted), policy)?;
+        let acceptor = Acceptor::new(own, &ClientAuth::Required(trusted), policy)?;
         let tls = NodeTls { acceptor, trust, names, mode: NodeMode::Required };
         tls.check_name(tls.acceptor.keystore.certificate())?;
         Ok(tls)
@@ -112,11 +108,7 @@ impl NodeTls {
         self.of_node(connected.map_err(explain_lack_of_tls)?)
     }
 
-    pub async fn accept(&self, stream: rt::Stream) -> io::Result<Transport> {
-        self.accept_after(stream, BytesMut::new()).await
-    }
-
-    /// The same if the caller has read the first bytes already.
+    /// The caller may have read the first bytes already.
     #[doc(hidden)]
     pub async fn accept_after(&self, stream: rt::Stream, first: BytesMut) -> io::Result<Transport> {
         self.of_node(Transport::accept_after(stream, &self.acceptor, first).await?)

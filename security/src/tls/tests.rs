@@ -32,7 +32,8 @@ async fn dial(
 /// The server and the client.
 async fn pair(shard: &rt::Shard) -> (Transport, Transport) {
     let ours = authority();
-    let acceptor = Acceptor::new(keystore(&ours, Role::Node), &ClientAuth::None).unwrap();
+    let acceptor =
+        Acceptor::new(keystore(&ours, Role::Node), &ClientAuth::None, &Default::default()).unwrap();
     let (socket, client) = dial(shard, Trust::new(&trusted(&ours), None).unwrap()).await;
     (Transport::accept(socket, &acceptor).await.unwrap(), client.await.unwrap())
 }
@@ -50,7 +51,13 @@ fn only_a_current_node_certificate_of_the_authority_makes_a_node() {
     rt::sim::run(1, |shard| async move {
         let ours = authority();
         let past = Authority::of_key(&ours.key_pem(), Duration::from_secs(1 << 30)).unwrap();
-        let node = NodeTls::new(keystore(&ours, Role::Node), trusted(&ours), NODE_NAME).unwrap();
+        let node = NodeTls::new(
+            keystore(&ours, Role::Node),
+            trusted(&ours),
+            &[NODE_NAME.into()],
+            &Default::default(),
+        )
+        .unwrap();
         for (shown, expected) in [
             (Some(keystore(&ours, Role::Node)), "accepted"),
             (None, "no certificate"),
@@ -60,8 +67,11 @@ fn only_a_current_node_certificate_of_the_authority_makes_a_node() {
         ] {
             let (socket, _client) =
                 dial(&shard, Trust::new(&trusted(&ours), shown.as_ref()).unwrap()).await;
-            let outcome =
-                node.accept(socket).await.err().map_or("accepted".into(), |it| explain(&it));
+            let outcome = node
+                .accept_after(socket, Default::default())
+                .await
+                .err()
+                .map_or("accepted".into(), |it| explain(&it));
             assert!(outcome.contains(expected), "{outcome}");
         }
     });

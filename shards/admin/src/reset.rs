@@ -24,17 +24,8 @@ pub struct Planned {
 }
 
 /// In the order of the partitions' numbers. `committed` are the group's offsets in this topic.
-pub async fn plan<C: Cluster>(
-    cluster: &C,
-    (topic, partitions): (&str, &[i32]),
-    committed: &Offsets,
-    target: Target,
-) -> Result<Vec<Planned>, C::Error> {
-    Ok(plan_with_warnings(cluster, (topic, partitions), committed, target).await?.0)
-}
-
 #[doc(hidden)]
-pub async fn plan_with_warnings<C: Cluster>(
+pub async fn plan<C: Cluster>(
     cluster: &C,
     (topic, partitions): (&str, &[i32]),
     committed: &Offsets,

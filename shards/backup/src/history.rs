@@ -179,18 +179,8 @@ fn summary_in(start: &[u8], number: u64) -> Result<(Summary, u64), FormatError> 
 /// `oldest`. A claim has only what `changes` lists.
 ///
 /// After [`Error::Taken`] or [`Error::Missing`], `before` was not the newest catalog.
+/// `announce` gets the catalog before its point is written, and can prevent that.
 pub async fn append(
-    store: &Store,
-    before: &Catalog,
-    summary: Summary,
-    changes: Changes,
-    wants_full: bool,
-) -> Result<Catalog, Error> {
-    append_announced(store, before, (summary, changes), wants_full, async |_| Ok(())).await
-}
-
-/// The same, but `announce` gets the catalog before its point is written, and can prevent that.
-pub async fn append_announced(
     store: &Store,
     before: &Catalog,
     (mut summary, changes): (Summary, Changes),

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// `GET /links/status`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AllLinks {
     pub links: Vec<LinkStatus>,
     /// After a deletion: the problems that the link still had.
@@ -15,7 +14,6 @@ pub struct AllLinks {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LinkStatus {
     pub name: String,
     pub source_cluster_id: String,
@@ -38,14 +36,12 @@ pub struct LinkStatus {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Filter {
     pub include: String,
     pub exclude: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MirrorStatus {
     pub topic: String,
     /// `adopting`, `refused`, `following`, `paused`, `stopped`, `diverged`, `promoting` or `promoted`.
@@ -65,7 +61,6 @@ pub struct MirrorStatus {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     pub partition: i32,
     /// Up to where it is copied.
@@ -77,14 +72,12 @@ pub struct PartitionStatus {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Skipped {
     pub topic: String,
     pub reason: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GroupStatus {
     pub group: String,
     /// `active` in the source, `behind` (an offset was lowered or is pending), `incomplete`, `can_move`,
@@ -105,7 +98,6 @@ pub struct GroupStatus {
 
 /// `POST /links/create`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Plan {
     pub source_cluster_id: String,
     /// The topics that become mirrors.
@@ -126,7 +118,6 @@ pub struct Plan {
 
 /// `POST /links/promote`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Promotion {
     /// Why the request must be repeated. None when all of its topics take writes.
     pub waiting: Option<String>,

@@ -1,6 +1,6 @@
 //! What the tasks that visit all replicas of a shard must know about each disk.
 //!
-//! A disk is a place in the list of [`LogContext::on_disks`]. Nothing here does I/O, so a hanging disk
+//! A disk is a place in the list of [`LogContext::new`]. Nothing here does I/O, so a hanging disk
 //! delays no caller. Belongs to one shard.
 
 use std::sync::Arc;

@@ -113,18 +113,8 @@ pub(super) struct DirtyList {
 }
 
 impl LogContext {
-    /// `topics` is the node's folder of topics, which all shards share.
-    pub fn new(shard: Shard, topics: Dir, reader: Reader, options: LogOptions) -> Rc<Self> {
-        LogContext::on_disks(shard, vec![topics], reader, options)
-    }
-
-    /// The same with the folder of topics of each data folder.
-    pub fn on_disks(
-        shard: Shard,
-        topics: Vec<Dir>,
-        reader: Reader,
-        options: LogOptions,
-    ) -> Rc<Self> {
+    /// `topics` has the directory of topics of each data directory, which all shards share.
+    pub fn new(shard: Shard, topics: Vec<Dir>, reader: Reader, options: LogOptions) -> Rc<Self> {
         let tail_bytes = options.cache_bytes.min(TAIL_MAX_BYTES);
         // Reads of segments need some chunks even if the tail takes the whole budget.
         let chunk_bytes = (options.cache_bytes - tail_bytes).max(tail_bytes / 4);
@@ -183,7 +173,7 @@ impl LogContext {
         self.files.disks.pinned.borrow().contains(&owner)
     }
 
-    /// The place in the list of [`Self::on_disks`] of the folder that has a partition. `None` if it has no files yet.
+    /// The place in the list of [`Self::new`] of the folder that has a partition. `None` if it has no files yet.
     pub async fn disk_of(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
         Ok(self.files.disks.find(identity).await?.map(|home| home.disk))
     }

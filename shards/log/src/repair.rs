@@ -73,14 +73,9 @@ pub struct UnsealedBatch {
 
 impl LogContext {
     /// For a repair: nothing is read back from the write-ahead log.
-    pub fn stopped(shard: &Shard, topics: Dir) -> Rc<LogContext> {
-        LogContext::stopped_on_disks(shard, vec![topics])
-    }
-
-    /// The same with the folder of topics of each data folder.
-    pub fn stopped_on_disks(shard: &Shard, topics: Vec<Dir>) -> Rc<LogContext> {
+    pub fn stopped(shard: &Shard, topics: Vec<Dir>) -> Rc<LogContext> {
         let options = LogOptions { open_files_max: 16, ..LogOptions::default() };
-        LogContext::on_disks(shard.clone(), topics, Rc::new(NoLog), options)
+        LogContext::new(shard.clone(), topics, Rc::new(NoLog), options)
     }
 }
 

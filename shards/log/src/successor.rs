@@ -84,17 +84,8 @@ impl PartitionLog {
 
     /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
     /// `skip` bytes. `None` if the log has changed since it had this number of swaps.
+    /// It returns about `max_bytes`.
     pub async fn read_old(
-        &self,
-        swaps: u64,
-        from: Offset,
-        skip: usize,
-    ) -> Result<Option<Bytes>, ReadError> {
-        self.read_old_up_to(swaps, from, skip, PIECE_BYTES).await
-    }
-
-    /// The same with about `max_bytes` instead of [`PIECE_BYTES`].
-    pub async fn read_old_up_to(
         &self,
         swaps: u64,
         from: Offset,

@@ -205,7 +205,7 @@ impl Bench {
         let topics = shard.create_dir(folder).await.expect("the folder of topics");
         let wal = Rc::new(FakeWal(Rc::clone(&durable), shard.clone()));
         let reader: Rc<dyn EntryReader> = wal.clone();
-        let context = LogContext::new(shard, topics, reader, options);
+        let context = LogContext::new(shard, vec![topics], reader, options);
         let flusher = Flusher::new(&context, wal);
         Bench { context, durable, flusher }
     }

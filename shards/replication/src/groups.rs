@@ -8,12 +8,8 @@ use wal::{GroupId, Index, Owner, ReplicaId, Term};
 use crate::handlers::{LocalFuture, RaftGroups};
 
 impl RaftGroups for Groups {
-    fn receive(&self, message: Incoming) {
-        Groups::receive(self, message);
-    }
-
-    fn receive_summed(&self, message: Incoming, payloads_crc: u32) {
-        Groups::receive_summed(self, message, Some(payloads_crc));
+    fn receive(&self, message: Incoming, payloads_crc: Option<u32>) {
+        Groups::receive(self, message, payloads_crc);
     }
 
     fn read_payload(&self, owner: Owner, index: Index, term: Term) -> LocalFuture<Option<Bytes>> {

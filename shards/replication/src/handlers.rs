@@ -74,14 +74,8 @@ pub trait Handlers {
 
 /// The Raft groups of a shard.
 pub trait RaftGroups {
-    /// A message from another node.
-    fn receive(&self, message: Incoming);
-
-    /// The same, with the CRC-32C of all its payloads in a row.
-    #[doc(hidden)]
-    fn receive_summed(&self, message: Incoming, _payloads_crc: u32) {
-        self.receive(message);
-    }
+    /// A message from another node. The CRC-32C of all its payloads in a row, if known, saves reading them.
+    fn receive(&self, message: Incoming, payloads_crc: Option<u32>);
 
     /// Reads the payload of the entry with this index and term, which is part of a message. `None` if
     /// this replica does not have it any more: then the message is not sent.

@@ -275,10 +275,8 @@ impl Inner {
         let is_summed = |it: &&Verified| {
             messages.is_empty() && payload_bytes >= SUMMED_MIN_BYTES.max(it.0.len() * 3 / 4)
         };
-        match frame.filter(is_summed) {
-            Some(frame) => member.raft.receive_summed(incoming, frame.tail_crc(payload_bytes)),
-            None => member.raft.receive(incoming),
-        }
+        let payloads_crc = frame.filter(is_summed).map(|frame| frame.tail_crc(payload_bytes));
+        member.raft.receive(incoming, payloads_crc);
         Ok(())
     }
 

@@ -68,20 +68,10 @@ pub trait Admin {
     /// After `timeout` the outcome is unknown: the command may still take place.
     fn submit(
         &self,
+        origin: Origin,
         command: Command,
         timeout: Duration,
     ) -> impl Future<Output = Result<Outcome, SubmitError>>;
-
-    /// As [`Admin::submit`], for a change that may have another origin than a request.
-    #[doc(hidden)]
-    fn submit_for(
-        &self,
-        _origin: Origin,
-        command: Command,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Outcome, SubmitError>> {
-        self.submit(command, timeout)
-    }
 
     /// A share group is about to get a delay, which must not apply to the records that it has already.
     #[doc(hidden)]
@@ -109,7 +99,7 @@ pub trait Admin {
         let command = (!only_check).then_some(Command::SetFormatLevel { level });
         async move {
             let Some(command) = command else { return Ok(()) };
-            self.submit(command, SUBMIT_TIMEOUT).await.map(drop)
+            self.submit(Origin::Request, command, SUBMIT_TIMEOUT).await.map(drop)
         }
     }
 

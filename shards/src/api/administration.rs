@@ -48,9 +48,9 @@ pub(crate) async fn answer_of_administration<A: Admin>(
     use RequestKind as Q;
     use ResponseKind as R;
     Ok(match body {
-        Q::CreateTopics(q) => {
-            R::CreateTopics(topics::create_topics::handle(admin, version, q).await)
-        }
+        Q::CreateTopics(q) => R::CreateTopics(
+            topics::create_topics::handle(admin, super::audit::Origin::Request, version, q).await,
+        ),
         Q::DeleteTopics(q) => {
             R::DeleteTopics(topics::delete_topics::handle(admin, version, q).await)
         }
@@ -61,9 +61,9 @@ pub(crate) async fn answer_of_administration<A: Admin>(
         Q::IncrementalAlterConfigs(q) => {
             R::IncrementalAlterConfigs(configs::incremental_alter_configs::handle(admin, q).await)
         }
-        Q::ListConfigResources(q) => R::ListConfigResources(
-            configs::list_config_resources::in_steps(admin, version, &q).await,
-        ),
+        Q::ListConfigResources(q) => {
+            R::ListConfigResources(configs::list_config_resources::handle(admin, version, &q).await)
+        }
         Q::DescribeQuorum(q) => {
             R::DescribeQuorum(cluster::describe_quorum::handle(admin, context, version, q).await)
         }

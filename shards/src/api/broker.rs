@@ -84,11 +84,7 @@ impl Admin for Broker {
         Broker::image(self)
     }
 
-    async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
-        Admin::submit_for(self, Origin::Request, command, timeout).await
-    }
-
-    async fn submit_for(
+    async fn submit(
         &self,
         origin: Origin,
         command: Command,
@@ -184,7 +180,7 @@ impl Admin for Broker {
     }
 
     async fn raise_format_level(&self, level: u16, only_check: bool) -> Result<(), SubmitError> {
-        Broker::raise_format_level(self, level, only_check).await
+        Broker::raise_format_level(self, Origin::Request, level, only_check).await
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

@@ -13,15 +13,6 @@ use super::errors::Refusal;
 /// reason.
 pub(super) async fn submit<'a, A: Admin, T: Clone + 'a>(
     admin: &A,
-    planned: impl Iterator<Item = &'a mut Result<T, Refusal>>,
-    timeout: Duration,
-    command: impl FnOnce(Vec<T>) -> Command,
-) {
-    submit_for(admin, Origin::Request, planned, timeout, command).await
-}
-
-pub(super) async fn submit_for<'a, A: Admin, T: Clone + 'a>(
-    admin: &A,
     origin: Origin,
     planned: impl Iterator<Item = &'a mut Result<T, Refusal>>,
     timeout: Duration,
@@ -32,7 +23,7 @@ pub(super) async fn submit_for<'a, A: Admin, T: Clone + 'a>(
     if items.is_empty() {
         return;
     }
-    let outcome = admin.submit_for(origin, command(items), timeout).await;
+    let outcome = admin.submit(origin, command(items), timeout).await;
     let results: Vec<Result<(), Refusal>> = match outcome {
         Ok(Outcome::Each(results)) => {
             results.into_iter().map(|result| result.map_err(Refusal::from)).collect()

@@ -140,7 +140,7 @@ pub async fn answer_of_groups<G: Groups>(
         Q::Heartbeat(q) => R::Heartbeat(groups::heartbeat::handle(broker, q).await),
         Q::LeaveGroup(q) => R::LeaveGroup(groups::leave_group::handle(broker, version, q).await),
         Q::OffsetCommit(q) => R::OffsetCommit(
-            groups::offset_commit::handle_as(broker, broker.holder(context), version, q).await,
+            groups::offset_commit::handle(broker, broker.holder(context), version, q).await,
         ),
         Q::OffsetFetch(q) => R::OffsetFetch(groups::offset_fetch::handle(broker, version, q).await),
         Q::OffsetDelete(q) => R::OffsetDelete(groups::offset_delete::handle(broker, q).await),
@@ -165,7 +165,7 @@ async fn answer_of_transactions(
     use ResponseKind as R;
     Ok(match body {
         Q::InitProducerId(q) => R::InitProducerId(
-            init_producer_id::handle_as(broker, context.principal(), version, q).await,
+            init_producer_id::handle(broker, context.principal(), version, q).await,
         ),
         Q::AddPartitionsToTxn(q) => {
             R::AddPartitionsToTxn(add_partitions_to_txn::handle(broker, version, q).await)
@@ -174,7 +174,7 @@ async fn answer_of_transactions(
             R::AddOffsetsToTxn(add_offsets_to_txn::handle(broker, version, q).await)
         }
         Q::TxnOffsetCommit(q) => R::TxnOffsetCommit(
-            txn_offset_commit::handle_as(broker, broker.holder(context), version, q).await,
+            txn_offset_commit::handle(broker, broker.holder(context), version, q).await,
         ),
         Q::EndTxn(q) => R::EndTxn(end_txn::handle(broker, version, q).await),
         Q::WriteTxnMarkers(q) => R::WriteTxnMarkers(write_txn_markers::handle(broker, q).await),
@@ -199,7 +199,7 @@ pub async fn answer_of_metadata<A: Admin>(
         Q::ApiVersions(q) => R::ApiVersions(cluster::api_versions::handle(admin, version, &q)),
         Q::Metadata(q) => R::Metadata(topics::metadata::handle(admin, context, version, q).await),
         Q::DescribeConfigs(q) => {
-            R::DescribeConfigs(configs::describe_configs::in_steps(admin, version, &q).await)
+            R::DescribeConfigs(configs::describe_configs::handle(admin, version, &q).await)
         }
         Q::DescribeCluster(q) => {
             R::DescribeCluster(cluster::describe_cluster::handle(admin, context, version, &q))

@@ -142,7 +142,7 @@ fn validated(
         };
     }
     let checked = match target {
-        Target::Topic { set, brokers } => topic::validate_on(&whole, set, brokers)?,
+        Target::Topic { set, brokers } => topic::validate(&whole, set, brokers)?,
         Target::Broker { set, brokers } => {
             let checked = broker::validate(&whole, true)?;
             balancing::check_level(&checked, set, brokers.format_level())?;

@@ -150,8 +150,7 @@ mod tests {
     /// Empty if the change is accepted.
     fn refusal(has_bucket: bool, level: u16, before: &str, after: &str) -> String {
         let (before, after) = (configs(before), configs(after));
-        let checked =
-            on_broker(has_bucket, level, |view| topic::validate_on(&after, &before, view));
+        let checked = on_broker(has_bucket, level, |view| topic::validate(&after, &before, view));
         checked.err().map(|error| error.to_string()).unwrap_or_default()
     }
 

@@ -141,7 +141,7 @@ mod tests {
         state.apply(Command::SetFormatLevel { level }, 0).unwrap();
         let image = state.image();
         let view = BrokerView::new(&settings, &image);
-        let checked = topic::validate_on(&configs(after), &configs(before), &view);
+        let checked = topic::validate(&configs(after), &configs(before), &view);
         checked.err().map(|error| error.to_string()).unwrap_or_default()
     }
 

@@ -40,7 +40,12 @@ fn image(own: &[(&str, &str)], all: &[(&str, &str)]) -> Arc<Image> {
 }
 
 fn refused(name: &str, value: &str) -> String {
-    topic::validate(&configs(&[(name, value)])).unwrap_err().to_string()
+    validate(&configs(&[(name, value)])).unwrap_err().to_string()
+}
+
+fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
+    let (settings, image) = (Settings::new(NodeId(0)), Image::empty());
+    topic::validate(configs, &Configs::new(), &BrokerView::new(&settings, &image))
 }
 
 #[test]
@@ -155,11 +160,11 @@ fn bad_topic_values_are_refused_in_kafkas_words() {
     );
     let lags = configs(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]);
     assert_eq!(
-        topic::validate(&lags).unwrap_err().to_string(),
+        validate(&lags).unwrap_err().to_string(),
         "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)"
     );
     let unknown_first = configs(&[("min.compaction.lag.ms", "x"), ("zzz", "5")]);
-    let error = topic::validate(&unknown_first).unwrap_err();
+    let error = validate(&unknown_first).unwrap_err();
     assert_eq!(error.to_string(), "Unknown topic config name: zzz");
 }
 
@@ -182,7 +187,7 @@ fn good_topic_values_are_kept_in_canonical_form() {
         ("segment.index.bytes", "4", "4"),
     ];
     for (name, value, kept) in cases {
-        assert_eq!(topic::validate(&configs(&[(name, value)])).unwrap()[name], kept, "{name}");
+        assert_eq!(validate(&configs(&[(name, value)])).unwrap()[name], kept, "{name}");
     }
 }
 

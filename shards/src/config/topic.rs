@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use log::CompactionConfig;
 use metadata::balancing::TOPIC_KEY;
-use metadata::{Configs, Image, NodeId};
+use metadata::Configs;
 
 use super::balancing;
 use super::bucket::{self, Tiering};
@@ -15,7 +15,7 @@ use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
-use super::{leader_racks, schema_rules, spare_replicas, topic_rules, Settings};
+use super::{leader_racks, schema_rules, spare_replicas, topic_rules};
 
 /// A mirror has the effective values of its source, whose defaults may differ. The other keys concern the cluster.
 pub const MIRRORED_KEYS: [&str; 14] = [
@@ -134,7 +134,7 @@ fn key(name: &str) -> Option<&'static TopicKey> {
 
 /// Checks all configurations of a topic together and returns their canonical texts. `before` are those that it has had
 /// so far.
-pub fn validate_on(
+pub fn validate(
     configs: &Configs,
     before: &Configs,
     brokers: &BrokerView<'_>,
@@ -145,12 +145,6 @@ pub fn validate_on(
     topic_rules::check_level(&checked, before, brokers.format_level())?;
     schema_rules::check(&checked, before, brokers)?;
     bucket::check(&checked, before, brokers).map(|()| checked)
-}
-
-/// The same for a new topic on a broker without a bucket.
-pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
-    let (settings, image) = (Settings::new(NodeId(0)), Image::empty());
-    validate_on(configs, &Configs::new(), &BrokerView::new(&settings, &image))
 }
 
 /// Unknown names are reported before bad values, as Kafka does.

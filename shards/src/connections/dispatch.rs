@@ -60,12 +60,8 @@ impl net::Service for Service {
         }))
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        answer_http(&self.broker, request)
-    }
-
-    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
-        Box::pin(crate::http::handle_as(self.broker.clone(), request, proofs))
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+        Box::pin(crate::http::handle(self.broker.clone(), request, proofs))
     }
 
     fn site(&self, path: &str) -> Option<net::http::site::Site> {
@@ -108,7 +104,7 @@ pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
 
 /// The same for the broker's own HTTP paths.
 pub fn answer_http(broker: &Broker, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-    Box::pin(crate::http::handle(broker.clone(), request))
+    Box::pin(crate::http::handle(broker.clone(), request, Proofs::default()))
 }
 
 /// Clients connect again after a closed connection.

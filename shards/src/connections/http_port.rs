@@ -136,12 +136,8 @@ impl Service for Watched {
         self.service.call(request)
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        self.http_as(request, Proofs::default())
-    }
-
-    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
-        let responding = self.service.http_as(request, proofs);
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+        let responding = self.service.http(request, proofs);
         Box::pin(self.activity.clone().during(responding, |response| Some(response.body.len())))
     }
 

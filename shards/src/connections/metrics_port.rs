@@ -19,15 +19,11 @@ impl Service for MetricsOnly {
         Box::pin(std::future::ready(Answer::Close { reason: "this port serves only HTTP" }))
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        self.http_as(request, Proofs::default())
-    }
-
-    fn http_as(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, proofs: Proofs) -> LocalFuture<HttpAnswer> {
         let status = match is_monitored(&request.path) {
             true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
                 let proofs = Proofs { port: HttpPort::Metrics, ..proofs };
-                return self.0.http_as(HttpRequest { token: None, ..request }, proofs);
+                return self.0.http(HttpRequest { token: None, ..request }, proofs);
             }
             true => 405,
             false => 404,

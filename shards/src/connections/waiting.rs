@@ -180,7 +180,7 @@ impl net::Service for Answers {
         self.sites.get()?(&self.options, &self.reason, path)
     }
 
-    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+    fn http(&self, request: HttpRequest, _: net::service::Proofs) -> LocalFuture<HttpAnswer> {
         let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
         let token = self.options.security.current_admin_token();
         let verdict = gate::by_token(&request, &self.options, token, logins);

@@ -19,7 +19,6 @@ macro_rules! documents {
     })*) => {$(
         $(#[$about])*
         #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
-        #[non_exhaustive]
         pub struct $name {
             $(#[$first_about])* pub $first: $first_type,
             $($(#[$field_about])* #[serde(default)] pub $field: $type,)*

@@ -51,25 +51,18 @@ use orders::Order;
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const JSON: &str = "application/json";
-/// The paths that monitors read.
-pub const MONITORED: [&str; 5] =
-    ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 
-/// The paths that monitors and probes read. [`MONITORED`] cannot grow, since its length is public.
+/// The paths that monitors and probes read.
 pub(crate) fn monitored() -> impl Iterator<Item = &'static str> {
     let all = ROUTES.iter().filter(|it| matches!(it.handler.0, Access::Probe | Access::Monitor));
     all.map(|it| it.path)
 }
 
-pub(crate) fn is_monitored(path: &str) -> bool {
+pub fn is_monitored(path: &str) -> bool {
     monitored().any(|it| it == path)
 }
 
-pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    handle_as(broker, request, Proofs::default()).await
-}
-
-pub(crate) async fn handle_as(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
+pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
     let (access, handler) = find(&broker, &request);
     let respond = async |broker, request| match handler {
         Ok(handler) => handler(broker, request).await,

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::documents::{Level, Upgrade};
 use super::{json, parameters};
+use crate::api::audit::Origin;
 use crate::shard::Broker;
 
 pub async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
@@ -20,7 +21,7 @@ pub async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
     };
     let from = broker.image().format_level();
-    match broker.raise_format_level(to, dry_run).await {
+    match broker.raise_format_level(Origin::Request, to, dry_run).await {
         Ok(()) => {
             let level = |(level, text): (u16, &str)| Level { level, text: text.to_owned() };
             let enables = enabled_between(from, to).map(level).collect();

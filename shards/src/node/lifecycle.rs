@@ -68,17 +68,12 @@ pub struct Start {
     pub membership: Option<Membership>,
 }
 
-/// As [`start_with`], with the backup as the only feature.
-pub fn start(start: Start) -> LocalFuture<Result<Broker, StartError>> {
-    start_with(start, vec![Rc::new(crate::backup::Backup)])
-}
-
 /// Starts this shard's log, groups and partitions; on shard 0 also the metadata. The features are plugged in
 /// before any partition opens.
 ///
 /// A future's code is compiled in the crate that boxes or spawns it. This box keeps the broker's
 /// tasks in this crate instead of in each caller.
-pub fn start_with(
+pub fn start(
     start: Start,
     features: Vec<Rc<dyn Feature>>,
 ) -> LocalFuture<Result<Broker, StartError>> {

@@ -87,11 +87,7 @@ impl Machine for Partition {
         self.note_commits_elsewhere();
     }
 
-    fn committed(&mut self, mut entries: Vec<Committed>) {
-        self.drain_committed(&mut entries);
-    }
-
-    fn drain_committed(&mut self, entries: &mut Vec<Committed>) {
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
         if self.failure.is_some() {
             return;

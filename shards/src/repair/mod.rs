@@ -101,21 +101,12 @@ impl Site {
     /// Reads the logs and the metadata of `node`; `None` if it has none yet.
     pub async fn open(
         shard: &Shard,
-        data: &Dir,
-        node: NodeId,
-    ) -> Result<Option<Site>, RepairError> {
-        Site::open_in(shard, data.into(), node).await
-    }
-
-    /// The same with all data folders.
-    pub async fn open_in(
-        shard: &Shard,
         folders: Folders,
         node: NodeId,
     ) -> Result<Option<Site>, RepairError> {
         let data = folders.first();
         let Some(layout) = Layout::load(data).await? else { return Ok(None) };
-        layout.require_logs_in(&folders).await?;
+        layout.require_logs(&folders).await?;
         let mut logs = Vec::new();
         for number in (0..layout.shards).map(ShardId) {
             let dir = layout.wal_dir_in(&folders, number).await?;
@@ -147,7 +138,7 @@ impl Site {
                 opened => topics.push(opened?),
             }
         }
-        let context = LogContext::stopped_on_disks(shard, topics);
+        let context = LogContext::stopped(shard, topics);
         let (shard, surveyed) = (shard.clone(), Cell::default());
         Ok(Some(Site { shard, folders, layout, node, logs, metadata, mended, context, surveyed }))
     }

@@ -55,7 +55,7 @@ pub fn runs_beside(commit: &str) -> bool {
 
 #[test]
 fn peers_of_the_last_two_releases_are_accepted() {
-    assert_eq!(shards::replication::hello::VERSION_MIN, LAST_TWO[0].level + 1);
+    assert_eq!(replication::hello::VERSION_MIN, LAST_TWO[0].level + 1);
 }
 
 /// The newest release that cannot open a cluster of this level.

@@ -23,7 +23,7 @@ fn replicas(disk: &DiskImage) -> usize {
 
 async fn count(shard: &Shard) -> usize {
     let data = shard.create_dir("/data").await.expect("the data folder");
-    let layout = Layout::open(shard, &data, SHARDS).await.expect("its layout");
+    let layout = Layout::open(shard, &(&data).into(), SHARDS).await.expect("its layout");
     let options = options(1, 3).wal_options(SHARDS, Flush::Fdatasync);
     let mut replicas = 0;
     for id in (0..SHARDS).map(ShardId) {

@@ -544,7 +544,8 @@ impl Cluster {
 
 async fn stand_alone(shard: &Shard, options: &Options) {
     let data = shard.open_dir(&options.data_dir).await.expect("a folder");
-    let remains = bootstrap::Remains::read(shard, &data).await.expect("the data of a member");
+    let remains =
+        bootstrap::Remains::read(shard, &(&data).into()).await.expect("the data of a member");
     if remains.survey.others.is_empty() {
         return;
     }

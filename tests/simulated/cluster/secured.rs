@@ -16,7 +16,9 @@ fn records_are_replicated_over_mutual_tls() {
     let authority = Authority::generate(std::time::UNIX_EPOCH.elapsed().unwrap()).unwrap();
     let own = Keystore::parse(authority.issue(Role::Node, 1).unwrap().as_bytes()).unwrap();
     let trusted = Authorities::parse(authority.certificate_pem().unwrap().as_bytes()).unwrap();
-    let tls = Reloadable::new(NodeTls::new(own, trusted, NODE_NAME).unwrap());
+    let tls = Reloadable::new(
+        NodeTls::new(own, trusted, &[NODE_NAME.into()], &Default::default()).unwrap(),
+    );
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], move |node, nodes| {
         let mut options = options(node, nodes);
         options.security.node_tls = Some(tls.clone());

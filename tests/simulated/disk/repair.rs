@@ -72,7 +72,7 @@ type Outcome = Result<Vec<Told>, String>;
 async fn attempt(shard: &Shard) -> Outcome {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let data = shard.open_dir("/data").await.map_err(|error| text(&error))?;
-    let site = Site::open(shard, &data, NodeId(1)).await.map_err(|error| text(&error))?;
+    let site = Site::open(shard, (&data).into(), NodeId(1)).await.map_err(|error| text(&error))?;
     let Some(site) = site else { return Ok(Vec::new()) };
     let damaged = site.survey().await.map_err(|error| text(&error))?;
     let options = author::broker_options().wal_options(site.shards(), Flush::Fdatasync);

@@ -44,7 +44,7 @@ impl Sink {
         for (partition, mut place, fetched) in work {
             let ((topic, number), fetched, mut failure) = (&partition, fetched?, None);
             let print = |decode: Option<Decode<'_>>| {
-                self.printer.print_decoded(topic, fetched, &mut place, left, &mut &self.out, decode)
+                self.printer.print(topic, fetched, &mut place, left, &mut &self.out, decode)
             };
             let printed = match &self.decoder {
                 None => print(None),

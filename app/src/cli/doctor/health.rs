@@ -94,7 +94,7 @@ async fn open_all(
         return Ok(None);
     };
     let folders = Folders::find(shard, &data, more).await?;
-    let Some(site) = Site::open_in(shard, folders, NodeId(identity.node_id)).await? else {
+    let Some(site) = Site::open(shard, folders, NodeId(identity.node_id)).await? else {
         return Ok(None);
     };
     let metadata = site.damaged_metadata().map(|damaged| damaged.fault.clone());

@@ -128,7 +128,7 @@ async fn new_offsets(
 ) -> Result<Offsets, Failure> {
     let wanted = Vec::from_iter(chosen(&session.topic(name).await?, named)?);
     let (mut new, mut unshifted) = (Offsets::new(), Vec::new());
-    let (plan, warnings) = reset::plan_with_warnings(session, (name, &wanted), old, to).await?;
+    let (plan, warnings) = reset::plan(session, (name, &wanted), old, to).await?;
     warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     for planned in plan {
         match planned.offset {

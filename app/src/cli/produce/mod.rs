@@ -155,7 +155,7 @@ impl Import {
         let begin = &|number| builder(number).codec(target.codec);
         let pack = |encode: Option<Encode<'_>>| {
             let packer = Packer { syntax, headers, spread, now_ms, batch_bytes, needs_keys, begin };
-            packer.pack_encoded(block, resume, encode)
+            packer.pack(block, resume, encode)
         };
         let mut mismatch = None;
         let round = match &self.encoder {

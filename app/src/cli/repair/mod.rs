@@ -88,7 +88,7 @@ impl Job {
             Folders::find(shard, &data, &self.more).await.map_err(|error| unusable(&error))?;
         progress::waiting("reading the write-ahead log");
         let site = match node {
-            Some(node) => Site::open_in(shard, folders, node).await,
+            Some(node) => Site::open(shard, folders, node).await,
             None => Ok(None),
         };
         let (Some(node), Some(site)) = (node, site.map_err(failed)?) else {

@@ -35,7 +35,7 @@ pub fn run(config: &Config) -> Result<(), Failure> {
             |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());
         let data = shard.open_dir(&folder).await.map_err(|error| failed(&error))?;
         let folders = Folders::find(&shard, &data, &more).await.map_err(|error| failed(&error))?;
-        let remains = Remains::read_in(&shard, &folders).await.map_err(|error| failed(&error))?;
+        let remains = Remains::read(&shard, &folders).await.map_err(|error| failed(&error))?;
         if remains.survey.others.is_empty() {
             tracing::warn!(
                 "force_bootstrap has no effect: this node is the only one of its cluster"

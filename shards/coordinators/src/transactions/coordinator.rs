@@ -341,7 +341,7 @@ impl Coordinator {
     fn forget(&mut self, id: &str) -> Transaction {
         let known = self.transactions.remove(id).expect("it is known");
         assert!(known.state.is_idle(), "an open or prepared transaction never expires");
-        self.records.push(records::encode(id, None));
+        self.records.push(records::encode(id, None, Origin::default()));
         self.kept.set(self.kept.amount() - known.kept_bytes(id));
         self.idle.remove(id);
         known
@@ -396,7 +396,7 @@ impl Coordinator {
     }
 
     fn record(&self, id: &str, transaction: &Transaction) -> RawRecord {
-        records::encode_with_origin(id, Some(transaction), self.idle.origin(id))
+        records::encode(id, Some(transaction), self.idle.origin(id))
     }
 
     fn apply(&mut self, now: Now, id: &str, next: Transaction) {
@@ -475,7 +475,7 @@ mod tests {
     /// The coordinator after a fail-over, once it has written the missing markers.
     fn successor(before: &Coordinator) -> Coordinator {
         let (key, value) = before.records.last().unwrap();
-        let (id, found) = records::decode_with_origin(key, value.as_deref()).unwrap();
+        let (id, found) = records::decode(key, value.as_deref()).unwrap();
         let mut next = Coordinator::restore(NOW, [(id, found.unwrap())].into());
         assert_eq!(next.transactions, before.transactions);
         if next.decided.pop().is_some() {

@@ -23,15 +23,7 @@ const USAGE_TAG: u32 = 10_002;
 const HISTORY_TAG: u32 = 10_003;
 
 /// The record of a transactional id.
-pub fn encode(id: &str, transaction: Option<&Transaction>) -> RawRecord {
-    encode_with_origin(id, transaction, Origin::default())
-}
-
-pub(super) fn encode_with_origin(
-    id: &str,
-    transaction: Option<&Transaction>,
-    origin: Origin,
-) -> RawRecord {
+pub(super) fn encode(id: &str, transaction: Option<&Transaction>, origin: Origin) -> RawRecord {
     let mut key = Writer::new();
     key.i16(KEY);
     key.string(id);
@@ -78,15 +70,7 @@ fn encode_value(value: &Transaction, Origin { user, usage }: Origin) -> bytes::B
 }
 
 /// The transactional id of a record, and its state unless it is a tombstone.
-pub fn decode(
-    key: &[u8],
-    value: Option<&[u8]>,
-) -> Result<(String, Option<Transaction>), RecordError> {
-    decode_with_origin(key, value)
-        .map(|(id, found)| (id, found.map(|(transaction, _)| transaction)))
-}
-
-pub(super) fn decode_with_origin(
+pub(super) fn decode(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(String, Option<(Transaction, Origin)>), RecordError> {

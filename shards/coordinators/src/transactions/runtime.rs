@@ -205,19 +205,9 @@ impl Transactions {
     }
 
     /// InitProducerId. `expected` is the producer that the client has, if any.
-    pub async fn init(
-        &self,
-        partition: i32,
-        id: &str,
-        timeout_ms: i32,
-        expected: Option<Producer>,
-    ) -> Result<Producer, TransactionError> {
-        self.init_as(partition, (id, "User:ANONYMOUS"), timeout_ms, expected).await
-    }
-
-    /// As [`Transactions::init`], with the principal for which the id counts.
+    /// The id comes with the principal for which it counts.
     #[doc(hidden)]
-    pub async fn init_as(
+    pub async fn init(
         &self,
         partition: i32,
         (id, principal): (&str, &str),
@@ -324,7 +314,7 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog, epoch: i32) -> Result<Coo
     let mut transactions = BTreeMap::new();
     let mut recovered = BTreeSet::new();
     let reading = read_all(shard, log, |batch, record| {
-        match records::decode_with_origin(record.key.unwrap_or_default(), record.value) {
+        match records::decode(record.key.unwrap_or_default(), record.value) {
             _ if batch.header.is_control() => {}
             Ok((id, Some(found))) => {
                 let is_ongoing = found.0.state == State::Ongoing;

@@ -49,7 +49,7 @@ impl ExplicitConfigs {
         let mut apply_where = |is_meant: fn(&str) -> bool| -> Result<(), ConfigError> {
             let merged = self.merged(configs, copied_before, is_meant);
             if merged != *configs {
-                topic::validate_on(&merged, configs, brokers)?;
+                topic::validate(&merged, configs, brokers)?;
                 *configs = merged;
             }
             Ok(())

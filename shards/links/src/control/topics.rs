@@ -338,7 +338,7 @@ async fn update_one(
     let copied_before = view.seen.borrow().copied_configs.get(&*mirror.name).cloned();
     let applied = wanted.explicit.apply(&mut merged, &copied_before.unwrap_or_default(), &brokers);
     if merged != *own.configs {
-        topic::validate_on(&merged, &own.configs, &brokers).map_err(impossible)?;
+        topic::validate(&merged, &own.configs, &brokers).map_err(impossible)?;
         let origin = Origin::Link(mirror.link.to_string());
         let changes = changes(&own.configs, &merged);
         notes::configure(broker, origin, ConfigResource::Topic(own.id), changes).await?;

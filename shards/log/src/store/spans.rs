@@ -81,7 +81,6 @@ impl Span {
 
 /// What the segments of a shard have in kept WAL files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeptStats {
     /// The size of the kept files.
     pub file_bytes: u64,

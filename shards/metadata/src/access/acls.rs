@@ -187,14 +187,10 @@ impl<'a> Subject<'a> {
     /// It has no groups unless the policy lets their ACLs match.
     pub fn of(client: Client<'a>, claimed: &'a [String], policy: &'a Policy) -> Subject<'a> {
         if !policy.matches_groups {
-            return Subject::alone(client);
+            return Subject { client, claimed: &[], stored: None };
         }
         let stored = client.principal.strip_prefix("User:").and_then(|it| policy.groups.get(it));
         Subject { client, claimed, stored: stored.map(Arc::as_ref) }
-    }
-
-    fn alone(client: Client<'a>) -> Subject<'a> {
-        Subject { client, claimed: &[], stored: None }
     }
 
     fn is_in(&self, principal: &str) -> bool {
@@ -219,18 +215,8 @@ pub struct Acls {
 
 impl Acls {
     /// Whether the operation is allowed. None if the resource has no ACL for anybody.
-    pub fn decide(
-        &self,
-        client: Client<'_>,
-        operation: Operation,
-        resource: Resource,
-        name: &str,
-    ) -> Option<bool> {
-        self.decide_for(Subject::alone(client), operation, resource, name)
-    }
-
     #[doc(hidden)]
-    pub fn decide_for(
+    pub fn decide(
         &self,
         client: Subject<'_>,
         operation: Operation,
@@ -246,17 +232,6 @@ impl Acls {
             }
         }
         decision
-    }
-
-    /// The first ACL that denies the operation, for the log.
-    pub fn denial(
-        &self,
-        client: Client<'_>,
-        operation: Operation,
-        resource: Resource,
-        name: &str,
-    ) -> Option<Acl> {
-        self.matching(Subject::alone(client), operation, resource, name).find(|it| !it.grant.allows)
     }
 
     /// The ACLs that allow or deny the operation.
@@ -286,12 +261,8 @@ impl Acls {
     }
 
     /// Whether the operation is allowed on some resource of this type, which need not exist (KIP-679).
-    pub fn allows_any(&self, client: Client<'_>, operation: Operation, resource: Resource) -> bool {
-        self.allows_any_for(Subject::alone(client), operation, resource)
-    }
-
     #[doc(hidden)]
-    pub fn allows_any_for(
+    pub fn allows_any(
         &self,
         client: Subject<'_>,
         operation: Operation,

@@ -17,12 +17,16 @@ fn al() -> Client<'static> {
     Client { principal: "User:al", address: "::ffff:10.1.2.3".parse().unwrap() }
 }
 
+fn alone(client: Client<'_>) -> Subject<'_> {
+    Subject { client, claimed: &[], stored: None }
+}
+
 #[test]
 fn a_denial_wins_and_implies_nothing() {
     let mut acls = Acls::default();
     acls.insert(acl(true, "pre-", true));
     acls.insert(acl(false, "pre-x", false));
-    let decide = |client, operation, name| acls.decide(client, operation, Topic, name);
+    let decide = |client, operation, name| acls.decide(alone(client), operation, Topic, name);
     assert_eq!(decide(al(), Write, "pre-a"), Some(true));
     assert_eq!(decide(al(), Read, "pre-a"), Some(false));
     assert_eq!(decide(al(), Write, "pre-x"), Some(false));
@@ -34,14 +38,21 @@ fn a_denial_wins_and_implies_nothing() {
         Some(false)
     );
     for denial in [acl(false, "*", false), acl(false, "p", true)] {
-        assert!(acls.allows_any(al(), Write, Topic));
+        assert!(acls.allows_any(alone(al()), Write, Topic));
         acls.insert(denial.clone());
-        assert!(!acls.allows_any(al(), Write, Topic));
-        assert_eq!(acls.denial(al(), Write, Topic, "pre-a"), Some(denial.clone()));
+        assert!(!acls.allows_any(alone(al()), Write, Topic));
+        assert_eq!(
+            acls.matching(alone(al()), Write, Topic, "pre-a").find(|it| !it.grant.allows),
+            Some(denial.clone())
+        );
         acls.remove(&denial);
     }
-    assert_eq!(acls.denial(al(), Read, Topic, "pre-x"), None);
-    let logged = acls.denial(al(), Write, Topic, "pre-x").unwrap().to_string();
+    assert_eq!(acls.matching(alone(al()), Read, Topic, "pre-x").find(|it| !it.grant.allows), None);
+    let logged = acls
+        .matching(alone(al()), Write, Topic, "pre-x")
+        .find(|it| !it.grant.allows)
+        .unwrap()
+        .to_string();
     assert_eq!(logged, r#"DENY Write for "User:al" from 10.0.0.0/8 on LITERAL "pre-x""#);
 }
 
@@ -55,7 +66,7 @@ proptest! {
         let mut acls = Acls::default();
         all.iter().for_each(|acl| acls.insert(acl.clone()));
         let expected = all.iter().filter(|acl| acl.applies_to(&name)).map(|acl| acl.grant.allows).min();
-        prop_assert_eq!(acls.decide(al(), Write, Topic, &name), expected);
+        prop_assert_eq!(acls.decide(alone(al()), Write, Topic, &name), expected);
         all.iter().for_each(|acl| acls.remove(acl));
         prop_assert_eq!(acls, Acls::default());
     }

@@ -112,7 +112,7 @@ pub fn length(group: u64, index: u64) -> usize {
 }
 
 impl RaftGroups for ShardRecorder {
-    fn receive(&self, incoming: Incoming) {
+    fn receive(&self, incoming: Incoming, _: Option<u32>) {
         let Incoming { group, message, payloads: payload } = incoming;
         let kind = MessageType::try_from(message.msg_type).expect("a kind");
         let index = message.entries.first().map_or(message.commit, |entry| entry.index);

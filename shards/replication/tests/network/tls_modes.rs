@@ -28,7 +28,7 @@ fn tls(issuer: &Authority, trusted: &Authority, node: i32, mode: NodeMode) -> No
     let names = vec![NODE_NAME.to_owned(), name_of_node(node, NODE_NAME)];
     let own = Keystore::parse(issuer.issue_for_node(names, 1).unwrap().as_bytes()).unwrap();
     let trusted = Authorities::parse(trusted.certificate_pem().unwrap().as_bytes()).unwrap();
-    NodeTls::new(own, trusted, NODE_NAME).unwrap().with_mode(mode)
+    NodeTls::new(own, trusted, &[NODE_NAME.into()], &Default::default()).unwrap().with_mode(mode)
 }
 
 fn config(node: i32, tls: &Option<NodeTls>) -> Config {

@@ -121,7 +121,7 @@ impl Caller {
         self.sees(resource, "")
             || self
                 .needs(resource)
-                .any(|it| self.as_subject(|who| acls.allows_any_for(who, it, resource)))
+                .any(|it| self.as_subject(|who| acls.allows_any(who, it, resource)))
     }
 
     /// Whether the caller may perform this operation, whatever the API. Nothing is logged.
@@ -140,7 +140,7 @@ impl Caller {
             return Some(Ground::SuperUser);
         }
         let acls = &self.image.access().acls;
-        match self.as_subject(|who| acls.decide_for(who, operation, resource, name)) {
+        match self.as_subject(|who| acls.decide(who, operation, resource, name)) {
             Some(is_allowed) => is_allowed.then_some(Ground::Acl),
             None => {
                 is_open(&self.broker.options().security, resource).then_some(Ground::NoAclFound)
@@ -222,6 +222,6 @@ pub fn visible_topics(broker: &Broker, context: &ConnectionContext) -> Option<To
     let is_open = security.allows_without_acl;
     Some(Arc::new(move |name| {
         let who = Subject::of(Client { principal: &principal, address }, &claimed, &policy);
-        access.acls.decide_for(who, Operation::Describe, Resource::Topic, name).unwrap_or(is_open)
+        access.acls.decide(who, Operation::Describe, Resource::Topic, name).unwrap_or(is_open)
     }))
 }

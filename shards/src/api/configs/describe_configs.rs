@@ -39,15 +39,7 @@ pub(in crate::api) mod resource_type {
     pub const GROUP: i8 = 32;
 }
 
-pub fn handle<A: Admin>(
-    admin: &A,
-    version: i16,
-    request: &DescribeConfigsRequest,
-) -> DescribeConfigsResponse {
-    steps::at_once(in_steps(admin, version, request))
-}
-
-pub(in crate::api) async fn in_steps<A: Admin>(
+pub(in crate::api) async fn handle<A: Admin>(
     admin: &A,
     version: i16,
     request: &DescribeConfigsRequest,

@@ -17,6 +17,7 @@ use net::ErrorCode;
 
 use super::describe_configs::{check_broker, resource_type};
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
+use crate::api::audit::Origin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::check_topic_name;
@@ -101,7 +102,7 @@ pub(super) async fn alter_all<A: Admin>(
         let delayed = planned.iter().flatten().filter_map(|it| delayed_group(admin, &image, it));
         rt::join_all(delayed.map(|group| admin.note_backlog(group))).await;
         let command = |resources| Command::AlterConfigs { resources };
-        items::submit(admin, planned.iter_mut(), SUBMIT_TIMEOUT, command).await;
+        items::submit(admin, Origin::Request, planned.iter_mut(), SUBMIT_TIMEOUT, command).await;
     }
     let mut planned = planned.into_iter();
     Vec::from_iter(resources.iter().map(|asked| match is_logger(&asked) {

@@ -23,15 +23,7 @@ const ALL: [i8; 5] = [
     resource_type::GROUP,
 ];
 
-pub fn handle<A: Admin>(
-    admin: &A,
-    version: i16,
-    request: &ListConfigResourcesRequest,
-) -> ListConfigResourcesResponse {
-    steps::at_once(in_steps(admin, version, request))
-}
-
-pub(in crate::api) async fn in_steps<A: Admin>(
+pub(in crate::api) async fn handle<A: Admin>(
     admin: &A,
     version: i16,
     request: &ListConfigResourcesRequest,

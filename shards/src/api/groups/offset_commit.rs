@@ -67,15 +67,7 @@ macro_rules! commit_topics {
 }
 pub(crate) use commit_topics;
 
-pub async fn handle<G: Groups>(
-    groups: &G,
-    version: i16,
-    request: OffsetCommitRequest,
-) -> OffsetCommitResponse {
-    handle_as(groups, None, version, request).await
-}
-
-pub(crate) async fn handle_as<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     user: Option<Holder>,
     version: i16,

@@ -35,11 +35,7 @@ const COMPARISONS_MAX: usize = 20_000_000;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-pub fn describe<A: Admin>(admin: &A, request: &DescribeAclsRequest) -> DescribeAclsResponse {
-    steps::at_once(describe_in_steps(admin, request))
-}
-
-pub(in crate::api) async fn describe_in_steps<A: Admin>(
+pub(in crate::api) async fn describe<A: Admin>(
     admin: &A,
     request: &DescribeAclsRequest,
 ) -> DescribeAclsResponse {

@@ -14,6 +14,7 @@ use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
 
 use super::admin::{Admin, SUBMIT_TIMEOUT};
 use super::errors::Refusal;
+use crate::api::audit::Origin;
 use crate::shard::audit::text::described;
 use crate::shard::audit::{self, access};
 
@@ -27,7 +28,7 @@ pub async fn answer<A: Admin>(
     Some(match body {
         Q::SaslHandshake(_) => sasl::handshake().into(),
         Q::SaslAuthenticate(_) => sasl::authenticate().into(),
-        Q::DescribeAcls(q) => acls::describe_in_steps(admin, q).await.into(),
+        Q::DescribeAcls(q) => acls::describe(admin, q).await.into(),
         Q::CreateAcls(q) => acls::create(admin, context, q).await.into(),
         Q::DeleteAcls(q) => acls::delete(admin, context, q).await.into(),
         Q::DescribeClientQuotas(q) => quotas::describe(&admin.image(), q).into(),
@@ -65,7 +66,8 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     if adds_user && admin.image().access().decoy_key.is_none() {
         changes.push(Change::SetDecoyKey(admin.entropy()));
     }
-    let outcome = admin.submit(Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
+    let outcome =
+        admin.submit(Origin::Request, Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
     let code = outcome.as_ref().err().map_or(0, |error| Refusal::from(error.clone()).code.code());
     entries.into_iter().for_each(|entry| entry.settle(code));
     if let Err(error) = outcome {
@@ -79,7 +81,9 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
 /// An image with everything that any node has confirmed: a removal must not miss what was just added.
 /// It costs an empty entry of `__meta`.
 async fn newest_image<A: Admin>(admin: &A) -> Result<Arc<Image>, Refusal> {
-    admin.submit(Command::ChangeAccess { changes: Vec::new() }, SUBMIT_TIMEOUT).await?;
+    admin
+        .submit(Origin::Request, Command::ChangeAccess { changes: Vec::new() }, SUBMIT_TIMEOUT)
+        .await?;
     Ok(admin.image())
 }
 

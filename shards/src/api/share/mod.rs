@@ -72,8 +72,7 @@ pub fn create_dead_letter_topic(
         .with_configs(vec![enabled]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     Box::pin(async move {
-        let result =
-            create_topics::handle_for(&broker, Origin::Cluster, 0, request).await.topics.pop();
+        let result = create_topics::handle(&broker, Origin::Cluster, 0, request).await.topics.pop();
         let (code, why) = result.map_or((0, None), |it| (it.error_code, it.error_message));
         let code = ErrorCode::from_code(code).filter(|code| !code.is_none());
         code.map_or(Ok(()), |code| Err((code, why.unwrap_or_default().to_string())))

@@ -59,8 +59,13 @@ impl Admin for Node {
     fn image(&self) -> Arc<Image> {
         self.cluster.image()
     }
-    async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
-        self.cluster.submit(command, timeout).await
+    async fn submit(
+        &self,
+        origin: crate::api::audit::Origin,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Outcome, SubmitError> {
+        self.cluster.submit(origin, command, timeout).await
     }
     fn leadership(&self, group: GroupId) -> Leadership {
         self.cluster.leadership(group)

@@ -89,7 +89,12 @@ impl Admin for Cluster {
     fn image(&self) -> Arc<Image> {
         self.state.borrow().image()
     }
-    async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
+    async fn submit(
+        &self,
+        _: crate::api::audit::Origin,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Outcome, SubmitError> {
         assert!(timeout > Duration::ZERO, "a request without time must not change anything");
         if let Some(error) = self.failing.borrow().clone() {
             return Err(error);

@@ -21,6 +21,7 @@ use wal::GroupId;
 
 use super::replica_assignment::{check_manual, mark_manual, placer};
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
+use crate::api::audit::Origin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{broker_ids, topic_name};
@@ -49,12 +50,12 @@ pub async fn handle_alter<A: Admin>(
     };
     mark_manual(admin, moves.iter_mut(), assigned).await;
     let command = |partitions| Command::MoveReplicas { partitions };
-    items::submit(admin, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
+    items::submit(admin, Origin::Request, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
     let raised = moves.iter().flatten().filter(|(group, _)| raised.contains(group));
     let topics = raised.filter_map(|(group, _)| Some(&**image.partition_by_group(*group)?.topic));
     if let Some(command) = unmarking(topics) {
         // If this fails, clients still see two replicas, and the same request can be repeated.
-        let _ = admin.submit(command, SUBMIT_TIMEOUT).await;
+        let _ = admin.submit(Origin::Request, command, SUBMIT_TIMEOUT).await;
     }
     let mut results = moves.into_iter();
     let responses = request.topics.into_iter().map(|topic| {

@@ -19,6 +19,7 @@ use net::ErrorCode;
 use super::create_topics::{Plan, Whole};
 use super::replica_assignment;
 use crate::api::admin::Admin;
+use crate::api::audit::Origin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::cluster::placement::{provisional, Placer};
@@ -40,7 +41,7 @@ pub async fn handle<A: Admin>(
         let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
         let topics = planned.iter_mut().map(|(_, more)| more);
         let command = |topics| provisional::more_partitions(&image, topics);
-        items::submit(admin, topics, timeout, command).await;
+        items::submit(admin, Origin::Request, topics, timeout, command).await;
     }
     let results = planned.into_iter().map(|(name, planned)| {
         let result =

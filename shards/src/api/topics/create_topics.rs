@@ -30,15 +30,7 @@ use crate::config::{topic, topic_rules, BrokerConfig, BrokerView, ConfigError};
 /// The maximum number of new partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
 
-pub async fn handle<A: Admin>(
-    admin: &A,
-    version: i16,
-    request: CreateTopicsRequest,
-) -> CreateTopicsResponse {
-    handle_for(admin, Origin::Request, version, request).await
-}
-
-pub(crate) async fn handle_for<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     origin: Origin,
     version: i16,
@@ -238,7 +230,7 @@ fn check_configs(view: &BrokerView<'_>, topic: &CreatableTopic) -> Result<Config
     }
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let set = topic.configs.iter().filter_map(|c| Some((c.name.as_str(), c.value.as_deref()?)));
-    Ok(topic::validate_on(&set.map(pair).collect(), &Configs::new(), view)?)
+    Ok(topic::validate(&set.map(pair).collect(), &Configs::new(), view)?)
 }
 
 /// Counts of -1 are the broker's defaults.
@@ -328,7 +320,7 @@ async fn submit<A: Admin>(
         provisional::marked(&image, creation, |topic| factors.get(&topic).copied())
     };
     let topics = plan.iter_mut().map(|(_, topic)| topic);
-    items::submit_for(admin, origin, topics, timeout, command).await;
+    items::submit(admin, origin, topics, timeout, command).await;
     log_shortfalls(admin, plan);
 }
 

@@ -16,6 +16,7 @@ use net::ErrorCode;
 use uuid::Uuid;
 
 use crate::api::admin::Admin;
+use crate::api::audit::Origin;
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::topic_name;
@@ -38,7 +39,7 @@ pub async fn handle<A: Admin>(
         plan(admin, &image, version, &request);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let topics = planned.iter_mut().map(|(_, found)| found);
-    items::submit(admin, topics, timeout, |topics: Vec<Arc<Topic>>| {
+    items::submit(admin, Origin::Request, topics, timeout, |topics: Vec<Arc<Topic>>| {
         let topics = topics.iter().map(|topic| topic.id).collect();
         Command::DeleteTopics { topics }
     })

@@ -34,7 +34,7 @@ pub async fn create(
         provisional::marked(&broker.image(), Command::Link { step }, |_| Some(default))
     };
     if !only_checks {
-        items::submit_for(
+        items::submit(
             broker,
             Origin::Link(link.to_owned()),
             plan.iter_mut(),
@@ -56,7 +56,7 @@ pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), Str
     let command = |topics| provisional::more_partitions(&image, topics);
     let origin =
         image.mirror(topic.id).map_or(Origin::Cluster, |it| Origin::Link(it.link.to_string()));
-    items::submit_for(broker, origin, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;
+    items::submit(broker, origin, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;
     explained(plan)
 }
 

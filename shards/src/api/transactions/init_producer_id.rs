@@ -11,16 +11,8 @@ use net::ErrorCode;
 use super::{code, on_coordinator};
 use crate::shard::Broker;
 
-pub async fn handle(
-    broker: &Broker,
-    version: i16,
-    request: InitProducerIdRequest,
-) -> InitProducerIdResponse {
-    handle_as(broker, "User:ANONYMOUS", version, request).await
-}
-
 /// The transactional id counts for this principal when ids must give way.
-pub(crate) async fn handle_as(
+pub(crate) async fn handle(
     broker: &Broker,
     principal: &str,
     version: i16,
@@ -67,7 +59,7 @@ async fn init(
             return Err(TransactionError::Unavailable);
         }
         let producer =
-            broker.transactions().init_as(home, (&id, &principal), timeout_ms, expected).await?;
+            broker.transactions().init(home, (&id, &principal), timeout_ms, expected).await?;
         holder.iter().for_each(|holder| producers.holders().note_producer(producer.id, holder));
         Ok(producer)
     };

@@ -23,15 +23,7 @@ const ABORTABLE_SINCE: i16 = 4;
 const ADDS_GROUP_SINCE: i16 = 5;
 const TOPIC_IDS_SINCE: i16 = 6;
 
-pub async fn handle(
-    broker: &Broker,
-    version: i16,
-    request: TxnOffsetCommitRequest,
-) -> TxnOffsetCommitResponse {
-    handle_as(broker, None, version, request).await
-}
-
-pub(crate) async fn handle_as(
+pub(crate) async fn handle(
     broker: &Broker,
     user: Option<Holder>,
     version: i16,

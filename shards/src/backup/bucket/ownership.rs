@@ -192,7 +192,7 @@ pub(crate) async fn append(
         }
         (mark(broker).as_deref() == Some(&wanted)).then_some(()).ok_or(Error::Taken(next.number()))
     };
-    history::append_announced(store, before, point, wants_full, announce).await
+    history::append(store, before, point, wants_full, announce).await
 }
 
 fn following(mark: &BackupMark, url: String, before: &Catalog, next: &Catalog) -> BackupMark {

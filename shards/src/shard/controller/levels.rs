@@ -98,16 +98,6 @@ impl Broker {
         releases
     }
 
-    /// Raises the format level of the cluster, or only checks that it could. The level that the cluster has
-    /// already is no error.
-    pub async fn raise_format_level(
-        &self,
-        level: u16,
-        only_check: bool,
-    ) -> Result<(), SubmitError> {
-        self.raise_format_level_for(Origin::Request, level, only_check).await
-    }
-
     /// A new cluster waits at level 0 for its listed nodes, which may run an older release. Its first
     /// topic ends that wait: at level 0 it would get neither a backup nor its missing replicas.
     pub(crate) async fn raise_level_for_first_topic(&self) {
@@ -118,14 +108,16 @@ impl Broker {
             && self.options().cluster.as_ref().is_some_and(|it| it.peers.iter().any(is_awaited));
         if is_waiting
             && let Err(error) =
-                Box::pin(self.raise_format_level_for(Origin::Start, FORMAT_LEVEL, false)).await
+                Box::pin(self.raise_format_level(Origin::Start, FORMAT_LEVEL, false)).await
         {
             tracing::info!("the format level stays as it is: {error}");
         }
     }
 
+    /// Raises the format level of the cluster, or only checks that it could. The level that the cluster has
+    /// already is no error.
     #[doc(hidden)]
-    pub async fn raise_format_level_for(
+    pub async fn raise_format_level(
         &self,
         origin: Origin,
         level: u16,

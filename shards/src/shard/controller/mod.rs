@@ -435,8 +435,8 @@ impl Machine for MetaMachine {
 
     fn persisted(&mut self, _: Index) {}
 
-    fn committed(&mut self, entries: Vec<Committed>) {
-        self.inner.borrow_mut().committed.extend(entries);
+    fn committed(&mut self, entries: &mut Vec<Committed>) {
+        self.inner.borrow_mut().committed.extend(entries.drain(..));
         self.changed.notify_one();
     }
 

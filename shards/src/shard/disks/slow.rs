@@ -181,7 +181,7 @@ pub(crate) async fn watch(broker: Broker) {
         shard.sleep(SAMPLE_INTERVAL).await;
         let late_samples = if producers_wait(&broker) { LATE_SAMPLES_URGENT } else { LATE_SAMPLES };
         let disks = broker.nodes().slow_disks();
-        let oldest = shard.pending_io().sample_outside(&disks.vacant.borrow());
+        let oldest = shard.pending_io().sample(&disks.vacant.borrow());
         let late = oldest.filter(|(_, samples)| *samples >= late_samples).or(disks.failed_probe());
         let late = late.filter(|_| !shard.is_mutated(Mutation::IgnoreSlowDisk));
         let class = delays.count(late.as_ref().map_or(0, |(path, samples)| {

@@ -140,8 +140,7 @@ pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Optio
     let group = log.identity().owner.group;
     partition.borrow_mut().snapshot_asked_at = Some(broker.shard().now());
     let allowed = allowed_bytes(broker, group).await;
-    let read =
-        log.read_old_up_to(swaps, from, skip, allowed.min(broker.timings().piece_bytes)).await;
+    let read = log.read_old(swaps, from, skip, allowed.min(broker.timings().piece_bytes)).await;
     let mut piece = read.unwrap_or_else(|error| {
         partition.borrow_mut().note_unreadable(&error);
         let_another_send(broker, &partition);

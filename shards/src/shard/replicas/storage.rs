@@ -91,7 +91,7 @@ impl Storage {
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
         };
-        let context = LogContext::on_disks(shard.clone(), topics, reader, limits);
+        let context = LogContext::new(shard.clone(), topics, reader, limits);
         context.set_wal_dir(wal.dir().clone());
         let partitions = Partitions::default();
         let sink = Sink { groups: groups.clone(), partitions: partitions.clone() };
@@ -393,7 +393,7 @@ mod tests {
     impl Machine for Nothing {
         fn leadership(&mut self, _: Leadership) {}
         fn truncated(&mut self, _: Index) {}
-        fn committed(&mut self, _: Vec<Committed>) {}
+        fn committed(&mut self, _: &mut Vec<Committed>) {}
         fn persisted(&mut self, _: Index) {}
     }
 

@@ -21,7 +21,10 @@ pub fn trusted(authority: &Authority) -> Authorities {
 }
 
 pub fn acceptor(ours: &Authority, clients: fn(Authorities) -> ClientAuth) -> Reloadable<Acceptor> {
-    Reloadable::new(Acceptor::new(keystore(ours, Role::Node), &clients(trusted(ours))).unwrap())
+    Reloadable::new(
+        Acceptor::new(keystore(ours, Role::Node), &clients(trusted(ours)), &Default::default())
+            .unwrap(),
+    )
 }
 
 /// The topics that a client sees; none if it is not served.

@@ -51,14 +51,6 @@ impl Coordinators {
         self.groups_of(partition)?.event(|it, _| it.describe_share_group(&group)).await?
     }
 
-    pub async fn load_window(
-        &self,
-        partition: i32,
-        asked: NamedWindow,
-    ) -> Result<Result<NamedWindow, WindowError>, GroupError> {
-        Ok(self.load_with_notes(partition, asked).await?.map(|(loaded, _)| loaded))
-    }
-
     #[doc(hidden)]
     pub async fn load_with_notes(
         &self,

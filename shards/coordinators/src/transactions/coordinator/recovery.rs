@@ -144,7 +144,7 @@ mod tests {
         coordinator.marked("t", &partition(number), start.map(at));
         coordinator.complete(NOW, "t");
         let (key, value) = coordinator.records.last().unwrap();
-        let (id, found) = records::decode_with_origin(key, value.as_deref()).unwrap();
+        let (id, found) = records::decode(key, value.as_deref()).unwrap();
         *coordinator = Coordinator::restore(NOW, [(id, found.unwrap())].into());
     }
 

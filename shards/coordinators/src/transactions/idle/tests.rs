@@ -31,7 +31,7 @@ impl Node {
         let coordinators = before.each_ref().map(|before| {
             let mut found = BTreeMap::new();
             for (key, value) in &before.records {
-                match records::decode_with_origin(key, value.as_deref()).unwrap() {
+                match records::decode(key, value.as_deref()).unwrap() {
                     (id, Some(state)) => found.insert(id, state),
                     (id, None) => found.remove(&id),
                 };
@@ -195,8 +195,9 @@ fn an_older_release_shows_repeated_use_by_the_epoch() {
     let mut node = Node::new();
     let usages = [(); 2].map(|()| {
         node.init(ANYONE, "a").unwrap();
-        let (key, value) = records::encode("a", node.home("a").transactions().get("a"));
-        records::decode_with_origin(&key, value.as_deref()).unwrap().1.unwrap().1.usage
+        let (key, value) =
+            records::encode("a", node.home("a").transactions().get("a"), Default::default());
+        records::decode(&key, value.as_deref()).unwrap().1.unwrap().1.usage
     });
     assert_eq!(usages, [Usage::Unknown, Usage::Repeated]);
 }

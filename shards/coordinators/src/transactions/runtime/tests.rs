@@ -47,7 +47,7 @@ async fn ending(
     let (transactions, log) = (Transactions::new(shard, config), MemoryLog::new(shard));
     let cluster = Rc::new(OnePartition { answer: Cell::new(Err(refusal)), sent: Rc::default() });
     transactions.lead(P, EPOCH, log.clone(), cluster.clone());
-    let producer = transactions.init(P, "t", 60_000, None).await.unwrap();
+    let producer = transactions.init(P, ("t", "User:ANONYMOUS"), 60_000, None).await.unwrap();
     let partitions = vec![("topic".to_owned(), 0)];
     let addition = Addition { id: "t".to_owned(), producer, partitions, verify_only: false };
     transactions.add(P, addition).await.unwrap();
