@@ -3,6 +3,8 @@
 //!
 //! What runs on a shard is timed inside it. Whole brokers are measured from outside, by `perf`.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod batch;
 mod codec;
 mod fetch;

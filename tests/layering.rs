@@ -5,6 +5,10 @@
 //! be. Reads the sources as text with comments and literals blanked, so words in prose do not count.
 //! Every rule holds for every file of the tree, so a new crate is checked from its first commit on.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
+#[path = "layering/exports.rs"]
+mod exports;
 #[path = "layering/text.rs"]
 mod text;
 
@@ -459,7 +463,7 @@ fn responses_of_our_routes_are_read_through_their_types() {
     {
         let code = shipped(&source);
         let is_named = |path: &&str| !mentions(&code, path).is_empty();
-        let has_responses = ["client::http", "::documents", "answer_http"].iter().any(is_named)
+        let has_responses = ["client::http", "::documents"].iter().any(is_named)
             || folders.iter().any(|folder| name.starts_with(folder));
         if !has_responses || is_test_file(&name) {
             continue;
@@ -468,7 +472,7 @@ fn responses_of_our_routes_are_read_through_their_types() {
             code[..*at].ends_with(|it: char| it.is_alphanumeric() || "_)]?".contains(it))
                 && !code[at + index.len()..].starts_with(" = ")
         };
-        let calls = untyped.iter().chain(&["answer_http", "serde_json::from_"]);
+        let calls = untyped.iter().chain(&["serde_json::from_"]);
         let found = calls.flat_map(|call| code.match_indices(call));
         for (at, text) in found.chain(code.match_indices("[\"\"]").filter(is_read)) {
             problems.push(format!("{name}:{}: {text}; use the route's type", line_of(&code, at)));

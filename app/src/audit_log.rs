@@ -28,7 +28,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(5);
 static INSTALLED: OnceLock<mpsc::Sender<Message>> = OnceLock::new();
 
 #[derive(Clone)]
-pub struct AuditLog {
+pub(crate) struct AuditLog {
     messages: mpsc::Sender<Message>,
     shared: Shared,
 }
@@ -55,7 +55,7 @@ enum Message {
 
 impl AuditLog {
     /// Without a file, the lines go to standard error.
-    pub fn start(file: Option<PathBuf>) -> io::Result<AuditLog> {
+    pub(crate) fn start(file: Option<PathBuf>) -> io::Result<AuditLog> {
         let (out, (messages, received)) = (open(file.as_deref())?, mpsc::channel());
         let log = AuditLog { messages, shared: Shared::default() };
         let is_cut = ends_within_line(file.as_deref());
@@ -65,18 +65,18 @@ impl AuditLog {
     }
 
     /// Makes this the audit log of the process.
-    pub fn install(&self) {
+    pub(crate) fn install(&self) {
         let _ = INSTALLED.set(self.messages.clone());
         audit::install(Box::new(self.clone()));
     }
 
     /// For the rotation of the file.
-    pub fn reopen(&self) {
+    pub(crate) fn reopen(&self) {
         let _ = self.messages.send(Message::Reopen);
     }
 
     /// Waits up to a second for the lines that are queued.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         await_written(&self.messages);
         let lost: u64 = self.shared.lock().shares.iter().map(|it| it.unreported.count).sum();
         if lost > 0 {
@@ -87,7 +87,7 @@ impl AuditLog {
 
 /// Waits up to a second for the lines that the process's audit log has queued. It takes no lock, so the
 /// panic hook can call it.
-pub fn await_queued() {
+pub(crate) fn await_queued() {
     if let Some(messages) = INSTALLED.get() {
         await_written(messages);
     }
@@ -217,7 +217,7 @@ impl LineWriter {
 }
 
 /// Fails if the file cannot be opened, or has no directory. It creates nothing.
-pub fn check(path: &Path) -> Result<(), Failure> {
+pub(crate) fn check(path: &Path) -> Result<(), Failure> {
     match OpenOptions::new().append(true).open(path) {
         Err(error)
             if error.kind() != io::ErrorKind::NotFound || !path.with_file_name(".").is_dir() =>

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 /// Why the process ends. The discriminants are the exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
+pub(crate) enum Exit {
     /// The command was valid and did not succeed, or the broker stopped because of an error.
     Failed = 1,
     /// The command line or the configuration is wrong.
@@ -21,7 +21,7 @@ pub enum Exit {
 }
 
 /// The table at the end of `--help`.
-pub const EXIT_CODES: &str = "\
+pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
     0  success, or a graceful shutdown on SIGTERM or SIGINT
     1  the command failed, or the broker exited with an error
@@ -39,7 +39,7 @@ impl From<Exit> for ExitCode {
 
 /// The message of a failure, details, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub exit: Exit,
     pub message: String,
     pub details: Vec<String>,
@@ -51,22 +51,22 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
         let (message, details) = (message.into(), Vec::new());
         Failure { exit, message, details, hint: None, is_disconnect: false, code: None }
     }
 
     /// A failure without a message, because the command has already printed everything.
-    pub fn silent(exit: Exit) -> Failure {
+    pub(crate) fn silent(exit: Exit) -> Failure {
         Failure::new(exit, "")
     }
 
-    pub fn detail(mut self, detail: impl fmt::Display) -> Failure {
+    pub(crate) fn detail(mut self, detail: impl fmt::Display) -> Failure {
         self.details.push(detail.to_string());
         self
     }
 
-    pub fn hint(mut self, hint: impl Into<String>) -> Failure {
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Failure {
         self.hint = Some(hint.into());
         self
     }

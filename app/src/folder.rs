@@ -33,19 +33,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The folder belongs to this process until this is dropped and all shards have ended.
 #[derive(Debug)]
-pub struct DataFolder {
+pub(crate) struct DataFolder {
     _folder: Option<File>,
     _file: File,
 }
 
 impl DataFolder {
     /// Creates the folder if it is missing, and locks it. Call this before shards are started.
-    pub fn claim(path: &Path) -> Result<DataFolder, Failure> {
+    fn claim(path: &Path) -> Result<DataFolder, Failure> {
         DataFolder::claim_within(path, LOCKED_LIMIT)
     }
 
     /// Claims the data folder and the further ones.
-    pub fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataFolder>, Failure> {
+    pub(crate) fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataFolder>, Failure> {
         further_folders::check_places(first, more)?;
         [first]
             .into_iter()
@@ -130,7 +130,7 @@ fn unusable(path: &Path, what: &str, error: &io::Error) -> Failure {
 }
 
 /// An error of the standard library, with the owner of `path` if it reports a denied access.
-pub fn explained(error: &io::Error, path: &Path) -> String {
+pub(crate) fn explained(error: &io::Error, path: &Path) -> String {
     match rt::explain_denial(path).filter(|_| error.kind() == ErrorKind::PermissionDenied) {
         Some(denial) => format!("{error}; {denial}"),
         None => error.to_string(),
@@ -138,7 +138,7 @@ pub fn explained(error: &io::Error, path: &Path) -> String {
 }
 
 /// What to do about a folder that cannot be claimed after an error of this kind.
-pub fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
+pub(crate) fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
     let path = path.display();
     match kind {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => shards::disk_failure::hint(kind).into(),
@@ -168,7 +168,7 @@ fn wait_for_last_writes(path: &Path) -> io::Result<()> {
 }
 
 /// The host name of this machine or container.
-pub fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     name.trim().to_owned()
 }

@@ -13,7 +13,7 @@ use crate::failure::{Exit, Failure};
 use crate::folder::{explained, remedy};
 
 /// Fails for a folder that must not be used, and returns warnings about the others.
-pub fn check(config: &Config) -> Result<Vec<String>, Failure> {
+pub(crate) fn check(config: &Config) -> Result<Vec<String>, Failure> {
     check_places(&config.data_dir, &config.more_data_dirs)?;
     let (all, mut warnings) = (config.data_dirs().collect::<Vec<_>>(), Vec::new());
     let needed =
@@ -40,7 +40,7 @@ pub fn check(config: &Config) -> Result<Vec<String>, Failure> {
 }
 
 /// Fails unless each further folder exists, and lies apart from all others.
-pub fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
+pub(crate) fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
     let mut seen = vec![(
         first,
         first.canonicalize().or_else(|_| std::path::absolute(first)).unwrap_or_default(),

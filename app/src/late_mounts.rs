@@ -25,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns when the directories are there, or when the usual checks are to report them. Says whether it has waited.
-pub fn wait(config: &Config) -> Result<bool, Failure> {
+pub(crate) fn wait(config: &Config) -> Result<bool, Failure> {
     if offline_dirs::is_restart() {
         return Ok(false);
     }

@@ -28,13 +28,13 @@ const DEVICE_ERRORS: [i32; 4] = [5, 6, 19, 117];
 static RESTARTER: OnceLock<(Vec<PathBuf>, mpsc::Sender<PathBuf>)> = OnceLock::new();
 
 /// Whether this process has replaced one with a failed directory.
-pub fn is_restart() -> bool {
+pub(crate) fn is_restart() -> bool {
     std::env::var_os(FAILED_VARIABLE).is_some()
 }
 
 /// A restart reads the configuration again, which may have changed or may have come from a pipe. With another
 /// `data_dir`, the process would become a new node.
-pub fn check_restart(config: &Config) -> Result<(), Failure> {
+pub(crate) fn check_restart(config: &Config) -> Result<(), Failure> {
     match std::env::var_os(DATA_DIR_VARIABLE).map(PathBuf::from) {
         Some(before) if before != config.data_dir => {
             let message = format!(
@@ -49,12 +49,12 @@ pub fn check_restart(config: &Config) -> Result<(), Failure> {
 }
 
 /// Whether the node has last run without one of its directories.
-pub fn is_degraded(config: &Config) -> bool {
+pub(crate) fn is_degraded(config: &Config) -> bool {
     offline_count(config) > 0
 }
 
 /// The number of those directories.
-pub fn offline_count(config: &Config) -> usize {
+pub(crate) fn offline_count(config: &Config) -> usize {
     let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
     substitutes.flatten().filter(|entry| entry.path().is_dir()).count()
 }
@@ -133,7 +133,7 @@ fn probe(path: &Path, how: Probe) -> io::Result<()> {
 
 /// Starts the thread that restarts the broker. A shard cannot do that, because the new process would inherit its
 /// single CPU. A broker that `is_stopping` aborts instead.
-pub fn prepare_restart(
+pub(crate) fn prepare_restart(
     config: &Config,
     is_stopping: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
@@ -168,7 +168,7 @@ fn restart<'a>(data_dir: &Path, offline: impl Iterator<Item = &'a PathBuf>) -> i
 }
 
 /// Never returns if this panic reports the failure of a directory that the broker can do without.
-pub fn restart_if_dispensable(panic: &str, message: &str) {
+pub(crate) fn restart_if_dispensable(panic: &str, message: &str) {
     let Some((in_use, restarter)) = RESTARTER.get() else { return };
     let Some(failed) = shards::disk_failure::failed_directory(panic, in_use) else { return };
     crate::complain(&format!(

@@ -25,18 +25,18 @@ use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
 use crate::input::{text, word};
 use private::{check_private, shared_key};
-pub use private::{secret, token, unclean_key};
-pub use reload::Reloader;
-pub use stores::{open_keystore, with_advice};
-pub use tls::{check_tls, has_shared_name};
+pub(crate) use private::{secret, token, unclean_key};
+pub(crate) use reload::Reloader;
+pub(crate) use stores::{open_keystore, with_advice};
+pub(crate) use tls::{check_tls, has_shared_name};
 
-pub const SHARED_NAME: &str =
+pub(crate) const SHARED_NAME: &str =
     "the nodes of any other cluster with the same CA and the name node.chronik.internal can join";
-pub const SHARED_NAME_ADVICE: &str = "give this cluster's node certificates a name of their own, as the manual's page Security describes";
+pub(crate) const SHARED_NAME_ADVICE: &str = "give this cluster's node certificates a name of their own, as the manual's page Security describes";
 
 /// The listeners have their configured addresses, in which the port may be 0. The gossip key is put
 /// into `config`.
-pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
+pub(crate) fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
     let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
     if let Some(path) = &config.gossip_key_file {
         config.gossip_key = Some(shared_key(path).map_err(usage)?.reveal().to_owned());
@@ -187,11 +187,14 @@ fn proxy() -> Option<Proxy> {
     Some(Proxy { url, exceptions: variable("no_proxy").unwrap_or_default() })
 }
 
-pub fn since_1970() -> Duration {
+pub(crate) fn since_1970() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
-pub fn parsed<T>(path: &Path, parse: impl FnOnce(&[u8]) -> io::Result<T>) -> Result<T, String> {
+pub(crate) fn parsed<T>(
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> io::Result<T>,
+) -> Result<T, String> {
     text::pem_or_binary(path).and_then(|bytes| parse(&bytes)).map_err(|error| at(path, error))
 }
 

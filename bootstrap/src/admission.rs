@@ -49,18 +49,18 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(3);
 
 /// Since when members refuse this node because they know its id with another UUID.
 #[derive(Default)]
-pub struct Taken(Option<Instant>);
+pub(crate) struct Taken(Option<Instant>);
 
 impl Taken {
     /// Another member refuses it now. Answers whether they can be believed.
-    pub fn is_certain(&mut self, shard: &Shard) -> bool {
+    pub(crate) fn is_certain(&mut self, shard: &Shard) -> bool {
         let now = shard.now();
         now.saturating_since(*self.0.get_or_insert(now)) >= REMOVAL_DELAY
     }
 }
 
 /// What a cluster tells a node that it has admitted.
-pub struct Admitted {
+pub(crate) struct Admitted {
     /// The node's replica of `__meta`.
     pub replica: ReplicaId,
     pub members: Vec<Peer>,
@@ -68,14 +68,14 @@ pub struct Admitted {
 
 /// What a new node asks for, besides being admitted.
 #[derive(Clone, Copy)]
-pub struct Wish {
+pub(crate) struct Wish {
     pub replaces: Replaces,
     pub stands_by: bool,
 }
 
 /// What a node has shown with its question.
 #[derive(Clone)]
-pub struct Shown {
+pub(crate) struct Shown {
     /// The demands that it says it meets.
     pub met: Vec<Demand>,
     pub handshake: Handshake,
@@ -85,7 +85,7 @@ pub struct Shown {
 
 /// What a new node tells a member that asks for it.
 #[derive(Clone, Default)]
-pub struct Qualities {
+pub(crate) struct Qualities {
     pub met: Vec<Demand>,
     /// Its defaults for retention.
     pub retention: Configs,
@@ -117,7 +117,7 @@ impl Marks {
 }
 
 /// Asks the other nodes, one after the other, until one says that the cluster has admitted this one.
-pub async fn ask(
+pub(crate) async fn ask(
     (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
@@ -207,17 +207,17 @@ fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String
 }
 
 /// Whether a member refuses this node because it knows its id with another UUID.
-pub fn is_taken(error: &AskError) -> bool {
+pub(crate) fn is_taken(error: &AskError) -> bool {
     matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::Uuid, .. }))
 }
 
 /// Whether a member refuses this node because its cluster has a higher format level.
-pub fn is_too_old(error: &AskError) -> bool {
+pub(crate) fn is_too_old(error: &AskError) -> bool {
     matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::Version, .. }))
 }
 
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
-pub async fn answer(
+pub(crate) async fn answer(
     (broker, applicants): (Broker, Applicants),
     (from, wish, shown): (Sender, Wish, Shown),
     mut answer: Message,
@@ -360,7 +360,7 @@ fn note_place(broker: &Broker, from: &Sender) {
     broker.nodes().note_moved(from.node, has_moved.then(|| raft_address(host, *raft_port)));
 }
 
-pub fn is_founder(broker: &Broker, node: Uuid) -> bool {
+pub(crate) fn is_founder(broker: &Broker, node: Uuid) -> bool {
     broker
         .nodes()
         .membership()

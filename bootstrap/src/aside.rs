@@ -31,13 +31,13 @@ const DATA: [&str; 13] = [
     shards::repair::ASIDE_FOLDER,
 ];
 
-pub async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
+pub(crate) async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
     let folder = format!("{REMOVED}-{}", identity::random_uuid(shard));
     data.replace(REMOVED, folder.as_bytes()).await
 }
 
 /// Sets the data aside if the node was removed, also that in the further data folders.
-pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
+pub(crate) async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     set_aside_returned(data, more).await?;
     if !data.exists(REMOVED).await? {
         return Ok(());
@@ -104,12 +104,12 @@ async fn move_data(data: &Dir, subdirectory: &str) -> io::Result<String> {
     Ok(aside.path().display().to_string())
 }
 
-pub async fn rejoins(data: &Dir) -> io::Result<bool> {
+pub(crate) async fn rejoins(data: &Dir) -> io::Result<bool> {
     data.exists(REJOINS).await
 }
 
 /// The node is a member again.
-pub async fn note_joined(data: &Dir) -> io::Result<()> {
+pub(crate) async fn note_joined(data: &Dir) -> io::Result<()> {
     if rejoins(data).await? {
         data.unlink(REJOINS).await?;
         data.sync().await?;

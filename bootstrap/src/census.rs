@@ -14,7 +14,7 @@ use wal::NodeId;
 use crate::places::SILENCE;
 
 /// One answer of DNS.
-pub struct Reading {
+pub(crate) struct Reading {
     pub addresses: BTreeSet<String>,
     /// Why these nodes must not found a cluster yet, even if all of them answer.
     pub wait: Option<String>,
@@ -22,7 +22,7 @@ pub struct Reading {
     pub valid_until: Instant,
 }
 
-pub struct Census {
+pub(crate) struct Census {
     own: (NodeId, NodeUuid),
     /// The address that this node tells the others.
     own_address: String,
@@ -34,18 +34,23 @@ pub struct Census {
 }
 
 impl Census {
-    pub fn new(own: (NodeId, NodeUuid), own_address: String) -> Census {
+    pub(crate) fn new(own: (NodeId, NodeUuid), own_address: String) -> Census {
         Census { own, own_address, reading: None, answers: BTreeMap::new(), met: BTreeMap::new() }
     }
 
-    pub fn read(&mut self, reading: Reading) {
+    pub(crate) fn read(&mut self, reading: Reading) {
         self.answers.insert(self.own_address.clone(), self.own);
         self.answers.retain(|address, _| reading.addresses.contains(address));
         self.reading = Some(reading);
     }
 
     /// Somebody has answered at an address; `None` for this node itself.
-    pub fn answered(&mut self, address: &str, who: Option<(NodeId, NodeUuid)>, now: Instant) {
+    pub(crate) fn answered(
+        &mut self,
+        address: &str,
+        who: Option<(NodeId, NodeUuid)>,
+        now: Instant,
+    ) {
         let (node, uuid) = who.unwrap_or(self.own);
         // The handshake allows ids that no cluster has.
         if u8::try_from(node.0).is_err() {
@@ -63,12 +68,12 @@ impl Census {
     }
 
     /// Where nodes were that the records name no more. They still get hellos.
-    pub fn former(&self) -> impl Iterator<Item = String> + '_ {
+    pub(crate) fn former(&self) -> impl Iterator<Item = String> + '_ {
         self.dropped().map(|(_, (address, _))| address.clone())
     }
 
     /// What the founding needs to know, and why it must wait, as sentences for operators.
-    pub fn view(&self, now: Instant) -> (Named, Vec<String>) {
+    pub(crate) fn view(&self, now: Instant) -> (Named, Vec<String>) {
         let Some(reading) = &self.reading else { return (Named::default(), Vec::new()) };
         let answered: BTreeSet<_> =
             self.answers.values().map(|(node, uuid)| (*node, uuid.0)).collect();

@@ -15,14 +15,14 @@ use wal::NodeId;
 use crate::formation::FormationError;
 
 /// Contains the Raft address with which this folder last served clients.
-pub const ADDRESS_FILE: &str = "address";
+pub(crate) const ADDRESS_FILE: &str = "address";
 /// Marks a copy, and says how it was recognised.
-pub const COPY_FILE: &str = "copy";
+pub(crate) const COPY_FILE: &str = "copy";
 /// Between two looks at the rejections.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Watches the start of a member.
-pub struct CopyGuard {
+pub(crate) struct CopyGuard {
     shard: Shard,
     data: Dir,
     node: NodeId,
@@ -31,12 +31,16 @@ pub struct CopyGuard {
 }
 
 impl CopyGuard {
-    pub fn new(shard: &Shard, data: &Dir, node: NodeId, address: String) -> CopyGuard {
+    pub(crate) fn new(shard: &Shard, data: &Dir, node: NodeId, address: String) -> CopyGuard {
         CopyGuard { shard: shard.clone(), data: data.clone(), node, address }
     }
 
     /// Fails if the folder is a copy. `patience` limits the wait for each address.
-    pub async fn check(&self, network: &Network, patience: Duration) -> Result<(), FormationError> {
+    pub(crate) async fn check(
+        &self,
+        network: &Network,
+        patience: Duration,
+    ) -> Result<(), FormationError> {
         if self.shard.is_mutated(Mutation::AdmitClone) {
             return Ok(());
         }
@@ -62,7 +66,7 @@ impl CopyGuard {
     }
 
     /// Resolves when a member rejects this node in favour of another process with its identity.
-    pub async fn rejected(&self, network: &Network) -> FormationError {
+    pub(crate) async fn rejected(&self, network: &Network) -> FormationError {
         let member = loop {
             let conflicts = network.conflicts();
             match conflicts.iter().find(|it| it.kind == ConflictKind::Superseded) {
@@ -77,7 +81,7 @@ impl CopyGuard {
     }
 
     /// The node has registered, so copies from now on must look for it at its present address.
-    pub async fn record_address(&self) {
+    pub(crate) async fn record_address(&self) {
         if self.read(ADDRESS_FILE).await.ok().flatten().as_ref() == Some(&self.address) {
             return;
         }

@@ -75,14 +75,14 @@ impl Demand {
 }
 
 /// The demands of the cluster that are not among `met`.
-pub fn unmet(broker: &Broker, met: &[Demand]) -> Vec<Demand> {
+pub(crate) fn unmet(broker: &Broker, met: &[Demand]) -> Vec<Demand> {
     let mut made = Demand::of_cluster(broker.controller().image().policy());
     made.retain(|demand| !met.contains(demand));
     made
 }
 
 /// Fails if this node must not open its ports. With `lower_security`, the cluster gives up what it lacks instead.
-pub async fn check(broker: &Broker) -> Result<(), StartError> {
+pub(crate) async fn check(broker: &Broker) -> Result<(), StartError> {
     let security = &broker.options().security;
     while let Some(demand) = unmet(broker, &Demand::met_by(security, *broker.profile())).first() {
         let step = match demand {
@@ -99,7 +99,7 @@ pub async fn check(broker: &Broker) -> Result<(), StartError> {
 }
 
 /// A node without a cluster is remembered as secured before it serves its first client.
-pub async fn raise_if_alone(broker: &Broker) -> Result<(), StartError> {
+pub(crate) async fn raise_if_alone(broker: &Broker) -> Result<(), StartError> {
     if broker.nodes().network().is_none()
         && let Some(step) = protection::next_step(broker).await
     {
@@ -108,13 +108,13 @@ pub async fn raise_if_alone(broker: &Broker) -> Result<(), StartError> {
     Ok(())
 }
 
-pub fn marked(question: &[u8], met: &[Demand]) -> Bytes {
+pub(crate) fn marked(question: &[u8], met: &[Demand]) -> Bytes {
     let marks = Demand::ALL.into_iter().filter(|demand| met.contains(demand)).map(Demand::mark);
     marks.flatten().copied().chain(question.iter().copied()).collect()
 }
 
 /// The demands that the sender of a question meets, and the rest.
-pub fn unmarked(mut question: &[u8]) -> (Vec<Demand>, &[u8]) {
+pub(crate) fn unmarked(mut question: &[u8]) -> (Vec<Demand>, &[u8]) {
     let mut take = |demand: &Demand| {
         question.strip_prefix(demand.mark()).map(|rest| question = rest).is_some()
     };

@@ -18,22 +18,23 @@ use uuid::Uuid;
 use wal::NodeId;
 
 /// The reason in the `Waits` response to a duplicate.
-pub const REASON: &str = "it was rejected while that node was running, so it cannot replace it";
+pub(crate) const REASON: &str =
+    "it was rejected while that node was running, so it cannot replace it";
 /// On an applicant: the node id with which it was rejected.
-pub const REJECTED_FILE: &str = "rejected";
+pub(crate) const REJECTED_FILE: &str = "rejected";
 /// On a member: one line for each rejected address, which begins with the UUID of the member that has the id.
-pub const DUPLICATES_FILE: &str = "duplicates";
+pub(crate) const DUPLICATES_FILE: &str = "duplicates";
 /// The most applicants and addresses that a member remembers.
 const REMEMBERED_MAX: usize = 256;
 
 /// When each applicant first asked for the id of a member that seemed to be running.
 #[derive(Clone, Default)]
-pub struct Applicants(Rc<RefCell<BTreeMap<Uuid, Instant>>>);
+pub(crate) struct Applicants(Rc<RefCell<BTreeMap<Uuid, Instant>>>);
 
 impl Applicants {
     /// Whether an applicant has run at the same time as the member with its id, or has the address of one that did.
     /// The member's own address is never held against an applicant, because its replacement will have it too.
-    pub async fn is_duplicate(
+    pub(crate) async fn is_duplicate(
         &self,
         broker: &Broker,
         from: &Sender,
@@ -95,11 +96,11 @@ async fn look_up(data: &Dir, line: String, adds: bool) -> io::Result<bool> {
 }
 
 /// On an applicant: a member has responded with [`REASON`].
-pub async fn note_rejection(data: &Dir, node: NodeId) -> io::Result<()> {
+pub(crate) async fn note_rejection(data: &Dir, node: NodeId) -> io::Result<()> {
     data.replace(REJECTED_FILE, node.to_string().as_bytes()).await
 }
 
-pub async fn was_rejected(data: &Dir, node: NodeId) -> io::Result<bool> {
+pub(crate) async fn was_rejected(data: &Dir, node: NodeId) -> io::Result<bool> {
     Ok(data.exists(REJECTED_FILE).await?
         && data.read(REJECTED_FILE).await? == node.to_string().as_bytes())
 }

@@ -19,7 +19,7 @@ const ADDRESSES_MAX: usize = 256;
 const IDENTIFYING_MAX: usize = 8;
 
 #[derive(Default)]
-pub struct Faults {
+pub(crate) struct Faults {
     by_address: Rc<RefCell<BTreeMap<String, Fault>>>,
     /// Each search for a protocol holds a reference.
     identifying: Rc<()>,
@@ -35,12 +35,12 @@ struct Fault {
 
 impl Faults {
     /// A node has answered at the address.
-    pub fn clear(&self, address: &str) {
+    pub(crate) fn clear(&self, address: &str) {
         self.by_address.borrow_mut().remove(address);
     }
 
     /// A question to the address has failed.
-    pub fn note(&self, shard: &Shard, network: &Network, address: &str, error: &AskError) {
+    pub(crate) fn note(&self, shard: &Shard, network: &Network, address: &str, error: &AskError) {
         let (handshake, may_be_foreign) = match error {
             AskError::Connect(ConnectError::Refused { reason, .. }) => {
                 (Some(reason.clone()), false)
@@ -78,7 +78,7 @@ impl Faults {
     }
 
     /// What follows each address in a sentence.
-    pub fn texts(&self) -> BTreeMap<String, String> {
+    pub(crate) fn texts(&self) -> BTreeMap<String, String> {
         let faults = self.by_address.borrow();
         faults.iter().filter_map(|(address, it)| Some((address.clone(), it.text()?))).collect()
     }

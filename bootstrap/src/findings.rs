@@ -12,7 +12,7 @@ use wal::NodeId;
 use crate::places::Places;
 
 /// Before the node belongs to a cluster. `signs` says why it founds none, if it has such a reason.
-pub fn of_founding(
+pub(crate) fn of_founding(
     status: &Status,
     places: &Places,
     is_listed: impl Fn(NodeId) -> bool,
@@ -56,7 +56,7 @@ pub fn of_founding(
 }
 
 /// While a member waits for a majority.
-pub fn of_member(broker: &Broker) -> Findings {
+pub(crate) fn of_member(broker: &Broker) -> Findings {
     let members = broker.nodes().peers(&broker.controller().image());
     let others = members.into_iter().filter(|peer| peer.node != broker.node_id());
     let peers = Vec::from_iter(others.map(|peer| {

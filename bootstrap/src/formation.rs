@@ -39,13 +39,13 @@ use crate::signs::Signs;
 use crate::{findings, growth};
 
 /// Name of the file within the data folder that holds what the node has promised.
-pub const FILE: &str = "founding";
+pub(crate) const FILE: &str = "founding";
 /// For how long an answer is waited for.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
 /// So many unanswered hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
 const HELLOS_MAX: usize = 64;
 /// For how long a node listens that is about to found a cluster alone. Others call a lost one more often.
-pub const LISTEN_TIME: Duration = Duration::from_secs(2);
+pub(crate) const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// How often a node that has moved says so.
 const TELL_TICKS: u8 = 10;
 /// How often a member looks for others that it does not reach.
@@ -61,7 +61,7 @@ const REMINDER_LIMIT: Duration = Duration::from_secs(10);
 type Asker = oneshot::Sender<Option<Bytes>>;
 
 /// What the driver works on.
-pub enum Input {
+pub(crate) enum Input {
     Answer(Message),
     /// Of another node.
     Question(Message, Asker, Shown),
@@ -92,7 +92,7 @@ pub enum Input {
 }
 
 /// The cluster that this node belongs to.
-pub struct Formed {
+pub(crate) struct Formed {
     pub cluster: Cluster,
     /// With which this node, as a member, asks others whether it still is one.
     pub question: Message,
@@ -109,7 +109,7 @@ impl Formed {
 
 /// Takes the questions of other nodes.
 #[derive(Clone)]
-pub struct Inbox {
+pub(crate) struct Inbox {
     inputs: channel::Sender<Input>,
     /// Whether this node belongs to a cluster.
     is_member: Rc<Cell<bool>>,
@@ -200,7 +200,7 @@ impl Inbox {
     }
 
     /// Remembers that the cluster has admitted this node; durable when this returns.
-    pub async fn joined(&self) {
+    pub(crate) async fn joined(&self) {
         let (sender, receiver) = rt::oneshot();
         let _ = self.inputs.send_now(Input::Joined(sender));
         let _ = receiver.await;
@@ -208,36 +208,36 @@ impl Inbox {
 
     /// Nodes may be at these addresses, `HOST:PORT`, and at no others, as far as `method` has found. Messages name
     /// it. Somebody must answer at each of them before nodes that are not listed found a cluster.
-    pub fn look_at(&self, method: &'static str, addresses: BTreeSet<String>) {
+    pub(crate) fn look_at(&self, method: &'static str, addresses: BTreeSet<String>) {
         let _ = self.inputs.send_now(Input::Found(method, addresses));
     }
 
-    pub fn note_member(&self) {
+    pub(crate) fn note_member(&self) {
         self.is_member.set(true);
     }
 
     /// Whether this node belongs to a cluster. Until then, nodes that were found must not be forgotten.
-    pub fn is_member(&self) -> bool {
+    pub(crate) fn is_member(&self) -> bool {
         self.is_member.get()
     }
 
     /// The method finds nothing, for this reason.
-    pub fn look_in_vain(&self, method: &'static str, reason: String) {
+    pub(crate) fn look_in_vain(&self, method: &'static str, reason: String) {
         let _ = self.inputs.send_now(Input::Missed(method, reason));
     }
 
-    pub fn send(&self, input: Input) {
+    pub(crate) fn send(&self, input: Input) {
         let _ = self.inputs.send_now(input);
     }
 
     /// From now on this node can have others admitted.
-    pub fn serve(&self, broker: Broker) {
+    pub(crate) fn serve(&self, broker: Broker) {
         let _ = self.inputs.send_now(Input::Serving(broker));
     }
 }
 
 /// On the other shards, where nobody asks.
-pub struct Nobody;
+pub(crate) struct Nobody;
 
 impl replication::Founding for Nobody {
     fn answer(&self, _: &Identity, _: Handshake, _: Bytes) -> LocalFuture<Option<Bytes>> {
@@ -246,7 +246,7 @@ impl replication::Founding for Nobody {
 }
 
 /// What the node remembers of a founding.
-pub async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError> {
+pub(crate) async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError> {
     if !data.exists(FILE).await? {
         return Ok(None);
     }
@@ -255,16 +255,16 @@ pub async fn stored(data: &Dir) -> Result<Option<Stored>, FormationError> {
 }
 
 /// What waits for the driver.
-pub type Inputs = channel::Receiver<Input>;
+pub(crate) type Inputs = channel::Receiver<Input>;
 
 /// Questions that came before the driver runs wait in the second half.
-pub fn inbox() -> (Inbox, Inputs) {
+pub(crate) fn inbox() -> (Inbox, Inputs) {
     let (sender, receiver) = channel::channel();
     (Inbox { inputs: sender, is_member: Rc::default() }, receiver)
 }
 
 /// What a node knows when it begins to look for others.
-pub struct Knowledge {
+pub(crate) struct Knowledge {
     pub config: Config,
     pub stored: Option<Stored>,
     pub places: Places,
@@ -280,7 +280,7 @@ pub struct Knowledge {
 
 /// Talks to the other nodes until this one belongs to a cluster, however long that takes, and answers
 /// them for the rest of the process's life.
-pub async fn form(
+pub(crate) async fn form(
     shard: &Shard,
     data: &Dir,
     network: &Network,
@@ -389,7 +389,7 @@ fn addresses_of(cluster: &Cluster) -> impl Iterator<Item = String> + '_ {
     cluster.members.iter().map(address)
 }
 
-pub struct Driver {
+pub(crate) struct Driver {
     pub node: NodeId,
     pub shard: Shard,
     data: Dir,
@@ -779,7 +779,7 @@ fn has_same_id(error: &AskError) -> bool {
 }
 
 /// The network's part of the same node, on any shard.
-pub fn founding_handler(inbox: Option<&Inbox>) -> Rc<dyn replication::Founding> {
+pub(crate) fn founding_handler(inbox: Option<&Inbox>) -> Rc<dyn replication::Founding> {
     match inbox {
         Some(inbox) => Rc::new(inbox.clone()),
         None => Rc::new(Nobody),

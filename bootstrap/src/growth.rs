@@ -22,13 +22,17 @@ use crate::StartError;
 const ASK_LIMIT: Duration = Duration::from_millis(700);
 
 /// Whether these settings make a node the first of a cluster. With others it would have to give its data up.
-pub fn is_wanted(cluster: &ClusterOptions) -> bool {
+pub(crate) fn is_wanted(cluster: &ClusterOptions) -> bool {
     let is_founder = cluster.join.is_empty() && cluster.bootstrap == Bootstrap::No;
     cluster.discovery.is_none() && (cluster.bootstrap == Bootstrap::Alone || is_founder)
 }
 
 /// Refuses the folder of a member that has only lost the file `founding`.
-pub async fn check_folder(shard: &Shard, data: &Dir, layout: &Layout) -> Result<(), StartError> {
+pub(crate) async fn check_folder(
+    shard: &Shard,
+    data: &Dir,
+    layout: &Layout,
+) -> Result<(), StartError> {
     let log = layout.wal_dir(data, ShardId(0)).await?;
     let read = shards::offline::metadata(shard, data, &log).await;
     let image =
@@ -45,7 +49,7 @@ pub async fn check_folder(shard: &Shard, data: &Dir, layout: &Layout) -> Result<
 
 /// Makes the folder that of a member, unless a node of another cluster answers or calls. `network` presents this
 /// node as a member already.
-pub async fn begin(
+pub(crate) async fn begin(
     (shard, data, network): (&Shard, &Dir, &Network),
     (cluster, config): (&ClusterOptions, &Config),
     identity: &mut Identity,
@@ -100,7 +104,7 @@ pub async fn begin(
 }
 
 /// Whether a broker serves clients at the Kafka address of a listed node. A listener with TLS or SASL does not say.
-pub async fn serves(shard: &Shard, peer: &PeerOptions) -> bool {
+pub(crate) async fn serves(shard: &Shard, peer: &PeerOptions) -> bool {
     if peer.kafka_port == 0 {
         return false;
     }

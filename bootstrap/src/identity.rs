@@ -142,7 +142,7 @@ impl Identity {
     }
 
     /// Replaces the file; durable when this returns.
-    pub async fn store(&self, data: &Dir) -> Result<(), IdentityError> {
+    pub(crate) async fn store(&self, data: &Dir) -> Result<(), IdentityError> {
         data.replace(FILE, self.text().as_bytes()).await?;
         Ok(())
     }
@@ -216,7 +216,7 @@ async fn has_logs(data: &Dir) -> io::Result<bool> {
 }
 
 /// A random UUID whose text form does not start with `-`, which tools would take for an option.
-pub fn random_uuid(shard: &Shard) -> Uuid {
+pub(crate) fn random_uuid(shard: &Shard) -> Uuid {
     loop {
         let uuid = uuid::Builder::from_random_bytes(shard.entropy()).into_uuid();
         if uuid.as_bytes()[0] >> 2 != 62 {

@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Raises the level as soon as all members answer. Gives up if one of them is too old: then an operator decides.
-pub async fn raise(broker: Broker, level: u16) {
+pub(crate) async fn raise(broker: Broker, level: u16) {
     // A listed node that comes late may run an older release.
     let listed = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);
     for node in listed.map(|peer| peer.node) {
@@ -43,7 +43,7 @@ pub async fn raise(broker: Broker, level: u16) {
 }
 
 /// Records each new level in the file `node`, as long as the shard runs. Nobody else writes that file now.
-pub async fn record(broker: Broker, data: Dir, mut identity: Identity) {
+pub(crate) async fn record(broker: Broker, data: Dir, mut identity: Identity) {
     loop {
         identity.format_level = broker.format_level_above(identity.format_level).await;
         tracing::info!("the cluster is at format level {}", identity.format_level);

@@ -71,7 +71,6 @@ pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use last_start::compare_with_last_start;
 pub use membership::check_peers;
 pub use migration::{is_needed as needs_migration, MigrationError};
-#[doc(hidden)]
 pub use validation::check_data_dirs;
 
 /// Between two reports of a node that waits for others.
@@ -157,7 +156,6 @@ pub struct Ready {
 }
 
 /// A value of [`Shard::common`]. It is called when a start has waited some seconds for other nodes.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct OnWaiting(pub fn());
 

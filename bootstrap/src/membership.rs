@@ -22,7 +22,7 @@ use crate::places::{Places, Search, JOIN};
 use crate::{aside, duplicates, growth, removal, validation, Prepared, StartError};
 
 /// What shard 0 has before it serves.
-pub struct Joined {
+pub(crate) struct Joined {
     pub network: Network,
     /// Of the driver of the founding protocol.
     pub inbox: Inbox,
@@ -33,7 +33,7 @@ pub struct Joined {
 
 /// Finds the cluster that this node is to belong to, or founds it with the others; none if it stands
 /// alone.
-pub async fn join(
+pub(crate) async fn join(
     shard: &Shard,
     data: &Dir,
     options: &Options,
@@ -228,7 +228,7 @@ fn warn_of_newcomers(cluster: &Cluster, config: &founding::Config) {
 }
 
 /// The founding members of the cluster, or this node if it stands alone.
-pub fn founders(prepared: &Prepared) -> Vec<Member> {
+pub(crate) fn founders(prepared: &Prepared) -> Vec<Member> {
     let has_grown = prepared.cluster.as_ref().is_some_and(|it| it.epoch == Cluster::GROWN_EPOCH);
     let founder = |member: &founding::Member| Member {
         node: member.node,
@@ -299,13 +299,13 @@ fn own_peer(options: &Options) -> Option<&PeerOptions> {
 }
 
 /// Where other nodes reach this one, for the metadata; none if it stands alone.
-pub fn raft_endpoint(options: &Options) -> Option<Endpoint> {
+pub(crate) fn raft_endpoint(options: &Options) -> Option<Endpoint> {
     let own = own_peer(options)?;
     Some(Endpoint { name: RAFT_ENDPOINT.to_owned(), host: own.host.clone(), port: own.raft_port })
 }
 
 /// What this shard needs for its part in the cluster. Shard 0 has its network already.
-pub fn of_shard(
+pub(crate) fn of_shard(
     shard: &Shard,
     options: &Options,
     prepared: &Prepared,

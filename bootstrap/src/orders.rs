@@ -35,7 +35,7 @@ impl Inbox {
 }
 
 impl Driver {
-    pub fn obey(
+    pub(crate) fn obey(
         &mut self,
         order: Order,
         machine: &mut Founding,

@@ -18,15 +18,15 @@ use crate::faults::Faults;
 
 /// Nobody is at an address if nothing has come from there for so long. Shorter than the time after which the
 /// protocol forgets a node, or two halves of a cut network could take themselves for the whole.
-pub const SILENCE: Duration = Duration::from_millis(1100);
+pub(crate) const SILENCE: Duration = Duration::from_millis(1100);
 const _: () = assert!(SILENCE.as_millis() < founding::MEMORY_MS);
 
 /// The addresses that a node is told to join.
-pub const JOIN: &str = "`join`";
+pub(crate) const JOIN: &str = "`join`";
 
 /// Addresses at which a member of the cluster may be asked.
 #[derive(Clone, Default)]
-pub struct Contacts(Rc<RefCell<Asked>>);
+pub(crate) struct Contacts(Rc<RefCell<Asked>>);
 
 #[derive(Default)]
 struct Asked {
@@ -37,7 +37,7 @@ struct Asked {
 }
 
 impl Contacts {
-    pub fn add(&self, addresses: impl IntoIterator<Item = String>) {
+    pub(crate) fn add(&self, addresses: impl IntoIterator<Item = String>) {
         self.0.borrow_mut().known.extend(addresses);
     }
 
@@ -50,7 +50,7 @@ impl Contacts {
     }
 
     /// The most promising ones first.
-    pub fn all(&self) -> Vec<String> {
+    pub(crate) fn all(&self) -> Vec<String> {
         let Asked { known, found } = &*self.0.borrow();
         let found: BTreeSet<&String> = found.values().flatten().collect();
         known.iter().chain(found.into_iter().filter(|it| !known.contains(*it))).cloned().collect()
@@ -59,7 +59,7 @@ impl Contacts {
 
 /// What one method of finding nodes has found.
 #[derive(Default)]
-pub struct Search {
+pub(crate) struct Search {
     pub addresses: BTreeSet<String>,
     /// Why there are no addresses yet, for operators.
     pub missing: Option<String>,
@@ -71,7 +71,7 @@ pub struct Search {
     pub is_configured: bool,
 }
 
-pub struct Places {
+pub(crate) struct Places {
     /// The address that this node tells the others.
     own: String,
     /// By the names of the methods.
@@ -98,7 +98,7 @@ struct Known {
 }
 
 impl Places {
-    pub fn new(own: String) -> Places {
+    pub(crate) fn new(own: String) -> Places {
         Places {
             own,
             searches: BTreeMap::new(),
@@ -112,18 +112,18 @@ impl Places {
     }
 
     /// The address that this node tells the others.
-    pub fn own(&self) -> &str {
+    pub(crate) fn own(&self) -> &str {
         &self.own
     }
 
     /// Adds a method. As long as it has found nothing, this node founds no cluster.
-    pub fn search(&mut self, method: &'static str, search: Search) {
+    pub(crate) fn search(&mut self, method: &'static str, search: Search) {
         self.contacts.replace(method, search.addresses.clone());
         self.searches.insert(method, search);
     }
 
     /// The method has found nodes at these addresses, and at no others; this one may be among them.
-    pub fn found(&mut self, method: &'static str, addresses: BTreeSet<String>) {
+    pub(crate) fn found(&mut self, method: &'static str, addresses: BTreeSet<String>) {
         let search = self.searches.entry(method).or_default();
         self.contacts.replace(method, addresses.clone());
         let former = std::mem::replace(&mut search.addresses, addresses);
@@ -136,7 +136,7 @@ impl Places {
     }
 
     /// The method finds nothing, for this reason. What it has found before stays valid.
-    pub fn missed(&mut self, method: &'static str, reason: String) {
+    pub(crate) fn missed(&mut self, method: &'static str, reason: String) {
         let search = self.searches.entry(method).or_default();
         if search.addresses.is_empty() {
             search.missing = Some(reason);
@@ -144,12 +144,12 @@ impl Places {
     }
 
     /// Gossip may answer at these addresses in place of a Raft port.
-    pub fn note_undecided(&mut self, addresses: impl IntoIterator<Item = String>) {
+    pub(crate) fn note_undecided(&mut self, addresses: impl IntoIterator<Item = String>) {
         self.undecided.extend(addresses);
     }
 
     /// Gossip has answered at an address, and has named the Raft addresses of the nodes behind it.
-    pub fn gossips(&mut self, address: &str) {
+    pub(crate) fn gossips(&mut self, address: &str) {
         self.faults.clear(address);
         // A Raft port that was too slow for the first question has answered a hello.
         if !self.undecided.remove(address) {
@@ -162,7 +162,12 @@ impl Places {
     }
 
     /// Somebody has answered at an address; `None` for this node itself.
-    pub fn answered(&mut self, address: String, node: Option<(NodeId, NodeUuid)>, now: Instant) {
+    pub(crate) fn answered(
+        &mut self,
+        address: String,
+        node: Option<(NodeId, NodeUuid)>,
+        now: Instant,
+    ) {
         self.faults.clear(&address);
         self.undecided.remove(&address);
         let mut exact = self.searches.values().filter(|search| !search.is_shared);
@@ -187,7 +192,7 @@ impl Places {
     }
 
     /// A node has said where it is. That counts unless it answers where it was found.
-    pub fn called(&mut self, from: &Sender, now: Instant) {
+    pub(crate) fn called(&mut self, from: &Sender, now: Instant) {
         let address = raft_address(&from.address.host, from.address.raft_port);
         self.heard.insert(address.clone(), now);
         let known = self.nodes.get(&from.node);
@@ -198,7 +203,7 @@ impl Places {
     }
 
     /// Forgets the nodes that have registered another address since they were found. Returns whether there are any.
-    pub fn forget_moved(&mut self, registered: impl Fn(NodeId) -> Option<String>) -> bool {
+    pub(crate) fn forget_moved(&mut self, registered: impl Fn(NodeId) -> Option<String>) -> bool {
         let count = self.nodes.len();
         self.nodes.retain(|node, known| {
             let Some(now) = registered(*node) else { return true };
@@ -208,17 +213,17 @@ impl Places {
     }
 
     /// All addresses that were found, without this node's own.
-    pub fn others(&self) -> BTreeSet<String> {
+    pub(crate) fn others(&self) -> BTreeSet<String> {
         let all = self.searches.values().flat_map(|search| &search.addresses);
         all.filter(|address| **address != self.own).cloned().collect()
     }
 
-    pub fn address_of(&self, node: NodeId) -> Option<&String> {
+    pub(crate) fn address_of(&self, node: NodeId) -> Option<&String> {
         self.nodes.get(&node).map(|known| &known.address)
     }
 
     /// The nodes that are not listed, and where they are.
-    pub fn peers(&self) -> Vec<Peer> {
+    pub(crate) fn peers(&self) -> Vec<Peer> {
         let peer = |(node, known): (&NodeId, &Known)| Peer {
             node: *node,
             uuid: Some(known.uuid),
@@ -228,7 +233,7 @@ impl Places {
     }
 
     /// The addresses at which no live node is known.
-    pub fn unreached(&self, is_alive: impl Fn(NodeId) -> bool) -> Vec<String> {
+    pub(crate) fn unreached(&self, is_alive: impl Fn(NodeId) -> bool) -> Vec<String> {
         let alive = self.nodes.iter().filter(|(node, _)| is_alive(**node));
         let alive = alive.map(|(_, known)| &known.address);
         let reached: BTreeSet<&String> = alive.chain(&self.of_this).collect();
@@ -236,12 +241,12 @@ impl Places {
     }
 
     /// Addresses that are found later are added to these.
-    pub fn contacts(&self) -> Contacts {
+    pub(crate) fn contacts(&self) -> Contacts {
         self.contacts.clone()
     }
 
     /// Which method has found which addresses, a line for each.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let found = self.searches.iter().filter(|(_, search)| !search.addresses.is_empty());
         let line = |(method, search): (&&str, &Search)| {
             let addresses: Vec<&str> = search.addresses.iter().map(String::as_str).collect();
@@ -250,18 +255,18 @@ impl Places {
         found.map(line).collect()
     }
 
-    pub fn searches(&self) -> impl Iterator<Item = (&'static str, &Search)> {
+    pub(crate) fn searches(&self) -> impl Iterator<Item = (&'static str, &Search)> {
         self.searches.iter().map(|(method, search)| (*method, search))
     }
 
     /// Whether nobody is at an address.
-    pub fn is_silent(&self, address: &str, now: Instant) -> bool {
+    pub(crate) fn is_silent(&self, address: &str, now: Instant) -> bool {
         let heard = self.heard.get(address);
         address != self.own && heard.is_none_or(|at| now.saturating_since(*at) >= SILENCE)
     }
 
     /// Why there may be nodes that this one has not heard of.
-    pub fn gaps(&self, now: Instant) -> Gaps {
+    pub(crate) fn gaps(&self, now: Instant) -> Gaps {
         let is_silent = |address: &&String| self.is_silent(address, now);
         let is_own = |address: &String| *address == self.own || self.of_this.contains(address);
         let (mut gaps, mut faults) = (Gaps::default(), self.faults.texts());

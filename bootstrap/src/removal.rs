@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns when the node is known to be removed. `question` is [`Body::Admit`] in the name of this member.
-pub async fn watch(broker: Broker, question: Message, identity: Identity) {
+pub(crate) async fn watch(broker: Broker, question: Message, identity: Identity) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
     let (shard, question) = (broker.shard(), question.encode());
     let mut led_at = shard.now();
@@ -54,7 +54,7 @@ pub async fn watch(broker: Broker, question: Message, identity: Identity) {
 }
 
 /// Prepares a pod for joining again.
-pub async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options) {
+pub(crate) async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options) {
     if !options.healing.rejoins || !options.healing.replace_nodes {
         return;
     }

@@ -14,16 +14,16 @@ use wal::NodeId;
 
 /// Where each initial member was when this process last saw it as a member that stays.
 #[derive(Default)]
-pub struct ReplacedFounders(BTreeMap<NodeId, String>);
+pub(crate) struct ReplacedFounders(BTreeMap<NodeId, String>);
 
 impl ReplacedFounders {
     /// To be called often, because the decommission of an empty node is short.
-    pub fn forget_leaving(&mut self, image: &Image) {
+    pub(crate) fn forget_leaving(&mut self, image: &Image) {
         self.0.retain(|node, _| !image.is_leaving(*node));
     }
 
     /// Returns the nodes to contact, with their addresses. `peers` are the current members.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         cluster: &Cluster,
         image: &Image,

@@ -21,14 +21,18 @@ use shards::Broker;
 
 const FILE: &str = "retention";
 /// A new node compares this text, so it must stay as it is.
-pub const REQUEST: &str = "the cluster asks for this node's defaults for retention";
+pub(crate) const REQUEST: &str = "the cluster asks for this node's defaults for retention";
 /// A refusal begins with this text, which a new node compares too.
-pub const REFUSAL: &str = "it would delete what the cluster keeps";
+pub(crate) const REFUSAL: &str = "it would delete what the cluster keeps";
 /// No message of the founding begins with this.
 const MARK: &[u8] = b"\xffretention\xff";
 
 /// Returns what an earlier start has kept, and adds the present settings for the next one.
-pub async fn remember(data: &Dir, settings: &Settings, format_level: u16) -> io::Result<Configs> {
+pub(crate) async fn remember(
+    data: &Dir,
+    settings: &Settings,
+    format_level: u16,
+) -> io::Result<Configs> {
     let remembered: Configs = match data.exists(FILE).await? {
         true => serde_json::from_slice(&data.read(FILE).await?).map_err(|error| {
             io::Error::other(format!(
@@ -50,7 +54,7 @@ pub async fn remember(data: &Dir, settings: &Settings, format_level: u16) -> io:
 }
 
 /// The options of a node that remembers these values.
-pub fn with_remembered(options: &Arc<Options>, remembered: &Configs) -> Arc<Options> {
+pub(crate) fn with_remembered(options: &Arc<Options>, remembered: &Configs) -> Arc<Options> {
     if remembered.is_empty() {
         return options.clone();
     }
@@ -59,20 +63,24 @@ pub fn with_remembered(options: &Arc<Options>, remembered: &Configs) -> Arc<Opti
 }
 
 /// Puts a new node's values before its question.
-pub fn marked(question: &[u8], values: &Configs) -> Bytes {
+pub(crate) fn marked(question: &[u8], values: &Configs) -> Bytes {
     let values = serde_json::to_vec(values).expect("a map of strings is JSON");
     [MARK, &values, b"\n", question].concat().into()
 }
 
 /// The values before a question, if it has any, and the rest.
-pub fn unmarked(question: &[u8]) -> Option<(Option<Configs>, &[u8])> {
+pub(crate) fn unmarked(question: &[u8]) -> Option<(Option<Configs>, &[u8])> {
     let Some(marked) = question.strip_prefix(MARK) else { return Some((None, question)) };
     let end = marked.iter().position(|byte| *byte == b'\n')?;
     Some((Some(serde_json::from_slice(&marked[..end]).ok()?), &marked[end + 1..]))
 }
 
 /// Why a new node must wait. It has shown `values`, and supports format levels up to `level_max`.
-pub fn objection(broker: &Broker, values: Option<&Configs>, level_max: u16) -> Option<String> {
+pub(crate) fn objection(
+    broker: &Broker,
+    values: Option<&Configs>,
+    level_max: u16,
+) -> Option<String> {
     let image = broker.image();
     if image.format_level() >= SAFE_DEFAULTS_LEVEL {
         return None;

@@ -15,7 +15,7 @@ const LISTEN_TIME: Duration = Duration::from_secs(1);
 /// A sign counts for so long. A member that runs repeats it sooner, even if it is paused for a moment.
 const MEMORY: Duration = Duration::from_secs(10);
 
-pub struct Signs {
+pub(crate) struct Signs {
     until: Instant,
     /// The latest sign, as a sentence for operators.
     latest: Option<String>,
@@ -27,7 +27,7 @@ pub struct Signs {
 
 impl Signs {
     /// A node that has voted before has listened before.
-    pub fn new(now: Instant, listens: bool, pinned: Option<ClusterId>) -> Signs {
+    pub(crate) fn new(now: Instant, listens: bool, pinned: Option<ClusterId>) -> Signs {
         Signs {
             until: if listens { now + LISTEN_TIME } else { now },
             latest: None,
@@ -36,20 +36,20 @@ impl Signs {
         }
     }
 
-    pub fn called_by(&mut self, member: NodeId, now: Instant) {
+    pub(crate) fn called_by(&mut self, member: NodeId, now: Instant) {
         self.note(format!("node {member} belongs to a cluster that knows this node"), now);
     }
 
     /// A member knows this node's id with another data folder, or demands a newer release.
-    pub fn refused(&mut self, now: Instant) {
+    pub(crate) fn refused(&mut self, now: Instant) {
         self.note("a member of a cluster refuses this node".to_owned(), now);
     }
 
-    pub fn stands_alone(&mut self, node: NodeId) {
+    pub(crate) fn stands_alone(&mut self, node: NodeId) {
         self.alone.insert(node);
     }
 
-    pub fn answered(&mut self, node: NodeId) {
+    pub(crate) fn answered(&mut self, node: NodeId) {
         self.alone.remove(&node);
     }
 
@@ -57,16 +57,16 @@ impl Signs {
         (self.until, self.latest) = (now + MEMORY, Some(sign));
     }
 
-    pub fn bar_founding(&self, now: Instant) -> bool {
+    pub(crate) fn bar_founding(&self, now: Instant) -> bool {
         now < self.until || !self.alone.is_empty() || self.is_pinned()
     }
 
-    pub fn is_pinned(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         self.pinned.is_some()
     }
 
     /// What to add to the reason for which the node waits.
-    pub fn summary(&self, now: Instant) -> Option<String> {
+    pub(crate) fn summary(&self, now: Instant) -> Option<String> {
         if let Some(id) = self.pinned {
             return Some(format!(
                 "\n  cluster_id is {id}, so this node only joins that cluster: check that its disk is mounted, that \

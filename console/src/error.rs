@@ -5,10 +5,10 @@
 
 use net::{ErrorCode, StrBytes};
 
-pub type Result<T> = std::result::Result<T, Error>;
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Error {
+pub(crate) struct Error {
     #[prost(uint32, tag = 1)]
     pub status: u32,
     #[prost(string, tag = 2)]
@@ -23,38 +23,38 @@ pub struct Error {
 }
 
 impl Error {
-    pub fn new(status: u32, name: &str, message: impl Into<String>) -> Error {
+    pub(crate) fn new(status: u32, name: &str, message: impl Into<String>) -> Error {
         Error { status, name: name.to_owned(), message: message.into(), ..Error::default() }
     }
 
-    pub fn invalid(message: impl Into<String>) -> Error {
+    pub(crate) fn invalid(message: impl Into<String>) -> Error {
         Error::new(400, ErrorCode::InvalidRequest.name(), message)
     }
 
-    pub fn unavailable(message: impl Into<String>) -> Error {
+    pub(crate) fn unavailable(message: impl Into<String>) -> Error {
         Error::new(503, "UNAVAILABLE", message)
     }
 
-    pub fn busy() -> Error {
+    pub(crate) fn busy() -> Error {
         Error::new(503, "BUSY", "This node has too many requests over HTTP. Try again.")
     }
 
-    pub fn malformed_answer() -> Error {
+    pub(crate) fn malformed_answer() -> Error {
         let text = "A node has given a malformed response. Its log may say more.";
         Error { is_uncertain: true, ..Error::new(500, ErrorCode::UnknownServerError.name(), text) }
     }
 
-    pub fn saying(self, message: impl Into<String>) -> Error {
+    pub(crate) fn saying(self, message: impl Into<String>) -> Error {
         Error { message: message.into(), ..self }
     }
 
-    pub fn is(&self, code: ErrorCode) -> bool {
+    pub(crate) fn is(&self, code: ErrorCode) -> bool {
         self.name == code.name()
     }
 }
 
 /// Turns the error fields of a Kafka answer into a result.
-pub fn checked(code: i16, message: &Option<StrBytes>) -> Result<()> {
+pub(crate) fn checked(code: i16, message: &Option<StrBytes>) -> Result<()> {
     let error = match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => return Ok(()),
         code => Error::from(code.unwrap_or(ErrorCode::UnknownServerError)),
@@ -67,7 +67,7 @@ pub fn checked(code: i16, message: &Option<StrBytes>) -> Result<()> {
 }
 
 /// The result for the one item of a request.
-pub fn only<T>(results: Vec<T>) -> Result<T> {
+pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(Error::malformed_answer)
 }
 

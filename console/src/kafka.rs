@@ -21,9 +21,9 @@ use crate::nodes::execute::{self, Execute};
 use crate::{nodes, Console};
 
 /// For requests that have a timeout. It is shorter than the patience of a call.
-pub const TIMEOUT_MS: i32 = 10_000;
+pub(crate) const TIMEOUT_MS: i32 = 10_000;
 
-pub struct Client {
+pub(crate) struct Client {
     pub console: Console,
     pub context: Rc<ConnectionContext>,
     identity: Identity,
@@ -32,7 +32,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(console: Console, identity: Identity, peer: std::net::SocketAddr) -> Client {
+    pub(crate) fn new(console: Console, identity: Identity, peer: std::net::SocketAddr) -> Client {
         let context =
             execute::context(&console.broker, identity.user.as_deref(), &identity.groups, peer);
         let caller =
@@ -40,7 +40,7 @@ impl Client {
         Client { console, context, identity, caller }
     }
 
-    pub async fn send_to<R: Sent>(&self, node: NodeId, request: R) -> Result<R::Response> {
+    pub(crate) async fn send_to<R: Sent>(&self, node: NodeId, request: R) -> Result<R::Response> {
         let version = *R::SENT_VERSIONS.end();
         let response = Box::pin(self.exchange(node, R::API, version, request.into())).await?;
         R::response(response).ok_or_else(Error::malformed_answer)
@@ -74,7 +74,7 @@ impl Client {
 
     /// A request to the schema registry in the name of this caller. Its path and query are percent-encoded.
     #[cfg(feature = "schema-registry")]
-    pub fn registry_request(
+    pub(crate) fn registry_request(
         &self,
         method: &str,
         path: &str,
@@ -93,14 +93,14 @@ impl Client {
     }
 
     /// The coordinator of a name in an internal topic. None if that topic does not exist yet.
-    pub fn coordinator(&self, topic: &str, name: &str) -> Result<Option<NodeId>> {
+    pub(crate) fn coordinator(&self, topic: &str, name: &str) -> Result<Option<NodeId>> {
         let broker = &self.console.broker;
         let Some((group, _)) = home_of(&broker.image(), topic, name) else { return Ok(None) };
         Ok(Some(nodes::leader(broker, group).ok_or(ErrorCode::CoordinatorNotAvailable)?))
     }
 
     /// A topic on which the caller may use an API. A denial does not reveal whether it exists.
-    pub fn topic(&self, api: ApiKey, name: &str) -> Result<Arc<Topic>> {
+    pub(crate) fn topic(&self, api: ApiKey, name: &str) -> Result<Arc<Topic>> {
         self.require(api, Resource::Topic, name)?;
         self.console.broker.image().topic(name).cloned().ok_or_else(|| {
             let text = format!("There is no topic {name:.255}.");
@@ -109,7 +109,7 @@ impl Client {
     }
 
     /// Demands what an API needs on a resource. A denial is logged.
-    pub fn require(&self, api: ApiKey, resource: Resource, name: &str) -> Result<()> {
+    pub(crate) fn require(&self, api: ApiKey, resource: Resource, name: &str) -> Result<()> {
         if self.caller.as_ref().is_none_or(|caller| caller.asking(api).may(resource, name)) {
             return Ok(());
         }
@@ -121,16 +121,21 @@ impl Client {
         }))
     }
 
-    pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+    pub(crate) fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         self.caller.as_ref().is_none_or(|caller| caller.has(operation, resource, name))
     }
 
-    pub fn sees_topic(&self, name: &str) -> bool {
+    pub(crate) fn sees_topic(&self, name: &str) -> bool {
         self.has(Operation::Describe, Resource::Topic, name)
     }
 
     /// The names of those of the operations that the caller may perform.
-    pub fn operations(&self, of: &[Operation], resource: Resource, name: &str) -> Vec<String> {
+    pub(crate) fn operations(
+        &self,
+        of: &[Operation],
+        resource: Resource,
+        name: &str,
+    ) -> Vec<String> {
         of.iter().filter(|it| self.has(**it, resource, name)).map(|it| format!("{it:?}")).collect()
     }
 }

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rt::{Instant, Semaphore, Shard};
-pub use shards::shard::pace::Pace;
+pub(crate) use shards::shard::pace::Pace;
 
 /// A value that one caller computes for all, so that ten consoles cost no more than one.
-pub struct Cached<T> {
+pub(crate) struct Cached<T> {
     value: RefCell<Option<Rc<T>>>,
     /// None if the value must be computed again.
     computed_at: Cell<Option<Instant>>,
@@ -27,7 +27,7 @@ impl<T> Default for Cached<T> {
 }
 
 impl<T> Cached<T> {
-    pub async fn or_else(
+    pub(crate) async fn or_else(
         &self,
         shard: &Shard,
         age_max: Duration,
@@ -48,12 +48,12 @@ impl<T> Cached<T> {
     }
 
     /// The last value, however old.
-    pub fn last(&self) -> Option<Rc<T>> {
+    pub(crate) fn last(&self) -> Option<Rc<T>> {
         self.value.borrow().clone()
     }
 
     /// This also holds for a value that is being computed.
-    pub fn outdate(&self) {
+    pub(crate) fn outdate(&self) {
         self.is_outdated.set(true);
     }
 }

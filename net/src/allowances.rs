@@ -141,19 +141,16 @@ impl Allowance {
     }
 
     /// Whether finished state should give way.
-    #[doc(hidden)]
     pub fn is_crowded(&self) -> bool {
         self.excess() > 0
     }
 
     /// What is used beyond nine tenths of the limit. The last tenth takes new work while room is made for it.
-    #[doc(hidden)]
     pub fn excess(&self) -> u64 {
         self.used().saturating_sub(self.max() / 10 * 9)
     }
 
     /// Whether this much more may be kept.
-    #[doc(hidden)]
     pub fn has_room(&self, more: usize, claimant: Claimant) -> bool {
         let reserve = if claimant == Claimant::Known { self.max() / 4 } else { 0 };
         more == 0 || self.used().saturating_add(more as u64) <= self.max().saturating_add(reserve)
@@ -177,7 +174,6 @@ impl Allowance {
 
     /// The same, with a further reserve if the user holds little. So no user takes a whole limit, and
     /// one that is alone still gets all of it.
-    #[doc(hidden)]
     pub fn admits_for(&self, more: usize, claimant: Claimant, holder: Option<&Holder>) -> bool {
         let holds_little = |it| self.is_little(self.held_by(it).saturating_add(more as u64));
         (holder.is_some_and(holds_little) && self.has_small_reserve(more, claimant))
@@ -186,19 +182,16 @@ impl Allowance {
 
     /// Like [`Allowance::admits`] for known state whose user is not known here. Overflow does not
     /// count, so the caller must count what it keeps with [`Share::set_granted`].
-    #[doc(hidden)]
     pub fn admits_despite_overflow(&self, more: usize) -> bool {
         self.fits_reserve(more, 4) || self.admits(more, Claimant::Known)
     }
 
     /// Whether a user with this amount holds little.
-    #[doc(hidden)]
     pub fn is_little(&self, amount: u64) -> bool {
         amount <= self.max() / LITTLE_DIVISOR
     }
 
     /// Whether this much more fits into the reserve of the users who hold little.
-    #[doc(hidden)]
     pub fn has_small_reserve(&self, more: usize, claimant: Claimant) -> bool {
         let fits = |sixteenths| self.fits_reserve(more, sixteenths);
         let is_hoarder = |it: &Holder| self.held_by(it) > self.max() / 2;
@@ -231,12 +224,10 @@ impl Allowance {
         let _ = self.0.overflow.try_update(AcqRel, Acquire, settle);
     }
 
-    #[doc(hidden)]
     pub fn holders(&self) -> &Holders {
         &self.0.holders
     }
 
-    #[doc(hidden)]
     pub fn held_by(&self, holder: &Holder) -> u64 {
         holder.amount(self.0.index)
     }
@@ -273,13 +264,11 @@ impl Share {
     }
 
     /// The same for growth that the allowance has admitted, whether or not it counts for a user.
-    #[doc(hidden)]
     pub fn set_granted(&mut self, amount: usize) {
         self.change(amount, true);
     }
 
     /// The same for growth that comes from a leader. It counts for no user.
-    #[doc(hidden)]
     pub fn set_replicated(&mut self, amount: usize) {
         self.change(amount, false);
     }
@@ -296,13 +285,11 @@ impl Share {
     }
 
     /// The user for whom growth counts.
-    #[doc(hidden)]
     pub fn holder(&self) -> Option<&Holder> {
         self.held.last().map(|(holder, _)| holder)
     }
 
     /// From now on, growth counts for this user.
-    #[doc(hidden)]
     pub fn grow_for(&mut self, holder: &Holder) {
         let place = self.held.iter().position(|(known, _)| known.is(holder));
         let own = place.map_or_else(|| (holder.clone(), 0), |place| self.held.remove(place));
@@ -312,7 +299,6 @@ impl Share {
     }
 
     /// The same, and so does the part that is nobody's.
-    #[doc(hidden)]
     pub fn adopt(&mut self, holder: &Holder) {
         self.grow_for(holder);
         self.give_to_last(self.amount - self.held_amount());

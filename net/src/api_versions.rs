@@ -15,7 +15,7 @@ const SOFTWARE_MAX_CHARS: usize = 255;
 
 /// Whether a client's name or version is well-formed:
 /// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`. An ill-formed one is answered with 42.
-pub fn is_well_formed(text: &str) -> bool {
+fn is_well_formed(text: &str) -> bool {
     let bytes = text.as_bytes();
     let inner = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
     match (bytes.first(), bytes.last()) {

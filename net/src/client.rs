@@ -143,7 +143,6 @@ impl Client {
     }
 
     /// The same with GSSAPI. It takes what [`kerberos::Client::begin`] returns.
-    #[doc(hidden)]
     pub async fn log_in_with_kerberos(
         &mut self,
         (mut token, attempt): (Vec<u8>, kerberos::Attempt),

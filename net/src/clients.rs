@@ -128,7 +128,6 @@ impl ConnectionContext {
     }
 
     /// Counts nothing before the client has logged in.
-    #[doc(hidden)]
     pub fn count(&self, add: impl FnOnce(&mut Usage)) {
         if let Some(account) = &*self.account.borrow() {
             change(&account.entry.usage, add);

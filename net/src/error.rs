@@ -15,7 +15,8 @@ macro_rules! error_codes {
 
         impl ErrorCode {
             /// Every code, by number.
-            pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
+#[cfg(test)]
+            pub(crate) const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
             /// The code of this number, or `None` if Kafka 4.1 does not define it.
             pub const fn from_code(code: i16) -> Option<ErrorCode> {

@@ -7,29 +7,23 @@
 
 pub mod allowances;
 pub mod api_versions;
-#[doc(hidden)]
 pub mod audit;
 pub mod batch;
 pub mod client;
-#[doc(hidden)]
 pub mod clients;
 pub mod connection;
 pub mod error;
 mod frames;
 pub mod header;
-#[doc(hidden)]
 pub mod holders;
 pub mod http;
 pub mod limits;
 pub mod listener;
 mod login;
-#[doc(hidden)]
 pub mod logins;
 mod moving;
-#[doc(hidden)]
 pub mod phases;
 mod pipeline;
-#[doc(hidden)]
 pub mod pool;
 pub mod produce;
 mod put;
@@ -37,7 +31,6 @@ pub mod reader;
 pub mod refused;
 pub mod registry;
 mod responses;
-#[doc(hidden)]
 pub mod retry_order;
 pub mod schema;
 pub mod service;
@@ -48,7 +41,6 @@ mod unserved;
 pub mod wire;
 
 pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};
-#[doc(hidden)]
 pub use connection::backpressure::PRODUCE_LINGERS_AFTER;
 pub use connection::{serve_connection, serve_moved, serve_on_listener};
 pub use error::ErrorCode;
@@ -65,7 +57,6 @@ pub use service::{
 pub use stats::Stats;
 
 /// A tagged field of our DescribeUserScramCredentials response: the minimum length of a password, as one byte.
-#[doc(hidden)]
 pub const PASSWORD_MIN_TAG: i32 = 11_001;
 /// An empty tagged field of our DescribeAcls response: ACLs for groups are off.
 pub const GROUP_ACLS_OFF_TAG: i32 = 11_002;

@@ -79,11 +79,8 @@ impl Default for Limits {
 pub struct Network {
     pub limits: Rc<Limits>,
     pub stats: Rc<Stats>,
-    #[doc(hidden)]
     pub clients: Rc<Clients>,
-    #[doc(hidden)]
     pub phases: Rc<Phases>,
-    #[doc(hidden)]
     pub logins: Rc<crate::logins::Logins>,
     pub memory: MemoryBudget,
     /// For answers that describe state, which may be far larger than their requests. They count in `memory` too
@@ -151,14 +148,12 @@ impl Network {
     }
 
     /// Lets requests and responses that linger leave this shard's budgets, while this pool of the node has room.
-    #[doc(hidden)]
     pub fn with_lingering(self, lingering: Pool) -> Network {
         Network { lingering, ..self }
     }
 
     /// Awaits `work`, for which the caller holds `bytes` of this shard's budgets. If it takes long,
     /// they count in the node's pool for lingering requests instead, and `release` is called.
-    #[doc(hidden)]
     pub async fn hold_briefly<T>(
         &self,
         shard: &rt::Shard,
@@ -316,7 +311,6 @@ impl Shared {
 
 impl MemoryBudget {
     /// Lets this shard exceed its own bytes while the node's pool has room. Call it before the first charge.
-    #[doc(hidden)]
     pub fn borrow_from(&self, pool: Pool) {
         assert_eq!(self.used_bytes(), 0);
         self.shared.pool.get_or_init(|| pool);

@@ -15,7 +15,7 @@ impl Pool {
         Pool { size, lent: Arc::default() }
     }
 
-    pub fn free(&self) -> usize {
+    pub(crate) fn free(&self) -> usize {
         self.size.saturating_sub(self.lent.load(Relaxed))
     }
 

@@ -25,7 +25,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The number of bytes that were read.
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.length - self.rest.len()
     }
 
@@ -72,7 +72,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    pub fn u32(&mut self) -> Result<u32, Malformed> {
+    pub(crate) fn u32(&mut self) -> Result<u32, Malformed> {
         Ok(u32::from_be_bytes(self.array()?))
     }
 

@@ -65,7 +65,7 @@ const fn row(
 }
 
 /// The refused API with this key, if it has this version.
-pub fn find(key: i16, version: i16) -> Option<&'static RefusedApi> {
+pub(crate) fn find(key: i16, version: i16) -> Option<&'static RefusedApi> {
     REFUSED.iter().find(|api| api.key == key && api.versions.contains(&version))
 }
 

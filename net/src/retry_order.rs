@@ -175,7 +175,6 @@ impl RetryOrder {
         self.is_abandoned.store(true, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn is_abandoned(&self) -> bool {
         self.is_abandoned.load(Relaxed)
     }
@@ -221,7 +220,6 @@ impl Sent {
     }
 
     /// Whether its client has left without the response, and will probably send it again.
-    #[doc(hidden)]
     pub fn is_abandoned(&self) -> bool {
         self.order.is_abandoned()
     }

@@ -20,7 +20,7 @@ use crate::registry::Api;
 /// The maximum number of elements of all arrays and tagged fields in one request. A decoded element
 /// takes about a hundred bytes, so this limits the memory of a request. It is far more than clients
 /// send (a Fetch of 200,000 partitions), and far less than would be harmful.
-pub const ELEMENTS_MAX: u32 = 1 << 19;
+pub(crate) const ELEMENTS_MAX: u32 = 1 << 19;
 
 /// The longest string, even if its length field allows more: as in Kafka. Names are repeated in
 /// messages, so they must not be as long as a frame.

@@ -146,7 +146,6 @@ pub struct ConnectionContext {
     retry_order: Arc<RetryOrder>,
     /// Whether others need the request memory, and this connection holds more than its share. Its
     /// batches then do not wait for a stalled partition, on whichever shard that is.
-    #[doc(hidden)]
     pub must_yield: Arc<AtomicBool>,
     /// Whether a batch was refused for lack of room since the last responses were written.
     pub(crate) was_refused: Cell<bool>,
@@ -224,12 +223,10 @@ impl ConnectionContext {
 
     /// Notes that a partition had no room for a batch. The connection then leaves a reserve of the
     /// request memory to others.
-    #[doc(hidden)]
     pub fn note_refusal(&self) {
         self.was_refused.set(true);
     }
 
-    #[doc(hidden)]
     pub fn retry_order(&self) -> &Arc<RetryOrder> {
         &self.retry_order
     }
@@ -316,24 +313,20 @@ impl ConnectionContext {
     }
 
     /// The groups in the OAuth token of its last login, sorted.
-    #[doc(hidden)]
     pub fn groups(&self) -> std::cell::Ref<'_, Arc<[String]>> {
         self.groups.borrow()
     }
 
-    #[doc(hidden)]
     pub fn set_groups(&self, sorted: &[String]) {
         self.groups.replace(sorted.into());
     }
 
     /// For whom the state counts that this client makes the node keep. None if it is anonymous.
-    #[doc(hidden)]
     pub fn holder(&self, holders: &Holders) -> Option<&Holder> {
         self.is_authenticated().then(|| self.holder.get_or_init(|| holders.named(self.user())))
     }
 
     /// Notes a read or write of a topic, and returns whether it is the first of this connection.
-    #[doc(hidden)]
     pub fn is_first_use(&self, topic: &Arc<str>, is_write: bool) -> bool {
         let used = &mut self.audited_topics.borrow_mut()[usize::from(is_write)];
         if used.contains(topic) {
@@ -347,7 +340,6 @@ impl ConnectionContext {
 }
 
 /// What identifies the sender of an HTTP request. A [`crate::http::site::Visit`] has it as an extension.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Proofs {
     /// The header `Authorization`.

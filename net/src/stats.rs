@@ -55,7 +55,7 @@ impl Default for Stats {
 }
 
 impl Stats {
-    pub fn new() -> Stats {
+    pub(crate) fn new() -> Stats {
         Stats {
             connections_accepted: Cell::new(0),
             connections_open: Cell::new(0),

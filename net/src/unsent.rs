@@ -51,12 +51,12 @@ pub(crate) struct Run {
 
 impl Outline {
     /// Most responses are sent at once, so this does not look at the records yet.
-    pub fn of(parts: &[Bytes], sections: Vec<Section>) -> Outline {
+    pub(crate) fn of(parts: &[Bytes], sections: Vec<Section>) -> Outline {
         Outline { parts: parts.to_vec(), sections, ..Outline::default() }
     }
 
     /// Drops its references to records.
-    pub async fn describe(&mut self, shard: &rt::Shard) {
+    pub(crate) async fn describe(&mut self, shard: &rt::Shard) {
         let mut sections = std::mem::take(&mut self.sections).into_iter().peekable();
         let mut parts = std::mem::take(&mut self.parts).into_iter().peekable();
         while let Some(address) = parts.peek().map(|part| part.as_ptr().addr()) {
@@ -91,13 +91,13 @@ impl Outline {
         self.pieces.extend((!part.is_empty()).then_some(Piece::Kept(part)));
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.kept_bytes + self.pieces.capacity() * size_of::<Piece>()
     }
 
     /// The piece with the first of the response's last `left` bytes, and that byte's position in
     /// it. `left` must never grow.
-    pub fn next(&mut self, left: usize) -> Option<(&Piece, usize)> {
+    pub(crate) fn next(&mut self, left: usize) -> Option<(&Piece, usize)> {
         loop {
             let length = match self.pieces.front()? {
                 Piece::Kept(part) => part.len(),
@@ -125,7 +125,7 @@ impl Run {
     }
 
     /// Whether these are its batches.
-    pub fn matches(&self, slices: &[Bytes]) -> bool {
+    pub(crate) fn matches(&self, slices: &[Bytes]) -> bool {
         let mut again = Run::new(self.source, self.offset);
         for mut slice in slices.iter().cloned() {
             while let Some(header) = first_batch(&slice) {

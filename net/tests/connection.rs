@@ -1,6 +1,8 @@
 //! Connections over the simulated network: order, overlapping requests, invalid input, timeouts,
 //! HTTP.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod common;
 
 use std::time::Duration;

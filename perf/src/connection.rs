@@ -25,7 +25,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(10);
 /// The mutex is never locked: it only keeps a connection `Sync`.
 type Watch = Mutex<Box<dyn FnMut() -> bool + Send>>;
 
-pub struct Connection {
+pub(crate) struct Connection {
     stream: TcpStream,
     frames: Frames,
     correlation_id: i32,
@@ -34,7 +34,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn open(broker: &str) -> Result<Connection, PerfError> {
+    pub(crate) fn open(broker: &str) -> Result<Connection, PerfError> {
         let stream = connect(broker)?;
         let reading = stream.try_clone().map_err(PerfError::io(broker))?;
         Ok(Connection { stream, frames: Frames::new(reading), correlation_id: 0, watch: None })
@@ -42,14 +42,14 @@ impl Connection {
 
     /// The same, to a broker that may stop answering: a call that waits longer fails, and with it
     /// the connection.
-    pub fn open_for(broker: &str, limit: Duration) -> Result<Connection, PerfError> {
+    pub(crate) fn open_for(broker: &str, limit: Duration) -> Result<Connection, PerfError> {
         let connection = Connection::open(broker)?;
         connection.stream.set_read_timeout(Some(limit)).map_err(PerfError::io(broker))?;
         Ok(connection)
     }
 
     /// The same, but a call also fails as soon as its answer is late and no longer wanted.
-    pub fn open_watched(
+    pub(crate) fn open_watched(
         broker: &str,
         limit: Duration,
         is_wanted: impl FnMut() -> bool + Send + 'static,
@@ -59,7 +59,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer.
-    pub fn call<R: Request>(
+    pub(crate) fn call<R: Request>(
         &mut self,
         request: &R,
         version: i16,
@@ -71,7 +71,11 @@ impl Connection {
     }
 
     /// Sends a request and waits for the frame that answers it, header included.
-    pub fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<&[u8], PerfError> {
+    pub(crate) fn exchange<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<&[u8], PerfError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let frame = encode_frame(&CLIENT_ID, self.correlation_id, request, version)
             .map_err(|error| PerfError::Codec(error.to_string()))?;
@@ -103,7 +107,7 @@ impl Connection {
 }
 
 /// A socket without delay.
-pub fn connect(broker: &str) -> Result<TcpStream, PerfError> {
+pub(crate) fn connect(broker: &str) -> Result<TcpStream, PerfError> {
     let address = broker.to_socket_addrs().map_err(PerfError::io(broker))?.next();
     let address = address.ok_or_else(|| PerfError::Unfit(format!("{broker} has no address")))?;
     let stream = TcpStream::connect(address).map_err(PerfError::io(broker))?;

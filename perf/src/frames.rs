@@ -11,7 +11,7 @@ use net::registry::FRAME_MAX_BYTES;
 /// Holds a few requests of the size that Kafka's producer sends (`max.request.size`, 1 MiB).
 const START_BYTES: usize = 2 << 20;
 
-pub struct Frames {
+pub(crate) struct Frames {
     stream: TcpStream,
     buffer: Vec<u8>,
     /// What is read and not yet handed out: `start <= end <= buffer.len()`.
@@ -20,13 +20,13 @@ pub struct Frames {
 }
 
 impl Frames {
-    pub fn new(stream: TcpStream) -> Frames {
+    pub(crate) fn new(stream: TcpStream) -> Frames {
         Frames { stream, buffer: vec![0; START_BYTES], start: 0, end: 0 }
     }
 
     /// The next frame; nothing when the client has closed between frames. On a non-blocking
     /// socket, the call can be repeated after `WouldBlock`.
-    pub fn read(&mut self) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn read(&mut self) -> io::Result<Option<&[u8]>> {
         if !self.fill(4)? {
             return Ok(None);
         }
@@ -46,7 +46,7 @@ impl Frames {
     }
 
     /// Whether the next frame has been read already, all of it.
-    pub fn has_another(&self) -> bool {
+    pub(crate) fn has_another(&self) -> bool {
         let unread = &self.buffer[self.start..self.end];
         let length = unread.first_chunk().map(|length| u32::from_be_bytes(*length));
         length.is_some_and(|length| unread.len() - 4 >= length as usize)

@@ -18,7 +18,7 @@ const ROUNDING: Duration = Duration::from_millis(2 * 1000 / TICKS_PER_SECOND);
 
 /// What a process has used since its start, at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Usage {
+pub(crate) struct Usage {
     pub cpu: Duration,
     pub rss_bytes: u64,
     /// The most that was ever resident.
@@ -27,7 +27,7 @@ pub struct Usage {
 }
 
 /// Reads what /proc says of the process.
-pub fn usage(pid: u32) -> Result<Usage, PerfError> {
+pub(crate) fn usage(pid: u32) -> Result<Usage, PerfError> {
     let stat = read(pid, "stat")?;
     let status = read(pid, "status")?;
     let io = read(pid, "io")?;
@@ -40,7 +40,7 @@ pub fn usage(pid: u32) -> Result<Usage, PerfError> {
 }
 
 /// The part of a process's CPU time that the kernel has spent for it.
-pub fn kernel_time(pid: u32) -> Result<Duration, PerfError> {
+pub(crate) fn kernel_time(pid: u32) -> Result<Duration, PerfError> {
     let times = times_of(&read(pid, "stat")?).ok_or(PerfError::Malformed("/proc/PID/stat"))?;
     Ok(times.1)
 }

@@ -14,7 +14,7 @@ use crate::load::topics::code_of;
 const PRODUCE_VERSION: i16 = 9;
 
 /// Sends one record to partition 0 with acks=all.
-pub fn produce(connection: &mut Connection, topic: &str) -> Result<(), PerfError> {
+pub(crate) fn produce(connection: &mut Connection, topic: &str) -> Result<(), PerfError> {
     let batch = BatchBuilder::new().record(now_ms(), None, Some(b"a record")).build();
     let batch = batch.map_err(|error| PerfError::Codec(error.to_string()))?.bytes;
     match send(connection, topic, 0, batch)? {
@@ -24,7 +24,7 @@ pub fn produce(connection: &mut Connection, topic: &str) -> Result<(), PerfError
 }
 
 /// Sends a batch with acks=all, and returns what the broker answers.
-pub fn send(
+pub(crate) fn send(
     connection: &mut Connection,
     topic: &str,
     partition: i32,
@@ -37,12 +37,12 @@ pub fn send(
 }
 
 /// The time as records carry it.
-pub fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Tries, with a new connection each time, until a record is acknowledged.
-pub fn produce_until_acknowledged(
+pub(crate) fn produce_until_acknowledged(
     broker: &str,
     topic: &str,
     deadline: Instant,

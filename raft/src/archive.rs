@@ -31,7 +31,8 @@ pub struct ArchivedEntry {
 
 impl ArchivedEntry {
     /// The entry as the body of its record in the write-ahead log: descriptor, then payload.
-    pub fn body(&self) -> Bytes {
+    #[cfg(test)]
+    fn body(&self) -> Bytes {
         entry::body_of(self.kind, &self.descriptor, &self.payload)
     }
 
@@ -84,16 +85,13 @@ pub trait Archive {
     fn read(&self, wanted: Wanted) -> EntriesRead;
     /// Whether the bytes of a data entry that its checksum does not cover agree with its term and
     /// descriptor. The entry may be any of the group's.
-    #[doc(hidden)]
     fn describes(&self, _term: Term, _descriptor: &Descriptor, _payload: &[u8]) -> bool {
         true
     }
     /// The payload of this entry has changed in this node's memory.
-    #[doc(hidden)]
     fn note_corrupt_memory(&self, _index: Index) {}
     /// The verified payload of a committed entry with this term, if it is in memory. The entry may be
     /// above the checkpoint.
-    #[doc(hidden)]
     fn cached(&self, _index: Index, _term: Term) -> Option<Bytes> {
         None
     }

@@ -68,7 +68,6 @@ pub trait Outbound {
 
     /// Takes an append, a snapshot or their response with the slices of all its payloads, or returns false
     /// to get it through [`Outbound::send`]. It is called within a turn, so it must not call the groups.
-    #[doc(hidden)]
     fn send_at_once(&self, _group: GroupId, _message: &Message, _payloads: &[&Bytes]) -> bool {
         false
     }
@@ -326,13 +325,6 @@ impl Groups {
         self.wake();
     }
 
-    /// Wakes the resting groups that may have a replica on a node whose connection has ended or was
-    /// replaced, however short the interruption: that node may have lost its leaderships, or its data.
-    pub fn wake_where(&self, is_affected: impl Fn(GroupId) -> bool) {
-        self.inner.driver.borrow_mut().wake_where(is_affected);
-        self.wake();
-    }
-
     /// Says which replicas are on nodes that are down: the others of their groups may rest without them. When
     /// such a node is back, [`Groups::wake_where`] must be called. Can be set once.
     pub fn note_absences(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
@@ -386,12 +378,6 @@ impl Groups {
             .borrow()
             .received(group, term)
             .filter(|_| self.inner.wal.stalled().is_none())
-    }
-
-    /// Sets the priority of this replica: among replicas with equal logs, the one with the highest
-    /// priority is elected.
-    pub fn set_priority(&self, group: GroupId, priority: i64) {
-        self.inner.driver.borrow_mut().set_priority(group, priority);
     }
 
     /// Resolves when the group's machine reflects everything that was acknowledged to any client,

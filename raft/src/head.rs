@@ -35,7 +35,7 @@ const FIXED_BYTES: usize = 48;
 /// The maximum number of replicas of a group, so that its membership fits into every log.
 pub const REPLICAS_MAX: usize = 64;
 /// The maximum for `__meta`, group 0, which has a replica on every node. Its voters have the limit above.
-pub const META_REPLICAS_MAX: usize = 512;
+pub(crate) const META_REPLICAS_MAX: usize = 512;
 /// The longest head. A voter is in at most three lists and a learner in one, with at most 11 bytes in each.
 pub const HEAD_MAX_BYTES: usize = FIXED_BYTES
     + 11 * (2 * REPLICAS_MAX + META_REPLICAS_MAX)

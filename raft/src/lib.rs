@@ -36,10 +36,8 @@ pub use entry::{
 pub use groups::{
     payload_max_bytes, AcceptsRecords, Groups, GroupsOptions, Outbound, TransferOutcome,
 };
-pub use head::{
-    decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, META_REPLICAS_MAX,
-    REPLICAS_MAX,
-};
+pub(crate) use head::META_REPLICAS_MAX;
+pub use head::{decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, REPLICAS_MAX};
 pub use machine::{Committed, Installed, Leadership, Machine, Payload};
 pub use membership::changes_to_sole_voter;
 pub use raft_proto::eraftpb;

@@ -14,7 +14,7 @@ pub(crate) const MARKS_MAX_BYTES: usize = MARKS_MAX * ITEM_BYTES;
 
 /// Invariant: the terms rise.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Marks(Vec<(Term, u32)>);
+pub(crate) struct Marks(Vec<(Term, u32)>);
 
 impl Marks {
     pub(crate) fn of(&self, term: Term) -> u32 {

@@ -35,7 +35,7 @@ pub(crate) struct SnapshotHead {
 }
 
 impl SnapshotHead {
-    pub fn join(&self, manifest: &[u8]) -> Bytes {
+    pub(crate) fn join(&self, manifest: &[u8]) -> Bytes {
         let mut bytes = Vec::with_capacity(FIXED_BYTES + 64 + manifest.len());
         bytes.extend_from_slice(&[FORMAT, self.terms.marks().count(), 0, 0]);
         bytes.extend_from_slice(&self.terms.count().to_le_bytes());
@@ -46,7 +46,7 @@ impl SnapshotHead {
     }
 
     /// Splits the data into the head and the manifest.
-    pub fn split(data: &Bytes) -> Option<(SnapshotHead, Bytes)> {
+    pub(crate) fn split(data: &Bytes) -> Option<(SnapshotHead, Bytes)> {
         let (fixed, rest) = data.split_first_chunk::<FIXED_BYTES>()?;
         let marks = fixed[1];
         if fixed[..4] != [FORMAT, marks, 0, 0] {

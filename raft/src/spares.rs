@@ -30,11 +30,11 @@ impl<T> Spares<T> {
     }
 
     /// An empty list.
-    pub fn take(&self) -> Vec<T> {
+    pub(crate) fn take(&self) -> Vec<T> {
         self.0.borrow_mut().pop().unwrap_or_default()
     }
 
-    pub fn keep(&self, mut list: Vec<T>) {
+    pub(crate) fn keep(&self, mut list: Vec<T>) {
         list.clear();
         let mut lists = self.0.borrow_mut();
         let bytes = list.capacity() * size_of::<T>();

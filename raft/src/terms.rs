@@ -33,12 +33,12 @@ impl Terms {
     }
 
     /// The first entry whose term is known.
-    pub fn start(&self) -> Index {
+    pub(crate) fn start(&self) -> Index {
         self.0[0].1
     }
 
     /// The term of an entry of the log; `None` if it lies before the start.
-    pub fn of(&self, index: Index) -> Option<Term> {
+    pub(crate) fn of(&self, index: Index) -> Option<Term> {
         let after = self.0.partition_point(|(_, first)| *first <= index);
         Some(self.0[after.checked_sub(1)?].0)
     }

@@ -34,7 +34,7 @@ const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 36;
 
 /// How many bytes of a frame are needed to know its length.
-pub const LENGTH_BYTES: usize = 4;
+const LENGTH_BYTES: usize = 4;
 
 /// A message that has been checked.
 #[derive(Debug, Clone, PartialEq)]
@@ -98,7 +98,6 @@ pub fn encode(group: GroupId, message: &Message, payloads: &[Vec<Bytes>]) -> Vec
 ///
 /// # Panics
 /// If `payload_bytes` is not the sum of the lengths in the descriptors.
-#[doc(hidden)]
 pub fn encode_head(group: GroupId, message: &Message, payload_bytes: usize, out: &mut Vec<u8>) {
     assert_eq!(payload_bytes as u64, payloads_length(message), "each entry has its payload");
     let start = out.len();
@@ -142,7 +141,6 @@ pub fn decode(frame: &Bytes) -> Result<Incoming, TransportError> {
 }
 
 /// The same for the first of several frames, which it removes.
-#[doc(hidden)]
 pub fn decode_first(frames: &mut Bytes) -> Result<Incoming, TransportError> {
     let Route { group, from, to } = route(frames)?;
     let length_at =

@@ -10,6 +10,8 @@
 //! revealed. Disks are slow and elections fast, so votes are often not durable yet.
 //! `CHRONIK_SEED=n` runs one seed.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod links;
 
 use std::cell::{Cell, RefCell};

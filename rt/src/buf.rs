@@ -126,7 +126,6 @@ impl Buf {
     ///
     /// # Panics
     /// If this buffer is not full, or `next` does not follow it in the same allocation.
-    #[doc(hidden)]
     pub fn unsplit(&mut self, next: Buf) {
         let follows =
             Arc::ptr_eq(&self.memory, &next.memory) && self.start + self.capacity == next.start;
@@ -138,14 +137,12 @@ impl Buf {
 
     /// Whether the whole allocation may be overwritten: no other buffer or `Bytes` shares it, and no
     /// socket has ever got a reference to its pages.
-    #[doc(hidden)]
     pub fn is_reclaimable(&mut self) -> bool {
         Arc::get_mut(&mut self.memory)
             .is_some_and(|memory| !matches!(memory, Memory::Huge(block) if block.is_lent()))
     }
 
     /// The whole allocation as an empty buffer, if it [may be overwritten](Self::is_reclaimable).
-    #[doc(hidden)]
     pub fn reclaim(mut self) -> Option<Buf> {
         let capacity = match &*self.memory {
             Memory::Heap(heap) => heap.layout.size(),
@@ -162,7 +159,6 @@ impl Buf {
     /// The same for a thread that must not delay others on its CPU.
     ///
     /// If `is_latency_first`, it avoids huge pages on a host where each of them stalls a CPU.
-    #[doc(hidden)]
     pub fn faulted_in_background(self, is_latency_first: bool) -> Buf {
         let memory = Arc::clone(&self.memory);
         let Memory::Huge(block) = &*memory else { return self.faulted_in() };

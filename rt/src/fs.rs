@@ -498,7 +498,6 @@ impl File {
 
     /// Ensures that overwriting the file needs no further disk space, as far as the file system can
     /// promise that. A copy of a file may be sparse, or share its blocks with the original.
-    #[doc(hidden)]
     pub async fn reserve(&self) -> io::Result<()> {
         let _pending = self.pending.begin(&self.path, Access::Write);
         match on_file!(self, "allocate", file => file.reserve()) {

@@ -16,7 +16,6 @@ mod atomics;
 mod buf;
 mod checksum;
 mod datagrams;
-#[doc(hidden)]
 pub mod disk;
 mod epoll;
 mod error;
@@ -55,7 +54,6 @@ pub use datagrams::DatagramSocket;
 pub use error::{os_code, BlockingError, Elapsed};
 pub use fs::{Dir, DirEntry, File, FileOptions, Mapped, Space};
 pub use huge_pages::restrict_huge_pages;
-#[doc(hidden)]
 pub use id_map::IdMap;
 pub use local::channel::{bounded, channel};
 pub use local::oneshot::oneshot;
@@ -65,9 +63,8 @@ pub use mutation::Mutation;
 pub use net::{AcceptedStream, ListenOptions, Listener, Stream};
 pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects};
 pub use pending_io::PendingIo;
-#[doc(hidden)]
 pub use prefetch::prefetch;
-pub use preflight::{keep_freed_memory, preflight, raise_open_files};
+pub use preflight::{keep_freed_memory, raise_open_files};
 pub use process::ProcessUsage;
 pub use select::{either, first, join_all, Either};
 pub use services::{Service, Services};

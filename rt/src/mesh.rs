@@ -78,10 +78,6 @@ impl<T: Send + 'static> Mesh<T> {
         Mesh { shared: Arc::new(Shared { shards, capacity: capacity.max(2), seats }) }
     }
 
-    pub fn shards(&self) -> u16 {
-        self.shared.shards
-    }
-
     /// Joins a shard to the mesh.
     ///
     /// If the shard has joined before, or if the mesh has no such shard.
@@ -295,15 +291,6 @@ impl<T: Send + 'static> Port<T> {
         })
         .await
     }
-
-    /// The next message, if there is one now.
-    pub fn try_recv(&self) -> Option<(ShardId, T)> {
-        let message = self.inner.pop();
-        if message.is_none() {
-            self.inner.credit_all();
-        }
-        message
-    }
 }
 
 /// Sends messages to one shard.
@@ -319,10 +306,6 @@ impl<T> Clone for Sender<T> {
 }
 
 impl<T: Send + 'static> Sender<T> {
-    pub fn target(&self) -> ShardId {
-        ShardId(self.target as u16)
-    }
-
     /// Returns the message if the ring is full or earlier senders wait.
     pub fn try_send(&self, value: T) -> Result<(), T> {
         self.try_send_waking_if(value, None)

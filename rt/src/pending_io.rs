@@ -81,7 +81,6 @@ pub(crate) struct Guard(PendingIo, u64);
 impl PendingIo {
     /// Takes a sample. Returns the path of the oldest operation, and the number of earlier samples that saw it.
     /// It leaves out the operations in and below these directories.
-    #[doc(hidden)]
     pub fn sample(&self, ignored: &[PathBuf]) -> Option<(Rc<PathBuf>, u64)> {
         let sample = self.0.samples.replace(self.0.samples.get() + 1);
         self.0.disks.borrow().values().for_each(|disk| disk.look(sample + 1));
@@ -93,13 +92,11 @@ impl PendingIo {
 
     /// Whether an operation in or below this directory has been in flight for many samples, in which its
     /// disk has completed no write, and nothing that had queued. For a read, any other read counts too.
-    #[doc(hidden)]
     pub fn hangs_below(&self, directory: &Path) -> bool {
         self.has_stuck(directory, |operation| operation.access)
     }
 
     /// Whether that disk has completed no read either.
-    #[doc(hidden)]
     pub fn is_silent_below(&self, directory: &Path) -> bool {
         self.has_stuck(directory, |_| Access::Read)
     }

@@ -4,7 +4,6 @@
 //! Its cache lines then arrive together, instead of one after the other.
 
 /// Has no effect but on speed, and only on x86-64.
-#[doc(hidden)]
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     #[cfg(target_arch = "x86_64")]

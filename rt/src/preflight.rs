@@ -36,11 +36,6 @@ pub struct Finding {
     pub hint: String,
 }
 
-/// Checks io_uring, locked memory, open files and CPUs.
-pub fn preflight() -> Vec<Finding> {
-    io_uring_obstacle().into_iter().chain(limits_and_cpus()).collect()
-}
-
 /// The findings of [`preflight`] that do not concern io_uring. This makes none of its system calls,
 /// for which some seccomp profiles kill the process.
 pub fn limits_and_cpus() -> Vec<Finding> {
@@ -157,7 +152,7 @@ mod tests {
 
     #[test]
     fn this_machine_can_run_shards() {
-        assert!(preflight().iter().all(|finding| finding.severity < Severity::Error));
+        assert!(limits_and_cpus().into_iter().all(|finding| finding.severity < Severity::Error));
         let files = raise_open_files().expect("raising to the hard limit is always allowed");
         assert_eq!(files, limit(libc::RLIMIT_NOFILE).expect("limit").soft);
     }

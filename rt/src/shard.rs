@@ -140,13 +140,11 @@ impl Shard {
 
     /// As [`Self::spawn`], for a client's connection. However many of these are ready, they delay
     /// the other tasks by a few milliseconds and one poll at most.
-    #[doc(hidden)]
     pub fn spawn_for_client<F: Future + 'static>(&self, future: F) -> Task<F::Output> {
         self.0.queue.spawn_for(Duty::Client, future)
     }
 
     /// The longest poll of a task in the last one to two minutes. It is zero below 0.3 ms, and in the simulator.
-    #[doc(hidden)]
     pub fn longest_poll(&self) -> Duration {
         self.0.long_polls.longest(self.now())
     }
@@ -226,7 +224,6 @@ impl Shard {
     }
 
     /// As [`Self::blocking`], at the lowest priority. On a busy host, the closure can take seconds.
-    #[doc(hidden)]
     pub async fn when_idle<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -251,7 +248,6 @@ impl Shard {
     }
 
     /// Whether it runs in the simulator, which can afford checks that are too slow otherwise.
-    #[doc(hidden)]
     pub fn is_simulated(&self) -> bool {
         matches!(self.0.backend, Backend::Sim(_))
     }
@@ -349,7 +345,6 @@ impl Shard {
 
     /// How long the shard's thread has waited for a CPU. Zero in the simulator, or if the kernel
     /// does not count that.
-    #[doc(hidden)]
     pub fn cpu_wait(&self) -> Duration {
         let Backend::Uring(_) = &self.0.backend else { return Duration::ZERO };
         let counters = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();

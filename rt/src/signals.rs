@@ -35,7 +35,6 @@ pub fn block() -> io::Result<()> {
 }
 
 /// Undoes [`block`] in this thread. A signal that has arrived meanwhile has its usual effect now.
-#[doc(hidden)]
 pub fn unblock() {
     // SAFETY: the set is initialised; a null old set is allowed. Only invalid arguments fail.
     unsafe { libc::pthread_sigmask(libc::SIG_UNBLOCK, &set(), std::ptr::null_mut()) };

@@ -2,6 +2,8 @@
 //! Linux with a temporary directory and the loopback interface: on epoll, and on io_uring where the
 //! machine allows it.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io::ErrorKind;

@@ -1,6 +1,8 @@
 //! The lock-free code between shards, under loom: it tries the orders of memory accesses that
 //! weaker processors than x86 allow.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 #[path = "../src/mail.rs"]
 mod mail;
 #[path = "../src/ring.rs"]

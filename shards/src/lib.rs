@@ -18,7 +18,6 @@ pub mod shard;
 
 pub use cluster::healing::replacement;
 pub use cluster::membership::{decides, removal};
-#[doc(hidden)]
 pub use cluster::{balancer, node_tls, protection, retention, stops};
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;

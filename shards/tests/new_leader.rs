@@ -92,7 +92,7 @@ fn a_replica_denies_an_offset_only_if_it_knows_all_that_is_committed() {
             pointer: None,
             location: Location { file: FileSequence(1), position: 0, length: 0 },
         };
-        partition.borrow_mut().committed(vec![first]);
+        partition.borrow_mut().committed(&mut vec![first]);
         assert_eq!(fetch_from(&partition, 3, true).await, ErrorCode::OffsetOutOfRange);
     });
 }

@@ -5,6 +5,8 @@
 //! same log start, which control entries have moved, the same epochs and the same producers. If the log start
 //! has passed what it lacks, it begins anew where the others' entries begin. `CHRONIK_SEED=n` runs one seed.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 #[path = "../../raft/tests/links/mod.rs"]
 mod links;
 

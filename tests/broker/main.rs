@@ -3,6 +3,8 @@
 //! One crate for all of them, so that librdkafka is linked once. Each test starts its own broker on
 //! a free port with a folder of its own; nothing is shared, and everything is bounded in time.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod bombs;
 mod budgets;
 mod cache;

@@ -4,6 +4,8 @@
 //! that encoders of this tree make. `CHRONIK_SEED` shifts the mutations, `CHRONIK_MUTATIONS` says
 //! how many there are of each seed.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod corpus;
 mod entries;
 

@@ -5,6 +5,8 @@
 //! memory twice: in the socket's buffer and in the log's. A test binary of its own,
 //! because it replaces the allocator. `--nocapture` prints the figures.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::io::{Read, Write};

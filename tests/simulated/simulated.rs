@@ -2,6 +2,8 @@
 //!
 //! One program for all of them, so that the broker's generic code is compiled and linked once.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod cluster;
 mod connection;
 mod disk;

@@ -25,12 +25,12 @@ pub(crate) struct FrameBuffers {
 }
 
 impl FrameBuffers {
-    pub fn new(allocation_bytes: usize) -> FrameBuffers {
+    pub(crate) fn new(allocation_bytes: usize) -> FrameBuffers {
         FrameBuffers { allocation_bytes, unused: None, was_used: false }
     }
 
     /// An empty buffer with at least this capacity.
-    pub fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
+    pub(crate) fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
         let least = bytes.max(self.allocation_bytes / ROOM_MIN_DIVISOR).max(ROOM_MIN_BYTES);
         let is_first = !std::mem::replace(&mut self.was_used, true);
         match self.unused.take() {
@@ -42,7 +42,7 @@ impl FrameBuffers {
     }
 
     /// The frame in `buf` is complete: leaves it only the blocks that it needs.
-    pub fn trim(&mut self, shard: &Shard, buf: &mut Buf) {
+    pub(crate) fn trim(&mut self, shard: &Shard, buf: &mut Buf) {
         let mut unused = if buf.len() > SHORT_BYTES {
             buf.split_off_unused()
         } else {

@@ -53,7 +53,7 @@ impl Loss {
 }
 
 impl Builder {
-    pub fn meet(&mut self, met: Met) {
+    pub(crate) fn meet(&mut self, met: Met) {
         match met {
             Met::Lost(frames, salvaged) => {
                 self.settle();
@@ -74,7 +74,7 @@ impl Builder {
     }
 
     /// Applies what is known of a loss, and then the frames that were held back.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         let Some(loss) = self.loss.take() else { return };
         let all = loss.is_known();
         let Loss { frames, salvaged, known, waiting } = loss;

@@ -18,17 +18,17 @@ pub(crate) struct Confirming {
 }
 
 impl Confirming {
-    pub fn new() -> Confirming {
+    pub(crate) fn new() -> Confirming {
         Confirming { last_frame: Instant::ZERO, mean_gap: DELAY_MAX }
     }
 
     /// A frame with records has become durable.
-    pub fn note_frame(&mut self, now: Instant) {
+    pub(crate) fn note_frame(&mut self, now: Instant) {
         let gap = now - std::mem::replace(&mut self.last_frame, now);
         self.mean_gap = (self.mean_gap * 7 + gap.min(DELAY_MAX * 2)) / 8;
     }
 
-    pub fn due(&self) -> Instant {
+    pub(crate) fn due(&self) -> Instant {
         let is_steady = self.mean_gap < DELAY_MAX / 2;
         let wait = if is_steady { self.mean_gap * GAPS } else { Duration::ZERO };
         self.last_frame + wait.clamp(DELAY_MIN, DELAY_MAX)

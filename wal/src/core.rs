@@ -174,7 +174,7 @@ pub(crate) enum Stop {
 }
 
 impl Core {
-    pub fn new(
+    pub(crate) fn new(
         shard: Shard,
         dir: Dir,
         options: WalOptions,
@@ -209,20 +209,20 @@ impl Core {
         }
     }
 
-    pub fn state(&self) -> Ref<'_, State> {
+    pub(crate) fn state(&self) -> Ref<'_, State> {
         self.state.borrow()
     }
 
-    pub fn state_mut(&self) -> RefMut<'_, State> {
+    pub(crate) fn state_mut(&self) -> RefMut<'_, State> {
         self.state.borrow_mut()
     }
 
-    pub fn is_mutated(&self, mutation: Mutation) -> bool {
+    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
         self.shard.is_mutated(mutation)
     }
 
     /// Fences a replica, and reports it to the layer above.
-    pub fn fence_running(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
+    pub(crate) fn fence_running(&self, owner: Owner, damage: Damage) -> Result<Placed, WalError> {
         let placed = self.put(&fence_parts(owner, damage.encode()), RecordClass::Needed)?;
         self.state_mut().fenced.push_back((owner, damage));
         self.fence_bell.notify_one();
@@ -230,7 +230,7 @@ impl Core {
     }
 
     /// Appends a record, if there is room for one of its class.
-    pub fn put(&self, parts: &Parts<'_>, class: RecordClass) -> Result<Placed, WalError> {
+    pub(crate) fn put(&self, parts: &Parts<'_>, class: RecordClass) -> Result<Placed, WalError> {
         let mut state = self.state_mut();
         let max = match parts.relocated {
             true => self.options.record_max_bytes(),
@@ -267,14 +267,14 @@ impl Core {
     }
 
     /// Data is refused, so the flusher must make room.
-    pub fn refuse(&self) {
+    pub(crate) fn refuse(&self) {
         self.state_mut().refusing = true;
         self.recycler_bell.notify_one();
         self.pressure_bell.notify_one();
     }
 
     /// There is more room now.
-    pub fn has_gained_room(&self) {
+    pub(crate) fn has_gained_room(&self) {
         self.state_mut().refusing = false;
         self.recycler_bell.notify_one();
         self.room_bell.notify_all();
@@ -282,14 +282,14 @@ impl Core {
     }
 
     /// Nothing is written any more. The first error is kept.
-    pub fn poison(&self, error: impl Into<DiskError>) {
+    pub(crate) fn poison(&self, error: impl Into<DiskError>) {
         let error = error.into();
         tracing::error!(shard = self.shard.id().0, %error, "the write-ahead log has failed");
         self.state_mut().poisoned.get_or_insert(error);
         self.ring_all();
     }
 
-    pub fn ring_all(&self) {
+    pub(crate) fn ring_all(&self) {
         self.writer_bell.notify_one();
         self.preparer_bell.notify_one();
         self.recycler_bell.notify_one();
@@ -301,13 +301,13 @@ impl Core {
     }
 
     /// Waits until a frame is durable.
-    pub async fn wait_durable(&self, frame: FrameNumber) -> Result<(), WalError> {
+    pub(crate) async fn wait_durable(&self, frame: FrameNumber) -> Result<(), WalError> {
         self.wait_for(|state| state.durable >= frame).await
     }
 
     /// Waits for a condition that can change only when a frame becomes durable or a file is
     /// prepared.
-    pub async fn wait_for(&self, holds: impl Fn(&State) -> bool) -> Result<(), WalError> {
+    pub(crate) async fn wait_for(&self, holds: impl Fn(&State) -> bool) -> Result<(), WalError> {
         loop {
             let changed = self.change.notified();
             {
@@ -322,13 +322,13 @@ impl Core {
     }
 
     /// Files are prepared as long as frames are written.
-    pub fn preparing(&self) -> bool {
+    pub(crate) fn preparing(&self) -> bool {
         let state = self.state();
         state.poisoned.is_none() && state.stop != Stop::Done
     }
 
     /// Recycling and the creation of spare files end when this becomes false.
-    pub fn running(&self) -> bool {
+    pub(crate) fn running(&self) -> bool {
         let state = self.state();
         state.poisoned.is_none() && state.stop == Stop::Running
     }
@@ -336,7 +336,7 @@ impl Core {
 
 impl State {
     /// An error if nothing will become durable any more.
-    pub fn check_alive(&self) -> Result<(), WalError> {
+    pub(crate) fn check_alive(&self) -> Result<(), WalError> {
         match &self.poisoned {
             Some(error) => Err(WalError::Poisoned(error.clone())),
             None if self.stop == Stop::Done => Err(WalError::Stopped),
@@ -382,7 +382,7 @@ impl State {
     }
 
     /// Approximately how many bytes of data the log would accept now.
-    pub fn data_room_bytes(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn data_room_bytes(&self, options: &WalOptions) -> u64 {
         match self.free_files(options).checked_sub(RESERVED_FILES) {
             Some(files) => files * options.file_bytes + self.gather.room_in_file(),
             None => 0,
@@ -390,24 +390,24 @@ impl State {
     }
 
     /// Whether there is room for a frame without records, without waiting for a new file.
-    pub fn has_room_for_empty(&self, options: &WalOptions) -> bool {
+    pub(crate) fn has_room_for_empty(&self, options: &WalOptions) -> bool {
         let next = self.gather.file().next();
         let next_is_ready = || self.files.contains_key(&next) && self.free_files(options) > 0;
         !self.gather.empty_switches_file() || next_is_ready()
     }
 
     /// Whether frames wait for a file for which the disk has no space.
-    pub fn lacks_file(&self) -> bool {
+    pub(crate) fn lacks_file(&self) -> bool {
         self.disk_full && !self.files.contains_key(&self.gather.file())
     }
 
-    pub fn add_file(&mut self, file: LogFile) {
+    pub(crate) fn add_file(&mut self, file: LogFile) {
         self.files_bytes += file.header.file_bytes;
         let replaced = self.files.insert(file.header.sequence, file);
         assert!(replaced.is_none(), "a file is prepared once");
     }
 
-    pub fn remove_file(&mut self, sequence: FileSequence) {
+    pub(crate) fn remove_file(&mut self, sequence: FileSequence) {
         self.files_bytes -= self.files.remove(&sequence).map_or(0, |file| file.header.file_bytes);
         self.forget_moves_into(sequence);
     }
@@ -461,7 +461,7 @@ impl State {
     }
 
     /// The size of the log files up to the one of the current frame, existing or planned.
-    pub fn used_bytes(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn used_bytes(&self, options: &WalOptions) -> u64 {
         let planned = self.gather.file();
         let newest = self.files.last_key_value().map_or(planned, |(sequence, _)| *sequence);
         let ahead = self.files.iter().rev().take_while(|(sequence, _)| **sequence > planned);
@@ -470,11 +470,11 @@ impl State {
     }
 
     /// Bytes of all files that exist.
-    pub fn total_bytes(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn total_bytes(&self, options: &WalOptions) -> u64 {
         self.files_bytes + self.spares.len() as u64 * options.file_bytes
     }
 
-    pub fn limit_bytes(&self, options: &WalOptions) -> u64 {
+    fn limit_bytes(&self, options: &WalOptions) -> u64 {
         if self.disk_full {
             self.total_bytes(options)
         } else {
@@ -483,17 +483,17 @@ impl State {
     }
 
     /// The maximum size of all files: the budget, or more if live records leave no room in it.
-    pub fn budget_bytes(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn budget_bytes(&self, options: &WalOptions) -> u64 {
         options.budget_bytes.max(self.allowance_bytes)
     }
 
     /// The number of whole files that could still be begun.
-    pub fn free_files(&self, options: &WalOptions) -> u64 {
+    pub(crate) fn free_files(&self, options: &WalOptions) -> u64 {
         let used = self.used_bytes(options);
         self.limit_bytes(options).saturating_sub(used) / options.file_bytes
     }
 
-    pub fn oldest(&self) -> Option<&LogFile> {
+    pub(crate) fn oldest(&self) -> Option<&LogFile> {
         self.files.first_key_value().map(|(_, file)| file)
     }
 }

@@ -99,7 +99,7 @@ pub(crate) struct LogFile {
 }
 
 impl LogFile {
-    pub fn new(name: String, header: FileHeader, file: File) -> LogFile {
+    pub(crate) fn new(name: String, header: FileHeader, file: File) -> LogFile {
         LogFile {
             name,
             header,

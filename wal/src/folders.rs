@@ -293,7 +293,7 @@ impl Folders {
     }
 
     /// The folder that has the log of a shard.
-    pub fn of_log(&self, layout: &Layout, shard: ShardId) -> Result<&Dir, FolderError> {
+    pub(crate) fn of_log(&self, layout: &Layout, shard: ShardId) -> Result<&Dir, FolderError> {
         Ok(&self.of(layout)?[layout.folder_of(shard)])
     }
 

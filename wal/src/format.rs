@@ -24,7 +24,7 @@ pub const FRAME_HEADER_BYTES: usize = 64;
 /// Bytes of a record header.
 pub const RECORD_HEADER_BYTES: usize = 48;
 /// Record headers are aligned to multiples of this.
-pub const RECORD_ALIGN_BYTES: usize = 8;
+pub(crate) const RECORD_ALIGN_BYTES: usize = 8;
 
 // A header must fit one 512-byte sector, the unit that a disk writes whole.
 const _: () = assert!(FILE_HEADER_BYTES <= 512);
@@ -41,7 +41,7 @@ const FRAME_FLAG_STOP: u32 = 1;
 const RECORD_FLAG_RELOCATED: u8 = 1;
 
 /// Rounds a length up to whole blocks.
-pub const fn blocks(length: u64) -> u64 {
+pub(crate) const fn blocks(length: u64) -> u64 {
     length.div_ceil(BLOCK_BYTES) * BLOCK_BYTES
 }
 
@@ -125,7 +125,7 @@ impl FileHeader {
     }
 
     /// The header of the previous file, as far as this header contains it.
-    pub fn of_file_before(&self) -> Option<FileHeader> {
+    pub(crate) fn of_file_before(&self) -> Option<FileHeader> {
         let FileBefore { salt, file_bytes, .. } = self.before?;
         let sequence = self.sequence.previous();
         Some(FileHeader { sequence, salt, file_bytes, base: None, before: None, ..*self })
@@ -218,7 +218,7 @@ impl FrameHeader {
 
     /// Reads the frame header at this position of a file; `bytes` begin there. The records of the
     /// frame may still be damaged.
-    pub fn read(
+    pub(crate) fn read(
         file: &FileHeader,
         position: u64,
         bytes: &[u8],
@@ -243,7 +243,7 @@ impl FrameHeader {
 
     /// Reads the fields without checking them; `None` if there is no frame magic. The fields must
     /// not be used before the checksum was verified ([`check_frame`]).
-    pub fn peek(bytes: &[u8]) -> Option<FrameHeader> {
+    pub(crate) fn peek(bytes: &[u8]) -> Option<FrameHeader> {
         if bytes.len() < FRAME_HEADER_BYTES || &bytes[0..4] != FRAME_MAGIC {
             return None;
         }
@@ -357,13 +357,13 @@ impl RecordHeader {
     }
 
     /// Reads the header at this position, if it belongs to the frame with this seal.
-    pub fn read(bytes: &[u8], seal: RecordSeal, position: u64) -> Option<RecordHeader> {
+    pub(crate) fn read(bytes: &[u8], seal: RecordSeal, position: u64) -> Option<RecordHeader> {
         let header = RecordHeader::decode(bytes)?;
         (u32_at(bytes, 44) == seal.crc(bytes, position)).then_some(header)
     }
 
     /// `None` for a kind that this format does not have.
-    pub fn decode(bytes: &[u8]) -> Option<RecordHeader> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<RecordHeader> {
         if bytes.len() < RECORD_HEADER_BYTES {
             return None;
         }
@@ -415,7 +415,7 @@ pub enum BadFrame {
 
 /// The result of checking a block boundary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FrameCheck {
+pub(crate) enum FrameCheck {
     Valid(FrameHeader),
     /// The check needs this many bytes from the boundary on.
     Short(u64),
@@ -423,7 +423,12 @@ pub enum FrameCheck {
 }
 
 /// Checks the frame at `position` of a file; `bytes` begin there and may end early.
-pub fn check_frame(file: &FileHeader, position: u64, bytes: &[u8], laxness: Laxness) -> FrameCheck {
+pub(crate) fn check_frame(
+    file: &FileHeader,
+    position: u64,
+    bytes: &[u8],
+    laxness: Laxness,
+) -> FrameCheck {
     if (bytes.len() as u64) < BLOCK_BYTES {
         return FrameCheck::Short(BLOCK_BYTES);
     }
@@ -467,7 +472,7 @@ pub struct RecordAt<'a> {
 
 impl RecordAt<'_> {
     /// The position of the body in the frame.
-    pub fn body_start(&self) -> usize {
+    fn body_start(&self) -> usize {
         self.start + RECORD_HEADER_BYTES
     }
 
@@ -489,7 +494,7 @@ pub struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// `frame` begins with the frame header and ends with the last record's padding.
-    pub fn new(frame: &'a [u8]) -> Records<'a> {
+    pub(crate) fn new(frame: &'a [u8]) -> Records<'a> {
         Records { frame, position: FRAME_HEADER_BYTES }
     }
 

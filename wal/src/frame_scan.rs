@@ -17,7 +17,7 @@ use crate::record::Damage;
 use crate::types::{FileSequence, FrameNumber, Location};
 
 /// Files are read in pieces of this size; a longer frame is read whole.
-pub const WINDOW_BYTES: u64 = 256 << 10;
+const WINDOW_BYTES: u64 = 256 << 10;
 
 /// A frame of the log, checked.
 #[derive(Debug, Clone)]

@@ -95,7 +95,7 @@ pub(crate) struct Salts {
 }
 
 impl Salts {
-    pub fn of(self, file: FileSequence) -> u64 {
+    pub(crate) fn of(self, file: FileSequence) -> u64 {
         match self.accept_stale {
             true => 0,
             // Neighbours differ in many bits.
@@ -105,7 +105,7 @@ impl Salts {
 }
 
 impl Gather {
-    pub fn new(start: Start) -> Gather {
+    pub(crate) fn new(start: Start) -> Gather {
         Gather {
             frames: VecDeque::new(),
             file: start.file,
@@ -123,47 +123,42 @@ impl Gather {
         }
     }
 
-    pub fn salt_of(&self, file: FileSequence) -> u64 {
+    pub(crate) fn salt_of(&self, file: FileSequence) -> u64 {
         self.salts.of(file)
     }
 
     /// The copy of the previous file's header, if that file was begun since the log was opened.
-    pub fn file_before(&self, file: FileSequence, file_bytes: u64) -> Option<FileBefore> {
+    pub(crate) fn file_before(&self, file: FileSequence, file_bytes: u64) -> Option<FileBefore> {
         let before = file.previous();
         let (_, first) = self.begun.iter().find(|(begun, _)| *begun == before)?;
         Some(FileBefore { salt: self.salt_of(before), file_bytes, first: *first })
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// The frame of the next record, unless it is full.
-    pub fn gathering(&self) -> FrameNumber {
-        self.frames.back().map_or(self.next_number, |frame| frame.number)
-    }
-
     /// The last frame that has a record in it.
-    pub fn newest(&self) -> FrameNumber {
+    pub(crate) fn newest(&self) -> FrameNumber {
         self.next_number.previous()
     }
 
     /// The next frame that the writer will take.
-    pub fn next_written(&self) -> FrameNumber {
+    pub(crate) fn next_written(&self) -> FrameNumber {
         self.frames.front().map_or(self.next_number, |frame| frame.number)
     }
 
-    pub fn backlog_bytes(&self) -> u64 {
+    pub(crate) fn backlog_bytes(&self) -> u64 {
         self.frames.iter().map(|frame| frame.buf.len() as u64).sum()
     }
 
     /// The file of the last planned frame.
-    pub fn file(&self) -> FileSequence {
+    pub(crate) fn file(&self) -> FileSequence {
         self.file
     }
 
     /// Whether a record with a body of this size would begin a new file.
-    pub fn switches_file(&self, body_length: usize) -> bool {
+    pub(crate) fn switches_file(&self, body_length: usize) -> bool {
         let bytes = record_bytes(body_length) as u64;
         if self.frames.back().is_some_and(|frame| self.fits(frame, bytes)) {
             return false;
@@ -173,18 +168,18 @@ impl Gather {
     }
 
     /// Whether a frame without records would begin a new file.
-    pub fn empty_switches_file(&self) -> bool {
+    pub(crate) fn empty_switches_file(&self) -> bool {
         self.end_of_plan() + BLOCK_BYTES > self.file_bytes
     }
 
     /// The bytes that are left in the current file.
-    pub fn room_in_file(&self) -> u64 {
+    pub(crate) fn room_in_file(&self) -> u64 {
         self.file_bytes - self.end_of_plan()
     }
 
     /// How far the filling of the next file is behind, if `left` of its `bytes` are missing. It should keep step with the
     /// current file, and end when an eighth of that is free, because it also needs its header and its name.
-    pub fn fill_lag(&self, left: u64, bytes: u64) -> u64 {
+    pub(crate) fn fill_lag(&self, left: u64, bytes: u64) -> u64 {
         let margin = self.file_bytes / 8;
         left.saturating_sub(
             self.room_in_file().saturating_sub(margin) * bytes / (self.file_bytes - margin),
@@ -192,13 +187,13 @@ impl Gather {
     }
 
     /// Announces records of this total size: the next frame must have room for all of them.
-    pub fn expect(&mut self, record_bytes: u64) {
+    pub(crate) fn expect(&mut self, record_bytes: u64) {
         self.expected_bytes =
             blocks(FRAME_HEADER_BYTES as u64 + record_bytes).min(self.frame_max_bytes);
     }
 
     /// Copies a record into the current frame, or begins a new one for it.
-    pub fn push(&mut self, shard: &Shard, parts: &Parts<'_>) -> Pushed {
+    pub(crate) fn push(&mut self, shard: &Shard, parts: &Parts<'_>) -> Pushed {
         let bytes = record_bytes(parts.body_length()) as u64;
         if !self.frames.back().is_some_and(|frame| self.fits(frame, bytes)) {
             self.begin(shard, bytes);
@@ -208,14 +203,14 @@ impl Gather {
     }
 
     /// The frame of the last record must wait for this payload.
-    pub fn await_payload(&mut self, payload: PayloadDurable) {
+    pub(crate) fn await_payload(&mut self, payload: PayloadDurable) {
         let frame = self.frames.back_mut().expect("a record was pushed just now");
         frame.payloads.push(payload);
     }
 
     /// Begins a frame without records, to confirm earlier ones or to release a file. Only if no
     /// records wait.
-    pub fn push_empty(&mut self, shard: &Shard, stop: bool) {
+    pub(crate) fn push_empty(&mut self, shard: &Shard, stop: bool) {
         assert!(self.frames.is_empty(), "an empty frame is written only if no records wait");
         self.begin(shard, 0);
         let frame = self.frames.back_mut().expect("a frame was begun above");
@@ -223,7 +218,7 @@ impl Gather {
     }
 
     /// The next frame to write; it takes no further records.
-    pub fn take(&mut self, shard: &Shard) -> Option<Frame> {
+    pub(crate) fn take(&mut self, shard: &Shard) -> Option<Frame> {
         let end = self.end_of_plan();
         let mut frame = self.frames.pop_front()?;
         let contents = std::mem::take(&mut frame.contents);
@@ -295,7 +290,7 @@ impl Gather {
 
 impl Frame {
     /// The length of the header and the records, once the writer has taken the frame.
-    pub fn records_end(&self) -> usize {
+    pub(crate) fn records_end(&self) -> usize {
         self.length
     }
 
@@ -336,7 +331,7 @@ impl Frame {
     }
 
     /// The finished frame, padded to whole blocks.
-    pub fn seal(mut self, durable: FrameNumber, oldest_file: FileSequence) -> Buf {
+    pub(crate) fn seal(mut self, durable: FrameNumber, oldest_file: FileSequence) -> Buf {
         assert!(durable < self.number, "a frame cannot confirm itself");
         let (length, whole) = (self.length, self.buf.len());
         let header = FrameHeader {

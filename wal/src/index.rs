@@ -25,7 +25,7 @@ use crate::types::{FileSequence, HardState, Index, Location, Owner, ReplicaId, T
 
 /// A live record with an index and a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Marked<P> {
+pub(crate) struct Marked<P> {
     pub index: Index,
     pub term: Term,
     pub location: Location,
@@ -34,7 +34,7 @@ pub struct Marked<P> {
 
 /// A live entry; its index is its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry<P> {
+pub(crate) struct Entry<P> {
     pub term: Term,
     pub location: Location,
     /// The record is a pointer, not the payload.
@@ -48,7 +48,7 @@ pub struct Entry<P> {
 /// part; a checkpoint clears everything except entries above it, since it contains vote and
 /// membership too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lost {
+pub(crate) struct Lost {
     pub by: Damage,
     pub hard_state: bool,
     pub membership: bool,
@@ -76,7 +76,7 @@ impl Lost {
 /// The live records of one replica. All entries are above the checkpoint, and their terms never
 /// decrease.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replica<P> {
+pub(crate) struct Replica<P> {
     pub hard_state: Option<(HardState, Location)>,
     pub membership: Option<Marked<P>>,
     pub checkpoint: Option<Marked<P>>,
@@ -102,19 +102,19 @@ impl<P> Default for Replica<P> {
 
 impl<P> Replica<P> {
     /// The index up to which this replica's log reaches; `None` before its first record.
-    pub fn last_index(&self) -> Option<Index> {
+    pub(crate) fn last_index(&self) -> Option<Index> {
         let entry = self.entries.last().map(|(index, _)| index);
         entry.max(self.checkpoint.as_ref().map(|checkpoint| checkpoint.index))
     }
 
     /// The larger commit index of hard state and checkpoint.
-    pub fn commit(&self) -> Index {
+    pub(crate) fn commit(&self) -> Index {
         let told = self.hard_state.map_or(Index(0), |(state, _)| state.commit);
         told.max(self.checkpoint.as_ref().map_or(Index(0), |checkpoint| checkpoint.index))
     }
 
     /// Whether records of the replica were lost; checked at the end of a replay.
-    pub fn damage(&self) -> Option<Damage> {
+    pub(crate) fn damage(&self) -> Option<Damage> {
         if self.tombstone.is_some() {
             return None;
         }
@@ -136,7 +136,7 @@ impl<P> Replica<P> {
     }
 
     /// Live records in a file that no later checkpoint can replace.
-    pub fn lasting_in(&self, file: FileSequence) -> u32 {
+    pub(crate) fn lasting_in(&self, file: FileSequence) -> u32 {
         let marks = self.membership.iter().chain(&self.checkpoint).map(|mark| mark.location);
         let state = self.hard_state.iter().map(|(_, location)| *location);
         let fence = self.fence.iter().map(|(_, location)| *location);
@@ -156,21 +156,21 @@ impl<P> Replica<P> {
 
 /// The live records of one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FileLive {
+pub(crate) struct FileLive {
     pub bytes: u64,
     /// Live records of each owner that has any.
     owners: IdMap<Owner, u32>,
 }
 
 impl FileLive {
-    pub fn owners(&self) -> BTreeMap<Owner, u32> {
+    pub(crate) fn owners(&self) -> BTreeMap<Owner, u32> {
         self.owners.iter().map(|(owner, records)| (*owner, *records)).collect()
     }
 }
 
 /// The live records of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LiveIndex<P> {
+pub(crate) struct LiveIndex<P> {
     replicas: IdMap<Owner, Box<Replica<P>>>,
     files: Files,
     /// The first files of the log are missing, so every replica may have had older records.
@@ -195,39 +195,39 @@ impl<P> Default for LiveIndex<P> {
 }
 
 impl<P> LiveIndex<P> {
-    pub fn replicas(&self) -> BTreeMap<&Owner, &Replica<P>> {
+    pub(crate) fn replicas(&self) -> BTreeMap<&Owner, &Replica<P>> {
         self.replicas.iter().map(|(owner, replica)| (owner, &**replica)).collect()
     }
 
-    pub fn replica(&self, owner: Owner) -> Option<&Replica<P>> {
+    pub(crate) fn replica(&self, owner: Owner) -> Option<&Replica<P>> {
         self.replicas.get(&owner).map(Box::as_ref)
     }
 
-    pub fn entry(&self, owner: Owner, index: Index) -> Option<&Entry<P>> {
+    pub(crate) fn entry(&self, owner: Owner, index: Index) -> Option<&Entry<P>> {
         self.replicas.get(&owner)?.entries.get(index)
     }
 
-    pub fn file(&self, file: FileSequence) -> Option<&FileLive> {
+    pub(crate) fn file(&self, file: FileSequence) -> Option<&FileLive> {
         self.files.0.get(&file)
     }
 
-    pub fn live_bytes(&self, file: FileSequence) -> u64 {
+    pub(crate) fn live_bytes(&self, file: FileSequence) -> u64 {
         self.files.0.get(&file).map_or(0, |live| live.bytes)
     }
 
     /// Live bytes of each file that has any.
-    pub fn live_by_file(&self) -> impl Iterator<Item = u64> + '_ {
+    pub(crate) fn live_by_file(&self) -> impl Iterator<Item = u64> + '_ {
         self.files.0.values().map(|live| live.bytes)
     }
 
     /// The size of the longest live record.
-    pub fn longest_bytes(&self) -> u64 {
+    pub(crate) fn longest_bytes(&self) -> u64 {
         let locations = self.replicas.values().flat_map(|replica| replica.locations());
         locations.map(|location| record_bytes(location.length as usize) as u64).max().unwrap_or(0)
     }
 
     /// Whether the record whose body lies at `location` is live.
-    pub fn is_live(&self, header: &RecordHeader, location: Location) -> bool {
+    pub(crate) fn is_live(&self, header: &RecordHeader, location: Location) -> bool {
         let Some(replica) = self.replicas.get(&header.owner) else { return false };
         let live = match header.kind {
             RecordKind::Append | RecordKind::Relocated | RecordKind::Pointer => {
@@ -245,8 +245,13 @@ impl<P> LiveIndex<P> {
 
     /// Applies the next record of the log. `body` is the whole body for kinds whose body the log
     /// defines, and empty for the others (hard state, fence).
-    pub fn apply(&mut self, header: &RecordHeader, location: Location, body: &[u8], payload: P)
-    where
+    pub(crate) fn apply(
+        &mut self,
+        header: &RecordHeader,
+        location: Location,
+        body: &[u8],
+        payload: P,
+    ) where
         P: Default,
     {
         let owner = header.owner;
@@ -288,13 +293,13 @@ impl<P> LiveIndex<P> {
     }
 
     /// Whether a checkpoint at this index and term contradicts the entries above it.
-    pub fn conflicts(&self, owner: Owner, index: Index, term: Term) -> bool {
+    pub(crate) fn conflicts(&self, owner: Owner, index: Index, term: Term) -> bool {
         let Some(replica) = self.replicas.get(&owner) else { return false };
         replica.entries.after(index).is_some_and(|entry| entry.term < term)
     }
 
     /// Applies the next record of the log if its header is intact and its body is damaged.
-    pub fn lose(&mut self, header: &RecordHeader, location: Location, damage: Damage)
+    pub(crate) fn lose(&mut self, header: &RecordHeader, location: Location, damage: Damage)
     where
         P: Default,
     {
@@ -306,7 +311,7 @@ impl<P> LiveIndex<P> {
     }
 
     /// Applies the next record of the log if it is known only from an inventory.
-    pub fn lose_item(&mut self, item: &Item, location: Location, damage: Damage)
+    pub(crate) fn lose_item(&mut self, item: &Item, location: Location, damage: Damage)
     where
         P: Default,
     {
@@ -330,7 +335,7 @@ impl<P> LiveIndex<P> {
     }
 
     /// Any replica may have lost records at this place of the log.
-    pub fn doubt_all(&mut self, damage: Damage) {
+    pub(crate) fn doubt_all(&mut self, damage: Damage) {
         for replica in self.replicas.values_mut().filter(|replica| replica.tombstone.is_none()) {
             replica.lost = Some(Lost::all(damage));
         }
@@ -338,7 +343,7 @@ impl<P> LiveIndex<P> {
     }
 
     /// The first files of the log are missing. Only before its first record.
-    pub fn lose_beginning(&mut self, damage: Damage) {
+    pub(crate) fn lose_beginning(&mut self, damage: Damage) {
         self.beginning_lost = Some(damage);
         self.doubt_log(damage);
     }
@@ -350,14 +355,14 @@ impl<P> LiveIndex<P> {
 
     /// Removes damaged entries after their replicas were fenced durably. Otherwise their files
     /// could never be recycled.
-    pub fn drop_damaged(&mut self) {
+    pub(crate) fn drop_damaged(&mut self) {
         for (owner, replica) in &mut self.replicas {
             replica.drop_damaged(&mut self.files, *owner);
         }
     }
 
     /// Forgets a removed replica, so that its tombstone is removed together with its file.
-    pub fn forget(&mut self, owner: Owner) -> bool {
+    pub(crate) fn forget(&mut self, owner: Owner) -> bool {
         match self.replicas.get(&owner).and_then(|replica| replica.tombstone) {
             Some(location) => {
                 self.replicas.remove(&owner);
@@ -369,7 +374,7 @@ impl<P> LiveIndex<P> {
     }
 
     /// Separates the bodies that the replay has kept from the running index.
-    pub fn without_payloads(self) -> LiveIndex<()> {
+    pub(crate) fn without_payloads(self) -> LiveIndex<()> {
         let bare = |mark: Marked<P>| Marked {
             index: mark.index,
             term: mark.term,
@@ -607,7 +612,7 @@ impl Files {
 }
 
 /// The space that a copy of a record needs: its own size, and its item in the next inventory.
-pub fn log_bytes(location: Location) -> u64 {
+pub(crate) fn log_bytes(location: Location) -> u64 {
     (record_bytes(location.length as usize) + INVENTORY_ITEM_BYTES) as u64
 }
 

@@ -11,7 +11,7 @@ use crate::types::Index;
 const KEPT_ENTRIES: usize = 4;
 
 #[derive(Debug, Clone)]
-pub struct IndexMap<V> {
+pub(crate) struct IndexMap<V> {
     /// All of them precede `newest`.
     older: BTreeMap<Index, V>,
     /// Without gaps, from `start` on.
@@ -26,29 +26,29 @@ impl<V> Default for IndexMap<V> {
 }
 
 impl<V> IndexMap<V> {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.newest.is_empty() && self.older.is_empty()
     }
 
-    pub fn get(&self, index: Index) -> Option<&V> {
+    pub(crate) fn get(&self, index: Index) -> Option<&V> {
         match self.place(index) {
             Some(place) => self.newest.get(place),
             None => self.older.get(&index),
         }
     }
 
-    pub fn get_mut(&mut self, index: Index) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, index: Index) -> Option<&mut V> {
         match self.place(index) {
             Some(place) => self.newest.get_mut(place),
             None => self.older.get_mut(&index),
         }
     }
 
-    pub fn first(&self) -> Option<(Index, &V)> {
+    pub(crate) fn first(&self) -> Option<(Index, &V)> {
         self.iter().next()
     }
 
-    pub fn last(&self) -> Option<(Index, &V)> {
+    pub(crate) fn last(&self) -> Option<(Index, &V)> {
         match self.newest.back() {
             Some(value) => Some((Index(self.start + (self.newest.len() as u64 - 1)), value)),
             None => self.older.last_key_value().map(|(index, value)| (*index, value)),
@@ -56,7 +56,7 @@ impl<V> IndexMap<V> {
     }
 
     /// The last entry below `index`.
-    pub fn before(&self, index: Index) -> Option<&V> {
+    pub(crate) fn before(&self, index: Index) -> Option<&V> {
         match self.place(index) {
             Some(place @ 1..) => Some(&self.newest[place.min(self.newest.len()) - 1]),
             _ => self.older.range(..index).next_back().map(|(_, value)| value),
@@ -64,27 +64,27 @@ impl<V> IndexMap<V> {
     }
 
     /// The first entry above `index`.
-    pub fn after(&self, index: Index) -> Option<&V> {
+    pub(crate) fn after(&self, index: Index) -> Option<&V> {
         let older = self.older.range(index.next()..).next().map(|(_, value)| value);
         older.or_else(|| self.newest.get(self.place(index.next()).unwrap_or(0)))
     }
 
     /// In the order of their indexes.
-    pub fn iter(&self) -> impl Iterator<Item = (Index, &V)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Index, &V)> {
         let newest = indexes_from(self.start).zip(&self.newest);
         self.older.iter().map(|(index, value)| (*index, value)).chain(newest)
     }
 
-    pub fn indexes(&self) -> impl Iterator<Item = Index> + '_ {
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = Index> + '_ {
         self.iter().map(|(index, _)| index)
     }
 
-    pub fn values(&self) -> impl Iterator<Item = &V> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
     /// Returns the entry that had this index.
-    pub fn insert(&mut self, index: Index, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, index: Index, value: V) -> Option<V> {
         match self.place(index) {
             Some(place) if place < self.newest.len() => {
                 return Some(std::mem::replace(&mut self.newest[place], value));
@@ -100,7 +100,7 @@ impl<V> IndexMap<V> {
     }
 
     /// Removes the first entry if its index is at most `up_to`.
-    pub fn pop_up_to(&mut self, up_to: Index) -> Option<V> {
+    pub(crate) fn pop_up_to(&mut self, up_to: Index) -> Option<V> {
         if let Some(first) = self.older.first_entry() {
             return (*first.key() <= up_to).then(|| first.remove());
         }
@@ -110,17 +110,17 @@ impl<V> IndexMap<V> {
     }
 
     /// Removes the last entry if its index is at least `from`.
-    pub fn pop_from(&mut self, from: Index) -> Option<V> {
+    pub(crate) fn pop_from(&mut self, from: Index) -> Option<V> {
         self.last().filter(|(last, _)| *last >= from)?;
         self.newest.pop_back().or_else(|| Some(self.older.pop_last()?.1))
     }
 
     /// Releases memory that only a busy replica needs.
-    pub fn release_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         self.newest.shrink_to(KEPT_ENTRIES.max(2 * self.newest.len()));
     }
 
-    pub fn into_entries(self) -> impl Iterator<Item = (Index, V)> {
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = (Index, V)> {
         self.older.into_iter().chain(indexes_from(self.start).zip(self.newest))
     }
 

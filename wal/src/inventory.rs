@@ -16,13 +16,13 @@ use crate::format::{
 use crate::types::{FrameNumber, Index, Owner, Term, LOG_ITSELF};
 
 /// The size of an item in an inventory.
-pub const INVENTORY_ITEM_BYTES: usize = 8;
+pub(crate) const INVENTORY_ITEM_BYTES: usize = 8;
 /// Checksum and number of frames.
 const HEAD_BYTES: usize = 8;
 /// The header before the items of each frame.
 const FRAME_BYTES: usize = 8;
 /// An inventory without items.
-pub const INVENTORY_EMPTY_BYTES: u64 = (HEAD_BYTES + FRAME_BYTES) as u64;
+pub(crate) const INVENTORY_EMPTY_BYTES: u64 = (HEAD_BYTES + FRAME_BYTES) as u64;
 
 const RELOCATED: u8 = 0x80;
 const OF_LOG: u8 = 0x40;
@@ -42,7 +42,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    pub fn of(header: &RecordHeader) -> Item {
+    pub(crate) fn of(header: &RecordHeader) -> Item {
         Item {
             group: header.owner.group.0 as u32,
             kind: header.kind,
@@ -73,12 +73,12 @@ impl Item {
     }
 
     /// Whether it is of this group.
-    pub fn is_of(&self, group: crate::GroupId) -> bool {
+    pub(crate) fn is_of(&self, group: crate::GroupId) -> bool {
         self.group == group.0 as u32
     }
 
     /// The header, as far as it is known; the index is the possible one that is nearest to `near`.
-    pub fn header(&self, owner: Owner, near: Index) -> RecordHeader {
+    pub(crate) fn header(&self, owner: Owner, near: Index) -> RecordHeader {
         RecordHeader {
             kind: self.kind,
             relocated: self.relocated,
@@ -92,7 +92,7 @@ impl Item {
     }
 
     /// The complete index: the one with these lower bits that is nearest to `near`.
-    pub fn index(&self, near: Index) -> Index {
+    fn index(&self, near: Index) -> Index {
         let step = 1_u64 << INDEX_BITS;
         let same = near.0 / step * step + u64::from(self.index);
         let candidates = [same.saturating_sub(step), same, same + step];
@@ -106,7 +106,7 @@ impl Item {
 pub(crate) struct Contents(Vec<u8>);
 
 impl Contents {
-    pub fn push(&mut self, header: &RecordHeader) {
+    pub(crate) fn push(&mut self, header: &RecordHeader) {
         if self.0.is_empty() {
             // This saves most frames several reallocations.
             self.0.reserve(32 * INVENTORY_ITEM_BYTES);
@@ -115,7 +115,7 @@ impl Contents {
     }
 
     /// The size of an inventory of this frame alone.
-    pub fn inventory_bytes(&self) -> u64 {
+    pub(crate) fn inventory_bytes(&self) -> u64 {
         (HEAD_BYTES + FRAME_BYTES + self.0.len()) as u64
     }
 }
@@ -133,7 +133,7 @@ pub(crate) struct History {
 
 impl History {
     /// The next frame has these records.
-    pub fn add(&mut self, contents: Contents) {
+    pub(crate) fn add(&mut self, contents: Contents) {
         let (frames, older) = self.newest_within(BLOCK_BYTES as usize);
         let newest = FRAME_BYTES + contents.0.len();
         self.totals_before.truncate(frames);
@@ -148,7 +148,7 @@ impl History {
 
     /// Appends the inventory to a frame, without its checksum: first the previous frame, for which
     /// room is reserved, then others that fit into the last block.
-    pub fn append_to(&self, frame: &mut Buf, set_aside: u64) {
+    pub(crate) fn append_to(&self, frame: &mut Buf, set_aside: u64) {
         let start = frame.len();
         let room = blocks(start as u64 + set_aside) as usize - start;
         let (taken, bytes) = self.newest_within(room.saturating_sub(HEAD_BYTES));

@@ -53,20 +53,18 @@ impl Wal {
     }
 
     /// Whether copying the batches to their segments would slow producers down.
-    #[doc(hidden)]
     pub fn is_disk_saturated(&self) -> bool {
         self.core.disk.is_saturated()
     }
 
     /// The directory in which kept files have their first name.
-    #[doc(hidden)]
     pub fn dir(&self) -> &Dir {
         &self.core.dir
     }
 }
 
 impl Core {
-    pub fn is_keeping(&self) -> bool {
+    pub(crate) fn is_keeping(&self) -> bool {
         self.shard.now() < self.keeps_until.get()
     }
 }

@@ -20,7 +20,6 @@ const READ_BYTES: u64 = 1 << 20;
 const PREFIX_BYTES: usize = 128;
 
 /// The entries whose payload is in the file, in the order in which they were written.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct KeptEntries {
     pub entries: Vec<KeptEntry>,
@@ -29,7 +28,6 @@ pub struct KeptEntries {
 }
 
 /// The body of a record whose header is intact. The body itself may be damaged.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct KeptEntry {
     pub owner: Owner,

@@ -298,7 +298,7 @@ impl Layout {
 
     /// Makes this generation the current one, and removes the others. Its logs must be durable. After
     /// an error, either generation may be the current one.
-    async fn switch(&self, folders: &Folders) -> Result<(), LayoutError> {
+    pub async fn switch(&self, folders: &Folders) -> Result<(), LayoutError> {
         folders.first().replace(LAYOUT_FILE, self.render().as_bytes()).await?;
         self.replace_others(folders).await
     }

@@ -37,7 +37,10 @@ pub(crate) enum Successor {
 
 impl Substitute {
     /// The substitutes that have logs of the current generation. Others are incomplete or obsolete.
-    pub async fn load_all(data: &Dir, layout: &Layout) -> Result<Vec<Substitute>, LayoutError> {
+    pub(crate) async fn load_all(
+        data: &Dir,
+        layout: &Layout,
+    ) -> Result<Vec<Substitute>, LayoutError> {
         let mut all = Vec::new();
         if !data.exists(OFFLINE_FOLDER).await? {
             return Ok(all);
@@ -56,7 +59,7 @@ impl Substitute {
     }
 
     /// The directory of the generation comes last, because it makes the substitute valid.
-    pub async fn create(data: &Dir, layout: &Layout, number: u16) -> io::Result<Substitute> {
+    pub(crate) async fn create(data: &Dir, layout: &Layout, number: u16) -> io::Result<Substitute> {
         let root = data.make_subdir(OFFLINE_FOLDER).await?;
         root.replace(UNSETTLED_FILE, b"").await?;
         let name = number.to_string();
@@ -71,12 +74,12 @@ impl Substitute {
     }
 
     /// Whether `original` is at least as recent as the directory that went offline.
-    pub async fn is_current(&self, original: &Dir) -> io::Result<bool> {
+    pub(crate) async fn is_current(&self, original: &Dir) -> io::Result<bool> {
         Ok(self.left.is_in(original).await?
             && ages::read(original).await?.saturating_add(1) >= ages::read(&self.dir).await?)
     }
 
-    pub fn original(&self) -> Option<&Dir> {
+    pub(crate) fn original(&self) -> Option<&Dir> {
         match &self.successor {
             Some(Successor::Original(dir)) => Some(dir),
             _ => None,

@@ -43,7 +43,7 @@ pub(crate) struct Reached {
 
 impl Reached {
     /// The encoded file.
-    pub fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         let mut block = vec![0; BLOCK_BYTES as usize];
         block[0..8].copy_from_slice(MAGIC);
         put_u32(&mut block, 8, VERSION);
@@ -61,7 +61,7 @@ impl Reached {
     }
 
     /// `None` if it is damaged or has an unknown version.
-    pub fn decode(block: &[u8]) -> Option<Reached> {
+    fn decode(block: &[u8]) -> Option<Reached> {
         if block.len() < RECORD_BYTES || &block[0..8] != MAGIC || u32_at(block, 8) != VERSION {
             return None;
         }
@@ -94,7 +94,7 @@ pub(crate) enum DurableEnd {
 }
 
 impl DurableEnd {
-    pub fn frame(&self) -> Option<FrameNumber> {
+    pub(crate) fn frame(&self) -> Option<FrameNumber> {
         match self {
             DurableEnd::Says(reached) => Some(reached.frame),
             _ => None,
@@ -130,7 +130,7 @@ pub(crate) struct Mark {
 impl Mark {
     /// Opens the existing file, or creates it durably. `last` is the last frame of the log, which
     /// is durable. If the disk is full, the file is not created.
-    pub async fn open(
+    pub(crate) async fn open(
         shard: &Shard,
         dir: &Dir,
         found: DurableEnd,
@@ -162,7 +162,7 @@ impl Mark {
     }
 
     /// Names another frame, durably.
-    pub async fn say(&mut self, core: &Core, frame: FrameNumber) -> Result<(), DiskError> {
+    async fn say(&mut self, core: &Core, frame: FrameNumber) -> Result<(), DiskError> {
         assert!(frame <= core.state().durable, "what is named here is durable");
         let file = {
             let state = core.state();

@@ -51,7 +51,7 @@ struct Block {
 
 impl ReadCache {
     /// For a log with this budget.
-    pub fn new(shard: &Shard, budget_bytes: u64) -> ReadCache {
+    pub(crate) fn new(shard: &Shard, budget_bytes: u64) -> ReadCache {
         let bytes = (budget_bytes / BUDGET_DIVISOR).clamp(MIN_BYTES, MAX_BYTES);
         ReadCache {
             shard: shard.clone(),
@@ -63,13 +63,17 @@ impl ReadCache {
     }
 
     /// Lowers its size to this, but not below one block.
-    pub fn limit(&self, max_bytes: u64) {
+    pub(crate) fn limit(&self, max_bytes: u64) {
         self.clear();
         self.blocks_max.update(|blocks| blocks.min((max_bytes / BLOCK_BYTES).max(1) as usize));
     }
 
     /// As [`read_body`]. The record must be durable, and `file` must not be recycled meanwhile.
-    pub async fn read_body(&self, file: &File, location: Location) -> Result<Bytes, WalError> {
+    pub(crate) async fn read_body(
+        &self,
+        file: &File,
+        location: Location,
+    ) -> Result<Bytes, WalError> {
         let start = location.position - RECORD_HEADER_BYTES as u64;
         let end = location.position + u64::from(location.length);
         if end - start > SHORT_BYTES || self.shard.is_mutated(Mutation::RereadWalBlocks) {
@@ -93,7 +97,7 @@ impl ReadCache {
     }
 
     /// Frees the memory if nothing has been read for a while.
-    pub fn trim(&self) {
+    pub(crate) fn trim(&self) {
         if self.shard.now().saturating_since(self.used_at.get()) >= IDLE_AFTER {
             self.clear();
         }

@@ -71,7 +71,7 @@ pub enum RecordRef<'a> {
 }
 
 impl RecordRef<'_> {
-    pub fn owner(&self) -> Owner {
+    fn owner(&self) -> Owner {
         match *self {
             RecordRef::Append { owner, .. }
             | RecordRef::Truncate { owner, .. }
@@ -167,7 +167,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    pub fn body_length(&self) -> usize {
+    pub(crate) fn body_length(&self) -> usize {
         let slices: usize = self.slices.iter().map(|slice| slice.len()).sum();
         self.head.bytes().len() + slices
     }
@@ -181,13 +181,13 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    pub fn of(bytes: &[u8]) -> Head {
+    pub(crate) fn of(bytes: &[u8]) -> Head {
         let mut head = Head { length: bytes.len() as u8, ..Head::default() };
         head.bytes[..bytes.len()].copy_from_slice(bytes);
         head
     }
 
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.length)]
     }
 }

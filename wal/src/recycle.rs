@@ -259,7 +259,7 @@ fn live_in(owner: Owner, replica: &Replica<()>, file: FileSequence) -> Vec<Live>
 
 impl Live {
     /// The body is known from memory.
-    pub fn has_own_body(&self) -> bool {
+    pub(crate) fn has_own_body(&self) -> bool {
         matches!(self.kind, RecordKind::HardState | RecordKind::Fence | RecordKind::Tombstone)
     }
 
@@ -275,7 +275,7 @@ impl Live {
         }
     }
 
-    pub fn parts<'a>(&self, slices: &'a [&'a [u8]]) -> Parts<'a> {
+    pub(crate) fn parts<'a>(&self, slices: &'a [&'a [u8]]) -> Parts<'a> {
         Parts {
             kind: self.kind,
             relocated: true,

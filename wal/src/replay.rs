@@ -61,7 +61,7 @@ pub(crate) struct LogFolder {
 
 impl LogFolder {
     /// All sequence numbers in names and headers are lower.
-    pub fn next_sequence(&self) -> FileSequence {
+    pub(crate) fn next_sequence(&self) -> FileSequence {
         let named = self.unreadable.iter().map(|file| file.sequence);
         let headers = self.files.iter().map(|file| file.header.sequence);
         named.chain(headers).max().unwrap_or_default().next()
@@ -80,7 +80,7 @@ pub(crate) struct Replayed {
 impl Replayed {
     /// Why the log may have contained a replica that it does not know any more; until a start has
     /// handled that ([`crate::Wal::loss_is_settled`]).
-    pub fn lost(&self) -> Option<Damage> {
+    pub(crate) fn lost(&self) -> Option<Damage> {
         let log = self.index.replica(LOG_ITSELF)?;
         log.fence.map(|(damage, _)| damage).or_else(|| log.damage())
     }

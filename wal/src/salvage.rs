@@ -50,7 +50,7 @@ pub(crate) struct Salvage<'a> {
 
 impl<'a> Salvage<'a> {
     /// `numbers` are those of the lost frames.
-    pub fn new(
+    pub(crate) fn new(
         file: &'a FileHeader,
         laxness: Laxness,
         (start, bytes): (u64, &'a Bytes),
@@ -60,7 +60,7 @@ impl<'a> Salvage<'a> {
         Salvage { file, laxness, start, bytes, numbers, salvaged }
     }
 
-    pub fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         let mut at = 0;
         while at < self.bytes.len() {
             at = match self.frame_header(at) {

@@ -115,11 +115,6 @@ impl Wal {
         self.core.put(&record.parts(), class)
     }
 
-    /// The frame of the next record, unless the frame is full by then.
-    pub fn gathering(&self) -> FrameNumber {
-        self.core.state().gather.gathering()
-    }
-
     /// The last frame with a record in it: when it is durable, everything appended so far is
     /// durable.
     pub fn newest(&self) -> FrameNumber {
@@ -190,7 +185,6 @@ impl Wal {
 
     /// Frees the blocks that recent reads have shared, once nothing reads. To be called every now
     /// and then.
-    #[doc(hidden)]
     pub fn trim_read_cache(&self) {
         self.core.read_cache.trim();
     }
@@ -247,7 +241,6 @@ impl Wal {
     }
 
     /// Whether the log has live records of a replica, or its tombstone.
-    #[doc(hidden)]
     pub fn knows(&self, owner: Owner) -> bool {
         self.core.state().index.replica(owner).is_some()
     }
@@ -321,11 +314,6 @@ impl Wal {
     /// The longest body that a record can have: [`WalError::TooLarge`] beyond it.
     pub fn body_max_bytes(&self) -> u64 {
         self.core.configured.body_max_bytes()
-    }
-
-    /// The size of the records that are not written yet.
-    pub fn backlog_bytes(&self) -> u64 {
-        self.core.state().gather.backlog_bytes()
     }
 
     /// Owners with entries in the oldest files: the flusher frees space by advancing their

@@ -1,6 +1,8 @@
 //! A log whose budget is another one than at the start before, in the simulator: larger, smaller,
 //! smaller than what lives, with records longer than its files can be.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod common;
 
 use std::cell::RefCell;

@@ -1,6 +1,8 @@
 //! Loss that nothing in the files of a log shows: its end, its last files, all of them. What the
 //! file `reached` says of it is true after any crash.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod common;
 mod rot;
 

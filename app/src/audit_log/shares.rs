@@ -58,7 +58,7 @@ pub(super) struct Dropped {
 }
 
 impl Source {
-    pub fn of(event: &Event) -> Source {
+    pub(crate) fn of(event: &Event) -> Source {
         let is_user = |name: &&String| !["User:ANONYMOUS", "anonymous"].contains(&name.as_str());
         let (user, address) = (event.principal.as_ref().filter(is_user), event.peer);
         let name = match (user, address.map(|it| it.ip().to_canonical())) {
@@ -75,7 +75,7 @@ impl Source {
 
 impl Shares {
     /// Charges an event to the rate, or counts it as dropped.
-    pub fn admit(&mut self, source: &Source) -> bool {
+    pub(crate) fn admit(&mut self, source: &Source) -> bool {
         let key = self.hasher.hash_one(&source.name);
         let is_admitted = match self.held.get(&key) {
             _ if !source.has_rate => return true,
@@ -92,7 +92,7 @@ impl Shares {
     }
 
     /// Makes room for the line of an admitted event, or counts it as dropped.
-    pub fn enqueue(&mut self, source: &Source, bytes: usize) -> bool {
+    pub(crate) fn enqueue(&mut self, source: &Source, bytes: usize) -> bool {
         let own = self.held.entry(self.hasher.hash_one(&source.name)).or_default();
         let has_room = own.queued_bytes + self.all.queued_bytes + 2 * bytes <= 2 * QUEUED_MAX_BYTES;
         if has_room {
@@ -104,7 +104,7 @@ impl Shares {
         has_room
     }
 
-    pub fn dequeue(&mut self, source: &Source, bytes: usize, is_written: bool) {
+    pub(crate) fn dequeue(&mut self, source: &Source, bytes: usize, is_written: bool) {
         let own = self.held.get_mut(&self.hasher.hash_one(&source.name));
         own.expect("a source with a queued line has an entry").queued_bytes -= bytes;
         self.all.queued_bytes -= bytes;
@@ -114,7 +114,7 @@ impl Shares {
     }
 
     /// Divides the rate of one second equally. What a source does not need goes to the busier ones.
-    pub fn pass_second(&mut self) {
+    pub(crate) fn pass_second(&mut self) {
         let mut owing = Vec::from_iter(self.held.values_mut().map(|it| &mut it.events));
         owing.sort_unstable_by(|a, b| a.total_cmp(b));
         let mut left = PER_SECOND;
@@ -127,7 +127,7 @@ impl Shares {
     }
 
     /// A line with these counts has been written.
-    pub fn note_reported(&mut self, reported: &Dropped) {
+    pub(crate) fn note_reported(&mut self, reported: &Dropped) {
         self.unreported.count -= reported.count;
         self.unreported.by_source.retain(|name, count| {
             *count -= reported.by_source.get(name).unwrap_or(&0);

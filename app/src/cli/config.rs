@@ -13,7 +13,7 @@ use crate::config::{self, listing, reference, Origin, Resolved, Value, KEYS};
 use crate::failure::Failure;
 use crate::input::path;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let check = Command::new("check")
         .about("Validate the configuration file, environment variables and flags")
         .long_about(
@@ -55,7 +55,7 @@ pub fn command() -> Command {
         .subcommand(convert)
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("reference", matches)) => {
             match is_json(matches) {

@@ -10,16 +10,16 @@ use super::progress;
 use crate::failure::Failure;
 
 /// The flag that answers every question of a command.
-pub fn flag(help: &'static str) -> Arg {
+pub(crate) fn flag(help: &'static str) -> Arg {
     Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue).help(help)
 }
 
-pub fn is_given(matches: &ArgMatches) -> bool {
+pub(crate) fn is_given(matches: &ArgMatches) -> bool {
     matches.get_flag("yes")
 }
 
 /// Asks on the terminal, through standard error, because standard output may be a file. Anything but yes is `refusal`.
-pub fn ask(question: &str, refusal: Failure) -> Result<(), Failure> {
+pub(crate) fn ask(question: &str, refusal: Failure) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {
         return Err(refusal);

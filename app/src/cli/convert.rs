@@ -13,15 +13,15 @@ use crate::failure::{Exit, Failure};
 const STACK_BYTES: usize = 8 << 20;
 
 /// Takes the topic and the partition of a record too. It may wait for the registry.
-pub type Decoder =
+pub(crate) type Decoder =
     Box<dyn FnMut(&str, i32, &Record<'_>) -> Result<[Option<String>; 2], Failure> + Send>;
 
 /// The message of its failure follows the words "line N".
-pub type Encoder =
+pub(crate) type Encoder =
     Box<dyn Fn([Option<&[u8]>; 2]) -> Result<[Option<Vec<u8>>; 2], Failure> + Send + Sync>;
 
 /// Runs conversions on a thread with enough stack, and waits for it.
-pub fn with_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Failure> {
+pub(crate) fn with_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Failure> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work);
         let thread =

@@ -82,7 +82,7 @@ const COMMANDS: &[&[Entry]] = &[
 const WITHOUT_SPINNER: [&str; 5] = ["standalone", "produce", "consume", "bench", "user"];
 
 /// Parses `arguments` (the program's name first) and runs the command.
-pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
+pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
     let mut program = command();
     let arguments = order::command_first(&program, arguments.into_iter().collect())?;
     let names: Vec<String> = program.get_subcommands().map(|it| it.get_name().into()).collect();

@@ -7,15 +7,15 @@ use wal::layout::Layout;
 
 use crate::failure::{Exit, Failure};
 
-pub const FOUND: &str = "the data directory has the format of release 444127c";
+pub(crate) const FOUND: &str = "the data directory has the format of release 444127c";
 
 /// False also if the folder cannot be read: the command finds that out itself.
-pub async fn is_old(data: &Dir) -> bool {
+pub(crate) async fn is_old(data: &Dir) -> bool {
     let Ok(Some(layout)) = Layout::load(data).await else { return false };
     bootstrap::needs_migration(data, &layout).await.unwrap_or(false)
 }
 
-pub async fn refuse(data: &Dir) -> Result<(), Failure> {
+pub(crate) async fn refuse(data: &Dir) -> Result<(), Failure> {
     let hint =
         "start the broker once, which migrates the directory for good, and repeat this command";
     match is_old(data).await {

@@ -34,12 +34,12 @@ const COMMON: &[&str] = &[
 ];
 
 /// Adds `--config` and one flag for each option. Secret options get no flag.
-pub fn with_options(command: Command) -> Command {
+pub(crate) fn with_options(command: Command) -> Command {
     with_options_where(command, |_| true)
 }
 
 /// The same for some of the options, by name.
-pub fn with_options_where(command: Command, is_wanted: fn(&str) -> bool) -> Command {
+pub(crate) fn with_options_where(command: Command, is_wanted: fn(&str) -> bool) -> Command {
     let file = Arg::new("config")
         .long("config")
         .visible_alias("cluster-config")
@@ -59,7 +59,7 @@ fn keys_with_flag() -> impl Iterator<Item = &'static Key> {
 }
 
 /// Every user of the machine can read the flags of a process.
-pub fn has_flag(key: &Key) -> bool {
+pub(crate) fn has_flag(key: &Key) -> bool {
     !matches!(key.kind, Kind::Secret | Kind::Password)
 }
 
@@ -102,7 +102,7 @@ fn flag(key: &'static Key) -> Arg {
 }
 
 /// Resolves the configuration, and fits its defaults to this host.
-pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
+pub(crate) fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
     let mut resolved = check(sources)?;
     let is_default_dir = *resolved.origin("data_dir") == Origin::Default;
     let warning = data_dir::choose(&mut resolved, &sources.environment)?;
@@ -131,19 +131,19 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
 }
 
 /// The mistakes of all sources become one failure.
-pub fn check(sources: &Sources) -> Result<Resolved, Failure> {
+pub(crate) fn check(sources: &Sources) -> Result<Resolved, Failure> {
     config::resolve(sources).map_err(|mistakes| refusal(&mistakes))
 }
 
 /// Fails if a value is ambiguous, or if a new node has a setting that cannot take effect.
-pub fn refuse_doubts(resolved: &Resolved) -> Result<(), Failure> {
+pub(crate) fn refuse_doubts(resolved: &Resolved) -> Result<(), Failure> {
     match resolved.doubts.is_empty() {
         true => Ok(()),
         false => Err(refusal(&resolved.doubts)),
     }
 }
 
-pub fn refusal(mistakes: &[impl ToString]) -> Failure {
+pub(crate) fn refusal(mistakes: &[impl ToString]) -> Failure {
     let message = match mistakes.len() {
         1 => "the configuration has a mistake".to_string(),
         count => format!("the configuration has {count} mistakes"),
@@ -154,7 +154,7 @@ pub fn refusal(mistakes: &[impl ToString]) -> Failure {
 }
 
 /// Adds `--data-dir`, `--more-data-dirs` and `--config`, for commands that work on the folder of a stopped broker.
-pub fn with_folder(command: Command) -> Command {
+pub(crate) fn with_folder(command: Command) -> Command {
     command
         .arg(
             Arg::new("data-dir")
@@ -177,7 +177,7 @@ pub fn with_folder(command: Command) -> Command {
 }
 
 /// The configuration for such a command. Fails if the data folder does not exist.
-pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
+pub(crate) fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
     let flag =
         |name: &str| Some((name.replace('-', "_"), matches.get_one::<String>(name)?.clone()));
     let sources = Sources {
@@ -202,14 +202,14 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
     }
 }
 
-pub fn environment() -> BTreeMap<String, String> {
+pub(crate) fn environment() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect()
 }
 
 /// The flags, the environment and the file name, as they were when the process started.
-pub fn sources(matches: &ArgMatches) -> Sources {
+pub(crate) fn sources(matches: &ArgMatches) -> Sources {
     let flags = keys_with_flag().flat_map(|key| {
         let texts = matches.try_get_many::<String>(key.name).ok().flatten().into_iter().flatten();
         texts.map(|text| (key.name.to_string(), text.clone()))

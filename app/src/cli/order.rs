@@ -29,7 +29,7 @@ const ALSO_VALUES: [&str; 13] = [
 
 /// The arguments (the program's name first) with the command before its flags. They are unchanged unless they begin
 /// with a flag of the broker.
-pub fn command_first(
+pub(crate) fn command_first(
     program: &Command,
     mut arguments: Vec<OsString>,
 ) -> Result<Vec<OsString>, Failure> {

@@ -14,7 +14,7 @@ use super::progress;
 use crate::failure::{Exit, Failure};
 
 /// `--output`, for a command and the commands below it.
-pub fn format_flag() -> Arg {
+pub(crate) fn format_flag() -> Arg {
     Arg::new("output")
         .long("output")
         .value_name("FORMAT")
@@ -24,12 +24,12 @@ pub fn format_flag() -> Arg {
         .help("The output format: human-readable text, or JSON with stable fields [default: text]")
 }
 
-pub fn is_json(matches: &ArgMatches) -> bool {
+pub(crate) fn is_json(matches: &ArgMatches) -> bool {
     matches.get_one::<String>("output").is_some_and(|format| format.eq_ignore_ascii_case("json"))
 }
 
 /// Prints one JSON document on one line. What could control a terminal is escaped as JSON does it.
-pub fn print_json(value: &serde_json::Value) {
+pub(crate) fn print_json(value: &serde_json::Value) {
     let mut line = String::new();
     for character in value.to_string().chars() {
         let is_plain = character == ' ' || character.is_ascii_graphic();
@@ -45,23 +45,23 @@ pub fn print_json(value: &serde_json::Value) {
 }
 
 /// Prints a line to standard error: what is no part of the result.
-pub fn note(line: &str) {
+pub(crate) fn note(line: &str) {
     progress::aside(|| crate::complain(&format!("{}\n", text::lines(line))));
 }
 
 /// Rows of text under column names, each column as wide as its widest cell.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub fn new(columns: &[&str]) -> Table {
+    pub(crate) fn new(columns: &[&str]) -> Table {
         Table { rows: vec![columns.iter().map(|name| name.to_string()).collect()] }
     }
 
     /// Appends a row, of as many cells as there are columns.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let row = Vec::from_iter(cells.into_iter().map(|cell| text::line(&cell).into_owned()));
         debug_assert_eq!(row.len(), self.rows[0].len());
         self.rows.push(row);
@@ -88,7 +88,7 @@ impl fmt::Display for Table {
 }
 
 /// Prints to standard output, without control characters.
-pub fn print(text: &str) {
+pub(crate) fn print(text: &str) {
     write(&text::lines(text));
 }
 
@@ -100,19 +100,19 @@ fn write(text: &str) {
 }
 
 /// Takes the result of a write to standard output. The command goes on, so that it leaves no change half done.
-pub fn remember(written: io::Result<()>) {
+pub(crate) fn remember(written: io::Result<()>) {
     if let Err(error) = written {
         LOST.get_or_init(|| error);
     }
 }
 
 /// Whether a write to standard output has failed.
-pub fn is_lost() -> bool {
+pub(crate) fn is_lost() -> bool {
     LOST.get().is_some()
 }
 
 /// Fails if output was lost. It is not an error if the reader has gone (`| head`).
-pub fn finish() -> Result<(), Failure> {
+pub(crate) fn finish() -> Result<(), Failure> {
     remember(io::stdout().flush());
     match LOST.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
         None => Ok(()),
@@ -124,7 +124,7 @@ pub fn finish() -> Result<(), Failure> {
 }
 
 /// `1,2,3`, or `-` for none.
-pub fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+pub(crate) fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| or_dash(Some(item))).collect();
     match items.is_empty() {
         true => "-".into(),
@@ -133,12 +133,12 @@ pub fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
 }
 
 /// Text from a broker, without what could control a terminal.
-pub fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
 /// The text as one line, or `-` where there is none.
-pub fn or_dash(text: Option<impl fmt::Display>) -> String {
+pub(crate) fn or_dash(text: Option<impl fmt::Display>) -> String {
     text.map_or("-".into(), |text| text::line(&text.to_string()).into_owned())
 }
 

@@ -14,7 +14,7 @@ use super::topic::flags::switch;
 use crate::failure::{Exit, Failure};
 use crate::input::path;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let name =
         || Arg::new("name").value_name("NAME").required(true).help("The name of the profile");
     let token = Arg::new("admin-token-file")
@@ -57,7 +57,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::of_user()?;
     let (action, matches) = matches.subcommand().expect("a command is required");
     if action == "list" {

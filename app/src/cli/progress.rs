@@ -24,29 +24,29 @@ struct Shown {
 }
 
 /// Shows that the command works on something whose end it cannot know.
-pub fn waiting(what: &str) {
+pub(crate) fn waiting(what: &str) {
     show(WAITING, what, 0, 0);
 }
 
 /// Shows how many `things` of all are done.
-pub fn count(things: &str, done: u64, all: u64) {
+pub(crate) fn count(things: &str, done: u64, all: u64) {
     show(COUNT, things, done, all);
 }
 
 /// Shows how many bytes of all are done, and a remark.
-pub fn bytes(remark: &str, done: u64, all: u64) {
+pub(crate) fn bytes(remark: &str, done: u64, all: u64) {
     show(BYTES, remark, done, all);
 }
 
 /// Removes the bar. A later call of another function begins a new one.
-pub fn end() {
+pub(crate) fn end() {
     if let Some(shown) = shown().take() {
         shown.bar.finish_and_clear();
     }
 }
 
 /// Hides the bar while `write` writes whole lines to the terminal.
-pub fn aside<T>(write: impl FnOnce() -> T) -> T {
+pub(crate) fn aside<T>(write: impl FnOnce() -> T) -> T {
     let bar = shown().as_ref().map(|shown| shown.bar.clone());
     match bar {
         Some(bar) => bar.suspend(write),

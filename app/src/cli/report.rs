@@ -10,13 +10,13 @@ use serde_json::Value;
 use crate::cli::output::{is_json, note, print, print_json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     Text,
     Json,
 }
 
 impl Format {
-    pub fn of(matches: &ArgMatches) -> Format {
+    pub(crate) fn of(matches: &ArgMatches) -> Format {
         match is_json(matches) {
             true => Format::Json,
             false => Format::Text,
@@ -25,7 +25,7 @@ impl Format {
 
     /// Shows a part of the text that people need before the result: a plan that they confirm or wait for. With JSON
     /// it goes to standard error, if that is a terminal.
-    pub fn preview(self, text: &str) {
+    pub(crate) fn preview(self, text: &str) {
         match self {
             Format::Text => print(text),
             Format::Json if text.is_empty() || !std::io::stderr().is_terminal() => {}
@@ -34,14 +34,14 @@ impl Format {
     }
 
     /// Prints a part of the text that the JSON document will contain too.
-    pub fn text(self, text: &str) {
+    pub(crate) fn text(self, text: &str) {
         if self == Format::Text {
             print(text);
         }
     }
 
     /// Prints what a person must see in either form. Beside JSON it goes to standard error.
-    pub fn tell(self, text: &str) {
+    pub(crate) fn tell(self, text: &str) {
         match self {
             Format::Text => print(text),
             Format::Json => note(text.trim_end()),
@@ -49,7 +49,7 @@ impl Format {
     }
 
     /// Shows the result. The JSON has all of it, and the text what no preview has shown.
-    pub fn show(self, text: &str, json: &Value) {
+    pub(crate) fn show(self, text: &str, json: &Value) {
         match self {
             Format::Text => print(text),
             Format::Json => print_json(json),

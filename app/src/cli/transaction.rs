@@ -14,7 +14,7 @@ use super::output::{format_flag, list, or_dash};
 use super::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let id = || {
         Arg::new("id")
             .value_name("ID")
@@ -40,7 +40,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
     let format = Format::of(matches);
     if name == "list" {

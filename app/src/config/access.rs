@@ -20,7 +20,7 @@ struct HttpPort<'a> {
 
 impl Config {
     /// Who can do what, in one line. It begins with `OPEN` if any port lets the network in.
-    pub fn access(&self) -> String {
+    pub(crate) fn access(&self) -> String {
         let set = &self.security;
         let anonymous = set.listeners.iter().filter(|it| set.admits_anonymous(it));
         let mut open: Vec<_> = anonymous.map(|it| it.bind.ip()).collect();
@@ -51,7 +51,7 @@ impl Config {
     }
 
     /// Each port, with who can do what there. A port with two protocols comes twice.
-    pub fn access_by_port(&self) -> Vec<(u16, String)> {
+    pub(crate) fn access_by_port(&self) -> Vec<(u16, String)> {
         let (set, mut all) = (&self.security, Vec::new());
         let listeners = set.listeners.iter().map(|it| {
             (it.bind.ip(), it.bind.port(), set.admits_anonymous(it), it.protocol == "PLAINTEXT")

@@ -11,7 +11,7 @@ use shards::config::Method;
 use super::{listeners, Config, Mistake, Origin, Resolver, Value};
 
 /// Replaces the default. The container image sets it, since a published port never reaches loopback.
-pub const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_BIND_ADDR";
+pub(crate) const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_BIND_ADDR";
 
 const KEY: &str = "bind_addr";
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];

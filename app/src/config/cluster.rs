@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 255;
 
 impl Config {
     /// The cluster that this node belongs to; none if it stands alone.
-    pub fn cluster(&self) -> Option<ClusterOptions> {
+    pub(crate) fn cluster(&self) -> Option<ClusterOptions> {
         let is_unlisted = self.is_unlisted();
         let is_member = self.enabled.unwrap_or(is_unlisted || !self.peers.is_empty());
         let (name, mut join) = (self.cluster_name.clone(), self.join.clone());
@@ -58,7 +58,7 @@ impl Config {
     }
 
     /// Whether the service records say how many nodes found the cluster.
-    pub fn counts_records(&self) -> bool {
+    pub(crate) fn counts_records(&self) -> bool {
         self.discovery_srv.is_some()
             && self.bootstrap_expect.is_none()
             && self.enabled != Some(false)
@@ -152,19 +152,19 @@ impl Config {
     }
 
     /// The address of the Raft port.
-    pub fn raft_ip(&self) -> IpAddr {
+    pub(crate) fn raft_ip(&self) -> IpAddr {
         self.raft_addr.unwrap_or(self.bind_addr)
     }
 
     /// This node as the cluster lists it; none if it stands alone.
-    pub fn own_peer(&self) -> Option<PeerOptions> {
+    pub(crate) fn own_peer(&self) -> Option<PeerOptions> {
         self.cluster()?.peers.into_iter().find(|peer| peer.node.0 == self.node_id)
     }
 }
 
 /// What follows from the name of a StatefulSet's pod, such as `chronik-2`: its node id, which is 3, and the name
 /// that the headless service gives it, if that is the domain.
-pub fn of_pod(host: &str, domain: &str) -> Option<Vec<(&'static str, Value)>> {
+pub(crate) fn of_pod(host: &str, domain: &str) -> Option<Vec<(&'static str, Value)>> {
     let (_, ordinal) = host.rsplit_once('-')?;
     let node = ordinal.parse::<u8>().ok()?.checked_add(1)?;
     let mut found = vec![("node_id", Value::Integer(node.into()))];
@@ -178,12 +178,12 @@ pub fn of_pod(host: &str, domain: &str) -> Option<Vec<(&'static str, Value)>> {
 }
 
 /// Whether a domain is that of a service in Kubernetes.
-pub fn is_service(domain: &str) -> bool {
+pub(crate) fn is_service(domain: &str) -> bool {
     domain.split('.').any(|label| label.eq_ignore_ascii_case("svc"))
 }
 
 /// The peer that has the name of this machine, as in the host part of its address.
-pub fn peer_of_host(peers: &[PeerOptions], host: &str) -> Option<NodeId> {
+pub(crate) fn peer_of_host(peers: &[PeerOptions], host: &str) -> Option<NodeId> {
     let is_this = |peer: &&PeerOptions| {
         let first_label = peer.host.split('.').next().unwrap_or_default();
         let is_name = peer.host.parse::<IpAddr>().is_err();
@@ -195,7 +195,7 @@ pub fn peer_of_host(peers: &[PeerOptions], host: &str) -> Option<NodeId> {
 }
 
 /// What the options are that nobody sets, by name. `replicas` is the replication factor, if it is set.
-pub fn defaults(
+pub(crate) fn defaults(
     peers: &[PeerOptions],
     node: NodeId,
     replicas: Option<i64>,
@@ -213,7 +213,7 @@ pub fn defaults(
 }
 
 /// The defaults for replicas with so many nodes; `set` is the replication factor, if it is set.
-pub fn replicas(nodes: usize, set: Option<i64>) -> Vec<(&'static str, Value)> {
+pub(crate) fn replicas(nodes: usize, set: Option<i64>) -> Vec<(&'static str, Value)> {
     let replicas = set.unwrap_or(nodes.min(USUAL_REPLICAS) as i64);
     // Every group and transaction depends on the internal topics, whatever the replicas of its own topics.
     let internal =
@@ -227,7 +227,7 @@ pub fn replicas(nodes: usize, set: Option<i64>) -> Vec<(&'static str, Value)> {
 }
 
 /// The options that say how this node finds others.
-pub const SEARCHES: [&str; 6] =
+pub(crate) const SEARCHES: [&str; 6] =
     ["join", "discovery_srv", "gossip.bind", "gossip.join", "retry_join", "discovery"];
 
 /// There is one way to the other nodes, and it may need to know how many there are.
@@ -333,7 +333,7 @@ fn without_effect(config: &Config) -> Vec<String> {
     set.map(text).collect()
 }
 
-pub fn invalid_id(config: &Config) -> Option<String> {
+pub(crate) fn invalid_id(config: &Config) -> Option<String> {
     let text =
         config.cluster_id.as_ref().filter(|it| shards::nodes::ClusterId::parse(it).is_none())?;
     Some(format!(
@@ -343,7 +343,7 @@ pub fn invalid_id(config: &Config) -> Option<String> {
 }
 
 /// Settings that are legal one by one and make no cluster.
-pub fn contradictions(config: &Config) -> Vec<String> {
+pub(crate) fn contradictions(config: &Config) -> Vec<String> {
     let Some(cluster) = config.cluster() else { return without_effect(config) };
     let (peers, mut found) = (&cluster.peers, Vec::new());
     if cluster.name.len() > NAME_BYTES_MAX || cluster.name.chars().any(char::is_control) {
@@ -431,11 +431,11 @@ fn ports_of_this_node(config: &Config) -> Option<String> {
 }
 
 /// For nodes that take the number of founding members from the service records.
-pub const EXPECT_ADVICE: &str =
+pub(crate) const EXPECT_ADVICE: &str =
     "set --bootstrap-expect to the number of founding nodes, which is safer and faster";
 
 /// What works and is probably not what was meant.
-pub fn warnings(config: &Config) -> Vec<String> {
+pub(crate) fn warnings(config: &Config) -> Vec<String> {
     let Some(ClusterOptions { peers, .. }) = config.cluster() else {
         let ignored = !config.peers.is_empty();
         let text = "enabled is false: this node stands alone, and [[peers]] is not used";

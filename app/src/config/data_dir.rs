@@ -17,7 +17,7 @@ use super::{Config, Origin, Resolved, Value};
 use crate::failure::{Exit, Failure};
 
 /// Names the data folder for the case that no option does.
-pub const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_DATA_DIR";
+pub(crate) const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_DATA_DIR";
 
 /// The file and the default folder of `deploy/chronik.service`. A command in a shell does not have
 /// the unit's environment, and recognises the installation by its file.
@@ -28,7 +28,7 @@ const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_FOLDER];
 
 impl Config {
     /// `data_dir`, then `more_data_dirs`.
-    pub fn data_dirs(&self) -> impl Iterator<Item = &Path> {
+    pub(crate) fn data_dirs(&self) -> impl Iterator<Item = &Path> {
         [&self.data_dir].into_iter().chain(&self.more_data_dirs).map(|path| path.as_path())
     }
 
@@ -52,7 +52,7 @@ impl Config {
 
 /// Sets `data_dir` to the folder that every command uses. Returns a warning if there are records in
 /// a place where the operator may not expect them.
-pub fn choose(
+pub(crate) fn choose(
     resolved: &mut Resolved,
     environment: &BTreeMap<String, String>,
 ) -> Result<Option<String>, Failure> {
@@ -133,13 +133,13 @@ fn in_both(default: &Path, named: &Path, origin: &Origin) -> Failure {
         )
 }
 
-pub fn is_same(one: &Path, other: &Path) -> bool {
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino())).ok();
     one == other || identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-pub fn holds_data(folder: &Path) -> std::io::Result<bool> {
+pub(crate) fn holds_data(folder: &Path) -> std::io::Result<bool> {
     for name in SIGNS_OF_DATA {
         match folder.join(name).symlink_metadata() {
             Ok(_) => return Ok(true),

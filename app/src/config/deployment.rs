@@ -23,7 +23,7 @@ const OTHER_DATA_DIRS: [&str; 9] = [
 const OTHER_VOLUMES: [&str; 2] = ["/bitnami", "/bitnami/kafka"];
 
 /// For a node whose `data_dir` nobody has set.
-pub fn unused_volume(config: &Config, mounts: &Mounts) -> Option<String> {
+pub(crate) fn unused_volume(config: &Config, mounts: &Mounts) -> Option<String> {
     let is_for_data = |point: &Path| {
         let is_below = OTHER_DATA_DIRS.iter().any(|it| point.starts_with(it));
         is_below || OTHER_VOLUMES.iter().any(|it| point == Path::new(it))
@@ -42,7 +42,7 @@ pub fn unused_volume(config: &Config, mounts: &Mounts) -> Option<String> {
 }
 
 /// Finds an advertised host that is no name or address, such as `${POD_NAME}` or `<host>`.
-pub fn placeholder(config: &Config) -> Option<String> {
+pub(crate) fn placeholder(config: &Config) -> Option<String> {
     let listeners = config.security.listeners.iter().filter_map(|it| it.advertised.as_ref());
     let hosts = listeners.map(|(host, _)| host).chain(&config.advertised_addr);
     let peer = config.own_peer();

@@ -11,7 +11,7 @@ use crate::input::word;
 
 /// One key as the file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
+pub(crate) struct Setting {
     pub key: String,
     pub written: Written,
     /// 1-based.
@@ -20,7 +20,7 @@ pub struct Setting {
 
 /// A key's value as the file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Written {
+pub(crate) enum Written {
     /// A scalar, spelled out.
     Text(String),
     /// An array of tables: of each, its line and its keys.
@@ -33,13 +33,13 @@ pub enum Written {
 
 /// A file that is not TOML; `line` is 1-based where the parser knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyntaxError {
+pub(crate) struct SyntaxError {
     pub line: Option<usize>,
     pub message: String,
 }
 
 /// Flattens the TOML document `source`, in the order of its lines.
-pub fn settings(source: &str) -> Result<Vec<Setting>, SyntaxError> {
+pub(crate) fn settings(source: &str) -> Result<Vec<Setting>, SyntaxError> {
     let document = DeTable::parse(source).map_err(|error| {
         let line = error.span().map(|span| line_at(source, span.start));
         let advice = line.and_then(|line| advice(source.lines().nth(line - 1)?));

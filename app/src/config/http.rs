@@ -10,22 +10,22 @@ use super::Config;
 
 impl Config {
     /// Where the admin port listens.
-    pub fn admin_ip(&self) -> IpAddr {
+    pub(crate) fn admin_ip(&self) -> IpAddr {
         self.admin_addr.unwrap_or(self.bind_addr)
     }
 
     /// Where the metrics port listens.
-    pub fn metrics_ip(&self) -> IpAddr {
+    pub(crate) fn metrics_ip(&self) -> IpAddr {
         self.metrics_addr.unwrap_or(self.bind_addr)
     }
 
     /// Where the schema registry listens.
-    pub fn schema_registry_ip(&self) -> IpAddr {
+    pub(crate) fn schema_registry_ip(&self) -> IpAddr {
         self.schema_registry_addr.unwrap_or(self.admin_ip())
     }
 
     /// Whoever reaches the Kafka port can write `_schemas` without the token. At another address, others may reach this port.
-    pub fn schema_registry_needs_token(&self) -> bool {
+    pub(crate) fn schema_registry_needs_token(&self) -> bool {
         let ip = self.schema_registry_ip();
         self.security.admin_token_file.is_some() && ip != self.bind_addr && !ip.is_loopback()
     }
@@ -41,12 +41,12 @@ impl Config {
         })
     }
 
-    pub fn console_url(&self) -> Option<ConsoleUrl> {
+    pub(crate) fn console_url(&self) -> Option<ConsoleUrl> {
         ConsoleUrl::parse(self.console_url.as_ref()?)
     }
 
     /// The host names under which the settings publish this node.
-    pub fn published_hosts(&self) -> Vec<String> {
+    pub(crate) fn published_hosts(&self) -> Vec<String> {
         let listeners = self.security.listeners.iter().filter_map(|it| it.advertised.clone());
         let mut hosts = Vec::from_iter(listeners.map(|(host, _)| host));
         hosts.extend(self.advertised_addr.clone());

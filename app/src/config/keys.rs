@@ -29,10 +29,10 @@ const LONG: i64 = i64::MAX;
 const INT: i64 = i32::MAX as i64;
 
 /// Where nodes listen for gossip unless something else is set.
-pub const GOSSIP_PORT: u16 = 7946;
+pub(crate) const GOSSIP_PORT: u16 = 7946;
 
 /// Every option.
-pub static KEYS: &[Key] = &ALL;
+pub(crate) static KEYS: &[Key] = &ALL;
 
 const PARTS: [&[Key]; 6] = [
     BROKER,

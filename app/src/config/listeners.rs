@@ -9,7 +9,7 @@ use super::security::Security;
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
+pub(crate) struct Listener {
     /// In capitals.
     pub name: String,
     pub protocol: &'static str,
@@ -18,17 +18,17 @@ pub struct Listener {
 }
 
 impl Listener {
-    pub fn has_tls(&self) -> bool {
+    pub(crate) fn has_tls(&self) -> bool {
         self.protocol.ends_with("SSL")
     }
 
-    pub fn has_sasl(&self) -> bool {
+    pub(crate) fn has_sasl(&self) -> bool {
         self.protocol.starts_with("SASL")
     }
 }
 
 /// Empty if `listeners` is not set. The error is the first mistake.
-pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
+pub(crate) fn parse(set: &Security) -> Result<Vec<Listener>, String> {
     let mut listeners: Vec<Listener> = Vec::new();
     for entry in entries(&set.listeners_text) {
         let (name, host, port) = endpoint(entry)?;
@@ -63,7 +63,7 @@ pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
 }
 
 /// The listeners of a node that only advertises some: the first at `bind`, and each other one at its advertised port.
-pub fn implied(advertised: &str, bind: SocketAddr) -> String {
+pub(crate) fn implied(advertised: &str, bind: SocketAddr) -> String {
     let listener = |(place, (name, _, port)): (usize, (String, &str, u16))| {
         format!(
             "{name}://{}",
@@ -76,7 +76,7 @@ pub fn implied(advertised: &str, bind: SocketAddr) -> String {
 }
 
 /// As in Kafka, an advertised listener without a host has the name of the machine.
-pub fn host_or_own(host: &str) -> String {
+pub(crate) fn host_or_own(host: &str) -> String {
     match host {
         "" => crate::folder::host_name(),
         _ => host.to_owned(),
@@ -84,15 +84,15 @@ pub fn host_or_own(host: &str) -> String {
 }
 
 /// IPv4 comes first, as in Java.
-pub fn address_of(host: &str) -> Option<IpAddr> {
+pub(crate) fn address_of(host: &str) -> Option<IpAddr> {
     (host, 0).to_socket_addrs().ok()?.map(|it| it.ip()).min_by_key(IpAddr::is_ipv6)
 }
 
-pub fn entries(list: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-pub fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
+pub(crate) fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
     let parts = || {
         let (name, address) = entry.split_once("://").filter(|(name, _)| !name.is_empty())?;
         let (host, port) = address.rsplit_once(':')?;
@@ -102,11 +102,11 @@ pub fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
 }
 
 /// The protocols of the listeners in a list, without those that are malformed.
-pub fn protocols(list: &str, map: &str) -> Vec<&'static str> {
+pub(crate) fn protocols(list: &str, map: &str) -> Vec<&'static str> {
     entries(list).flat_map(endpoint).flat_map(|(name, ..)| protocol(&name, map)).collect()
 }
 
-pub fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
+pub(crate) fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
     let mut wanted = name;
     for entry in entries(map) {
         let malformed =

@@ -7,9 +7,9 @@
 mod access;
 mod binding;
 mod cluster;
-pub mod data_dir;
+pub(crate) mod data_dir;
 mod declare;
-pub mod deployment;
+pub(crate) mod deployment;
 mod file;
 mod http;
 mod ineffective;
@@ -28,7 +28,7 @@ mod reference;
 mod registry;
 mod round_trip;
 mod security;
-pub mod sizing;
+pub(crate) mod sizing;
 mod sources;
 mod value;
 
@@ -46,23 +46,23 @@ use shards::metadata::NodeId;
 
 use crate::input::{path, word};
 
-pub use cluster::EXPECT_ADVICE;
-pub use kafka::convert;
-pub use kafka::upgraded::{check_confirmed, mark};
-pub use keys::KEYS;
-pub use listeners::Listener;
-pub use node_id::another_node_id;
-pub use reference::{listing, reference};
-pub use registry::{nearest_of, Default, Key, Target};
-pub use security::Security;
-pub use sizing::Sizing;
-pub use value::{is_host, Kind, Value};
+pub(crate) use cluster::EXPECT_ADVICE;
+pub(crate) use kafka::convert;
+pub(crate) use kafka::upgraded::{check_confirmed, mark};
+pub(crate) use keys::KEYS;
+pub(crate) use listeners::Listener;
+pub(crate) use node_id::another_node_id;
+pub(crate) use reference::{listing, reference};
+pub(crate) use registry::{nearest_of, Default, Key, Target};
+pub(crate) use security::Security;
+pub(crate) use sizing::Sizing;
+pub(crate) use value::{is_host, Kind, Value};
 
 /// Environment variables that name the configuration file, the strongest first.
-pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
+pub(crate) const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
 
 /// Variables with our prefix that belong to the commands that talk to a broker.
-pub const TOOL_VARIABLES: [&str; 4] = [
+pub(crate) const TOOL_VARIABLES: [&str; 4] = [
     "CHRONIK_BOOTSTRAP_SERVER",
     "CHRONIK_COMMAND_CONFIG",
     "CHRONIK_PROFILE",
@@ -75,7 +75,7 @@ const HOST_VARIABLES: [&str; 3] =
 
 /// Everything that can be set, checked. Fields are named as in the file; units end their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub(crate) struct Config {
     pub node_id: i32,
     /// `None`: clients get the address to which they connected.
     pub advertised_addr: Option<String>,
@@ -172,7 +172,7 @@ pub struct Config {
 
 /// Where a value came from, as messages name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     Default,
     /// It follows from the list of peers.
     Peers,
@@ -207,7 +207,7 @@ impl fmt::Display for Origin {
 
 /// What the three sources said, not yet checked.
 #[derive(Clone, Debug, std::default::Default)]
-pub struct Sources {
+pub(crate) struct Sources {
     /// Flags that were given: the option's name in the registry, and the text. Those that take addresses may be
     /// repeated.
     pub flags: Vec<(String, String)>,
@@ -221,7 +221,7 @@ pub struct Sources {
 
 /// A configuration, and where each value of it came from.
 #[derive(Clone, Debug)]
-pub struct Resolved {
+pub(crate) struct Resolved {
     pub config: Config,
     pub file: Option<PathBuf>,
     /// Every option's value as text (`None`: unset) and its origin, in the registry's order.
@@ -252,7 +252,7 @@ impl Resolved {
         self.values[self.place(name)].1.as_ref()
     }
 
-    pub fn origin(&self, name: &str) -> &Origin {
+    pub(crate) fn origin(&self, name: &str) -> &Origin {
         &self.values[self.place(name)].2
     }
 
@@ -269,7 +269,7 @@ impl Resolved {
 
 /// An operator's mistake: the broker does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mistake {
+pub(crate) enum Mistake {
     #[error("{path}: cannot be read: {reason}\n  hint: --config names the configuration file")]
     Unreadable { path: String, reason: String },
     #[error("{place}: not valid TOML: {message}")]
@@ -308,12 +308,12 @@ fn unknown(origin: String, name: String) -> Mistake {
 }
 
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
-pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
+pub(crate) fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     read(sources).finish(file_path(sources))
 }
 
 /// In the paths of a configuration file, this variable stands for the file's directory.
-pub const DIRECTORY_VARIABLE: &str = "CHRONIK_CONFIG_DIR";
+pub(crate) const DIRECTORY_VARIABLE: &str = "CHRONIK_CONFIG_DIR";
 
 fn read(sources: &Sources) -> Resolver {
     let environment = sources.environment.clone();
@@ -576,7 +576,7 @@ fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {
 
 impl Key {
     /// The default as a value; `None` where the option is unset by default.
-    pub fn default_value(&self) -> Option<Value> {
+    pub(crate) fn default_value(&self) -> Option<Value> {
         match self.default {
             Default::Is(text) => match self.kind.parse(text) {
                 Ok(value) => Some(value),

@@ -15,7 +15,7 @@ const USUAL_PORT: u16 = 9092;
 impl Config {
     /// Gives this node an id if it lacks one, and returns a sentence that says why it is this one. `stored` is the
     /// id in the data folder. May wait for DNS.
-    pub fn choose_node_id(&mut self, stored: Option<i32>) -> Option<String> {
+    pub(crate) fn choose_node_id(&mut self, stored: Option<i32>) -> Option<String> {
         let name = self.advertised_addr.as_deref().filter(|_| self.lacks_node_id)?;
         let port = self.advertised_port.unwrap_or(self.kafka_port);
         let (id, source) = match stored {
@@ -28,7 +28,7 @@ impl Config {
 }
 
 /// Any id from 1 on but this one. Two nodes with the same id must not both take the same next one.
-pub fn another_node_id(taken: i32) -> i32 {
+pub(crate) fn another_node_id(taken: i32) -> i32 {
     let draw = || (RandomState::new().hash_one(taken) % 255 + 1) as i32;
     std::iter::repeat_with(draw).find(|id| *id != taken).expect("it draws for ever")
 }

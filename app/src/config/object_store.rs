@@ -10,7 +10,7 @@ use super::Config;
 use crate::failure::{Exit, Failure};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ObjectStore {
+pub(crate) struct ObjectStore {
     /// An empty prefix stands for the cluster's name.
     pub location: Location,
     pub interval: Duration,
@@ -30,7 +30,7 @@ impl ObjectStore {
 
 impl Config {
     /// None if there is no object store. It starts threads and sends no request.
-    pub fn open_bucket(&self) -> Result<Option<BucketOptions>, Failure> {
+    pub(crate) fn open_bucket(&self) -> Result<Option<BucketOptions>, Failure> {
         let ObjectStore {
             ref location,
             interval,

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use super::{Config, Listener};
 
 /// Something that is open, and how to close it.
-pub struct Opening {
+pub(crate) struct Opening {
     pub found: String,
     pub change: &'static str,
 }
 
 impl Config {
     /// The strict profile allows this, but then only the admin token works over HTTP.
-    pub fn lack_of_http_users(&self) -> Option<Opening> {
+    pub(crate) fn lack_of_http_users(&self) -> Option<Opening> {
         let set = &self.security;
         let signs_in = |it: &Listener| {
             it.has_sasl() && set.of(it).mechanisms().is_ok_and(|all| !all.is_empty())
@@ -26,7 +26,7 @@ impl Config {
         })
     }
 
-    pub fn openings(&self) -> Vec<Opening> {
+    pub(crate) fn openings(&self) -> Vec<Opening> {
         let (set, mut all) = (&self.security, Vec::new());
         let mut check = |is_open: bool, found: &str, change| {
             all.extend(is_open.then(|| Opening { found: found.to_owned(), change }));

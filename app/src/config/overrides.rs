@@ -6,7 +6,7 @@
 use super::listeners::Listener;
 use super::{reading, registry, Config, Key, Mistake, Origin, Resolver, Security, Target, Value};
 
-pub const OPTIONS: [&str; 20] = [
+pub(crate) const OPTIONS: [&str; 20] = [
     "ssl_keystore_location",
     "ssl_key_location",
     "ssl_keystore_password",
@@ -35,7 +35,7 @@ const MECHANISMS: [&str; 5] =
     ["_plain", "_scram_sha_256", "_scram_sha_512", "_oauthbearer", "_gssapi"];
 
 #[derive(Clone)]
-pub struct Override {
+pub(crate) struct Override {
     /// In the form of [`plain`].
     listener: String,
     pub key: &'static Key,
@@ -44,7 +44,7 @@ pub struct Override {
 }
 
 /// The listener and the option in a name. Dots, dashes and underscores are alike, and case does not matter.
-pub fn split(name: &str, options: &[&str]) -> Option<(String, &'static Key)> {
+pub(crate) fn split(name: &str, options: &[&str]) -> Option<(String, &'static Key)> {
     let name = plain(name);
     let rest = name.strip_prefix("listener_name_")?;
     options.iter().find_map(|option| {
@@ -54,13 +54,13 @@ pub fn split(name: &str, options: &[&str]) -> Option<(String, &'static Key)> {
 }
 
 /// Whether what [`split`] returns as the listener is this one, with or without a mechanism.
-pub fn names(prefix: &str, listener: &str) -> bool {
+pub(crate) fn names(prefix: &str, listener: &str) -> bool {
     let rest = prefix.strip_prefix(&plain(listener));
     rest.is_some_and(|rest| rest.is_empty() || MECHANISMS.contains(&rest))
 }
 
 /// A name in lower case, with an underscore for each separator.
-pub fn plain(name: &str) -> String {
+pub(crate) fn plain(name: &str) -> String {
     name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_")
 }
 
@@ -87,7 +87,7 @@ impl Resolver {
 }
 
 /// The security settings of one listener.
-pub fn applied(config: &Config, listener: &Listener, overrides: &[Override]) -> Security {
+pub(crate) fn applied(config: &Config, listener: &Listener, overrides: &[Override]) -> Security {
     let mut own = config.clone();
     // As in Kafka, only an override makes a listener with SASL ask for certificates.
     if listener.protocol != "SSL" {
@@ -117,7 +117,7 @@ pub fn applied(config: &Config, listener: &Listener, overrides: &[Override]) -> 
 }
 
 /// A sentence for each override that applies to no listener.
-pub fn unused(listeners: &[Listener], overrides: &[Override]) -> Vec<String> {
+pub(crate) fn unused(listeners: &[Listener], overrides: &[Override]) -> Vec<String> {
     let sentence = |it: &Override| {
         let protocol = if it.key.name.starts_with("ssl_") { "TLS" } else { "SASL" };
         let (origin, name) = (&it.origin, it.name());
@@ -131,7 +131,7 @@ pub fn unused(listeners: &[Listener], overrides: &[Override]) -> Vec<String> {
 
 impl Override {
     /// As the configuration file writes it.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("listener.name.{}.{}", self.listener, self.key.name)
     }
 

@@ -15,11 +15,11 @@ use shards::nodes::raft_address;
 use super::file::{Setting, Written};
 
 /// What `--peers` and `CHRONIK_PEERS` take.
-pub const FORM: &str =
+pub(crate) const FORM: &str =
     "ID@HOST:PORT, ID@HOST:PORT:RAFT_PORT or ID@HOST::RAFT_PORT, separated by commas";
 
 /// Reads the text form.
-pub fn parse(text: &str) -> Option<Vec<PeerOptions>> {
+pub(crate) fn parse(text: &str) -> Option<Vec<PeerOptions>> {
     let peer = |entry: &str| {
         let (id, address) = entry.trim().split_once('@')?;
         let (host, ports) = host_and_rest(address)?;
@@ -35,7 +35,7 @@ pub fn parse(text: &str) -> Option<Vec<PeerOptions>> {
 }
 
 /// The text form; the Raft port is left out where it is the usual one.
-pub fn text(peers: &[PeerOptions]) -> String {
+pub(crate) fn text(peers: &[PeerOptions]) -> String {
     let entry = |peer: &PeerOptions| {
         let PeerOptions { node, host, kafka_port, raft_port } = peer;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
@@ -49,7 +49,7 @@ pub fn text(peers: &[PeerOptions]) -> String {
 }
 
 /// Reads addresses, and adds the usual port to those without one.
-pub fn addresses(text: &str, usual: u16) -> Option<String> {
+pub(crate) fn addresses(text: &str, usual: u16) -> Option<String> {
     let address = |entry: &str| {
         let entry = entry.trim();
         if super::value::is_host(entry) {
@@ -63,7 +63,7 @@ pub fn addresses(text: &str, usual: u16) -> Option<String> {
 }
 
 /// The value of a flag that is given twice: the addresses of both. `true`, the flag alone, adds nothing.
-pub fn both(first: &str, second: &str) -> Result<String, &'static str> {
+pub(crate) fn both(first: &str, second: &str) -> Result<String, &'static str> {
     match (first, second) {
         ("true", other) | (other, "true") => Ok(other.to_owned()),
         _ if first.contains('=') || second.contains('=') => Err(
@@ -75,13 +75,15 @@ pub fn both(first: &str, second: &str) -> Result<String, &'static str> {
 
 /// What is wrong in a table of the file, and in which line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TableError {
+pub(crate) struct TableError {
     pub line: usize,
     pub message: String,
 }
 
 /// Reads the `[[peers]]` tables of the file, each with its own line.
-pub fn of_tables(tables: &[(usize, Vec<Setting>)]) -> Result<Vec<PeerOptions>, Vec<TableError>> {
+pub(crate) fn of_tables(
+    tables: &[(usize, Vec<Setting>)],
+) -> Result<Vec<PeerOptions>, Vec<TableError>> {
     let (mut peers, mut errors) = (Vec::new(), Vec::new());
     for (line, fields) in tables {
         match of_table(*line, fields) {

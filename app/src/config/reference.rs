@@ -13,7 +13,7 @@ const PEER: &str =
     "#\n# [[peers]]\n# id = 1\n# addr = \"node1.example.com:9092\"\n# raft_port = 9093\n";
 
 /// The whole reference, as a TOML file that changes nothing.
-pub fn reference() -> String {
+pub(crate) fn reference() -> String {
     let mut out = String::from(
         "# Configuration of chronik-server: all settings and their defaults.\n\
          #\n\
@@ -86,7 +86,7 @@ fn filled(text: &str) -> String {
 }
 
 /// The resolved values with where each came from; only those that somebody set unless `all`.
-pub fn listing(resolved: &Resolved, all: bool) -> String {
+pub(crate) fn listing(resolved: &Resolved, all: bool) -> String {
     let shown: Vec<_> = resolved
         .values
         .iter()

@@ -11,7 +11,7 @@ use super::Config;
 
 /// The headings of the reference and of `standalone --help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Section {
+pub(crate) enum Section {
     Node,
     Cluster,
     Topics,
@@ -25,7 +25,7 @@ pub enum Section {
 }
 
 impl Section {
-    pub fn title(self) -> &'static str {
+    pub(crate) fn title(self) -> &'static str {
         match self {
             Section::Node => "Node and addresses",
             Section::Cluster => "Cluster",
@@ -43,7 +43,7 @@ impl Section {
 
 /// What an option is when nobody sets it.
 #[derive(Clone, Copy, Debug)]
-pub enum Default {
+pub(crate) enum Default {
     /// This text, parsed like any other value.
     Is(&'static str),
     /// Nothing is set; the text says what the broker does then.
@@ -52,7 +52,7 @@ pub enum Default {
 
 /// One option.
 #[derive(Clone, Copy)]
-pub struct Key {
+pub(crate) struct Key {
     /// As in the file; the flag is this with dashes, the environment variable `CHRONIK_` and this
     /// in capitals.
     pub name: &'static str,
@@ -72,7 +72,7 @@ pub struct Key {
 
 /// Where a value goes that the kind has checked.
 #[derive(Clone, Copy)]
-pub enum Target {
+pub(crate) enum Target {
     /// Into a field of the configuration.
     Field(fn(&mut Config, &Value)),
     /// To the broker under Kafka's own name, where DescribeConfigs shows it too.
@@ -80,12 +80,12 @@ pub enum Target {
 }
 
 impl Key {
-    pub fn flag(&self) -> String {
+    pub(crate) fn flag(&self) -> String {
         self.name.replace(['_', '.'], "-")
     }
 
     /// The name as a file must write it. Without quotes, `rack.repair` would make a table of the option `rack`.
-    pub fn in_toml(&self) -> String {
+    pub(crate) fn in_toml(&self) -> String {
         match self.name.split_once('.').and_then(|(table, _)| find(table)) {
             Some(_) => format!("\"{}\"", self.name),
             None => self.name.to_owned(),
@@ -93,12 +93,12 @@ impl Key {
     }
 
     /// Every environment variable that sets this option, the strongest first.
-    pub fn variables(&self) -> Vec<String> {
+    pub(crate) fn variables(&self) -> Vec<String> {
         let twins = std::iter::once(&self.name).chain(self.aliases).map(|name| twin(name));
         twins.chain(self.environment.iter().map(|name| name.to_string())).collect()
     }
 
-    pub fn summary(&self) -> &'static str {
+    pub(crate) fn summary(&self) -> &'static str {
         self.doc.split_inclusive(". ").next().unwrap_or(self.doc).trim_end()
     }
 }
@@ -108,18 +108,21 @@ fn twin(name: &str) -> String {
 }
 
 /// The option with this name or alias.
-pub fn find(name: &str) -> Option<&'static Key> {
+pub(crate) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name || key.aliases.contains(&name))
 }
 
 /// The option nearest to `name`, if any is near enough to be what was meant.
-pub fn nearest(name: &str) -> Option<&'static str> {
+pub(crate) fn nearest(name: &str) -> Option<&'static str> {
     let names = KEYS.iter().flat_map(|key| std::iter::once(&key.name).chain(key.aliases));
     nearest_of(name, names.copied())
 }
 
 /// The same among other names.
-pub fn nearest_of(name: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+pub(crate) fn nearest_of(
+    name: &str,
+    names: impl Iterator<Item = &'static str>,
+) -> Option<&'static str> {
     let plain = |name: &str| name.to_ascii_lowercase().replace(['-', '.'], "_");
     let wanted = plain(name);
     let (distance, found) = names.map(|known| (difference(&wanted, &plain(known)), known)).min()?;

@@ -15,7 +15,7 @@ use super::overrides::{self, Override};
 use super::Config;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Security {
+pub(crate) struct Security {
     pub listeners_text: String,
     pub advertised_text: String,
     pub protocol_map: String,
@@ -74,12 +74,12 @@ pub struct Security {
 
 impl Security {
     /// The settings of one of `listeners`.
-    pub fn of(&self, listener: &Listener) -> &Security {
+    pub(crate) fn of(&self, listener: &Listener) -> &Security {
         &self.by_listener[&listener.name]
     }
 
     /// The mechanisms that any listener offers; without a SASL listener, those of the option.
-    pub fn all_mechanisms(&self) -> Result<Vec<Mechanism>, String> {
+    pub(crate) fn all_mechanisms(&self) -> Result<Vec<Mechanism>, String> {
         let mut all = Vec::new();
         for listener in self.listeners.iter().filter(|it| it.has_sasl()) {
             let own = self.of(listener).mechanisms()?;
@@ -91,23 +91,23 @@ impl Security {
         }
     }
 
-    pub fn has_acls(&self) -> bool {
+    pub(crate) fn has_acls(&self) -> bool {
         self.acls_enabled.unwrap_or(self.authenticates())
     }
 
-    pub fn has_kerberos(&self) -> bool {
+    pub(crate) fn has_kerberos(&self) -> bool {
         self.mechanisms.split(',').any(|name| name.trim() == kerberos::MECHANISM)
     }
 
     /// Without revoked certificates.
-    pub fn tls_policy(&self) -> Result<Policy, String> {
+    pub(crate) fn tls_policy(&self) -> Result<Policy, String> {
         let [protocols, suites] =
             [&self.protocols, &self.cipher_suites].map(|it| Vec::from_iter(listeners::entries(it)));
         Policy::new(&protocols, &suites)
     }
 
     /// The keystore of the metrics port, and its key.
-    pub fn metrics_stores(&self) -> (&Option<PathBuf>, &Option<PathBuf>) {
+    pub(crate) fn metrics_stores(&self) -> (&Option<PathBuf>, &Option<PathBuf>) {
         match self.profile.metrics_share_admin_tls && self.metrics_keystore.is_none() {
             true => (&self.admin_keystore, &self.admin_key),
             false => (&self.metrics_keystore, &self.metrics_key),
@@ -115,7 +115,7 @@ impl Security {
     }
 
     /// Without GSSAPI.
-    pub fn mechanisms(&self) -> Result<Vec<Mechanism>, String> {
+    pub(crate) fn mechanisms(&self) -> Result<Vec<Mechanism>, String> {
         let names = self.mechanisms.split(',').map(str::trim);
         let named = names.filter(|name| *name != kerberos::MECHANISM).map(Mechanism::named);
         named.collect::<Option<_>>().ok_or_else(|| {
@@ -124,7 +124,7 @@ impl Security {
         })
     }
 
-    pub fn principal_rules(&self) -> Result<PrincipalRules, String> {
+    pub(crate) fn principal_rules(&self) -> Result<PrincipalRules, String> {
         PrincipalRules::parse(&self.principal_rules)
             .map_err(|why| format!("ssl_principal_mapping_rules: {why}"))
     }
@@ -154,7 +154,7 @@ impl Security {
     }
 
     /// Whether the admin port shows strangers nothing but the probes.
-    pub fn http_needs_user(&self) -> bool {
+    pub(crate) fn http_needs_user(&self) -> bool {
         self.profile.http_needs_user || self.authenticates() && !self.http.anonymous_reads
     }
 
@@ -164,7 +164,7 @@ impl Security {
 }
 
 /// Reads the listeners, makes the first one the Kafka port, and returns the mistakes.
-pub fn resolve(
+pub(crate) fn resolve(
     config: &mut Config,
     overrides: &[Override],
     is_set: impl Fn(&str) -> bool,
@@ -289,7 +289,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
     unmet.map(|((_, what), (_, needed))| format!("{what} needs {needed}; add that")).collect()
 }
 
-pub fn warnings(config: &Config) -> Vec<String> {
+pub(crate) fn warnings(config: &Config) -> Vec<String> {
     let set = &config.security;
     let sends_secrets = |it: &Listener| {
         set.of(it).mechanisms().iter().flatten().any(|it| !matches!(it, Mechanism::Scram(_)))
@@ -355,7 +355,7 @@ impl Config {
 pub(super) mod tests {
     use crate::config::{resolve, Config, Sources};
 
-    pub fn with(settings: &str) -> Result<Config, String> {
+    pub(crate) fn with(settings: &str) -> Result<Config, String> {
         let flags = settings.split(' ').filter_map(|setting| setting.split_once('='));
         let flags = flags.map(|(name, text)| (name.into(), text.into())).collect();
         let resolved = resolve(&Sources { flags, host: "one".into(), ..Sources::default() });

@@ -51,7 +51,7 @@ const GROUPING_SHARDS_MAX: u64 = 4;
 
 /// What the start screen and `doctor` say about shards and memory.
 #[derive(Clone, Debug, Default)]
-pub struct Sizing {
+pub(crate) struct Sizing {
     /// Why there are so many shards.
     pub shards: Fit,
     /// The budgets, and where they come from.
@@ -66,20 +66,20 @@ pub struct Sizing {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Fit {
+pub(crate) struct Fit {
     pub text: String,
     /// What does not fit, and what to change.
     pub warning: Option<String>,
 }
 
 impl Sizing {
-    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
         self.shards.warning.iter().chain(&self.memory.warning)
     }
 }
 
 /// `cpus` is the number of CPUs in the affinity mask, and `disk` the least space of all data folders.
-pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Space>) {
+pub(crate) fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Space>) {
     let memory_bytes = limits.memory_bytes.into_iter().chain(limits.host_memory_bytes).min();
     let shards = shards(resolved, (limits.cpu, memory_bytes, disk), cpus);
     let count = resolved.config.shards.unwrap_or(cpus).into();

@@ -15,7 +15,7 @@ use crate::input::amounts::{self, Unreadable, MINUTE_MS};
 
 /// How an option's value is written and which values are legal. Ranges are inclusive.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     Bool,
     Integer {
         min: i64,
@@ -65,7 +65,7 @@ pub enum Kind {
 
 /// A checked value. Numbers are in the kind's base unit: bytes, milliseconds or minutes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub(crate) enum Value {
     Bool(bool),
     Integer(i64),
     Text(String),
@@ -105,7 +105,7 @@ const SECRET_BYTES_MIN: usize = 16;
 
 impl Kind {
     /// The word that help and the reference use for a value of this kind.
-    pub fn placeholder(&self) -> &'static str {
+    pub(crate) fn placeholder(&self) -> &'static str {
         match self {
             Kind::Bool => "true|false",
             Kind::Integer { .. } => "N",
@@ -127,7 +127,7 @@ impl Kind {
     }
 
     /// Which values are legal, for people.
-    pub fn legal(&self) -> String {
+    pub(crate) fn legal(&self) -> String {
         match *self {
             Kind::Bool => "true or false".into(),
             Kind::Integer { min, max } => range("an integer", min, max, ""),
@@ -161,7 +161,7 @@ impl Kind {
     }
 
     /// Parses `text`. The error is a sentence without the option's name, naming what is legal.
-    pub fn parse(&self, text: &str) -> Result<Value, String> {
+    pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
         let text = text.trim();
         let parsed = match *self {
             Kind::Bool => match text.to_ascii_lowercase().as_str() {
@@ -214,7 +214,7 @@ impl Kind {
     }
 
     /// True when a TOML file writes this kind without quotes.
-    pub fn is_bare(&self) -> bool {
+    pub(crate) fn is_bare(&self) -> bool {
         matches!(
             self,
             Kind::Bool
@@ -257,7 +257,7 @@ fn is_line(text: &str) -> bool {
     !text.is_empty() && !text.contains(['\n', '\r', '\0'])
 }
 
-pub fn is_host(text: &str) -> bool {
+pub(crate) fn is_host(text: &str) -> bool {
     if text.parse::<std::net::IpAddr>().is_ok() {
         return true;
     }

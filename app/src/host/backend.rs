@@ -9,7 +9,7 @@ use crate::failure::{Exit, Failure};
 
 /// The backend of the shards, by the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Backend {
+pub(crate) enum Backend {
     /// `io_backend` names it.
     Configured(IoBackend),
     /// io_uring, because it works here.
@@ -21,7 +21,7 @@ pub enum Backend {
 impl Backend {
     /// `wanted` is `io_backend`, with `None` for `auto`. The error is the obstacle to the io_uring
     /// that it demands.
-    pub fn choose(wanted: Option<IoBackend>) -> Result<Backend, Finding> {
+    pub(crate) fn choose(wanted: Option<IoBackend>) -> Result<Backend, Finding> {
         match wanted {
             None => Ok(io_uring_obstacle().map_or(Backend::Available, Backend::Unavailable)),
             Some(IoBackend::Epoll) => Ok(Backend::Configured(IoBackend::Epoll)),
@@ -29,7 +29,7 @@ impl Backend {
         }
     }
 
-    pub fn kind(&self) -> IoBackend {
+    pub(crate) fn kind(&self) -> IoBackend {
         match self {
             Backend::Configured(kind) => *kind,
             Backend::Available => IoBackend::IoUring,
@@ -38,7 +38,7 @@ impl Backend {
     }
 
     /// The label `reason` of the metric `chronik_io_backend`.
-    pub fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         match self {
             Backend::Configured(_) => "configured",
             Backend::Available => "io_uring_available",
@@ -47,7 +47,7 @@ impl Backend {
     }
 
     /// Which backend runs, and why.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let why = match self {
             Backend::Configured(_) => "io_backend says so",
             Backend::Available => "this machine allows it",
@@ -57,7 +57,7 @@ impl Backend {
     }
 
     /// How to get io_uring, unless it runs.
-    pub fn way_to_io_uring(&self) -> Option<&str> {
+    pub(crate) fn way_to_io_uring(&self) -> Option<&str> {
         match self {
             Backend::Configured(IoBackend::Epoll) => Some("set io_backend = auto"),
             Backend::Unavailable(obstacle) => Some(&obstacle.hint),
@@ -67,7 +67,7 @@ impl Backend {
 }
 
 /// The failure of a start that demands io_uring.
-pub fn refusal(obstacle: &Finding) -> Failure {
+pub(crate) fn refusal(obstacle: &Finding) -> Failure {
     Failure::new(Exit::Machine, format!("io_backend is io_uring, but {}", obstacle.detail))
         .hint(format!("{}; or set io_backend = auto to run on epoll", obstacle.hint))
 }

@@ -11,7 +11,7 @@ use super::mounts::Mounts;
 use super::numa::HostMemory;
 
 /// Names the folder in which `proc` and `sys` are looked for, in place of `/`.
-pub const ROOT_VARIABLE: &str = "CHRONIK_CGROUP_ROOT";
+pub(crate) const ROOT_VARIABLE: &str = "CHRONIK_CGROUP_ROOT";
 
 /// Where control groups are mounted by convention. Some sandboxes do not list the mount.
 const USUAL_POINT: &str = "/sys/fs/cgroup";
@@ -20,7 +20,7 @@ const UNLIMITED_BYTES: u64 = 1 << 62;
 
 /// `None` stands for no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     pub cpu: Option<Quota>,
     pub memory_bytes: Option<u64>,
     /// The memory of the machine's NUMA nodes that this process may use, if it is known.
@@ -29,15 +29,15 @@ pub struct Limits {
 
 /// Processor time, in thousandths of a CPU. At least 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Quota(pub u64);
+pub(crate) struct Quota(pub u64);
 
 /// The folder in which `proc` and `sys` are, given the value of [`ROOT_VARIABLE`].
-pub fn root(variable: Option<&String>) -> &Path {
+pub(crate) fn root(variable: Option<&String>) -> &Path {
     variable.filter(|root| !root.is_empty()).map_or(Path::new("/"), Path::new)
 }
 
 impl Limits {
-    pub fn read(root: &Path) -> Limits {
+    pub(crate) fn read(root: &Path) -> Limits {
         let (mounts, groups) = (Mounts::read(root), text(&root.join("proc/self/cgroup")));
         let folders = |controller| folders(root, &mounts, &groups, controller).into_iter();
         Limits {
@@ -67,7 +67,7 @@ pub(super) fn field(lines: &str, name: &str) -> Option<u64> {
 
 impl Quota {
     /// The number of threads that can use all of this time.
-    pub fn threads(self) -> u64 {
+    pub(crate) fn threads(self) -> u64 {
         self.0.div_ceil(1000)
     }
 }

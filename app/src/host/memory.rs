@@ -21,7 +21,7 @@ const RESERVE_DIVISOR: u64 = 5;
 ///
 /// Sockets can keep evicted pages of the cache allocated. So zero-copy sends are allowed only while
 /// there is room for the smallest cache in addition to the present one.
-pub fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<CacheBudget> {
+pub(crate) fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<CacheBudget> {
     let meminfo = HostMemory::find(root);
     let groups = memory_groups(root);
     let is_fixed = bounds.start() == bounds.end();

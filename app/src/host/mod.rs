@@ -4,14 +4,14 @@
 //! Only reads, never on a shard. What cannot be read counts as absent, because sandboxes hide
 //! much of /proc and /sys.
 
-pub mod backend;
+pub(crate) mod backend;
 pub(crate) mod causes;
-pub mod cgroup;
-pub mod memory;
-pub mod mounts;
+pub(crate) mod cgroup;
+pub(crate) mod memory;
+pub(crate) mod mounts;
 mod numa;
 
 /// Whether systemd has started this process, or one of its ancestors, for a unit.
-pub fn is_systemd_service() -> bool {
+pub(crate) fn is_systemd_service() -> bool {
     std::env::var_os("INVOCATION_ID").is_some()
 }

@@ -6,10 +6,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-pub struct Mounts(Vec<Mount>);
+pub(crate) struct Mounts(Vec<Mount>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mount {
+pub(crate) struct Mount {
     /// The folder of the file system that appears at `point`.
     pub root: PathBuf,
     pub point: PathBuf,
@@ -21,16 +21,16 @@ pub struct Mount {
 
 impl Mounts {
     /// Reads `proc/self/mountinfo` below `root`.
-    pub fn read(root: &Path) -> Mounts {
+    pub(crate) fn read(root: &Path) -> Mounts {
         let bytes = std::fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
         Mounts::parse(&String::from_utf8_lossy(&bytes))
     }
 
-    pub fn parse(text: &str) -> Mounts {
+    fn parse(text: &str) -> Mounts {
         Mounts(text.lines().filter_map(Mount::parse).collect())
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Mount> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Mount> {
         self.0.iter()
     }
 
@@ -57,12 +57,12 @@ impl Mounts {
 
 impl Mount {
     /// The mount that holds a file or folder.
-    pub fn of(path: &Path) -> Option<Mount> {
+    pub(crate) fn of(path: &Path) -> Option<Mount> {
         let path = path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
         Mounts::read(Path::new("/")).holding(&path).cloned()
     }
 
-    pub fn has_option(&self, name: &str) -> bool {
+    pub(crate) fn has_option(&self, name: &str) -> bool {
         self.options.iter().any(|option| option == name)
     }
 
@@ -78,7 +78,7 @@ impl Mount {
 }
 
 /// The mount point in `/etc/fstab` that is to hold `path`, if it is not mounted.
-pub fn pending_mount(path: &Path) -> Option<PathBuf> {
+pub(crate) fn pending_mount(path: &Path) -> Option<PathBuf> {
     let fstab = std::fs::read("/etc/fstab").ok()?;
     Mounts::read(Path::new("/")).pending(&String::from_utf8_lossy(&fstab), &resolved(path))
 }

@@ -11,7 +11,7 @@ pub(super) enum HostMemory {
 }
 
 impl HostMemory {
-    pub fn find(root: &Path) -> HostMemory {
+    pub(crate) fn find(root: &Path) -> HostMemory {
         let directory = root.join("sys/devices/system/node");
         let status = text(&root.join("proc/self/status"));
         let allowed = status.lines().find_map(|line| line.strip_prefix("Mems_allowed_list:"));
@@ -27,12 +27,12 @@ impl HostMemory {
         }
     }
 
-    pub fn total_bytes(&self) -> Option<u64> {
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
         self.read("MemTotal:", &["MemTotal:"])
     }
 
     /// With the page cache, which the kernel can reclaim.
-    pub fn available_bytes(&self) -> Option<u64> {
+    pub(crate) fn available_bytes(&self) -> Option<u64> {
         self.read("MemAvailable:", &["MemFree:", "Active(file):", "Inactive(file):"])
     }
 

@@ -3,11 +3,11 @@
 //! Each kind of input has one reader here, which every file, variable and flag of that kind goes through. Nothing here
 //! knows the name of a setting or a command.
 
-pub mod moment;
-pub mod path;
-pub mod properties;
-pub mod providers;
-pub mod text;
-pub mod word;
+pub(crate) mod moment;
+pub(crate) mod path;
+pub(crate) mod properties;
+pub(crate) mod providers;
+pub(crate) mod text;
+pub(crate) mod word;
 
-pub use admin::amounts;
+pub(crate) use admin::amounts;

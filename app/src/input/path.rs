@@ -10,7 +10,7 @@ use super::word;
 
 /// What a written path stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub(crate) enum Meaning {
     Clear(String),
     /// It exists as it is written, but a shell would have made this of it.
     AlsoLiteral(String),
@@ -19,12 +19,12 @@ pub enum Meaning {
 }
 
 /// Reads the value of a flag.
-pub fn parser() -> impl TypedValueParser<Value = PathBuf> {
+pub(crate) fn parser() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(of_system)
 }
 
 /// The path in a variable of this process, unless it is unset or empty.
-pub fn of_variable(name: &str) -> Option<PathBuf> {
+pub(crate) fn of_variable(name: &str) -> Option<PathBuf> {
     let written = std::env::var_os(name).filter(|_| word::variable(name).is_some())?;
     Some(of_system(written.into()))
 }
@@ -34,14 +34,14 @@ fn of_system(written: PathBuf) -> PathBuf {
 }
 
 /// With the variables of this process. A path whose meaning is not clear stays as it is.
-pub fn meant(text: &str) -> PathBuf {
+pub(crate) fn meant(text: &str) -> PathBuf {
     match meaning(text, &|name| std::env::var(name).ok()) {
         Meaning::Clear(path) => path.into(),
         Meaning::AlsoLiteral(_) | Meaning::Unknown(_) => text.into(),
     }
 }
 
-pub fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
+pub(crate) fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
     // A folder that cannot be searched may hold it.
     let is_absent = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
     let exists = || !Path::new(text).symlink_metadata().is_err_and(is_absent);

@@ -8,7 +8,7 @@ use super::text;
 
 /// One key of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Property {
+pub(crate) struct Property {
     pub name: String,
     /// None if it has a malformed escape.
     pub value: Option<String>,
@@ -18,10 +18,10 @@ pub struct Property {
     pub line: usize,
 }
 
-pub const ESCAPE_ADVICE: &str = "a backslash begins an escape here; write two for one";
+pub(crate) const ESCAPE_ADVICE: &str = "a backslash begins an escape here; write two for one";
 
 /// In the order of their lines. Of two with one name, the later one counts.
-pub fn parse(bytes: &[u8]) -> Vec<Property> {
+pub(crate) fn parse(bytes: &[u8]) -> Vec<Property> {
     let (mut found, mut seen) = (with_repeats(bytes), std::collections::BTreeSet::new());
     found.reverse();
     found.retain(|property| seen.insert(property.name.clone()));
@@ -30,7 +30,7 @@ pub fn parse(bytes: &[u8]) -> Vec<Property> {
 }
 
 /// Also those that a later line replaces.
-pub fn with_repeats(bytes: &[u8]) -> Vec<Property> {
+pub(crate) fn with_repeats(bytes: &[u8]) -> Vec<Property> {
     let text = text::decode(bytes, char::from);
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let mut found: Vec<Property> = Vec::new();
@@ -52,12 +52,12 @@ pub fn with_repeats(bytes: &[u8]) -> Vec<Property> {
 }
 
 /// The value of an option in a JAAS line, such as `Module required username="a" password=b;`.
-pub fn jaas_option(line: &str, wanted: &str) -> Option<String> {
+pub(crate) fn jaas_option(line: &str, wanted: &str) -> Option<String> {
     jaas_options(line).find(|(name, _)| *name == wanted).map(|(_, value)| value)
 }
 
 /// The names and values of all options of a JAAS line.
-pub fn jaas_options(mut rest: &str) -> impl Iterator<Item = (&str, String)> {
+pub(crate) fn jaas_options(mut rest: &str) -> impl Iterator<Item = (&str, String)> {
     std::iter::from_fn(move || {
         let (before, after) = rest.split_once('=')?;
         let (value, next) = jaas_value(after.trim_start())?;

@@ -9,7 +9,7 @@ use super::properties::{self, Property};
 use super::text;
 
 /// `all` are the properties of the value's file, and relative paths start at `directory`.
-pub fn resolved(value: &str, all: &[Property], directory: &Path) -> Result<String, String> {
+pub(crate) fn resolved(value: &str, all: &[Property], directory: &Path) -> Result<String, String> {
     let mut parts = value.split("${");
     let mut resolved = parts.next().unwrap_or_default().to_owned();
     for part in parts {

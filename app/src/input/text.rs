@@ -9,16 +9,16 @@ use std::path::Path;
 const FILE_MAX_BYTES: u64 = 16 << 20;
 
 /// Stands for a byte that is not UTF-8. Unicode reserves this code point for a program's internal use.
-pub const FOREIGN: char = '\u{fdd0}';
-pub const FOREIGN_ADVICE: &str = "has a byte that is not UTF-8; save the file as UTF-8";
+pub(crate) const FOREIGN: char = '\u{fdd0}';
+pub(crate) const FOREIGN_ADVICE: &str = "has a byte that is not UTF-8; save the file as UTF-8";
 
 /// The text of a file. The error names the line of a byte that is not UTF-8.
-pub fn read(path: &Path) -> io::Result<String> {
+pub(crate) fn read(path: &Path) -> io::Result<String> {
     read_from(std::fs::File::open(path)?)
 }
 
 /// The same from any input.
-pub fn read_from(input: impl Read) -> io::Result<String> {
+pub(crate) fn read_from(input: impl Read) -> io::Result<String> {
     let text = decode(&bytes_from(input)?, |_| FOREIGN);
     match text.lines().position(|line| line.contains(FOREIGN)) {
         Some(index) => Err(invalid(format!("line {} {FOREIGN_ADVICE}", index + 1))),
@@ -28,7 +28,7 @@ pub fn read_from(input: impl Read) -> io::Result<String> {
 
 /// A file of keys, certificates or revocation lists. PEM in UTF-16 becomes UTF-8. All else stays as
 /// it is, because PEM and DER may be joined in one file.
-pub fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
     const BEGIN: &str = "-----BEGIN ";
     let bytes = bytes(path)?;
     let text = decode(&bytes, |_| '?');
@@ -37,7 +37,7 @@ pub fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// The content of a file that is not too large.
-pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     bytes_from(std::fs::File::open(path)?)
 }
 
@@ -51,7 +51,7 @@ fn bytes_from(input: impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// `foreign` gives the character for each byte that is not UTF-8.
-pub fn decode(bytes: &[u8], foreign: fn(u8) -> char) -> String {
+pub(crate) fn decode(bytes: &[u8], foreign: fn(u8) -> char) -> String {
     let text = match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => of_utf_16(bytes, u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => of_utf_16(bytes, u16::from_be_bytes),

@@ -8,14 +8,14 @@ const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('�
 const SCHEMES: [&str; 6] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL", "KAFKA", "TCP"];
 
 /// The value without spaces and quotes round it, and without a comment after it.
-pub fn bare(text: &str) -> &str {
+pub(crate) fn bare(text: &str) -> &str {
     let text = text.trim();
     let uncommented = || Some(text.split_once(" #").or(text.split_once("\t#"))?.0.trim());
     within_quotes(text).or_else(uncommented).unwrap_or(text)
 }
 
 /// The same for a value that may have a `#` of its own: only a comment after quotes falls away.
-pub fn unquoted(text: &str) -> &str {
+pub(crate) fn unquoted(text: &str) -> &str {
     within_quotes(text.trim()).unwrap_or(text.trim())
 }
 
@@ -28,7 +28,7 @@ fn within_quotes(text: &str) -> Option<&str> {
 }
 
 /// The entries of a list, which commas or spaces separate. JSON's `["a", "b"]` is one too.
-pub fn entries(list: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn entries(list: &str) -> impl Iterator<Item = &str> {
     let list = list.trim();
     let inner = list.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let list = inner.filter(|it| it.contains(['"', '\''])).unwrap_or(list);
@@ -36,14 +36,14 @@ pub fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// `HOST:PORT` of `PLAINTEXT://HOST:PORT`. Other addresses stay as they are.
-pub fn without_protocol(address: &str) -> &str {
+pub(crate) fn without_protocol(address: &str) -> &str {
     let is_kafkas = |scheme: &str| SCHEMES.iter().any(|it| it.eq_ignore_ascii_case(scheme));
     let split = address.split_once("://").filter(|(scheme, _)| is_kafkas(scheme));
     split.map_or(address, |(_, rest)| rest.trim_end_matches('/'))
 }
 
 /// A variable of this process, unless it is unset or empty.
-pub fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     let text = std::env::var_os(name)?.to_string_lossy().into_owned();
     Some(bare(&text).to_owned()).filter(|text| !text.is_empty())
 }

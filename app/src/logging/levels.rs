@@ -10,12 +10,12 @@ use super::{level, TARGETS};
 const ROOT: &str = "root";
 const AUDIT: &str = "audit";
 /// From quiet to verbose. Kafka writes them in upper case.
-pub const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+pub(crate) const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 const CHANGED_MAX: usize = 100;
 const NAME_MAX_BYTES: usize = 200;
 
 #[derive(Clone, Default)]
-pub struct Levels {
+pub(crate) struct Levels {
     pub configured: String,
     /// The position in [`ORDER`], and when it ends.
     changed: BTreeMap<String, (usize, Option<Instant>)>,
@@ -24,7 +24,7 @@ pub struct Levels {
 }
 
 impl Levels {
-    pub fn filter(&self) -> String {
+    pub(crate) fn filter(&self) -> String {
         let mut directives = vec![self.configured.clone()];
         directives.extend(self.changed.iter().map(|(name, (level, _))| match name.as_str() {
             ROOT => ORDER[*level].to_owned(),
@@ -37,7 +37,7 @@ impl Levels {
         directives.join(",")
     }
 
-    pub fn all(&self) -> Vec<(String, &'static str)> {
+    pub(crate) fn all(&self) -> Vec<(String, &'static str)> {
         let known = TARGETS.split_whitespace().chain([ROOT]);
         let named = self.directives().map(|it| it.0).filter(|it| is_logger(it));
         let names = known.chain(named).chain(self.changed.keys().map(String::as_str));
@@ -47,7 +47,12 @@ impl Levels {
     }
 
     /// A value is a level, or `LEVEL for MILLISECONDS`.
-    pub fn change(&mut self, name: &str, value: Option<&str>, now: Instant) -> Result<(), String> {
+    pub(crate) fn change(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        now: Instant,
+    ) -> Result<(), String> {
         if !is_logger(name) {
             return Err(format!(
                 "Logger {name:.200} does not exist! Describe the loggers to list them."
@@ -78,7 +83,7 @@ impl Levels {
     }
 
     /// Ends the changes whose time has come. Returns whether there were any.
-    pub fn expire(&mut self, now: Instant) -> bool {
+    pub(crate) fn expire(&mut self, now: Instant) -> bool {
         let before = self.changed.len();
         self.changed.retain(|_, (_, end)| end.is_none_or(|it| it > now));
         let has_ended = self.changed.len() < before;
@@ -88,7 +93,7 @@ impl Levels {
         has_ended
     }
 
-    pub fn next_end(&self) -> Option<Instant> {
+    pub(crate) fn next_end(&self) -> Option<Instant> {
         self.changed.values().filter_map(|it| it.1).min()
     }
 

@@ -3,8 +3,8 @@
 //! output.
 
 pub(crate) mod levels;
-pub mod outlet;
-pub mod recent;
+pub(crate) mod outlet;
+pub(crate) mod recent;
 
 use std::io::IsTerminal;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
@@ -24,7 +24,7 @@ use levels::Levels;
 
 /// Controls the filter of the running log.
 #[derive(Clone)]
-pub struct Logging {
+pub(crate) struct Logging {
     filter: reload::Handle<EnvFilter, Registry>,
     /// With a signal for the thread that ends changes.
     levels: Arc<(Mutex<Levels>, Condvar)>,
@@ -32,7 +32,7 @@ pub struct Logging {
 
 impl Logging {
     /// Starts logging. Call this once, before any shard exists.
-    pub fn start(filter: &str) -> Result<Logging, Failure> {
+    pub(crate) fn start(filter: &str) -> Result<Logging, Failure> {
         let mut levels = Levels::default();
         levels.configured = filter.to_owned();
         let (filter, handle) = reload::Layer::new(parse(filter)?);
@@ -50,19 +50,19 @@ impl Logging {
     }
 
     /// Changes the configured filter. An invalid filter leaves the old one in use.
-    pub fn reload(&self, filter: &str) -> Result<(), Failure> {
+    pub(crate) fn reload(&self, filter: &str) -> Result<(), Failure> {
         check(filter)?;
         let mut levels = self.locked();
         levels.configured = filter.to_owned();
         self.apply(&levels)
     }
 
-    pub fn levels(&self) -> Vec<(String, &'static str)> {
+    pub(crate) fn levels(&self) -> Vec<(String, &'static str)> {
         self.locked().all()
     }
 
     /// Makes all changes or none.
-    pub fn change(
+    pub(crate) fn change(
         &self,
         changes: &[(&str, Option<&str>)],
         only_checks: bool,
@@ -130,7 +130,7 @@ fn write_field(
 }
 
 /// Refuses a filter that cannot be used.
-pub fn check(filter: &str) -> Result<(), Failure> {
+pub(crate) fn check(filter: &str) -> Result<(), Failure> {
     parse(filter).map(drop)
 }
 
@@ -151,7 +151,7 @@ const TARGETS: &str = "chronik_backup chronik_bootstrap chronik_cloud chronik_co
     hickory_net hickory_proto hickory_resolver hyper_util object_store raft reqwest rustls";
 
 /// The filter with each level under our name for it.
-pub fn with_known_levels(filter: &str) -> String {
+pub(crate) fn with_known_levels(filter: &str) -> String {
     let directive = |directive: &str| {
         let (target, word) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
         format!("{}{}", target.trim_start(), level(word.trim()).unwrap_or(word.trim()))
@@ -160,7 +160,7 @@ pub fn with_known_levels(filter: &str) -> String {
 }
 
 /// A word of the filter that is neither a level nor the start of a target.
-pub fn unknown_word(filter: &str) -> Option<&str> {
+pub(crate) fn unknown_word(filter: &str) -> Option<&str> {
     let is_target = |word: &str| {
         TARGETS.split(' ').any(|it| it.starts_with(word.split("::").next().unwrap_or(word)))
     };

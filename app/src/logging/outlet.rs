@@ -33,7 +33,7 @@ static BUFFERS: [Buffer; 3] = [const { Buffer::new() }; 3];
 
 /// Each kind has its own buffer, so that a flood of one displaces no other.
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub(crate) enum Kind {
     Log,
     /// The log's target `audit`.
     Audit,
@@ -60,7 +60,7 @@ enum Message {
 }
 
 /// Starts the thread. Call this once, with the signals blocked.
-pub fn start() -> io::Result<()> {
+pub(crate) fn start() -> io::Result<()> {
     let (messages, received) = mpsc::channel();
     let writer = LineWriter { reported: DroppedLines::default(), reported_at: Instant::now() };
     std::thread::Builder::new().name("log".into()).spawn(move || writer.run(&received))?;
@@ -69,7 +69,7 @@ pub fn start() -> io::Result<()> {
 }
 
 /// Writes whole lines to standard error. No other thread's line comes between them.
-pub fn write(kind: Kind, lines: &[u8]) {
+pub(crate) fn write(kind: Kind, lines: &[u8]) {
     let Some(messages) = MESSAGES.get() else {
         let _ = io::stderr().write_all(lines);
         return;
@@ -84,13 +84,13 @@ pub fn write(kind: Kind, lines: &[u8]) {
 }
 
 /// Writes the summary of a start to standard output, in its place among the lines of the log.
-pub fn write_summary(text: String) {
+pub(crate) fn write_summary(text: String) {
     let messages = MESSAGES.get().expect("a broker has started the outlet");
     let _ = messages.send(Message::Stdout(text));
 }
 
 /// Waits for what is queued here and in the audit log, but no longer than [`FLUSH_TIMEOUT`].
-pub fn flush() {
+pub(crate) fn flush() {
     let Some(messages) = MESSAGES.get() else { return };
     let deadline = Instant::now() + FLUSH_TIMEOUT;
     crate::audit_log::await_queued();
@@ -99,7 +99,7 @@ pub fn flush() {
     let _ = waiting.recv_timeout(deadline.saturating_duration_since(Instant::now()));
 }
 
-pub fn dropped() -> DroppedLines {
+pub(crate) fn dropped() -> DroppedLines {
     let of = |kind: Kind| BUFFERS[kind as usize].dropped_lines.load(Relaxed);
     DroppedLines { main: of(Kind::Log) + of(Kind::Notice), audit: of(Kind::Audit) }
 }

@@ -9,13 +9,13 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::outlet::{self, Kind};
 
-pub const LINES_MAX: usize = 2000;
-pub const LINE_MAX_BYTES: usize = 1000;
+pub(crate) const LINES_MAX: usize = 2000;
+pub(crate) const LINE_MAX_BYTES: usize = 1000;
 
 static LINES: Mutex<VecDeque<Box<[u8]>>> = Mutex::new(VecDeque::new());
 
 /// Makes a [`Writer`] for each event.
-pub struct Writers;
+pub(crate) struct Writers;
 
 impl MakeWriter<'_> for Writers {
     type Writer = Writer;
@@ -30,7 +30,7 @@ impl MakeWriter<'_> for Writers {
 }
 
 /// It gets each line in one call.
-pub struct Writer(Kind);
+pub(crate) struct Writer(Kind);
 
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -50,7 +50,7 @@ impl Write for Writer {
 }
 
 /// A long line ends between two words, since the password in half of a URL could not be told from a host.
-pub fn kept_bytes(line: &[u8]) -> usize {
+pub(crate) fn kept_bytes(line: &[u8]) -> usize {
     if line.len() <= LINE_MAX_BYTES {
         return line.len();
     }
@@ -58,7 +58,7 @@ pub fn kept_bytes(line: &[u8]) -> usize {
 }
 
 /// Without the colours of a terminal.
-pub fn lines() -> Vec<String> {
+pub(crate) fn lines() -> Vec<String> {
     let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let plain = |line: &[u8]| {
         let line = String::from_utf8_lossy(line);

@@ -53,7 +53,7 @@ pub(super) struct Renewal<'a, T> {
 
 impl Port {
     /// Reads the files, and returns what `make` makes of them, now and after each change.
-    pub fn open<T: Clone + Send + Sync + 'static>(
+    pub(crate) fn open<T: Clone + Send + Sync + 'static>(
         name: String,
         stores: Stores,
         reloader: &mut Reloader,
@@ -86,7 +86,7 @@ impl Port {
     }
 
     /// Returns whether it has loaded a changed file.
-    pub fn reload(&mut self) -> bool {
+    pub(crate) fn reload(&mut self) -> bool {
         let Port { stores, loaded, watched, publish, .. } = self;
         let mut has_changed = false;
         for (part, files) in watched {
@@ -107,12 +107,12 @@ impl Port {
 }
 
 impl Loaded {
-    pub fn expiries(&self) -> Vec<Expiry> {
+    pub(crate) fn expiries(&self) -> Vec<Expiry> {
         Expiry::all(&self.keystore, self.trusted.as_ref(), &self.revocations)
     }
 
     /// Whether a node with this truststore and these lists accepts the certificate now.
-    pub fn accepts(&self, own: &Keystore) -> bool {
+    pub(crate) fn accepts(&self, own: &Keystore) -> bool {
         self.trusted.as_ref().is_some_and(|it| it.accept(own, &self.revocations))
     }
 

@@ -15,12 +15,12 @@ use crate::input::text;
 /// Nothing slows down the guessing of a token.
 const TOKEN_MIN_BYTES: usize = 16;
 
-pub fn token(path: &Path) -> Result<Secret, String> {
+pub(crate) fn token(path: &Path) -> Result<Secret, String> {
     first_line(path, TOKEN_MIN_BYTES)
 }
 
 /// A password in a file.
-pub fn secret(path: &Path) -> Result<Secret, String> {
+pub(crate) fn secret(path: &Path) -> Result<Secret, String> {
     first_line(path, 1)
 }
 
@@ -31,7 +31,7 @@ pub(super) fn shared_key(path: &Path) -> Result<Secret, String> {
 }
 
 /// The key as release 26be897 reads it, with a byte order mark or a carriage return, if it has one. A pipe is not touched.
-pub fn unclean_key(path: &Path) -> Option<String> {
+pub(crate) fn unclean_key(path: &Path) -> Option<String> {
     let bytes = path.is_file().then(|| text::bytes(path).ok())??;
     let line = std::str::from_utf8(&bytes).ok()?.lines().next()?;
     let is_clean = text::decode(&bytes, char::from).lines().next() == Some(line);

@@ -20,7 +20,7 @@ use crate::input::text;
 const RELOAD_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub struct Reloader {
+pub(crate) struct Reloader {
     pub(super) ports: Vec<Port>,
     /// Each returns whether it has loaded a changed file.
     others: Vec<Box<dyn FnMut() -> bool + Send>>,
@@ -29,7 +29,7 @@ pub struct Reloader {
 
 impl Reloader {
     /// Looks at the files every minute, and whenever something is sent to the result.
-    pub fn start(mut self) -> io::Result<mpsc::Sender<()>> {
+    pub(crate) fn start(mut self) -> io::Result<mpsc::Sender<()>> {
         let (sender, asked) = mpsc::channel();
         if !(self.ports.is_empty() && self.others.is_empty() && self.warnings().is_empty()) {
             std::thread::Builder::new().name("reload".into()).spawn(move || loop {
@@ -52,7 +52,7 @@ impl Reloader {
     }
 
     /// What is in use, and stays unread, has no effect or expires soon.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let mut all = super::findings::of_ports(&self.ports);
         all.extend(self.reports.iter().flat_map(|report| report()));
         let mut seen = BTreeSet::new();
@@ -61,11 +61,11 @@ impl Reloader {
     }
 
     /// Adds to the warnings.
-    pub fn report(&mut self, report: impl Fn() -> Vec<String> + Send + 'static) {
+    pub(crate) fn report(&mut self, report: impl Fn() -> Vec<String> + Send + 'static) {
         self.reports.push(Box::new(report));
     }
 
-    pub fn add(&mut self, mut reload: impl FnMut() + Send + 'static) {
+    pub(crate) fn add(&mut self, mut reload: impl FnMut() + Send + 'static) {
         self.others.push(Box::new(move || {
             reload();
             false
@@ -93,12 +93,12 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub fn new(files: Vec<PathBuf>) -> Watched {
+    pub(crate) fn new(files: Vec<PathBuf>) -> Watched {
         Watched { loaded: contents(&files), files }
     }
 
     /// Calls `load` if the files have changed since it last succeeded. Returns whether it has now.
-    pub fn reload(&mut self, load: impl FnOnce() -> Result<(), String>) -> bool {
+    pub(crate) fn reload(&mut self, load: impl FnOnce() -> Result<(), String>) -> bool {
         let (before, found) = (stamps(&self.files), contents(&self.files));
         if found == self.loaded {
             return false;

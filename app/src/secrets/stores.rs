@@ -25,7 +25,7 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub fn of(
+    pub(crate) fn of(
         set: &Security,
         (keystore, key): (&Option<PathBuf>, &Option<PathBuf>),
         truststore: Option<PathBuf>,
@@ -48,7 +48,7 @@ impl Stores {
     }
 
     /// Fails if nothing can be read: an empty file is what a failed download leaves.
-    pub fn revocations(&self) -> Result<(Revocations, Vec<Unread>), String> {
+    pub(crate) fn revocations(&self) -> Result<(Revocations, Vec<Unread>), String> {
         let Some(path) = &self.revocations else { return Ok(Default::default()) };
         if path.is_dir() {
             return Err(at(path, "it is a directory; join its lists into one file with `cat`"));
@@ -61,7 +61,7 @@ impl Stores {
         }
     }
 
-    pub fn authorities(&self) -> Result<Option<Authorities>, String> {
+    pub(crate) fn authorities(&self) -> Result<Option<Authorities>, String> {
         let Some(path) = &self.truststore else { return Ok(None) };
         let passwords = self.passwords()?;
         let opened =
@@ -84,7 +84,7 @@ impl Stores {
         written.map(|text| Ok(Secret::new(text))).chain(in_files).collect()
     }
 
-    pub fn keystore(&self) -> Result<Keystore, String> {
+    pub(crate) fn keystore(&self) -> Result<Keystore, String> {
         let key = self.key.as_ref().unwrap_or(&self.certificates);
         let keystore = open_keystore(&self.certificates, self.key.as_deref(), &self.passwords()?)
             .map_err(|(reason, is_locked)| {
@@ -101,7 +101,7 @@ impl Stores {
 }
 
 /// The error names the files, and says whether the right password is missing.
-pub fn open_keystore(
+pub(crate) fn open_keystore(
     certificates: &Path,
     key: Option<&Path>,
     passwords: &[Secret],
@@ -120,7 +120,7 @@ fn is_locked(error: &io::Error) -> bool {
     matches!(error, Some(StoreError::NoPassword | StoreError::WrongPassword))
 }
 
-pub fn with_advice(reason: String, is_locked: bool, setting: &str) -> String {
+pub(crate) fn with_advice(reason: String, is_locked: bool, setting: &str) -> String {
     match is_locked {
         true => format!("{reason}: give its password in {setting}"),
         false => reason,

@@ -16,13 +16,13 @@ use crate::config::{Config, Listener, Security};
 type Opened<T> = Option<Result<Reloadable<T>, String>>;
 
 /// Whether this node accepts the name that the nodes of all clusters once shared.
-pub fn has_shared_name(config: &Config) -> bool {
+pub(crate) fn has_shared_name(config: &Config) -> bool {
     let tls = node_tls(config, &mut Reloader::default()).and_then(Result::ok);
     tls.is_some_and(|tls| tls.current().names().iter().any(|name| name == NODE_NAME))
 }
 
 /// Reads the files of all ports. Returns their faults and warnings, and a sentence on what expires next.
-pub fn check_tls(config: &Config) -> (Vec<String>, Option<String>) {
+pub(crate) fn check_tls(config: &Config) -> (Vec<String>, Option<String>) {
     let (set, reloader) = (&config.security, &mut Reloader::default());
     let listeners = set.listeners.iter().map(|it| listener_tls(config, it, reloader));
     let mut ports = Vec::from_iter(listeners);

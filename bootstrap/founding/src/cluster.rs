@@ -33,7 +33,7 @@ pub struct ClusterRef {
 }
 
 impl Cluster {
-    pub const FIRST_EPOCH: u64 = 1;
+    pub(crate) const FIRST_EPOCH: u64 = 1;
     /// That of a cluster whose only founding member has stood alone before, and has kept its replica of `__meta`.
     pub const GROWN_EPOCH: u64 = 0;
 

@@ -16,7 +16,7 @@ use crate::peers::{id_byte, Address, Peer, PeerSet};
 use crate::stored::{Ballot, Stored};
 
 /// No message is longer. 256 members with the longest host names take 71,000 bytes.
-pub const MESSAGE_BYTES_MAX: usize = 72 * 1024;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 72 * 1024;
 const MESSAGE_VERSION: u8 = 2;
 const FILE_MAGIC: &[u8; 8] = b"CHRONFND";
 const FILE_VERSION: u32 = 1;

@@ -82,7 +82,7 @@ impl Config {
     ///
     /// # Panics
     /// If the settings were not checked: then this node may be missing among the peers.
-    pub fn address(&self) -> &Address {
+    pub(crate) fn address(&self) -> &Address {
         let own = self.peers.iter().find(|peer| peer.node == self.node);
         &own.expect("the list was checked: this node is in it").address
     }

@@ -194,17 +194,6 @@ impl Founding {
         Founding::start_with(config, stored, Rules::SHIPPED)
     }
 
-    /// Starts as a member of `cluster`, for a data folder with `__meta` but without a file
-    /// `founding`.
-    pub fn existing(config: Config, cluster: Cluster) -> Result<(Founding, Effects), StartError> {
-        config.check()?;
-        let stored = Stored { cluster: Some(cluster), ..Stored::new(&config) };
-        let (founding, mut effects) = Founding::start(config, Some(stored))?;
-        effects.decision = None;
-        founding.save(&mut effects);
-        Ok((founding, effects))
-    }
-
     pub(crate) fn start_with(
         config: Config,
         stored: Option<Stored>,

@@ -29,7 +29,7 @@ mod voting;
 mod tests;
 
 pub use cluster::{Cluster, ClusterRef, Member};
-pub use codec::{DecodeError, MESSAGE_BYTES_MAX};
+pub use codec::DecodeError;
 pub use config::{check_peers, Config, ConfigError, Founders};
 pub use effects::{Decision, Effects, Level, Line};
 pub use founding::{Founding, Gaps, StartError, MEMORY_MS, TICK};

@@ -82,7 +82,7 @@ pub enum Replaces {
 }
 
 impl Body {
-    pub fn is_question(&self) -> bool {
+    pub(crate) fn is_question(&self) -> bool {
         use Body::{Accept, Admit, Apply, Hello, Invite, Prepare};
         matches!(
             self,

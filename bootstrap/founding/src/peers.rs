@@ -29,7 +29,7 @@ pub struct PeerSet([u64; 4]);
 impl PeerSet {
     /// # Panics
     /// If the id is not one that a cluster allows: [`crate::check_peers`] refuses those.
-    pub fn insert(&mut self, node: NodeId) {
+    pub(crate) fn insert(&mut self, node: NodeId) {
         let id = id_byte(node);
         self.0[usize::from(id) / 64] |= 1 << (id % 64);
     }
@@ -48,7 +48,7 @@ impl PeerSet {
     }
 
     /// Whether `other` contains every node of this set.
-    pub fn is_subset(self, other: PeerSet) -> bool {
+    pub(crate) fn is_subset(self, other: PeerSet) -> bool {
         self.iter().all(|node| other.contains(node))
     }
 

@@ -167,7 +167,7 @@ impl fmt::Display for Trouble {
 }
 
 impl Reports {
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.told.retain(|_, left| {
             *left -= 1;
             *left > 0

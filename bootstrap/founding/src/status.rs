@@ -82,7 +82,7 @@ impl Founding {
 
 impl Status {
     /// The peers that take part, this node included.
-    pub fn found(&self) -> PeerSet {
+    pub(crate) fn found(&self) -> PeerSet {
         let takes_part = |state| matches!(state, PeerState::This | PeerState::Reachable);
         self.peers.iter().filter(|(.., state)| takes_part(*state)).map(|(node, ..)| *node).collect()
     }

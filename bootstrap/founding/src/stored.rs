@@ -23,7 +23,7 @@ pub struct Ballot {
 
 impl Ballot {
     /// Rounds increase by one, so only a faulty node could reach it.
-    pub const ROUND_MAX: u64 = 1 << 48;
+    pub(crate) const ROUND_MAX: u64 = 1 << 48;
 }
 
 /// The durable state of a node in a founding.

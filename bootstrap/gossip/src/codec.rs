@@ -18,10 +18,10 @@ use wal::{FieldError, Fields, NodeId};
 use crate::member::Member;
 
 /// The shortest update: a node with a name of one letter, its incarnation and its state.
-pub const UPDATE_BYTES_MIN: usize = 37;
+pub(crate) const UPDATE_BYTES_MIN: usize = 37;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum CodecError {
+pub(crate) enum CodecError {
     #[error(transparent)]
     Field(#[from] FieldError),
     #[error("invalid {what}: {found}")]
@@ -36,7 +36,7 @@ pub enum CodecError {
 
 /// What the next datagram may contain.
 #[derive(Debug, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Who has sent it.
     pub sender: Uuid,
     /// If there are too many nodes already: these, and no others are accepted.
@@ -44,7 +44,7 @@ pub struct Limits {
 }
 
 /// Knows the node that it decodes for.
-pub struct Codec {
+pub(crate) struct Codec {
     own: Uuid,
     limits: Rc<RefCell<Limits>>,
     /// The sender of the datagram that is decoded, as it describes itself.
@@ -53,7 +53,7 @@ pub struct Codec {
 
 impl Codec {
     /// `limits` must be set before each datagram is decoded.
-    pub fn new(own: Uuid, limits: Rc<RefCell<Limits>>) -> Codec {
+    pub(crate) fn new(own: Uuid, limits: Rc<RefCell<Limits>>) -> Codec {
         Codec { own, limits, source: None }
     }
 

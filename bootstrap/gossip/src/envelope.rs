@@ -25,7 +25,7 @@ const MEMORY: Duration = Duration::from_secs(10);
 
 /// Why a datagram has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("it is no gossip of this program: {0}")]
     Malformed(#[from] CodecError),
     #[error("it has version {0}, and this release supports version {VERSION}: run the same release on every node")]
@@ -50,7 +50,7 @@ impl From<FieldError> for Refusal {
 
 /// A datagram that counts.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Received<'a> {
+pub(crate) struct Received<'a> {
     pub sender: Uuid,
     pub number: u64,
     /// The number of the datagram that this one answers; 0 for none.
@@ -58,7 +58,7 @@ pub struct Received<'a> {
     pub content: &'a [u8],
 }
 
-pub struct Envelope {
+pub(crate) struct Envelope {
     key: Option<hmac::Key>,
     /// Identifies the cluster's name.
     cluster: u32,
@@ -80,18 +80,18 @@ struct Heard {
 
 impl Envelope {
     /// Without a key nothing is signed, and everything is believed.
-    pub fn new(key: Option<&[u8]>, cluster_name: &str, sender: Uuid, life: u64) -> Envelope {
+    pub(crate) fn new(key: Option<&[u8]>, cluster_name: &str, sender: Uuid, life: u64) -> Envelope {
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key));
         let cluster = crc32c::crc32c(cluster_name.as_bytes());
         Envelope { key, cluster, sender, life, sent: 0, heard: BTreeMap::new() }
     }
 
     /// The number of the latest datagram.
-    pub fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.sent
     }
 
-    pub fn wrap(&mut self, content: &[u8], answers: u64) -> Vec<u8> {
+    pub(crate) fn wrap(&mut self, content: &[u8], answers: u64) -> Vec<u8> {
         self.sent += 1;
         let mut out = Vec::with_capacity(content.len() + FRAME_BYTES);
         out.put_u8(VERSION);
@@ -110,7 +110,7 @@ impl Envelope {
     }
 
     /// Checks a datagram.
-    pub fn unwrap<'a>(
+    pub(crate) fn unwrap<'a>(
         &mut self,
         datagram: &'a [u8],
         now: Instant,

@@ -124,7 +124,7 @@ impl Gossip {
     }
 
     /// The same for nodes that may be far apart.
-    pub fn with_timing(
+    pub(crate) fn with_timing(
         own: Member,
         key: Option<&[u8]>,
         cluster_name: &str,
@@ -162,7 +162,7 @@ impl Gossip {
     }
 
     /// Takes a datagram.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         datagram: &[u8],
         from: SocketAddr,
@@ -195,12 +195,12 @@ impl Gossip {
     }
 
     /// When [`Gossip::tick`] must be called, if nothing else happens before.
-    pub fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.timers.keys().next().map(|(at, _)| *at)
     }
 
     /// Does what is due.
-    pub fn tick(&mut self, now: Instant) -> Effects {
+    pub(crate) fn tick(&mut self, now: Instant) -> Effects {
         while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= now) {
             let timer = entry.remove();
             if let Timer::RemoveDown(member) = &timer {
@@ -216,17 +216,17 @@ impl Gossip {
     }
 
     /// Whether somebody has ever answered a call to this address.
-    pub fn has_answered(&self, address: &SocketAddr) -> bool {
+    pub(crate) fn has_answered(&self, address: &SocketAddr) -> bool {
         self.answered.contains(address)
     }
 
     /// The other nodes that are there.
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         self.foca.iter_members().map(foca::Member::id)
     }
 
     #[cfg(test)]
-    pub fn timers(&self) -> usize {
+    pub(crate) fn timers(&self) -> usize {
         self.timers.len()
     }
 

@@ -18,6 +18,5 @@ mod member;
 mod tests;
 
 pub use driver::{run, Options, View};
-pub use envelope::Refusal;
 pub use gossip::{Effects, Gossip, Target, Timing, NODES_MAX};
 pub use member::Member;

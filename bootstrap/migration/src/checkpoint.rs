@@ -16,7 +16,7 @@ use crate::old_log::Mark;
 
 /// The checkpoint record of a group with one voter.
 #[derive(Clone, Debug)]
-pub struct Checkpoint {
+pub(crate) struct Checkpoint {
     pub index: Index,
     pub term: Term,
     pub hard_state: HardState,
@@ -26,14 +26,14 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// That with which every group begins.
-    pub fn first() -> Checkpoint {
+    pub(crate) fn first() -> Checkpoint {
         let (index, term) = (FIRST_INDEX, FIRST_TERM);
         let hard_state = HardState { term, vote: ReplicaId(0), commit: index };
         Checkpoint { index, term, hard_state, application: Bytes::new() }
     }
 
     /// Decodes an old record. The membership is left out: the old release knew only sole voters.
-    pub fn decode(Mark { index, term, body }: &Mark) -> Result<Checkpoint, Malformed> {
+    pub(crate) fn decode(Mark { index, term, body }: &Mark) -> Result<Checkpoint, Malformed> {
         let mut fields = Fields::new(body);
         if fields.u32()? != 1 {
             return Err(Malformed::Other("it has another format"));
@@ -47,7 +47,7 @@ impl Checkpoint {
     }
 
     /// The body of today's record.
-    pub fn encode(&self, voter: ReplicaId) -> Vec<u8> {
+    pub(crate) fn encode(&self, voter: ReplicaId) -> Vec<u8> {
         let head = RaftHead {
             hard_state: self.hard_state,
             membership_index: FIRST_INDEX,
@@ -59,7 +59,7 @@ impl Checkpoint {
 }
 
 /// Decodes the log's part. Its producers keep their old format, and no entries count as readable.
-pub fn decode_log(bytes: &Bytes) -> Result<LogCheckpoint, Malformed> {
+pub(crate) fn decode_log(bytes: &Bytes) -> Result<LogCheckpoint, Malformed> {
     let mut fields = Fields::new(unseal(bytes, b"CKLC\x02\x00")?);
     let (flags, _partition) = (fields.u16()?, fields.bytes(20)?);
     let (flushed_index, flushed_term) = (Index(fields.u64()?), Term(fields.u64()?));

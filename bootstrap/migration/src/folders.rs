@@ -25,7 +25,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH_HEADER_BYTES: usize = 61;
 
 /// The folder at the end of a path, if it exists.
-pub async fn existing(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
+pub(crate) async fn existing(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
     let mut dir = data.clone();
     for name in path {
         dir = match dir.open_subdir(name).await {
@@ -37,7 +37,7 @@ pub async fn existing(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
 }
 
 /// Makes the new folder of every partition. Returns today's checkpoints of their replicas.
-pub async fn convert_all(
+pub(crate) async fn convert_all(
     shard: &Shard,
     data: &Dir,
     logs: &[OldLog],
@@ -166,7 +166,7 @@ async fn first_crc(dir: &Dir, name: &str) -> io::Result<u32> {
 }
 
 /// Refuses folders of replicas that no migration has made. They may be the only copy of their records.
-pub async fn require_old(data: &Dir) -> Result<(), Cause> {
+pub(crate) async fn require_old(data: &Dir) -> Result<(), Cause> {
     for partition in partitions(data).await? {
         if let Some(new) = partition.list().await?.iter().find(|entry| is_replica(entry)) {
             return Err(Cause::Mixed(partition.path().join(&new.name)));
@@ -182,14 +182,14 @@ fn is_replica(entry: &rt::DirEntry) -> bool {
 
 /// One of the two layouts of a partition's folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub(crate) enum Which {
     Old,
     New,
 }
 
 /// Removes the files of one layout from all partitions, durably. A copy of a data folder that was made during a
 /// migration may have segments in one layout only. Those are never removed.
-pub async fn remove(shard: &Shard, data: &Dir, which: Which) -> Result<(), Cause> {
+pub(crate) async fn remove(shard: &Shard, data: &Dir, which: Which) -> Result<(), Cause> {
     let clear = move |partition: Dir| async move {
         let (replicas, old): (Vec<_>, Vec<_>) =
             partition.list().await?.into_iter().partition(is_replica);

@@ -15,7 +15,7 @@ use crate::error::{Cause, Malformed};
 use crate::old_log::{Bodies, OldLog, OldReplica};
 
 /// `checkpoints` are those of all shards.
-pub async fn write(
+pub(crate) async fn write(
     shard: &Shard,
     data: &Dir,
     next: &Layout,

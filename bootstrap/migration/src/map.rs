@@ -13,7 +13,10 @@ use wal::{FieldError, Fields, Index, Owner, Term};
 use crate::error::{unseal, Malformed};
 
 /// Decodes a map, and the partition that it names.
-pub fn decode(bytes: &[u8], first_crc: u32) -> Result<(SegmentMap, PartitionIdentity), Malformed> {
+pub(crate) fn decode(
+    bytes: &[u8],
+    first_crc: u32,
+) -> Result<(SegmentMap, PartitionIdentity), Malformed> {
     let mut fields = Fields::new(unseal(bytes, b"CKMP\x02\x00")?);
     let flags = fields.u16()?;
     let identity = PartitionIdentity::new(fields.array()?, fields.i32()?, Owner::default());

@@ -24,7 +24,7 @@ const MAGIC: &[u8] = b"CHRMETA\n";
 const FOUND: &[u8] = &[1, 1];
 
 /// The metadata with all commands applied.
-pub struct Metadata {
+pub(crate) struct Metadata {
     state: State,
     /// As of the old checkpoint. Partitions that were created later may have no replica in a log yet.
     pub known: Arc<Image>,
@@ -34,7 +34,11 @@ pub struct Metadata {
 }
 
 /// None if the node has never had metadata.
-pub async fn convert(data: &Dir, logs: &[OldLog], node: Node) -> Result<Option<Metadata>, Cause> {
+pub(crate) async fn convert(
+    data: &Dir,
+    logs: &[OldLog],
+    node: Node,
+) -> Result<Option<Metadata>, Cause> {
     let damaged = |what: &dyn std::fmt::Display| Cause::MetadataDamaged(what.to_string());
     let Some(replica) = logs[0].replicas.get(&META_OWNER) else {
         let is_empty = !node.is_founded && logs.iter().all(|log| log.replicas.is_empty());
@@ -71,21 +75,21 @@ pub async fn convert(data: &Dir, logs: &[OldLog], node: Node) -> Result<Option<M
 }
 
 impl Metadata {
-    pub fn image(&self) -> Arc<Image> {
+    pub(crate) fn image(&self) -> Arc<Image> {
         self.state.image()
     }
 
-    pub fn file_name(&self) -> String {
+    pub(crate) fn file_name(&self) -> String {
         format!("{:020}.snapshot", self.index.0)
     }
 
     /// Makes the snapshot durable.
-    pub async fn store(&self, data: &Dir) -> io::Result<()> {
+    pub(crate) async fn store(&self, data: &Dir) -> io::Result<()> {
         data.make_subdir(FOLDER).await?.replace(&self.file_name(), &self.state.snapshot()).await
     }
 
     /// The checkpoint that names the snapshot.
-    pub fn checkpoint(&self) -> Checkpoint {
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
         let (index, term) = (self.index, self.term);
         let hard_state = HardState { term, vote: ReplicaId(0), commit: index };
         Checkpoint { index, term, hard_state, application: self.file_name().into() }
@@ -93,7 +97,7 @@ impl Metadata {
 }
 
 /// Removes the snapshots that are older than the one with this name.
-pub async fn remove_before(data: &Dir, name: &str) -> io::Result<()> {
+pub(crate) async fn remove_before(data: &Dir, name: &str) -> io::Result<()> {
     let Some(folder) = folders::existing(data, &[FOLDER]).await? else { return Ok(()) };
     for entry in folder.list().await? {
         if entry.name.ends_with(".snapshot") && entry.name.as_str() < name {

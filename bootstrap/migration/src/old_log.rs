@@ -16,7 +16,7 @@ use wal::{Identity, Owner};
 
 use crate::error::Cause;
 use frames::{FileHeader, Frames, BLOCK_BYTES};
-pub use replica::{Entry, Mark, OldReplica};
+pub(crate) use replica::{Entry, Mark, OldReplica};
 
 /// The owner of a fence that says that unknown replicas may have been lost.
 const LOG_ITSELF: Owner = Owner { group: wal::GroupId(0), replica: wal::ReplicaId(0) };
@@ -24,13 +24,13 @@ const REACHED: &str = "reached";
 
 /// The format of a generation of logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     Old,
     Later,
 }
 
 /// What the first intact header says; none if there is none.
-pub async fn format_of(data: &Dir, layout: &Layout) -> io::Result<Option<Format>> {
+pub(crate) async fn format_of(data: &Dir, layout: &Layout) -> io::Result<Option<Format>> {
     for shard in (0..layout.shards).map(ShardId) {
         let Some(dir) = folder(data, layout, shard).await? else { continue };
         let is_log = |name: &str| name.ends_with(".wal") || name == REACHED;
@@ -57,7 +57,7 @@ async fn first_block(dir: &Dir, name: &str) -> io::Result<(File, Bytes)> {
 }
 
 /// The log of one shard.
-pub struct OldLog {
+pub(crate) struct OldLog {
     pub shard: ShardId,
     pub replicas: BTreeMap<Owner, OldReplica>,
     /// None if the shard has never opened a log.
@@ -76,7 +76,7 @@ struct LogFile {
 type Faults = Vec<(u64, String)>;
 
 impl OldLog {
-    pub async fn read(data: &Dir, layout: &Layout, shard: ShardId) -> Result<OldLog, Cause> {
+    pub(crate) async fn read(data: &Dir, layout: &Layout, shard: ShardId) -> Result<OldLog, Cause> {
         let dir = folder(data, layout, shard).await?;
         let mut log = OldLog { shard, replicas: BTreeMap::new(), dir, files: Vec::new() };
         let Some(dir) = log.dir.clone() else { return Ok(log) };
@@ -186,19 +186,19 @@ impl OldLog {
     }
 
     /// Reads the bodies of entries.
-    pub fn bodies(&self) -> Bodies<'_> {
+    pub(crate) fn bodies(&self) -> Bodies<'_> {
         Bodies { log: self, open: BTreeMap::new() }
     }
 }
 
 /// Keeps the files of one log open.
-pub struct Bodies<'a> {
+pub(crate) struct Bodies<'a> {
     log: &'a OldLog,
     open: BTreeMap<usize, File>,
 }
 
 impl Bodies<'_> {
-    pub async fn read(&mut self, entry: &Entry) -> Result<Bytes, Cause> {
+    pub(crate) async fn read(&mut self, entry: &Entry) -> Result<Bytes, Cause> {
         let dir = self.log.dir.as_ref().expect("a log with entries has a folder");
         let name = &self.log.files[entry.file].name;
         let file = match self.open.entry(entry.file) {

@@ -16,7 +16,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// Gives a checkpoint today's form of its producers. Returns the name and the bytes of a state file, if
 /// its producers or epochs are too many for a checkpoint.
-pub fn convert(
+pub(crate) fn convert(
     checkpoint: &mut LogCheckpoint,
     identity: &PartitionIdentity,
 ) -> Result<Option<(String, Vec<u8>)>, Malformed> {

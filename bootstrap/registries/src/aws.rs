@@ -25,7 +25,7 @@ const PAGES_MAX: usize = 100;
 /// A source of credentials has this much time.
 const SIGNATURE_LIMIT: Duration = Duration::from_secs(10);
 
-pub struct Aws {
+pub(crate) struct Aws {
     tag_key: String,
     tag_value: String,
     /// `None`: that of this machine.
@@ -37,7 +37,7 @@ pub struct Aws {
 }
 
 impl Aws {
-    pub fn new(settings: &mut Settings, environment: &Environment) -> Result<Aws, String> {
+    pub(crate) fn new(settings: &mut Settings, environment: &Environment) -> Result<Aws, String> {
         let variable = |name: &str| environment.get(name).filter(|it| !it.is_empty()).cloned();
         let first = |names: [&str; 2]| names.into_iter().find_map(variable);
         let is_disabled =
@@ -53,7 +53,7 @@ impl Aws {
         })
     }
 
-    pub async fn addresses(
+    pub(crate) async fn addresses(
         &self,
         shard: &Shard,
         client: &Client,

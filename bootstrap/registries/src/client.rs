@@ -13,18 +13,18 @@ use rt::Shard;
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub struct Client {
+pub(crate) struct Client {
     /// Read when they are needed first.
     trust: RefCell<Option<Trust>>,
 }
 
 impl Client {
     /// Trusts these authorities instead of those of the machine.
-    pub fn trust(&self, trust: Trust) {
+    pub(crate) fn trust(&self, trust: Trust) {
         self.trust.replace(Some(trust));
     }
 
-    pub async fn send(&self, shard: &Shard, request: Request<Bytes>) -> io::Result<Answer> {
+    pub(crate) async fn send(&self, shard: &Shard, request: Request<Bytes>) -> io::Result<Answer> {
         let is_secure = request.uri().scheme_str() == Some("https");
         if is_secure && self.trust.borrow().is_none() {
             self.trust(Trust::of_machine(shard).await?);
@@ -37,7 +37,11 @@ impl Client {
 }
 
 /// A request without a body.
-pub fn request(method: &str, url: &str, headers: &[(&str, &str)]) -> io::Result<Request<Bytes>> {
+pub(crate) fn request(
+    method: &str,
+    url: &str,
+    headers: &[(&str, &str)],
+) -> io::Result<Request<Bytes>> {
     let request = Request::builder().method(method).uri(url);
     let add = |request: hyper::http::request::Builder, (name, value): &(&str, &str)| {
         request.header(*name, *value)

@@ -13,7 +13,7 @@ use crate::{encoded, Environment, Found, Settings};
 /// the namespace.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-pub struct Kubernetes {
+pub(crate) struct Kubernetes {
     label_selector: String,
     /// `None`: that of the service account.
     namespace: Option<String>,
@@ -23,7 +23,10 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    pub fn new(settings: &mut Settings, environment: &Environment) -> Result<Kubernetes, String> {
+    pub(crate) fn new(
+        settings: &mut Settings,
+        environment: &Environment,
+    ) -> Result<Kubernetes, String> {
         let (host, port) = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT");
         let server =
             environment.get(host).zip(environment.get(port)).map(|(host, port)| {
@@ -40,7 +43,7 @@ impl Kubernetes {
         })
     }
 
-    pub async fn addresses(&self, shard: &Shard, client: &Client) -> io::Result<Found> {
+    pub(crate) async fn addresses(&self, shard: &Shard, client: &Client) -> io::Result<Found> {
         let missing = "KUBERNETES_SERVICE_HOST is not set: start this node in a pod";
         let server = self.server.as_ref().ok_or_else(|| io::Error::other(missing))?;
         let account = shard.open_dir(&self.account).await?;

@@ -33,7 +33,7 @@ fn record_names(domain: &str) -> Vec<String> {
 }
 
 /// The method's name in messages.
-pub const DNS: &str = "DNS";
+pub(crate) const DNS: &str = "DNS";
 
 /// A pod is ready only when it serves, and without the records it never will.
 fn advice(name: &str) -> &'static str {
@@ -55,7 +55,7 @@ fn ordinal(own: &Own<'_>) -> Option<usize> {
 }
 
 /// The service records of the cluster's nodes.
-pub struct Records {
+pub(crate) struct Records {
     /// Not empty. Those after a name that has had records are not tried any more.
     names: Vec<String>,
     server: Option<SocketAddr>,
@@ -67,7 +67,7 @@ pub struct Records {
 }
 
 impl Records {
-    pub fn new(
+    pub(crate) fn new(
         srv: &str,
         server: Option<SocketAddr>,
         founders: Founders,
@@ -80,7 +80,7 @@ impl Records {
     }
 
     /// What the log says as long as the records do not lead to the nodes.
-    pub fn search(&self, own: &str) -> Search {
+    pub(crate) fn search(&self, own: &str) -> Search {
         let name = &self.names[0];
         Search {
             missing: Some(format!("the service records {name} have not been read yet")),
@@ -94,7 +94,7 @@ impl Records {
     }
 
     /// Tells the driver of the founding where nodes may be.
-    pub async fn watch(mut self, shard: Shard, inbox: Inbox) {
+    pub(crate) async fn watch(mut self, shard: Shard, inbox: Inbox) {
         let (name, mut known, mut series) = (self.names[0].clone(), BTreeSet::new(), None);
         loop {
             let mut pause = RETRY_PAUSE;

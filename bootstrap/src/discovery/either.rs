@@ -27,23 +27,23 @@ const ASK_LIMIT: Duration = Duration::from_millis(500);
 const MEMBER_PAUSE: Duration = Duration::from_secs(5);
 
 /// Addresses whose protocol is not known yet.
-pub struct Undecided {
+pub(crate) struct Undecided {
     addresses: Vec<String>,
     bind: SocketAddr,
     options: Options,
 }
 
 impl Undecided {
-    pub fn new(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Undecided {
+    pub(crate) fn new(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Undecided {
         let options = talk::options(shard, gossip, own);
         Undecided { addresses: gossip.join.clone(), bind: gossip.bind, options }
     }
 
-    pub fn announce(&self, places: &mut Places) {
+    pub(crate) fn announce(&self, places: &mut Places) {
         places.note_undecided(self.addresses.iter().cloned());
     }
 
-    pub async fn watch(self, shard: Shard, network: Network, inbox: Inbox) {
+    pub(crate) async fn watch(self, shard: Shard, network: Network, inbox: Inbox) {
         let Undecided { addresses, bind, options } = self;
         let mut undecided = without_raft(&network, addresses).await;
         if undecided.is_empty() {

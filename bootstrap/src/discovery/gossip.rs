@@ -24,13 +24,13 @@ const TOO_MANY: &str =
                         and start them again";
 
 /// A node that has opened its port for gossip.
-pub struct Talk {
+pub(crate) struct Talk {
     socket: DatagramSocket,
     options: Options,
 }
 
 impl Talk {
-    pub fn open(
+    pub(crate) fn open(
         shard: &Shard,
         gossip: &GossipOptions,
         own: &Own<'_>,
@@ -39,13 +39,13 @@ impl Talk {
         Ok(Talk::new(bind(shard, gossip.bind).map_err(unbound)?, options(shard, gossip, own)))
     }
 
-    pub fn new(socket: DatagramSocket, mut options: Options) -> Talk {
+    pub(crate) fn new(socket: DatagramSocket, mut options: Options) -> Talk {
         options.own.gossip_port = socket.local_addr().port();
         Talk { socket, options }
     }
 
     /// Who answers at the configured addresses names all nodes that it knows, before it counts as an answer.
-    pub fn announce(&self, places: &mut Places) {
+    pub(crate) fn announce(&self, places: &mut Places) {
         let join = &self.options.join;
         let silent: Vec<_> = join.iter().map(|(host, port)| raft_address(host, *port)).collect();
         if !silent.is_empty() {
@@ -53,7 +53,7 @@ impl Talk {
         }
     }
 
-    pub async fn watch(self, shard: Shard, inbox: Inbox) {
+    pub(crate) async fn watch(self, shard: Shard, inbox: Inbox) {
         let told = inbox.clone();
         let note_silent = move |silent: Vec<String>| match silent.is_empty() {
             true => told.look_at(JOIN, BTreeSet::new()),
@@ -64,7 +64,7 @@ impl Talk {
 
     /// Reports the nodes that gossip finds. After them, `note_silent` gets the configured addresses at which nobody
     /// has answered.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         shard: Shard,
         inbox: Inbox,
@@ -96,7 +96,7 @@ impl Talk {
 }
 
 /// The settings of this node's gossip.
-pub fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options {
+pub(crate) fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options {
     let GossipOptions { bind, join, key } = gossip;
     let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
     let ports = [bind.port(), own.peer.raft_port];
@@ -110,7 +110,7 @@ pub fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options 
     }
 }
 
-pub fn bind(shard: &Shard, address: SocketAddr) -> io::Result<DatagramSocket> {
+pub(crate) fn bind(shard: &Shard, address: SocketAddr) -> io::Result<DatagramSocket> {
     // 0.0.0.0 includes IPv6 where the machine has it.
     let any = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port());
     let both = if address.ip().is_unspecified() { shard.datagrams(any).ok() } else { None };
@@ -118,7 +118,7 @@ pub fn bind(shard: &Shard, address: SocketAddr) -> io::Result<DatagramSocket> {
 }
 
 /// Whether two texts are the same address. Gossip writes IPv6 addresses without brackets.
-pub fn is_same(one: &str, other: &str) -> bool {
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
     host_and_port(one) == host_and_port(other)
 }
 

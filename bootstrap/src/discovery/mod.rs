@@ -30,7 +30,7 @@ pub use registries::check_provider;
 const ADDRESSES: &str = "`retry_join`";
 
 /// A method that is ready to look.
-pub struct Finder {
+pub(crate) struct Finder {
     way: Way,
     founders: Founders,
 }
@@ -45,7 +45,7 @@ enum Way {
 }
 
 /// This node, as the others are to find it.
-pub struct Own<'a> {
+pub(crate) struct Own<'a> {
     pub peer: &'a PeerOptions,
     pub uuid: Uuid,
     pub cluster_name: &'a str,
@@ -56,14 +56,14 @@ pub struct Own<'a> {
 }
 
 impl Own<'_> {
-    pub fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         raft_address(&self.peer.host, self.peer.raft_port)
     }
 }
 
 impl Finder {
     /// Opens what the method needs. A server in which the nodes register also decides who the founding members are.
-    pub async fn open(
+    pub(crate) async fn open(
         shard: &Shard,
         options: &DiscoveryOptions,
         own: &Own<'_>,
@@ -95,12 +95,12 @@ impl Finder {
         Ok(Finder { way, founders })
     }
 
-    pub fn founders(&self) -> Founders {
+    pub(crate) fn founders(&self) -> Founders {
         self.founders
     }
 
     /// Says what is missing before anything is found. Until then this node founds nothing.
-    pub fn announce(&self, places: &mut Places, own: &Own<'_>) {
+    pub(crate) fn announce(&self, places: &mut Places, own: &Own<'_>) {
         match &self.way {
             Way::Dns(records) => places.search(dns::DNS, records.search(&own.address())),
             Way::Gossip(talk) => talk.announce(places),
@@ -118,7 +118,7 @@ impl Finder {
     }
 
     /// Looks for as long as the shard runs.
-    pub async fn watch(self, shard: Shard, network: Network, inbox: Inbox) {
+    pub(crate) async fn watch(self, shard: Shard, network: Network, inbox: Inbox) {
         match self.way {
             Way::Dns(records) => records.watch(shard, inbox).await,
             Way::Gossip(talk) => talk.watch(shard, inbox).await,

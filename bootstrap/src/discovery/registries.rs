@@ -26,14 +26,14 @@ pub fn check_provider(text: &str, environment: &BTreeMap<String, String>) -> Res
 }
 
 /// Asks a provider again and again.
-pub struct Watch {
+pub(crate) struct Watch {
     provider: Provider,
     /// That of this node: all nodes must use the same.
     raft_port: u16,
 }
 
 impl Watch {
-    pub fn new(
+    pub(crate) fn new(
         text: &str,
         environment: &BTreeMap<String, String>,
         own: &Own<'_>,
@@ -42,13 +42,13 @@ impl Watch {
         Ok(Watch { provider, raft_port: own.peer.raft_port })
     }
 
-    pub fn announce(&self, places: &mut Places) {
+    pub(crate) fn announce(&self, places: &mut Places) {
         let name = self.provider.name();
         let missing = Some(format!("{name} has not responded yet"));
         places.search(name, Search { missing, ..Search::default() });
     }
 
-    pub async fn watch(self, shard: Shard, inbox: Inbox) {
+    pub(crate) async fn watch(self, shard: Shard, inbox: Inbox) {
         let (name, mut known) = (self.provider.name(), BTreeSet::new());
         loop {
             match self.provider.find(&shard).await {
@@ -80,14 +80,19 @@ impl Watch {
 }
 
 /// A node that has registered.
-pub struct Enrolled {
+pub(crate) struct Enrolled {
     enrolment: Enrolment,
     pub roll: Roll,
 }
 
 impl Enrolled {
     /// Registers this node, however long that takes. A member of a cluster needs no entry, and no server.
-    pub async fn enter(shard: &Shard, url: &str, own: &Own<'_>, reason: &Reason) -> Enrolled {
+    pub(crate) async fn enter(
+        shard: &Shard,
+        url: &str,
+        own: &Own<'_>,
+        reason: &Reason,
+    ) -> Enrolled {
         // A node that has lost its data folder keeps its place among the first.
         let name = format!("node{}", own.peer.node);
         let enrolment = Enrolment::new(url, name, own.address());
@@ -115,13 +120,13 @@ impl Enrolled {
         format!("{} of {size} nodes have registered at the URL of `discovery`", first.len())
     }
 
-    pub fn announce(&self, places: &mut Places) {
+    pub(crate) fn announce(&self, places: &mut Places) {
         let missing = (self.roll.size > 0).then(|| self.missing());
         places.search(ENROLMENT, Search { missing, ..Search::default() });
     }
 
     /// Reports the founding members when all of them have registered. They are the same for ever.
-    pub async fn watch(mut self, shard: Shard, inbox: Inbox) {
+    pub(crate) async fn watch(mut self, shard: Shard, inbox: Inbox) {
         while self.roll.first.len() < self.roll.size.into() {
             inbox.look_in_vain(ENROLMENT, self.missing());
             shard.sleep(RETRY_PAUSE).await;

@@ -15,7 +15,7 @@ const VALIDITY_MIN: Duration = Duration::from_secs(5);
 
 /// A series of equal answers.
 #[derive(Clone, Debug)]
-pub struct Steadiness {
+pub(crate) struct Steadiness {
     addresses: BTreeSet<String>,
     since: Instant,
     latest: Instant,
@@ -25,7 +25,7 @@ pub struct Steadiness {
 
 impl Steadiness {
     /// The series after another answer.
-    pub fn after(
+    pub(crate) fn after(
         before: Option<Steadiness>,
         addresses: BTreeSet<String>,
         ttl: Duration,
@@ -38,17 +38,17 @@ impl Steadiness {
     }
 
     /// For how long the records must stay the same in all.
-    pub fn period(&self) -> Duration {
+    pub(crate) fn period(&self) -> Duration {
         self.ttl + MARGIN
     }
 
     /// How much of that is still to be confirmed; none if they are steady.
-    pub fn left(&self) -> Option<Duration> {
+    pub(crate) fn left(&self) -> Option<Duration> {
         self.period().checked_sub(self.latest.saturating_since(self.since))
     }
 
     /// After this time the records may have changed unnoticed.
-    pub fn valid_until(&self) -> Instant {
+    pub(crate) fn valid_until(&self) -> Instant {
         self.latest + self.ttl.max(VALIDITY_MIN)
     }
 }

@@ -6,16 +6,16 @@ use hyper::header::{AUTHORIZATION, COOKIE, ORIGIN};
 use net::http::site::Visit;
 use net::service::Proofs;
 use security::Secret;
-pub use shards::http::sign_in::{Identity, Proof};
+pub(crate) use shards::http::sign_in::{Identity, Proof};
 use shards::http::sign_in::{Refusal, Sender, Way};
 use shards::Broker;
 
 use crate::error::{Error, Result};
 use crate::Console;
-pub use sessions::{begin_session, cookie, sign_out, AboutSession};
+pub(crate) use sessions::{begin_session, cookie, sign_out, AboutSession};
 
 /// What a request says about its sender.
-pub struct Visitor {
+pub(crate) struct Visitor {
     pub sender: Sender,
     pub host: Option<String>,
     pub is_https: bool,
@@ -25,7 +25,7 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    pub fn of(broker: &Broker, visit: &Visit) -> Visitor {
+    pub(crate) fn of(broker: &Broker, visit: &Visit) -> Visitor {
         let name = sessions::cookie_name(broker);
         let lines = visit.head.headers.get_all(COOKIE).iter();
         // The cookies of other programs on this host may have any bytes.
@@ -48,7 +48,7 @@ impl Visitor {
     }
 
     /// How it may sign in, in the words of the JSON interface.
-    pub fn ways(&self) -> Vec<&'static str> {
+    pub(crate) fn ways(&self) -> Vec<&'static str> {
         let name = |way: &Way| match way {
             Way::Password => "password",
             Way::Oauth => "oauth",
@@ -58,7 +58,7 @@ impl Visitor {
     }
 }
 
-pub async fn identify(console: &Console, visitor: &Visitor) -> Result<Identity> {
+pub(crate) async fn identify(console: &Console, visitor: &Visitor) -> Result<Identity> {
     let sender = &visitor.sender;
     if sender.ways.is_empty() {
         return Ok(Identity::default());

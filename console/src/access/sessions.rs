@@ -20,7 +20,7 @@ use crate::Console;
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// Returns the token.
-pub fn begin_session(console: &Console, login: Login) -> Secret {
+pub(crate) fn begin_session(console: &Console, login: Login) -> Secret {
     let random = u128::from_le_bytes(console.shard().entropy());
     let token = Secret::new(format!("{}.{random:032x}", console.broker.node_id()));
     console.sessions.keep(&console.broker, token.clone(), login, LIFETIME);
@@ -35,7 +35,7 @@ pub(super) async fn find(console: &Console, visitor: &Visitor) -> Option<Identit
 }
 
 /// If the node of the session cannot be reached, the browser only forgets its cookie.
-pub async fn sign_out(console: &Console, visitor: &Visitor) {
+pub(crate) async fn sign_out(console: &Console, visitor: &Visitor) {
     let _ = ask(console, visitor, true).await;
 }
 
@@ -55,7 +55,7 @@ pub(super) fn cookie_name(broker: &Broker) -> String {
 }
 
 /// The value of `Set-Cookie`. Without a token it removes the cookie.
-pub fn cookie(broker: &Broker, visitor: &Visitor, token: Option<&Secret>) -> String {
+pub(crate) fn cookie(broker: &Broker, visitor: &Visitor, token: Option<&Secret>) -> String {
     let value = token.map_or("; Max-Age=0", Secret::reveal);
     let secure = if visitor.is_https { "; Secure" } else { "" };
     let (name, path) = (cookie_name(broker), &visitor.api_path);
@@ -63,7 +63,7 @@ pub fn cookie(broker: &Broker, visitor: &Visitor, token: Option<&Secret>) -> Str
 }
 
 #[derive(Clone, prost::Message)]
-pub struct AboutSession {
+pub(crate) struct AboutSession {
     #[prost(string, tag = 1)]
     token: String,
     #[prost(bool, tag = 2)]

@@ -6,7 +6,7 @@ mod cluster;
 mod groups;
 mod paging;
 mod records;
-pub mod routes;
+pub(crate) mod routes;
 mod schemas;
 mod security;
 mod session;
@@ -26,7 +26,7 @@ use crate::http::query::Query;
 use crate::kafka::Client;
 
 /// A request that has been read.
-pub struct Input {
+pub(crate) struct Input {
     pub visitor: Visitor,
     /// None only on the paths that need no sign-in.
     pub identity: Option<Identity>,
@@ -37,7 +37,7 @@ pub struct Input {
 }
 
 /// A request of somebody who may use the interface.
-pub struct Call {
+pub(crate) struct Call {
     client: Client,
     /// By which the caller has reached this node.
     host: Option<String>,

@@ -11,7 +11,7 @@ use crate::http::reply::Reply;
 const PER_PAGE: i64 = 50;
 const PER_PAGE_MAX: i64 = 500;
 
-pub struct Paging {
+pub(crate) struct Paging {
     skipped: usize,
     per_page: usize,
     /// In lower case.
@@ -19,24 +19,24 @@ pub struct Paging {
 }
 
 impl Paging {
-    pub fn of(query: &Query) -> Result<Paging> {
+    pub(crate) fn of(query: &Query) -> Result<Paging> {
         let per_page = query.number("per_page", 1..=PER_PAGE_MAX)?.unwrap_or(PER_PAGE) as usize;
         let page = query.number("page", 1..=i64::MAX)?.unwrap_or(1) as usize;
         let filter = query.text("filter").unwrap_or_default().trim().to_lowercase();
         Ok(Paging { skipped: (page - 1).saturating_mul(per_page), per_page, filter })
     }
 
-    pub fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         self.filter.is_empty() || name.to_lowercase().contains(&self.filter)
     }
 
     /// The page of items that are in order already.
-    pub fn cut<T>(&self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    pub(crate) fn cut<T>(&self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
         items.into_iter().skip(self.skipped).take(self.per_page)
     }
 
     /// The page of items in the order of their keys, which must all differ.
-    pub fn sorted<K: Ord, T>(&self, mut items: Vec<(K, T)>) -> impl Iterator<Item = T> {
+    pub(crate) fn sorted<K: Ord, T>(&self, mut items: Vec<(K, T)>) -> impl Iterator<Item = T> {
         let total = items.len();
         let mut split = |at: usize, end: usize| {
             if at < end {
@@ -51,7 +51,7 @@ impl Paging {
     }
 }
 
-pub fn page(total: usize, items: impl Iterator<Item = Value>, notes: Vec<String>) -> Reply {
+pub(crate) fn page(total: usize, items: impl Iterator<Item = Value>, notes: Vec<String>) -> Reply {
     let mut page = json!({ "total": total, "notes": notes });
     page["items"] = items.collect();
     Reply::json(&page)

@@ -17,7 +17,7 @@ use crate::Console;
 
 type Route = router::Route<Operation>;
 
-pub struct Operation {
+pub(crate) struct Operation {
     /// With spaces between them.
     pub parameters: &'static str,
     /// Whether a read-only console rejects it.
@@ -112,7 +112,7 @@ const fn changes(method: &str, path: &str) -> bool {
 }
 
 /// The operation of a path below `/api/v1`, and the name in that path.
-pub fn find(method: &str, path: &str) -> Result<(&'static Operation, String)> {
+pub(crate) fn find(method: &str, path: &str) -> Result<(&'static Operation, String)> {
     match router::find(ROUTES, method, path) {
         // Browsers would remove these three from a path.
         Ok((route, name @ ("=" | "=." | "=.."))) => Ok((&route.handler, name[1..].to_owned())),
@@ -127,11 +127,11 @@ pub fn find(method: &str, path: &str) -> Result<(&'static Operation, String)> {
 }
 
 impl Operation {
-    pub fn is_public(&self) -> bool {
+    pub(crate) fn is_public(&self) -> bool {
         matches!(self.handler, Handler::Public(_))
     }
 
-    pub fn answer(&self, console: Console, input: Input) -> LocalFuture<Result<Reply>> {
+    pub(crate) fn answer(&self, console: Console, input: Input) -> LocalFuture<Result<Reply>> {
         match self.handler {
             Handler::Public(handler) => handler(console, input),
             Handler::Private(handler) => {

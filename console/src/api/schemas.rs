@@ -19,8 +19,8 @@ const LOOKUPS_MAX: usize = 10;
 /// Takes a subject, a key or value, and the header that may name its schema. If either names one,
 /// it returns the schema's id, the JSON or why there is none, and whether it has no room for further
 /// schemas. For plain threads only.
-pub type Decoder = Box<dyn FnMut(&str, &[u8], Option<&[u8]>) -> Option<Outcome> + Send>;
-pub type Outcome = (Option<i32>, std::result::Result<String, String>, bool);
+pub(crate) type Decoder = Box<dyn FnMut(&str, &[u8], Option<&[u8]>) -> Option<Outcome> + Send>;
+pub(crate) type Outcome = (Option<i32>, std::result::Result<String, String>, bool);
 
 #[derive(Deserialize, Serialize)]
 struct Version {
@@ -35,7 +35,7 @@ struct Version {
     references: Vec<Value>,
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, all) = (Paging::of(&call.query)?, get(&call, "/subjects", "").await?);
     let select = move || {
         let mut all: Vec<String> = parsed(&all)?;
@@ -57,7 +57,7 @@ pub async fn list(call: Call) -> Result<Reply> {
     Ok(page(total, items.into_iter(), Vec::new()))
 }
 
-pub async fn describe(call: Call) -> Result<Reply> {
+pub(crate) async fn describe(call: Call) -> Result<Reply> {
     let (number, name) = (call.query.number("version", 1..=i32::MAX.into())?, encoded(&call.name));
     let version = version(&call, &call.name, number.unwrap_or(-1)).await?;
     let versions = get(&call, &format!("/subjects/{name}/versions"), "").await?;
@@ -107,7 +107,7 @@ async fn get(call: &Call, path: &str, query: &str) -> Result<Bytes> {
 
 /// None on a node without the registry. If `_schemas` has no leader, it knows only the older schemas.
 #[cfg_attr(not(feature = "schema-registry"), expect(unused_variables))]
-pub async fn decoder(call: &Call) -> Option<Decoder> {
+pub(crate) async fn decoder(call: &Call) -> Option<Decoder> {
     #[cfg(feature = "schema-registry")]
     if let Some(service) = registry::Service::of(&call.console.broker) {
         service.refresh(std::time::Duration::from_millis(500)).await;

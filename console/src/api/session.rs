@@ -24,7 +24,7 @@ struct SignIn {
     token: Option<String>,
 }
 
-pub async fn describe(console: Console, input: Input) -> Result<Reply> {
+pub(crate) async fn describe(console: Console, input: Input) -> Result<Reply> {
     use Operation::*;
     let (broker, visitor) = (&console.broker, input.visitor);
     let client = input.identity.map(|it| Client::new(console.clone(), it, visitor.sender.peer));
@@ -44,7 +44,7 @@ pub async fn describe(console: Console, input: Input) -> Result<Reply> {
     })))
 }
 
-pub async fn sign_in(console: Console, input: Input) -> Result<Reply> {
+pub(crate) async fn sign_in(console: Console, input: Input) -> Result<Reply> {
     if input.visitor.sender.ways.is_empty() {
         return Err(Error::new(409, "NO_SIGN_IN", "This broker has no authentication."));
     }
@@ -68,13 +68,13 @@ pub async fn sign_in(console: Console, input: Input) -> Result<Reply> {
     Ok(reply.with_header(SET_COOKIE, &cookie))
 }
 
-pub async fn sign_out(console: Console, input: Input) -> Result<Reply> {
+pub(crate) async fn sign_out(console: Console, input: Input) -> Result<Reply> {
     access::sign_out(&console, &input.visitor).await;
     Ok(Reply::done()
         .with_header(SET_COOKIE, &access::cookie(&console.broker, &input.visitor, None)))
 }
 
 /// A node that waits answers this in `http/waiting.rs`.
-pub async fn waiting(_: Console, _: Input) -> Result<Reply> {
+pub(crate) async fn waiting(_: Console, _: Input) -> Result<Reply> {
     Err(Error::new(409, "SERVING", "This node does not wait any more."))
 }

@@ -33,7 +33,7 @@ struct Change {
     settings: BTreeMap<String, Option<String>>,
 }
 
-pub async fn create(call: Call) -> Result<Reply> {
+pub(crate) async fn create(call: Call) -> Result<Reply> {
     let new: NewTopic = call.json().await?;
     if is_internal(&new.name) {
         let text = "The cluster creates this topic itself, with the settings that it needs.";
@@ -54,7 +54,7 @@ pub async fn create(call: Call) -> Result<Reply> {
     Ok(Reply::json(&created).with_status(201))
 }
 
-pub async fn change(call: Call) -> Result<Reply> {
+pub(crate) async fn change(call: Call) -> Result<Reply> {
     let (partitions, changes) = read(&call).await?;
     let configure = || configs::alter(&call.client, Scope::Topic(&call.name), &changes, false);
     let grow = |count, only_checks| topics::grow(&call.client, &call.name, count, only_checks);
@@ -74,7 +74,7 @@ pub async fn change(call: Call) -> Result<Reply> {
 }
 
 /// Checks a change, and says how many records it would delete.
-pub async fn preview(call: Call) -> Result<Reply> {
+pub(crate) async fn preview(call: Call) -> Result<Reply> {
     let (partitions, changes) = read(&call).await?;
     if let Some(count) = partitions {
         topics::grow(&call.client, &call.name, count, true).await?;
@@ -115,7 +115,7 @@ fn plain(name: &str, value: &str) -> Result<String> {
     })
 }
 
-pub async fn delete(call: Call) -> Result<Reply> {
+pub(crate) async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
     if is_internal(&call.name) {
         return Err(Error::invalid(

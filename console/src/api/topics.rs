@@ -19,7 +19,7 @@ use crate::observe::survey::{missing, standing, Survey, TopicRow};
 use crate::observe::{positions, rounded};
 use crate::pace::Pace;
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
     let orders = ["name", "size", "partitions", "bytes_in", "bytes_out", "problems"];
     let weight: fn(&TopicRow) -> u64 = match call.query.choice("sort", &orders)? {
@@ -64,7 +64,7 @@ fn summary(TopicRow { topic, link, figures, partitions }: &TopicRow) -> Value {
     })
 }
 
-pub async fn describe(call: Call) -> Result<Reply> {
+pub(crate) async fn describe(call: Call) -> Result<Reply> {
     use Operation::*;
     call.topic(ApiKey::Metadata, &call.name)?;
     let survey = Survey::of(&call.console).await;
@@ -103,7 +103,7 @@ async fn settings(call: &Call) -> Result<Value> {
     Ok(settings.iter().map(setting).collect())
 }
 
-pub async fn partitions(call: Call) -> Result<Reply> {
+pub(crate) async fn partitions(call: Call) -> Result<Reply> {
     let (paging, topic) = (Paging::of(&call.query)?, call.topic(ApiKey::Metadata, &call.name)?);
     let shown = Vec::from_iter(paging.cut(topic.partitions.iter().enumerate()));
     let asked = Vec::from_iter(shown.iter().map(|(_, partition)| partition.group.into()));
@@ -125,7 +125,7 @@ pub async fn partitions(call: Call) -> Result<Reply> {
 }
 
 /// A reason can quote a record, so only a reader of the topic sees it.
-pub async fn violations(call: Call) -> Result<Reply> {
+pub(crate) async fn violations(call: Call) -> Result<Reply> {
     let topic = call.topic(ApiKey::Metadata, &call.name)?;
     let may_read = call.has(Operation::Read, Resource::Topic, &call.name);
     let (broker, name) = (&call.console.broker, &call.name);

@@ -34,11 +34,11 @@ enum Row<'a> {
     Orphan(AddressedPartition<'a>, &'a Held),
 }
 
-pub fn is_overdue(age_ms: i64, timeout_ms: i32) -> bool {
+pub(crate) fn is_overdue(age_ms: i64, timeout_ms: i32) -> bool {
     age_ms > i64::from(timeout_ms) + GRACE_MS
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, survey) = (Paging::of(&call.query)?, Survey::of(&call.console).await);
     let ask = async |node| (node, open_at(&call, node, &paging, &survey).await);
     let answers = rt::join_all(survey.nodes.keys().map(|node| ask(*node))).await;
@@ -138,7 +138,7 @@ fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
     })
 }
 
-pub async fn abort(call: Call) -> Result<Reply> {
+pub(crate) async fn abort(call: Call) -> Result<Reply> {
     call.confirm()?;
     let started_ms = call.query.number("started_ms", 0..=i64::MAX)?;
     call.require(ApiKey::InitProducerId, Resource::TransactionalId, &call.name)?;

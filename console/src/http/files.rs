@@ -14,11 +14,11 @@ use crate::error::Error;
 
 const OPENAPI: &str = "/api/v1/openapi.yaml";
 
-pub fn serves(path: &str) -> bool {
+pub(crate) fn serves(path: &str) -> bool {
     matches!(path, "/" | "/console" | OPENAPI) || path.starts_with("/console/")
 }
 
-pub fn answer(options: &Options, visit: &Visit) -> Reply {
+pub(crate) fn answer(options: &Options, visit: &Visit) -> Reply {
     if !visit.head.method.is_safe() {
         return Error::new(405, "WRONG_METHOD", "Use GET here.").into();
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::error::{Error, Result};
 
-pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if !body.trim_ascii_start().starts_with(b"{") || str::from_utf8(body).is_err() {
         return Err(Error::invalid("The body must be a JSON object in UTF-8."));
@@ -25,13 +25,13 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
 /// A number, or text as the command line takes it, such as `10MB`.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a number or text")]
-pub enum Given<T> {
+pub(crate) enum Given<T> {
     Number(T),
     Text(String),
 }
 
 /// A struct within a body, which must be written as an object.
-pub struct Object<T>(pub T);
+pub(crate) struct Object<T>(pub T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> std::result::Result<Self, D::Error> {

@@ -5,11 +5,11 @@
 //! The budgets are the console's own, so that HTTP never makes Kafka's clients wait for memory.
 
 mod files;
-pub mod json;
-pub mod proxy;
-pub mod query;
-pub mod reply;
-pub mod waiting;
+pub(crate) mod json;
+pub(crate) mod proxy;
+pub(crate) mod query;
+pub(crate) mod reply;
+pub(crate) mod waiting;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use query::Query;
 use reply::Reply;
 
 const API: &str = "/api/v1";
-pub const BODY_MAX_BYTES: usize = 4 << 20;
+pub(crate) const BODY_MAX_BYTES: usize = 4 << 20;
 /// Shorter bodies and answers are not counted. Only such a body may come before the sign-in.
 const SMALL_BYTES: usize = 64 << 10;
 /// For all longer ones of a shard. They are apart, so that a client that reads nothing stops no write.
@@ -46,7 +46,7 @@ const HEAVY_REQUEST: usize = SMALL_BYTES / LIGHT_BODY_BYTES;
 const READS_MAX: u64 = 4;
 const THREADS_MAX: u64 = 2;
 
-pub struct Budgets {
+pub(crate) struct Budgets {
     bodies: MemoryBudget,
     answers: MemoryBudget,
     requests: Cell<usize>,
@@ -66,7 +66,7 @@ impl Default for Budgets {
     }
 }
 
-pub fn serves(options: &Options, path: &str) -> bool {
+pub(crate) fn serves(options: &Options, path: &str) -> bool {
     proxy::own_path(options, path).is_some()
 }
 
@@ -75,7 +75,7 @@ fn path_of<'v>(options: &Options, visit: &'v Visit) -> &'v str {
     proxy::own_path(options, visit.head.uri.path()).unwrap_or_default()
 }
 
-pub async fn answer(console: Console, visit: Visit) -> Page {
+pub(crate) async fn answer(console: Console, visit: Visit) -> Page {
     if let Some(reply) = without_broker(console.broker.options(), &visit) {
         if reply.is_refusal() {
             note_refusal(&console, &visit);
@@ -87,7 +87,7 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
 }
 
 /// Runs a request to its end, if the budgets allow it. `failed` gives errors their form.
-pub async fn within_budgets(
+pub(crate) async fn within_budgets(
     console: Console,
     visit: Visit,
     call: impl AsyncFnOnce(Console, Visit) -> Result<Reply> + 'static,
@@ -132,7 +132,11 @@ fn without_broker(options: &Options, visit: &Visit) -> Option<Reply> {
 }
 
 /// Whether a page of another origin has sent the request. Another port is another origin.
-pub fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&str>) -> bool {
+pub(crate) fn is_foreign(
+    origin: Option<&str>,
+    host: Option<&str>,
+    fetch_site: Option<&str>,
+) -> bool {
     let is_own = |origin: &str| {
         let named = origin.strip_prefix("http://").or(origin.strip_prefix("https://"));
         named.zip(host).is_some_and(|(named, host)| named.eq_ignore_ascii_case(host))
@@ -140,7 +144,7 @@ pub fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&
     !origin.is_none_or(is_own) || !matches!(fetch_site, None | Some("same-origin" | "none"))
 }
 
-pub fn note_refusal(console: &Console, visit: &Visit) {
+pub(crate) fn note_refusal(console: &Console, visit: &Visit) {
     let network = console.broker.network();
     network.stats.denials.update(|count| count + 1);
     if network.refusal_lines.allows(console.shard().now()) {
@@ -176,7 +180,7 @@ async fn call(console: &Console, visit: Visit) -> Result<Reply> {
     broker.call(META_SHARD, move |broker| route.answer(Console::of(broker), input)).await
 }
 
-pub async fn read(
+pub(crate) async fn read(
     console: &Console,
     body: Body,
     max_bytes: usize,

@@ -7,11 +7,11 @@ use std::ops::RangeInclusive;
 
 use crate::error::{Error, Result};
 
-pub struct Query(BTreeMap<String, String>);
+pub(crate) struct Query(BTreeMap<String, String>);
 
 impl Query {
     /// `known` has the allowed names, with spaces between them.
-    pub fn parse(text: &str, known: &str) -> Result<Query> {
+    pub(crate) fn parse(text: &str, known: &str) -> Result<Query> {
         let mut all = BTreeMap::new();
         for (name, value) in net::http::router::parameters(text).ok_or_else(not_utf8)? {
             if !known.split_whitespace().any(|it| it == name) {
@@ -26,11 +26,11 @@ impl Query {
         Ok(Query(all))
     }
 
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    pub fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>> {
+    pub(crate) fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let number = text.trim().parse().ok().filter(|number| range.contains(number));
         number.map(Some).ok_or_else(|| {
@@ -41,7 +41,7 @@ impl Query {
     }
 
     /// The first choice is the default.
-    pub fn choice(&self, name: &str, choices: &[&'static str]) -> Result<&'static str> {
+    pub(crate) fn choice(&self, name: &str, choices: &[&'static str]) -> Result<&'static str> {
         let text = self.text(name).unwrap_or(choices[0]);
         choices.iter().copied().find(|choice| *choice == text).ok_or_else(|| {
             Error::invalid(format!("{name} takes one of {}, not {text:?}.", choices.join(", ")))
@@ -49,6 +49,6 @@ impl Query {
     }
 }
 
-pub fn not_utf8() -> Error {
+pub(crate) fn not_utf8() -> Error {
     Error::invalid("Encode the address in UTF-8.")
 }

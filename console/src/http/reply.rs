@@ -26,37 +26,37 @@ const ALWAYS: [(&str, &str); 6] = [
 ];
 
 #[derive(Clone)]
-pub struct Reply(Response<Bytes>);
+pub(crate) struct Reply(Response<Bytes>);
 
 impl Reply {
-    pub fn of(content_type: &str, body: Bytes) -> Reply {
+    pub(crate) fn of(content_type: &str, body: Bytes) -> Reply {
         Reply(Response::new(body)).with_header(header::CONTENT_TYPE, content_type)
     }
 
-    pub fn json(value: &impl Serialize) -> Reply {
+    pub(crate) fn json(value: &impl Serialize) -> Reply {
         let mut body = serde_json::to_vec(value).expect("all keys are strings");
         body.push(b'\n');
         Reply::of("application/json", body.into())
     }
 
-    pub fn done() -> Reply {
+    pub(crate) fn done() -> Reply {
         Reply(Response::default()).with_status(204)
     }
 
-    pub fn with_status(mut self, status: u32) -> Reply {
+    pub(crate) fn with_status(mut self, status: u32) -> Reply {
         let status = u16::try_from(status).ok().and_then(|it| StatusCode::from_u16(it).ok());
         *self.0.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         self
     }
 
     /// The value never comes from a client.
-    pub fn with_header(mut self, name: HeaderName, value: &str) -> Reply {
+    pub(crate) fn with_header(mut self, name: HeaderName, value: &str) -> Reply {
         self.0.headers_mut().insert(name, HeaderValue::from_str(value).expect("printable ASCII"));
         self
     }
 
     /// Adds the status and the headers of an error.
-    pub fn failing(self, error: &Error) -> Reply {
+    pub(crate) fn failing(self, error: &Error) -> Reply {
         let reply = self.with_status(error.status);
         match (error.status, error.retry_after_seconds) {
             // With Basic, browsers would show a dialog of their own.
@@ -74,7 +74,7 @@ impl Reply {
         self.0.body().len()
     }
 
-    pub fn page(mut self, charge: Option<Charge>) -> Page {
+    pub(crate) fn page(mut self, charge: Option<Charge>) -> Page {
         for (name, value) in ALWAYS {
             self.0.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::Console;
 
 #[derive(Clone, prost::Message)]
-pub struct Abort {
+pub(crate) struct Abort {
     #[prost(string, tag = 1)]
     pub id: String,
     /// Without it, whichever transaction is open.

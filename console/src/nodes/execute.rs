@@ -28,7 +28,7 @@ const CLIENT_ID: &str = "chronik-console";
 const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, prost::Message)]
-pub struct Execute {
+pub(crate) struct Execute {
     #[prost(string, optional, tag = 1)]
     pub user: Option<String>,
     /// The address of the HTTP client, for ACLs and the audit log.
@@ -93,7 +93,7 @@ impl Question for Execute {
 }
 
 /// What handlers would know of a connection of this user to the Kafka port.
-pub fn context(
+pub(crate) fn context(
     broker: &Broker,
     user: Option<&str>,
     groups: &[String],
@@ -107,7 +107,7 @@ pub fn context(
 }
 
 /// A request that only says who asks for which API.
-pub fn blank_request(context: &Rc<ConnectionContext>, api_key: ApiKey) -> Request {
+pub(crate) fn blank_request(context: &Rc<ConnectionContext>, api_key: ApiKey) -> Request {
     Request {
         api_key,
         version: 0,
@@ -124,7 +124,7 @@ type Muted = (Option<String>, i16);
 
 /// Until when they are muted, and by which quotas. A change of quotas ends it.
 #[derive(Default)]
-pub struct Throttles(RefCell<BTreeMap<Muted, (Instant, Arc<Access>)>>);
+pub(crate) struct Throttles(RefCell<BTreeMap<Muted, (Instant, Arc<Access>)>>);
 
 impl Throttles {
     async fn wait(&self, broker: &Broker, muted: &Muted) -> Result<()> {

@@ -7,8 +7,8 @@
 //! A node whose console is off refuses these calls, and an older release those that it lacks. Then
 //! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
 
-pub mod abort;
-pub mod execute;
+pub(crate) mod abort;
+pub(crate) mod execute;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -30,15 +30,15 @@ use crate::observe::{report::AboutNode, traffic::AboutTraffic};
 use crate::Console;
 
 /// The kinds of the calls: with short bodies, and with long ones.
-pub const CALL: u16 = 16;
-pub const BULK_CALL: u16 = 0x8006;
+pub(crate) const CALL: u16 = 16;
+pub(crate) const BULK_CALL: u16 = 0x8006;
 
 /// Calls to one node at a time. Most slots of a link stay free for replicas and transactions.
 const CALLS_MAX: u64 = 64;
 const BULK_CALLS_MAX: u64 = 4;
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Node = 1,
     Traffic = 2,
     Offsets = 3,
@@ -48,7 +48,7 @@ pub enum Kind {
     Abort = 7,
 }
 
-pub trait Question: Message + Default {
+pub(crate) trait Question: Message + Default {
     const KIND: Kind;
     const PATIENCE: Duration = Duration::from_secs(3);
     type Answer: Message + Default;
@@ -63,15 +63,19 @@ pub trait Question: Message + Default {
 
 /// By node and kind of call.
 #[derive(Default)]
-pub struct Slots(RefCell<BTreeMap<(NodeId, u16), Rc<Semaphore>>>);
+pub(crate) struct Slots(RefCell<BTreeMap<(NodeId, u16), Rc<Semaphore>>>);
 
 /// The node that leads a partition, unless it is down.
-pub fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
+pub(crate) fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
     broker.leadership(group).leader.filter(|node| broker.nodes().is_heard_of(*node))
 }
 
 /// Asks a node, which may be this one.
-pub async fn ask<Q: Question>(console: &Console, node: NodeId, question: Q) -> Result<Q::Answer> {
+pub(crate) async fn ask<Q: Question>(
+    console: &Console,
+    node: NodeId,
+    question: Q,
+) -> Result<Q::Answer> {
     if node == console.broker.node_id() {
         return Box::pin(question.answer(console)).await;
     }
@@ -88,7 +92,7 @@ pub async fn ask<Q: Question>(console: &Console, node: NodeId, question: Q) -> R
 }
 
 /// Asks all nodes at once.
-pub async fn ask_all<Q: Question + Clone>(
+pub(crate) async fn ask_all<Q: Question + Clone>(
     console: &Console,
     question: Q,
 ) -> Vec<(NodeId, Result<Q::Answer>)> {
@@ -145,7 +149,7 @@ fn unprotected() -> Error {
 }
 
 /// Answers a node that has proved less than clients must.
-pub async fn answer_distrusted(console: Console, question: Bytes) -> Option<Bytes> {
+pub(crate) async fn answer_distrusted(console: Console, question: Bytes) -> Option<Bytes> {
     match is_public(*question.first()?) {
         true => answer(console, question).await,
         false => Some(tagged(1, &unprotected())),
@@ -153,7 +157,7 @@ pub async fn answer_distrusted(console: Console, question: Bytes) -> Option<Byte
 }
 
 /// Answers another node. None refuses the question.
-pub async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
+pub(crate) async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
     let kind = question.try_get_u8().ok()?;
     macro_rules! one_of {
         ($($question:ty),*) => {$(

@@ -39,7 +39,7 @@ const GROUPS_AT_ONCE: usize = 16;
 const ROUND_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct Lags {
+pub(crate) struct Lags {
     groups: RefCell<BTreeMap<String, Watched>>,
     is_incomplete: Cell<bool>,
     /// Whether somebody has asked since the last round began.
@@ -58,7 +58,7 @@ struct Watched {
 }
 
 #[derive(Clone, prost::Message)]
-pub struct Summary {
+pub(crate) struct Summary {
     #[prost(string, tag = 1)]
     pub id: String,
     #[prost(string, tag = 2)]
@@ -76,7 +76,7 @@ pub struct Summary {
 }
 
 #[derive(Clone, prost::Message)]
-pub struct TopicLag {
+pub(crate) struct TopicLag {
     #[prost(string, tag = 1)]
     pub topic: String,
     #[prost(int64, optional, tag = 2)]
@@ -89,7 +89,7 @@ pub struct TopicLag {
 }
 
 #[derive(Clone, Copy, prost::Message, serde::Serialize)]
-pub struct LagPoint {
+pub(crate) struct LagPoint {
     #[prost(int64, tag = 1)]
     time_ms: i64,
     #[prost(int64, tag = 2)]
@@ -99,10 +99,10 @@ pub struct LagPoint {
 }
 
 /// Records and their age, as far as they are known.
-pub type Lag = (Option<i64>, Option<i64>);
+pub(crate) type Lag = (Option<i64>, Option<i64>);
 
 /// The sum of records, and the highest age. If a part is missing, both are lower bounds.
-pub fn total(parts: impl Iterator<Item = Lag>) -> Lag {
+pub(crate) fn total(parts: impl Iterator<Item = Lag>) -> Lag {
     let (mut sum, mut oldest, mut lacks_age, mut lacks_part) = (None, None, false, false);
     for (records, age_ms) in parts {
         sum = records.into_iter().chain(sum).reduce(i64::saturating_add);
@@ -141,7 +141,7 @@ impl Lags {
 }
 
 impl TopicLag {
-    pub fn lag(&self) -> Lag {
+    pub(crate) fn lag(&self) -> Lag {
         (self.records, self.age_ms)
     }
 }
@@ -290,19 +290,19 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
 }
 
 /// The question about a committed offset.
-pub fn about(image: &Image, topic: &str, partition: i32, offset: i64) -> Option<Asked> {
+pub(crate) fn about(image: &Image, topic: &str, partition: i32, offset: i64) -> Option<Asked> {
     let group = image.topic(topic)?.partition(partition)?.group;
     Some(Asked::at(group, offset))
 }
 
 #[derive(Clone, prost::Message)]
-pub struct AboutGroup {
+pub(crate) struct AboutGroup {
     #[prost(string, tag = 1)]
     pub id: String,
 }
 
 #[derive(Clone, prost::Message)]
-pub struct Details {
+pub(crate) struct Details {
     #[prost(message, required, tag = 1)]
     pub summary: Summary,
     #[prost(message, repeated, tag = 2)]

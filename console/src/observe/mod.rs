@@ -4,14 +4,14 @@
 //! reads counters, in small steps behind all other tasks, and wakes no resting Raft group. The node
 //! that a console asks collects the reports of all nodes into a survey. On shard 0.
 
-pub mod groups;
-pub mod polls;
-pub mod positions;
+pub(crate) mod groups;
+pub(crate) mod polls;
+pub(crate) mod positions;
 mod rebalances;
-pub mod replicas;
-pub mod report;
-pub mod survey;
-pub mod traffic;
+pub(crate) mod replicas;
+pub(crate) mod report;
+pub(crate) mod survey;
+pub(crate) mod traffic;
 
 use std::future::Future;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const REUSE_MIN: Duration = Duration::from_secs(4);
 const REUSE_MAX: Duration = Duration::from_secs(12);
 
 #[derive(Default)]
-pub struct Observed {
+pub(crate) struct Observed {
     traffic: traffic::Recorded,
     lags: groups::Lags,
     replicas: Cached<replicas::Counted>,
@@ -45,13 +45,13 @@ pub struct Observed {
 
 impl Observed {
     /// The next answer must show a change that was made through this node.
-    pub fn outdate(&self) {
+    pub(crate) fn outdate(&self) {
         self.reports.outdate();
         self.survey.outdate();
     }
 }
 
-pub fn start(console: &Console) {
+pub(crate) fn start(console: &Console) {
     until_stopped(console, traffic::record(console.clone()));
     until_stopped(console, groups::record(console.clone()));
     let own = console.clone();
@@ -87,7 +87,7 @@ fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {
 }
 
 /// Three decimals, which keep answers short.
-pub fn rounded(number: f64) -> f64 {
+pub(crate) fn rounded(number: f64) -> f64 {
     (number * 1e3).round() / 1e3
 }
 

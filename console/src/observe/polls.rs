@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The polls that have not begun yet, by leader.
 #[derive(Default)]
-pub struct Polls(RefCell<BTreeMap<Option<NodeId>, Rc<Poll>>>);
+pub(crate) struct Polls(RefCell<BTreeMap<Option<NodeId>, Rc<Poll>>>);
 
 #[derive(Default)]
 struct Poll {
@@ -29,7 +29,7 @@ struct Poll {
 }
 
 /// The positions at the next poll, which begins after this call, and no later than `until`.
-pub async fn next(console: &Console, asked: &[Asked], until: Instant) -> Found {
+pub(crate) async fn next(console: &Console, asked: &[Asked], until: Instant) -> Found {
     if until < console.shard().now() + INTERVAL {
         console.shard().sleep_until(until).await;
         return positions::at_leaders(console, asked).await;

@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use shards::metadata::{GroupId, NodeId};
 use shards::shard::positions::{self, Positions};
-pub use shards::shard::positions::{AboutOffsets, Asked, Position};
+pub(crate) use shards::shard::positions::{AboutOffsets, Asked, Position};
 
 use crate::error::{Error, Result};
 use crate::nodes::{self, Kind, Question};
 use crate::Console;
 
 /// How long a page waits for ages that need the bucket, or many reads.
-pub const PAGE_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const PAGE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The answers in the order of the questions, and why some are missing.
-pub type Found = (Vec<Option<Position>>, Vec<Error>);
+pub(crate) type Found = (Vec<Option<Position>>, Vec<Error>);
 
-pub async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
+pub(crate) async fn at_leaders(console: &Console, asked: &[Asked]) -> Found {
     at(console, asked, |group| nodes::leader(&console.broker, group)).await
 }
 
-pub async fn with_ages(
+pub(crate) async fn with_ages(
     console: &Console,
     asked: &[Asked],
     patience: Duration,
@@ -31,7 +31,7 @@ pub async fn with_ages(
     positions::with_ages(console.shard(), asked, patience, ask).await
 }
 
-pub async fn at(
+pub(crate) async fn at(
     console: &Console,
     asked: &[Asked],
     node_of: impl Fn(GroupId) -> Option<NodeId>,

@@ -5,7 +5,7 @@
 use serde_json::{json, Value};
 use shards::coordinators::consumer_groups::history::{Cause, Rebalance, Why};
 
-pub fn described(rebalances: &[Rebalance]) -> Value {
+pub(crate) fn described(rebalances: &[Rebalance]) -> Value {
     let one = |it: &Rebalance| {
         json!({
             "time_ms": it.time_ms,

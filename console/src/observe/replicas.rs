@@ -16,12 +16,12 @@ use crate::pace::Pace;
 use crate::Console;
 
 /// A transaction is reported when it has held a partition back for this long.
-pub const HELD_MIN: Duration = Duration::from_secs(20);
+pub(crate) const HELD_MIN: Duration = Duration::from_secs(20);
 /// Held partitions that a shard reports.
 const TROUBLED_MAX: usize = 100;
 
 #[derive(Clone, Copy, prost::Message)]
-pub struct TopicFigures {
+pub(crate) struct TopicFigures {
     /// See [`key_of`].
     #[prost(uint64, tag = 1)]
     pub key: u64,
@@ -41,7 +41,7 @@ pub struct TopicFigures {
 }
 
 impl TopicFigures {
-    pub fn add(&mut self, other: &TopicFigures) {
+    pub(crate) fn add(&mut self, other: &TopicFigures) {
         self.disk_bytes += other.disk_bytes;
         self.size_bytes += other.size_bytes;
         self.records += other.records;
@@ -52,13 +52,13 @@ impl TopicFigures {
 }
 
 /// The Raft group of its first partition, which no other topic ever has.
-pub fn key_of(topic: &Topic) -> u64 {
+pub(crate) fn key_of(topic: &Topic) -> u64 {
     topic.partitions.first().map_or(0, |partition| partition.group.0)
 }
 
 /// The oldest open transaction of a partition.
 #[derive(Clone, Copy, prost::Message)]
-pub struct Held {
+pub(crate) struct Held {
     #[prost(uint64, tag = 1)]
     pub group: u64,
     #[prost(int64, tag = 2)]
@@ -70,7 +70,7 @@ pub struct Held {
 }
 
 #[derive(Default)]
-pub struct Counted {
+pub(crate) struct Counted {
     at: Option<Instant>,
     topics: BTreeMap<u64, Count>,
     pub held: Vec<Held>,
@@ -110,12 +110,12 @@ impl Count {
 }
 
 impl Counted {
-    pub fn topics(&self) -> Vec<TopicFigures> {
+    pub(crate) fn topics(&self) -> Vec<TopicFigures> {
         self.topics.iter().map(|(key, it)| TopicFigures { key: *key, ..it.figures }).collect()
     }
 }
 
-pub async fn counted(console: &Console) -> Rc<Counted> {
+pub(crate) async fn counted(console: &Console) -> Rc<Counted> {
     let age_max = reuse(&console.broker.image());
     console.observed.replicas.or_else(console.shard(), age_max, count(console)).await
 }

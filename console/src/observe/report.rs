@@ -19,7 +19,7 @@ const NEAR_FOR_IDS: f64 = 0.95;
 
 /// The tags 5 and 10 are reserved.
 #[derive(Clone, prost::Message)]
-pub struct Report {
+pub(crate) struct Report {
     #[prost(string, tag = 1)]
     pub version: String,
     #[prost(uint64, optional, tag = 2)]
@@ -50,13 +50,13 @@ pub struct Report {
 }
 
 #[derive(Clone, prost::Message)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     #[prost(message, repeated, tag = 1)]
     pub open: Vec<Open>,
 }
 
 #[derive(Clone, Copy, prost::Message)]
-pub struct Open {
+pub(crate) struct Open {
     #[prost(int64, tag = 1)]
     pub producer_id: i64,
     #[prost(int64, tag = 2)]
@@ -66,7 +66,7 @@ pub struct Open {
 }
 
 #[derive(Clone, prost::Message)]
-pub struct AboutNode {
+pub(crate) struct AboutNode {
     /// Coordinators look through all their transactional ids for this, so it is asked only while
     /// a partition is held.
     #[prost(bool, tag = 1)]

@@ -24,12 +24,12 @@ use crate::{nodes, Console};
 const COMPARED_MAX: usize = 2000;
 
 #[derive(Default)]
-pub struct Reports {
+pub(crate) struct Reports {
     pub by_node: BTreeMap<NodeId, Report>,
     pub failures: BTreeMap<NodeId, Error>,
 }
 
-pub struct Survey {
+pub(crate) struct Survey {
     pub image: Arc<Image>,
     pub reports: Rc<Reports>,
     /// By name.
@@ -42,7 +42,7 @@ pub struct Survey {
     pub overview: Cached<serde_json::Value>,
 }
 
-pub struct TopicRow {
+pub(crate) struct TopicRow {
     pub topic: Arc<Topic>,
     /// The link of which it is a mirror.
     pub link: Option<Arc<str>>,
@@ -51,7 +51,7 @@ pub struct TopicRow {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub all: usize,
     pub without_leader: usize,
     pub under_replicated: usize,
@@ -59,7 +59,7 @@ pub struct Tally {
 }
 
 #[derive(Default)]
-pub struct NodeRow {
+pub(crate) struct NodeRow {
     pub is_alive: bool,
     pub leaders: usize,
     pub replicas: usize,
@@ -69,12 +69,12 @@ pub struct NodeRow {
 }
 
 /// The note about a node that has not reported.
-pub fn missing(error: &Error) -> String {
+pub(crate) fn missing(error: &Error) -> String {
     format!("{} Its figures are missing.", error.message)
 }
 
 /// The live leader of a partition, and the live replicas that are in sync with it.
-pub fn standing(broker: &Broker, partition: &Partition) -> (Option<NodeId>, Vec<NodeId>) {
+pub(crate) fn standing(broker: &Broker, partition: &Partition) -> (Option<NodeId>, Vec<NodeId>) {
     let mut led = broker.leadership(partition.group);
     let leader = led.leader.filter(|node| broker.nodes().is_heard_of(*node));
     led.in_sync.retain(|_| leader.is_some());
@@ -100,7 +100,7 @@ impl Reports {
         }
     }
 
-    pub fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<String> {
         self.failures.values().map(missing).collect()
     }
 
@@ -109,17 +109,17 @@ impl Reports {
     }
 
     /// In milliseconds, by producer id.
-    pub fn transaction_ages(&self) -> BTreeMap<i64, i64> {
+    pub(crate) fn transaction_ages(&self) -> BTreeMap<i64, i64> {
         self.old_transactions().map(|it| (it.producer_id, it.age_ms)).collect()
     }
 
-    pub fn old_transactions(&self) -> impl Iterator<Item = &Open> {
+    pub(crate) fn old_transactions(&self) -> impl Iterator<Item = &Open> {
         self.by_node.values().flat_map(|report| &report.transactions).flat_map(|it| &it.open)
     }
 }
 
 impl Survey {
-    pub async fn of(console: &Console) -> Rc<Survey> {
+    pub(crate) async fn of(console: &Console) -> Rc<Survey> {
         let (broker, cached) = (&console.broker, &console.observed.survey);
         if let Some(last) = cached.last() {
             if last.nodes.iter().any(|(node, it)| it.is_alive != broker.nodes().is_alive(*node)) {
@@ -139,7 +139,7 @@ impl Survey {
         under_replicated == 0 && moving == 0 && self.reports.failures.is_empty()
     }
 
-    pub fn topic(&self, name: &str) -> Option<&TopicRow> {
+    pub(crate) fn topic(&self, name: &str) -> Option<&TopicRow> {
         self.topics.get(self.topics.binary_search_by(|row| (*row.topic.name).cmp(name)).ok()?)
     }
 

@@ -18,18 +18,18 @@ use crate::nodes::{self, Kind, Question};
 use crate::pace::Pace;
 use crate::Console;
 
-pub const INTERVAL_MS: i64 = 3000;
+pub(crate) const INTERVAL_MS: i64 = 3000;
 const HISTORY_MS: i64 = 15 * 60_000;
 
 #[derive(Default)]
-pub struct Recorded {
+pub(crate) struct Recorded {
     /// By node, oldest first. Those of other nodes stay here, so a node's past outlives it.
     points: RefCell<BTreeMap<NodeId, VecDeque<Point>>>,
     pub(super) shard_loads: RefCell<Vec<f64>>,
 }
 
 #[derive(Clone, Copy, prost::Message, serde::Serialize)]
-pub struct Point {
+pub(crate) struct Point {
     #[prost(int64, tag = 1)]
     pub time_ms: i64,
     #[prost(double, tag = 2)]
@@ -60,7 +60,7 @@ impl Recorded {
 }
 
 /// The sums of all nodes, and why some are missing.
-pub async fn of_cluster(console: &Console) -> (Vec<Point>, Vec<String>) {
+pub(crate) async fn of_cluster(console: &Console) -> (Vec<Point>, Vec<String>) {
     let (recorded, image) = (&console.observed.traffic, console.broker.image());
     let now_ms = console.shard().wall_ms();
     let ask = async |node| {
@@ -176,13 +176,13 @@ impl Totals {
 }
 
 #[derive(Clone, prost::Message)]
-pub struct AboutTraffic {
+pub(crate) struct AboutTraffic {
     #[prost(int64, tag = 1)]
     after_ms: i64,
 }
 
 #[derive(Clone, prost::Message)]
-pub struct Points {
+pub(crate) struct Points {
     #[prost(message, repeated, tag = 1)]
     points: Vec<Point>,
 }

@@ -23,20 +23,20 @@ pub(crate) struct InFlight<T> {
 }
 
 impl<T: 'static> InFlight<T> {
-    pub fn new(metadata: Rc<Metadata>) -> Self {
+    pub(crate) fn new(metadata: Rc<Metadata>) -> Self {
         let (sender, receiver) = rt::channel();
         let requests = BTreeMap::new();
         InFlight { metadata, requests, sender, receiver, refresh: None, refusals: 0 }
     }
 
-    pub fn start(&mut self, leader: i32, request: impl Future<Output = T> + 'static) {
+    pub(crate) fn start(&mut self, leader: i32, request: impl Future<Output = T> + 'static) {
         let sender = self.sender.clone();
         let request = async move { drop(sender.send_now((leader, request.await))) };
         self.requests.insert(leader, self.metadata.shard().spawn(request));
     }
 
     /// The oldest result with its leader, or `None` after a short time. The call may be dropped.
-    pub async fn next(&mut self) -> Result<Option<(i32, T)>, Error> {
+    pub(crate) async fn next(&mut self) -> Result<Option<(i32, T)>, Error> {
         if let Some(refresh) = self.refresh.take_if(|it| it.is_finished()) {
             match refresh.await {
                 Err(error) if error.is_disconnect() => {}

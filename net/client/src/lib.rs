@@ -12,7 +12,6 @@ pub mod metadata;
 pub mod produce;
 mod requests;
 mod session;
-#[doc(hidden)]
 pub mod spares;
 
 use std::collections::BTreeMap;
@@ -28,7 +27,6 @@ pub use session::{leaders_of, Session, CONNECT_LIMIT};
 
 /// If a DescribeLogDirs request has this tagged field, which other brokers ignore (KIP-482), the
 /// response has it too: `disk_reserve_bytes` as a big-endian `u64`.
-#[doc(hidden)]
 pub const RESERVE_TAG: i32 = 11_000;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -167,7 +167,6 @@ impl<E: ClusterError> Session<E> {
     }
 
     /// Metadata in which [`crate::spares::Spare::of`] finds the spare replicas.
-    #[doc(hidden)]
     pub async fn metadata_with_spares(
         &self,
         topics: Option<&[String]>,

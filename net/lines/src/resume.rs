@@ -11,7 +11,7 @@ use std::fmt;
 const KEYLESS: &str = "keyless";
 
 /// The partition that a line goes to in every run, or none for a line that may go to any.
-pub type Lane = Option<i32>;
+pub(crate) type Lane = Option<i32>;
 
 /// The lines that are still to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]

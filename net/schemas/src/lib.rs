@@ -23,18 +23,15 @@ mod wire;
 use ring::digest;
 
 use avro::Avro;
-#[doc(hidden)]
 pub use checker::Checker;
 pub use error::{DataError, SchemaError};
 use json::Json;
 use json_schema::JsonSchema;
-#[doc(hidden)]
 pub use json_schema::Workspace;
-pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
+pub use limits::{DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
 use output::Output;
 use protobuf::Protobuf;
 pub use protobuf::{pin_message_indexes, unpinned};
-#[doc(hidden)]
 pub use walk::Budget;
 pub use wire::{frame, unframe, Framed, SchemaId};
 

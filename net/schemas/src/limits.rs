@@ -12,7 +12,7 @@ pub const TOTAL_MAX_BYTES: usize = 4 << 20;
 /// The deepest nesting of types in a schema, and of values in a record.
 pub const DEPTH_MAX: usize = 64;
 /// The longest JSON of a decoded record.
-pub const DECODED_MAX_BYTES: usize = 1 << 20;
+pub(crate) const DECODED_MAX_BYTES: usize = 1 << 20;
 /// The longest qualified name or URL. Each use of a short name copies its namespace.
 pub(crate) const NAME_MAX_BYTES: usize = 512;
 /// The work for one record or one comparison.

@@ -61,7 +61,7 @@ impl Budget {
 
     /// Returns whether the steps were left.
     #[inline]
-    pub fn take(&mut self, steps: usize) -> bool {
+    pub(crate) fn take(&mut self, steps: usize) -> bool {
         if self.left() < self.yield_at {
             self.yield_at = self.left().saturating_sub(SLICE_STEPS);
             std::thread::yield_now();

@@ -58,7 +58,6 @@ impl Marker {
 pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
-    level: Option<i32>,
     records: Vec<u8>,
     scratch: Vec<u8>,
 }
@@ -87,16 +86,11 @@ impl BatchBuilder {
             record_count: 0,
         };
         let (records, scratch) = (Vec::new(), Vec::new());
-        BatchBuilder { header, codec: Codec::None, level: None, records, scratch }
+        BatchBuilder { header, codec: Codec::None, records, scratch }
     }
 
     pub fn codec(mut self, codec: Codec) -> BatchBuilder {
         self.codec = codec;
-        self
-    }
-
-    pub fn level(mut self, level: i32) -> BatchBuilder {
-        self.level = Some(level);
         self
     }
 
@@ -202,7 +196,7 @@ impl BatchBuilder {
         }
         let compressed = match self.codec {
             Codec::None => self.records,
-            codec => compress::compress(codec, self.level, &self.records)?,
+            codec => compress::compress(codec, None, &self.records)?,
         };
         let length = compressed.len() + HEADER_BYTES - LENGTH_PREFIX_BYTES;
         self.header.batch_length =

@@ -25,7 +25,7 @@ impl Codec {
     pub const ALL: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
     /// The codec of these attribute bits. 5 to 7 are undefined.
-    pub const fn from_bits(bits: u8) -> Option<Codec> {
+    pub(crate) const fn from_bits(bits: u8) -> Option<Codec> {
         match bits {
             0 => Some(Codec::None),
             1 => Some(Codec::Gzip),

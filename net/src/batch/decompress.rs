@@ -27,7 +27,7 @@ pub fn decompressed_max_bytes(batch: &Batch) -> usize {
 }
 
 /// A decompression in progress.
-pub struct Decompression<'a> {
+pub(crate) struct Decompression<'a> {
     from: Decoder<'a>,
     left_bytes: usize,
     limit_bytes: usize,
@@ -44,7 +44,7 @@ enum Decoder<'a> {
 
 impl<'a> Decompression<'a> {
     /// Decompresses `input` to at most `limit_bytes`.
-    pub fn new(
+    pub(crate) fn new(
         codec: Codec,
         input: &'a [u8],
         limit_bytes: usize,
@@ -63,7 +63,7 @@ impl<'a> Decompression<'a> {
     }
 
     /// Reads the next bytes. Returns their number, 0 at the end.
-    pub fn read(&mut self, out: &mut [u8]) -> Result<usize, CompressError> {
+    pub(crate) fn read(&mut self, out: &mut [u8]) -> Result<usize, CompressError> {
         if self.left_bytes == 0 {
             return match self.step(&mut [0])? {
                 0 => Ok(0),

@@ -15,12 +15,10 @@ pub mod decompress;
 pub mod legacy;
 mod one_shot;
 pub mod record_scan;
-#[doc(hidden)]
 pub mod record_stream;
 pub mod record_summary;
 pub mod records;
 pub mod rewrite;
-#[doc(hidden)]
 pub mod unpacked;
 
 use bytes::Bytes;
@@ -151,11 +149,6 @@ impl BatchHeader {
     /// The base offset of the batch after this one.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)
-    }
-
-    /// The sequence number of the last record. After 2147483647, sequence numbers continue with 0.
-    pub fn last_sequence(&self) -> i32 {
-        sequence_after(self.base_sequence, self.last_offset_delta)
     }
 
     /// `None` if the codec bits are undefined.

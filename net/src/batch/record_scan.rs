@@ -53,7 +53,6 @@ pub fn scan(
 
 /// Calls `see` with the offset of each record and a hash of its key, until it breaks. The hash is
 /// FNV-1a, and part of a stored format. Fails like [`scan`], but does not check values and headers.
-#[doc(hidden)]
 pub fn scan_keys(
     batch: &Batch,
     limit_bytes: usize,

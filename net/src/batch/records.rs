@@ -154,7 +154,6 @@ impl DecompressedRecords {
         Ok(DecompressedRecords { header: batch.header, records })
     }
 
-    #[doc(hidden)]
     pub fn size_bytes(&self) -> usize {
         self.records.len()
     }

@@ -33,7 +33,6 @@ pub fn with_records<'a>(
 }
 
 /// [`with_records`] for a caller that pauses between records.
-#[doc(hidden)]
 pub struct Rewrite {
     header: BatchHeader,
     newest_ms: i64,

@@ -163,7 +163,7 @@ proptest! {
         }
         let bytes = Bytes::from(bytes);
         for batch in Batches::new(bytes.clone()).flatten() {
-            let _ = (batch.check_crc(), batch.check_fields(), batch.header.last_sequence());
+            let _ = (batch.check_crc(), batch.check_fields());
             let target = Target { codec: Codec::Lz4, level: None, batch_max_bytes: LIMIT };
             let _ = recompress(&batch, target, LIMIT, |_| ());
             let (seen, scanned) = scanned(&batch);
@@ -347,8 +347,6 @@ fn field_checks_of_a_produce() {
 
 #[test]
 fn sequences_wrap_to_zero() {
-    let batch = edited(|header| header.base_sequence = i32::MAX);
-    assert_eq!(batch.header.last_sequence(), 0);
     assert_eq!(sequence_after(5, 3), 8);
     assert_eq!(sequence_after(i32::MAX, 3), 2);
 }

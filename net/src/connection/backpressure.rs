@@ -23,7 +23,6 @@ use crate::pipeline::Entry;
 const SLOW_RESPONSE: Duration = Duration::from_secs(1);
 /// Produce requests linger after this time. By then a stalled partition has refused what it can, and
 /// it refuses new batches before they fill the reserve of prompt producers.
-#[doc(hidden)]
 pub const PRODUCE_LINGERS_AFTER: Duration = Duration::from_millis(3500);
 const LINGER_CHECK: Duration = Duration::from_millis(250);
 /// After this time in the checks of a Produce request, the connection watches for its client to leave.

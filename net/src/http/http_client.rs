@@ -72,7 +72,6 @@ async fn exchange(
 }
 
 /// Sends a request over a connection that the caller has opened.
-#[doc(hidden)]
 pub async fn ask(
     transport: Transport,
     mut request: hyper::Request<Bytes>,

@@ -15,7 +15,7 @@ use crate::tls::Transport;
 const READ_BYTES: usize = 8 * 1024;
 
 /// A transport with hyper's traits. At most one read and one write are in progress.
-pub struct HttpStream {
+pub(crate) struct HttpStream {
     transport: Transport,
     /// Bytes that were read from the stream and that hyper has not taken yet.
     unread: Bytes,
@@ -53,15 +53,15 @@ impl hyper::rt::Read for HttpStream {
 }
 
 /// A write in progress, if there is one.
-pub type Writing = Rc<RefCell<Option<LocalFuture<io::Result<()>>>>>;
+pub(crate) type Writing = Rc<RefCell<Option<LocalFuture<io::Result<()>>>>>;
 
 impl HttpStream {
     /// `first` contains the bytes that were already read from the transport.
-    pub fn new(transport: Transport, first: Bytes) -> HttpStream {
+    pub(crate) fn new(transport: Transport, first: Bytes) -> HttpStream {
         HttpStream { transport, unread: first, reading: None, writing: Writing::default() }
     }
 
-    pub fn writing(&self) -> Writing {
+    pub(crate) fn writing(&self) -> Writing {
         self.writing.clone()
     }
 

@@ -42,7 +42,7 @@ const SHORTAGE_INTERVAL: Duration = Duration::from_millis(250);
 /// Serves HTTP/1.1 until the client closes the connection or is idle for too long, then shuts the
 /// stream down. `first` contains the bytes that were already read from it; it is empty on the admin
 /// port.
-pub async fn serve(
+pub(crate) async fn serve(
     shard: &rt::Shard,
     stream: &rt::Stream,
     first: Bytes,

@@ -174,7 +174,7 @@ pub(super) fn fields(key: ApiKey) -> Option<&'static [Field]> {
 }
 
 /// Fails if a length or a count in a body does not fit into it, or if it has too many elements.
-pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<(), Malformed> {
+pub(crate) fn check(api: &Api, version: i16, body: &[u8]) -> Result<(), Malformed> {
     Walk::over(body, api, version, ELEMENTS_MAX).structure(fields(api.key).ok_or(Malformed)?)
 }
 

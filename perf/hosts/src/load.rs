@@ -22,7 +22,7 @@ const REQUESTS: usize = 61;
 
 /// Producers with `acks=all`, whose requests go to random partitions of one topic.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub(crate) struct Load {
     pub producers: u32,
     pub partitions: u32,
     /// In each request.
@@ -34,13 +34,13 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn batch(&self) -> Bytes {
+    pub(crate) fn batch(&self) -> Bytes {
         let record = |batch: BatchBuilder, _| batch.record(1_000, Some(&[0; 8]), Some(&[0; 248]));
         (0..self.records).fold(BatchBuilder::new(), record).build().expect("it has records").bytes
     }
 
     /// Creates the topic, and produces for ever. `acknowledged` counts the batches.
-    pub async fn run(self, shard: Shard, address: SocketAddr, acknowledged: Rc<Cell<u64>>) {
+    pub(crate) async fn run(self, shard: Shard, address: SocketAddr, acknowledged: Rc<Cell<u64>>) {
         let mut client = connect(&shard, address).await;
         let topic =
             requests::new_topic(TOPIC, self.partitions as i32, 1, &[("retention.ms", "-1")]);

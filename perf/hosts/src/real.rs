@@ -14,7 +14,7 @@ use crate::simulated::budget_bytes;
 /// A new node creates its WAL files in this time.
 const REST: Duration = Duration::from_millis(2_500);
 
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub time: Duration,
     pub batches: u64,
     /// Of the broker's threads, with the kernel's workers for its rings.
@@ -35,7 +35,7 @@ impl Drop for Broker {
 }
 
 /// Runs the load for this many batches to warm up, and measures as many again.
-pub fn run(
+pub(crate) fn run(
     binary: &Path,
     work: &Path,
     shards: u16,

@@ -26,19 +26,19 @@ const BATCH: Duration = Duration::from_nanos(2_300);
 
 /// The size of the WAL, the cache and the request memory. The WAL is far below its default, so that a
 /// short run cannot hide a flush that falls behind. The limit is for the simulator's own memory.
-pub fn budget_bytes(shards: u16) -> u64 {
+pub(crate) fn budget_bytes(shards: u16) -> u64 {
     (u64::from(shards) << 26).min(2 << 30)
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Host {
+pub(crate) struct Host {
     pub shards: u16,
     pub disks: u16,
     pub partitions_per_shard: usize,
 }
 
 /// The difference between the end and the start of the measured period.
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub time: Duration,
     pub batches: u64,
     pub cpu: CpuUse,
@@ -54,7 +54,7 @@ struct Node {
 }
 
 /// Runs the load for this many batches to warm up, and measures as many again.
-pub fn run(host: Host, load: Load, batches: u64) -> Outcome {
+pub(crate) fn run(host: Host, load: Load, batches: u64) -> Outcome {
     let node = Node::start(host, load);
     let totals_after = |batches| {
         let is_done = |_: &World| node.acknowledged.get() >= batches;

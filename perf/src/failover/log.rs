@@ -16,7 +16,7 @@ const FETCH_BYTES_MAX: i32 = 8 << 20;
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// An error unless the partition holds exactly the numbers below `records`, each once and in order.
-pub fn check(shared: &Shared, partition: usize, records: u64) -> Result<(), PerfError> {
+pub(crate) fn check(shared: &Shared, partition: usize, records: u64) -> Result<(), PerfError> {
     let deadline = Instant::now() + SILENCE_MAX;
     let (mut offset, mut expected) = (0, 0);
     loop {

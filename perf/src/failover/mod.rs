@@ -23,7 +23,7 @@ use routes::Routes;
 use writer::{Writer, Written};
 
 /// The longest that a partition may acknowledge nothing.
-pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// What the producers share.
 struct Shared {
@@ -40,14 +40,14 @@ struct Shared {
 }
 
 /// The producers of a topic, running.
-pub struct Stream {
+pub(crate) struct Stream {
     shared: Arc<Shared>,
     writers: Vec<JoinHandle<Result<Written, PerfError>>>,
 }
 
 impl Stream {
     /// Begins to write into a topic that exists.
-    pub fn start(
+    pub(crate) fn start(
         brokers: Vec<String>,
         topic: &str,
         partitions: usize,
@@ -74,17 +74,17 @@ impl Stream {
         Ok(Stream { shared, writers })
     }
 
-    pub fn now_ns(&self) -> u64 {
+    pub(crate) fn now_ns(&self) -> u64 {
         self.shared.clock.now_ns()
     }
 
     /// Waits until every partition has acknowledged a record that was sent from now on.
-    pub fn wait_for_all(&self) -> Result<(), PerfError> {
+    pub(crate) fn wait_for_all(&self) -> Result<(), PerfError> {
         self.wait_until_now(&self.shared.reached_ns)
     }
 
     /// Waits until every record is acknowledged that is due by now.
-    pub fn wait_for_backlog(&self) -> Result<(), PerfError> {
+    pub(crate) fn wait_for_backlog(&self) -> Result<(), PerfError> {
         self.wait_until_now(&self.shared.next_due_ns)
     }
 
@@ -104,7 +104,7 @@ impl Stream {
     }
 
     /// Ends the producers when all that they have sent is acknowledged, and reads the partitions.
-    pub fn finish(mut self) -> Result<Acknowledged, PerfError> {
+    pub(crate) fn finish(mut self) -> Result<Acknowledged, PerfError> {
         self.shared.stop.store(true, Ordering::Release);
         let mut written = Vec::new();
         for writer in self.writers.drain(..) {
@@ -124,17 +124,17 @@ impl Drop for Stream {
 }
 
 /// What all producers saw.
-pub struct Acknowledged {
+pub(crate) struct Acknowledged {
     written: Vec<Written>,
 }
 
 impl Acknowledged {
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.written.iter().map(|written| written.records).sum()
     }
 
     /// The longest time in which a partition acknowledged nothing, of those that ended in a span.
-    pub fn silence(&self, from_ns: u64, until_ns: u64) -> Duration {
+    pub(crate) fn silence(&self, from_ns: u64, until_ns: u64) -> Duration {
         let silences = self.written.iter().flat_map(|written| {
             let times = written.acknowledged_ns.windows(2).map(|pair| (pair[0], pair[1]));
             times.filter(|(_, next)| *next > from_ns && *next <= until_ns)
@@ -143,7 +143,7 @@ impl Acknowledged {
     }
 
     /// The 99th percentile of the time from due to acknowledged, of the records that were due in a span.
-    pub fn p99(&self, from_ns: u64, until_ns: u64) -> Duration {
+    pub(crate) fn p99(&self, from_ns: u64, until_ns: u64) -> Duration {
         let all = self.written.iter().flat_map(|written| &written.waits_ns);
         let within = all.filter(|(due_ns, _)| (from_ns..until_ns).contains(due_ns));
         let mut waits_ns: Vec<u64> = within.map(|(due, end)| end.saturating_sub(*due)).collect();

@@ -11,7 +11,7 @@ use crate::load::leaders::Leaders;
 /// A broker that accepts a connection and says nothing must not hold everybody up.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-pub struct Routes {
+pub(crate) struct Routes {
     brokers: Vec<String>,
     topics: [String; 1],
     partitions: usize,
@@ -27,12 +27,12 @@ struct Known {
 }
 
 impl Routes {
-    pub fn new(brokers: Vec<String>, topic: &str, partitions: usize) -> Routes {
+    pub(crate) fn new(brokers: Vec<String>, topic: &str, partitions: usize) -> Routes {
         Routes { brokers, topics: [topic.to_owned()], partitions, known: Mutex::default() }
     }
 
     /// The address of a partition's leader, as a broker told it after that time.
-    pub fn leader(&self, partition: usize, since_ns: u64, clock: &Clock) -> Option<String> {
+    pub(crate) fn leader(&self, partition: usize, since_ns: u64, clock: &Clock) -> Option<String> {
         let mut known = self.known.lock().expect("no holder panics");
         if known.leaders.is_none() || known.asked_ns < since_ns {
             let broker = &self.brokers[known.questions % self.brokers.len()];

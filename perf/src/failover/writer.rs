@@ -23,7 +23,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(35);
 
 /// What one producer saw.
 #[derive(Default)]
-pub struct Written {
+pub(crate) struct Written {
     /// Numbers 0 to this one were acknowledged.
     pub records: u64,
     /// When each batch was.
@@ -32,7 +32,7 @@ pub struct Written {
     pub waits_ns: Vec<(u64, u64)>,
 }
 
-pub struct Writer {
+pub(crate) struct Writer {
     shared: Arc<Shared>,
     partition: usize,
     producer: (i64, i16),
@@ -44,13 +44,13 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(shared: Arc<Shared>, partition: usize, producer: (i64, i16)) -> Writer {
+    pub(crate) fn new(shared: Arc<Shared>, partition: usize, producer: (i64, i16)) -> Writer {
         let written = Written::default();
         Writer { shared, partition, producer, connection: None, failed_ns: 0, written }
     }
 
     /// Writes what is due until it is told to stop.
-    pub fn run(mut self) -> Result<Written, PerfError> {
+    pub(crate) fn run(mut self) -> Result<Written, PerfError> {
         let shared = self.shared.clone();
         let partitions = shared.reached_ns.len();
         let schedule = Schedule::share(0, shared.rate, None, self.partition, partitions);

@@ -14,7 +14,7 @@ use crate::error::PerfError;
 const PRODUCER_BUFFER_BYTES: usize = 4 << 10;
 const CONSUMER_BUFFER_BYTES: usize = 4 << 20;
 
-pub struct Link {
+pub(crate) struct Link {
     pub stream: TcpStream,
     /// The one that is sent next.
     request: Bytes,
@@ -36,7 +36,11 @@ struct Position {
 }
 
 impl Link {
-    pub fn producer(broker: &str, request: Bytes, in_flight_max: usize) -> Result<Link, PerfError> {
+    pub(crate) fn producer(
+        broker: &str,
+        request: Bytes,
+        in_flight_max: usize,
+    ) -> Result<Link, PerfError> {
         let stream = connect(broker)?;
         stream.set_nonblocking(true).map_err(PerfError::io(broker))?;
         Ok(Link {
@@ -51,14 +55,14 @@ impl Link {
         })
     }
 
-    pub fn consumer(broker: &str, topic: &str, partition: usize) -> Result<Link, PerfError> {
+    pub(crate) fn consumer(broker: &str, topic: &str, partition: usize) -> Result<Link, PerfError> {
         let link = Link::producer(broker, requests::fetch(topic, partition, 0)?, 1)?;
         let position = Some(Position { topic: topic.to_owned(), partition, offset: 0 });
         Ok(Link { position, received: vec![0; CONSUMER_BUFFER_BYTES], ..link })
     }
 
     /// Begins as many requests as may be in flight, and sends until the socket is full.
-    pub fn send(&mut self) -> Result<(), PerfError> {
+    pub(crate) fn send(&mut self) -> Result<(), PerfError> {
         let (length, free) = (self.request.len(), self.in_flight_max - self.in_flight.len());
         self.in_flight.resize(self.in_flight_max, Instant::now());
         self.unsent_bytes += free * length;
@@ -75,7 +79,7 @@ impl Link {
     }
 
     /// Takes all responses that have arrived.
-    pub fn receive(&mut self, period: &mut Period) -> Result<(), PerfError> {
+    pub(crate) fn receive(&mut self, period: &mut Period) -> Result<(), PerfError> {
         loop {
             let room = &mut self.received[self.received_bytes..];
             self.received_bytes += match self.stream.read(room) {

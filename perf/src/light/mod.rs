@@ -17,7 +17,7 @@ use rustix::time::{clock_gettime, ClockId};
 
 use crate::error::PerfError;
 use link::Link;
-pub use requests::frame;
+pub(crate) use requests::frame;
 
 /// The load ends if no response arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ const WAIT_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 
 /// What is sent.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub partitions: usize,
     /// Producer `n` writes to partition `n` modulo their number, with `acks=all`.
     pub producers: usize,
@@ -38,7 +38,7 @@ pub struct Shape {
 }
 
 /// What happened in a period.
-pub struct Period {
+pub(crate) struct Period {
     pub took: Duration,
     pub client_cpu: Duration,
     /// Acknowledged Produce requests, and their latencies.
@@ -46,14 +46,14 @@ pub struct Period {
     pub consumed_records: u64,
 }
 
-pub struct Load {
+pub(crate) struct Load {
     links: Vec<Link>,
     poller: OwnedFd,
 }
 
 impl Load {
     /// The topic must exist and be empty, and this broker must lead all its partitions.
-    pub fn open(broker: &str, topic: &str, shape: Shape) -> Result<Load, PerfError> {
+    pub(crate) fn open(broker: &str, topic: &str, shape: Shape) -> Result<Load, PerfError> {
         let (batch, mut links) = (requests::batch(&shape)?, Vec::new());
         for producer in 0..shape.producers {
             let request = requests::produce(topic, producer % shape.partitions, &batch)?;
@@ -72,7 +72,7 @@ impl Load {
     }
 
     /// Runs the load for this long. The requests in flight count in the next period.
-    pub fn run_for(&mut self, time: Duration) -> Result<Period, PerfError> {
+    pub(crate) fn run_for(&mut self, time: Duration) -> Result<Period, PerfError> {
         let (began, cpu_before) = (Instant::now(), thread_cpu());
         let mut period = Period {
             took: Duration::ZERO,
@@ -102,7 +102,7 @@ impl Load {
     }
 }
 
-pub fn thread_cpu() -> Duration {
+pub(crate) fn thread_cpu() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().expect("a time that is not negative")
 }
 

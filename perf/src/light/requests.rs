@@ -23,7 +23,7 @@ const FETCH_NAME_AT: usize = 12;
 const RECORDS_AFTER_ERROR: usize = 26;
 
 /// The values are lines of JSON with random numbers, which lz4 and zstd shrink about as much as real events.
-pub fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
+pub(crate) fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
     let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
     let (mut batch, mut random) = (BatchBuilder::new().codec(shape.codec), 1_u64);
     for _ in 0..shape.records {
@@ -38,27 +38,27 @@ pub fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
     Ok(batch.build().map_err(|error| PerfError::Codec(error.to_string()))?.bytes)
 }
 
-pub fn produce(topic: &str, partition: usize, batch: &Bytes) -> Result<Bytes, PerfError> {
+pub(crate) fn produce(topic: &str, partition: usize, batch: &Bytes) -> Result<Bytes, PerfError> {
     frame(&requests::produce(topic, partition as i32, batch.clone(), 60_000), PRODUCE_VERSION)
 }
 
-pub fn fetch(topic: &str, partition: usize, offset: i64) -> Result<Bytes, PerfError> {
+pub(crate) fn fetch(topic: &str, partition: usize, offset: i64) -> Result<Bytes, PerfError> {
     let request = requests::fetch(topic, partition as i32, offset, FETCH_BYTES);
     let request = request.with_max_wait_ms(500).with_min_bytes(1).with_max_bytes(FETCH_BYTES);
     frame(&request, FETCH_VERSION)
 }
 
-pub fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
+pub(crate) fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
     encode_frame(&StrBytes::from_static_str("light"), 0, request, version)
         .map_err(|error| PerfError::Codec(error.to_string()))
 }
 
-pub fn check_acknowledgement(response: &[u8]) -> Result<(), PerfError> {
+pub(crate) fn check_acknowledgement(response: &[u8]) -> Result<(), PerfError> {
     from_error_code(response, PRODUCE_NAME_AT).map(drop)
 }
 
 /// The offset after the whole batches of a response, if it has any.
-pub fn fetched_to(response: &[u8]) -> Result<Option<i64>, PerfError> {
+pub(crate) fn fetched_to(response: &[u8]) -> Result<Option<i64>, PerfError> {
     let mut records =
         from_error_code(response, FETCH_NAME_AT)?.get(RECORDS_AFTER_ERROR..).unwrap_or_default();
     let mut end = None;

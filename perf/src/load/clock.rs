@@ -8,34 +8,34 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Clone, Copy)]
-pub struct Clock {
+pub(crate) struct Clock {
     zero: Instant,
 }
 
 impl Clock {
-    pub fn start() -> Clock {
+    pub(crate) fn start() -> Clock {
         Clock { zero: Instant::now() }
     }
 
-    pub fn now_ns(&self) -> u64 {
+    pub(crate) fn now_ns(&self) -> u64 {
         self.zero.elapsed().as_nanos() as u64
     }
 
     /// Sleeps until then, as exactly as the kernel can.
-    pub fn sleep_until(&self, time_ns: u64) {
+    pub(crate) fn sleep_until(&self, time_ns: u64) {
         thread::sleep(Duration::from_nanos(time_ns.saturating_sub(self.now_ns())));
     }
 }
 
 /// Asks the kernel to wake this thread's sleeps on time, and not within the usual 50 us.
-pub fn wake_on_time() {
+pub(crate) fn wake_on_time() {
     // Where it is refused the sleeps are late by some microseconds, and the histogram shows it.
     let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
 }
 
 /// When the records of one producer are due: at even distances, or at once.
 #[derive(Debug, Clone, Copy)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     start_ns: u64,
     /// Between two records; 0: as fast as they go.
     interval_ns: f64,
@@ -45,7 +45,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// The part of producer `nth` of `producers` in a total rate, offset so that theirs interleave.
-    pub fn share(
+    pub(crate) fn share(
         start_ns: u64,
         rate: f64,
         records: Option<u64>,
@@ -61,12 +61,12 @@ impl Schedule {
     }
 
     /// When a record is due.
-    pub fn due_ns(&self, record: u64) -> u64 {
+    pub(crate) fn due_ns(&self, record: u64) -> u64 {
         self.start_ns + (self.interval_ns * record as f64) as u64
     }
 
     /// How many records are due by then.
-    pub fn count_due(&self, now_ns: u64) -> u64 {
+    pub(crate) fn count_due(&self, now_ns: u64) -> u64 {
         let Some(elapsed) = now_ns.checked_sub(self.start_ns) else { return 0 };
         if self.interval_ns == 0.0 {
             return self.records;
@@ -75,12 +75,12 @@ impl Schedule {
         due.min(self.records)
     }
 
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.records
     }
 
     /// Whether records have due times, from which latency is counted.
-    pub fn is_paced(&self) -> bool {
+    pub(crate) fn is_paced(&self) -> bool {
         self.interval_ns > 0.0
     }
 }

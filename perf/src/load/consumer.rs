@@ -19,11 +19,11 @@ use crate::error::{accepted, PerfError};
 
 /// The newest version that names topics.
 const FETCH_VERSION: i16 = 12;
-pub const MALFORMED: PerfError = PerfError::Malformed("Fetch");
+pub(crate) const MALFORMED: PerfError = PerfError::Malformed("Fetch");
 
 /// What all consumers have in common.
 #[derive(Clone, Copy)]
-pub struct Plan<'a> {
+pub(crate) struct Plan<'a> {
     pub options: &'a Options,
     pub topics: &'a [String],
     pub clock: Clock,
@@ -36,7 +36,7 @@ pub struct Plan<'a> {
 }
 
 /// What one consumer saw.
-pub struct Consumed {
+pub(crate) struct Consumed {
     /// Microseconds from due to read, of records due in the measured time.
     pub latency_us: Histogram<u64>,
     /// Within the measured time.
@@ -50,7 +50,7 @@ pub struct Consumed {
 }
 
 impl Consumed {
-    pub fn nothing() -> Consumed {
+    pub(crate) fn nothing() -> Consumed {
         Consumed {
             latency_us: histogram(),
             records: 0,
@@ -62,7 +62,7 @@ impl Consumed {
         }
     }
 
-    pub fn add(&mut self, other: &Consumed) {
+    pub(crate) fn add(&mut self, other: &Consumed) {
         self.latency_us.add(&other.latency_us).expect("the same bounds");
         self.records += other.records;
         self.bytes += other.bytes;
@@ -92,7 +92,7 @@ struct Position {
 }
 
 /// A consumer with its positions, ready to run.
-pub struct Consumer<'a> {
+pub(crate) struct Consumer<'a> {
     plan: &'a Plan<'a>,
     connection: Connection,
     positions: Vec<Position>,
@@ -101,7 +101,7 @@ pub struct Consumer<'a> {
 
 impl<'a> Consumer<'a> {
     /// Takes every partition whose number in the row of all is `nth` modulo the consumers.
-    pub fn open(plan: &'a Plan<'a>, nth: usize) -> Result<Consumer<'a>, PerfError> {
+    pub(crate) fn open(plan: &'a Plan<'a>, nth: usize) -> Result<Consumer<'a>, PerfError> {
         let options = plan.options;
         let mut connection = Connection::open(&options.broker)?;
         let mut positions = Vec::new();
@@ -122,7 +122,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Reads until the load is over, or, without producers, until the end is reached.
-    pub fn run(mut self) -> Result<Consumed, PerfError> {
+    pub(crate) fn run(mut self) -> Result<Consumed, PerfError> {
         // A stopped load may still have records on their way: one empty fetch ends it.
         loop {
             let stopping = self.plan.stop.load(Ordering::Acquire);
@@ -255,12 +255,12 @@ impl Arrival<'_> {
     }
 }
 
-pub fn count(reader: &mut Reader<'_>) -> Result<usize, PerfError> {
+pub(crate) fn count(reader: &mut Reader<'_>) -> Result<usize, PerfError> {
     Ok(reader.length(LengthWidth::Compact).map_err(|_| MALFORMED)?.unwrap_or_default())
 }
 
 /// Number, error code and records of one partition of an answer.
-pub fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malformed> {
+pub(crate) fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malformed> {
     let (index, code) = (reader.i32()?, reader.i16()?);
     reader.skip(3 * 8)?; // high watermark, last stable offset, log start
     for _ in 0..reader.length(LengthWidth::Compact)?.unwrap_or_default() {

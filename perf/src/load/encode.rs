@@ -11,15 +11,15 @@ use net::batch::{checksum, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use super::options::RECORD_BYTES_MIN;
 
 /// The newest version that names topics.
-pub const PRODUCE_VERSION: i16 = 12;
+pub(crate) const PRODUCE_VERSION: i16 = 12;
 const PRODUCE_KEY: i16 = 0;
 const CLIENT_ID: &[u8] = b"loadgen";
-pub const KEY_BYTES: usize = 8;
+pub(crate) const KEY_BYTES: usize = 8;
 const FILLER_BYTES: usize = 1 << 16;
 const CRC_AT: Range<usize> = 17..21;
 
 /// What is the same in all requests of a producer.
-pub struct Encoder {
+pub(crate) struct Encoder {
     pub acks: i16,
     pub record_bytes: usize,
     /// 0: no keys.
@@ -32,7 +32,7 @@ pub struct Encoder {
 }
 
 /// The records of one partition in a request.
-pub struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     pub topic: usize,
     pub partition: i32,
     pub base_sequence: i32,
@@ -40,7 +40,7 @@ pub struct Batch<'a> {
 }
 
 impl Encoder {
-    pub fn new(acks: i16, record_bytes: usize, keys: u64) -> Encoder {
+    pub(crate) fn new(acks: i16, record_bytes: usize, keys: u64) -> Encoder {
         let mut state = 0;
         let filler = std::iter::repeat_with(|| mixed(&mut state).to_le_bytes())
             .take((FILLER_BYTES + record_bytes).div_ceil(8))
@@ -50,26 +50,26 @@ impl Encoder {
     }
 
     /// The key of a record, which also chooses its partition.
-    pub fn key(&self, record: u64) -> u64 {
+    pub(crate) fn key(&self, record: u64) -> u64 {
         let mut state = record;
         mixed(&mut state) % self.keys.max(1)
     }
 
     /// How many records of this load fill a batch of so many bytes; at least one.
-    pub fn records_in(&self, batch_bytes: usize) -> usize {
+    pub(crate) fn records_in(&self, batch_bytes: usize) -> usize {
         // The largest offset delta that such a batch can have decides the length of a record.
         let record = self.record_size(batch_bytes / self.record_bytes.max(1));
         (batch_bytes.saturating_sub(HEADER_BYTES) / record).max(1)
     }
 
     /// The bytes of a batch with so many records.
-    pub fn batch_size(&self, records: usize) -> usize {
+    pub(crate) fn batch_size(&self, records: usize) -> usize {
         HEADER_BYTES + (0..records).map(|delta| self.record_size(delta)).sum::<usize>()
     }
 
     /// Writes a whole frame in place of what `out` holds. Batches of one topic stand together;
     /// `due_ns` says when a record was due.
-    pub fn request(
+    pub(crate) fn request(
         &self,
         out: &mut Vec<u8>,
         correlation_id: i32,
@@ -175,7 +175,7 @@ impl Encoder {
 }
 
 /// A step of splitmix64: well spread numbers from a counter.
-pub fn mixed(state: &mut u64) -> u64 {
+pub(crate) fn mixed(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -11,7 +11,7 @@ const METADATA_VERSION: i16 = 9;
 
 /// What a broker says of some topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leaders {
+pub(crate) struct Leaders {
     /// The addresses of all brokers that it knows, by node id.
     pub brokers: BTreeMap<i32, String>,
     /// By the number of the partition.
@@ -28,7 +28,7 @@ struct Partition {
 
 impl Leaders {
     /// Asks for topics with so many partitions each.
-    pub fn ask(
+    pub(crate) fn ask(
         connection: &mut Connection,
         topics: &[String],
         partitions: usize,
@@ -64,33 +64,33 @@ impl Leaders {
     }
 
     /// Whether every partition has a leader whose address is known.
-    pub fn are_complete(&self) -> bool {
+    pub(crate) fn are_complete(&self) -> bool {
         (0..self.partitions.len()).all(|number| self.address(number).is_some())
     }
 
     /// Whether besides all replicas are in sync.
-    pub fn are_whole(&self) -> bool {
+    pub(crate) fn are_whole(&self) -> bool {
         self.are_complete() && self.partitions.iter().all(|partition| partition.all_in_sync)
     }
 
     /// Whether this node leads every partition.
-    pub fn are_led_by(&self, node: i32) -> bool {
+    pub(crate) fn are_led_by(&self, node: i32) -> bool {
         self.partitions.iter().all(|partition| partition.leader == Some(node))
     }
 
     /// Whether every partition has a leader, and this node is in sync in none.
-    pub fn all_lack(&self, node: i32) -> bool {
+    pub(crate) fn all_lack(&self, node: i32) -> bool {
         self.are_complete() && self.partitions.iter().all(|it| !it.in_sync.contains(&node))
     }
 
     /// Where the leader of a partition is.
-    pub fn address(&self, number: usize) -> Option<&str> {
+    pub(crate) fn address(&self, number: usize) -> Option<&str> {
         let leader = self.partitions.get(number)?.leader?;
         self.brokers.get(&leader).map(String::as_str)
     }
 
     /// Every leader with the partitions that it leads.
-    pub fn by_address(&self) -> Vec<(&str, Vec<usize>)> {
+    pub(crate) fn by_address(&self) -> Vec<(&str, Vec<usize>)> {
         let mut found: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         for (number, partition) in self.partitions.iter().enumerate() {
             if let Some(leader) = partition.leader {
@@ -102,7 +102,7 @@ impl Leaders {
     }
 
     /// The node that leads most partitions.
-    pub fn busiest(&self) -> Option<i32> {
+    pub(crate) fn busiest(&self) -> Option<i32> {
         let leads =
             |node: &i32| self.partitions.iter().filter(|it| it.leader == Some(*node)).count();
         self.brokers.keys().copied().max_by_key(leads)

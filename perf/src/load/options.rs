@@ -7,7 +7,7 @@ use clap::{value_parser, Arg, ArgMatches, Command};
 use crate::error::PerfError;
 
 /// A record's value starts with the time it was meant to be sent.
-pub const RECORD_BYTES_MIN: usize = 8;
+pub(crate) const RECORD_BYTES_MIN: usize = 8;
 
 /// What load to make. Rates and counts are totals over all producers.
 #[derive(Debug, Clone)]
@@ -204,7 +204,7 @@ impl Options {
     }
 
     /// The names of all topics.
-    pub fn topic_names(&self) -> Vec<String> {
+    pub(crate) fn topic_names(&self) -> Vec<String> {
         match self.topics {
             1 => vec![self.topic.clone()],
             many => (1..=many).map(|nth| format!("{}-{nth}", self.topic)).collect(),

@@ -35,7 +35,7 @@ const LATE_LIMIT: Duration = Duration::from_millis(500);
 
 /// What all producers have in common.
 #[derive(Clone, Copy)]
-pub struct Plan<'a> {
+pub(crate) struct Plan<'a> {
     pub options: &'a Options,
     pub topics: &'a [String],
     pub clock: Clock,
@@ -46,7 +46,7 @@ pub struct Plan<'a> {
 }
 
 /// What one producer saw.
-pub struct Produced {
+pub(crate) struct Produced {
     /// Microseconds from due to acknowledged, of records due in the measured time.
     pub latency_us: Histogram<u64>,
     /// Acknowledged within the measured time.
@@ -61,7 +61,7 @@ pub struct Produced {
 }
 
 impl Produced {
-    pub fn nothing() -> Produced {
+    pub(crate) fn nothing() -> Produced {
         Produced {
             latency_us: histogram(),
             records: 0,
@@ -73,7 +73,7 @@ impl Produced {
         }
     }
 
-    pub fn add(&mut self, other: &Produced) {
+    pub(crate) fn add(&mut self, other: &Produced) {
         self.latency_us.add(&other.latency_us).expect("the same bounds");
         self.records += other.records;
         self.records_total += other.records_total;
@@ -116,7 +116,7 @@ impl Produced {
 
 /// Runs one connection of producer `nth` to its end: to a leader, for the partitions that it leads,
 /// which are numbered over all topics.
-pub fn run(
+pub(crate) fn run(
     plan: &Plan<'_>,
     schedule: Schedule,
     nth: usize,
@@ -172,7 +172,7 @@ fn receive(
 }
 
 /// The first error code in a Produce response without its correlation id, or 0.
-pub fn first_error(body: &[u8]) -> Result<i16, PerfError> {
+pub(crate) fn first_error(body: &[u8]) -> Result<i16, PerfError> {
     // The header of a flexible answer ends with tagged fields, of which there are none.
     let mut body = Bytes::copy_from_slice(body.get(1..).ok_or(PerfError::Malformed("Produce"))?);
     let answer = ProduceResponse::decode(&mut body, PRODUCE_VERSION)

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 use net::ErrorCode;
 use uuid::Uuid;
 
@@ -28,25 +28,25 @@ const LEADERS_LIMIT: Duration = Duration::from_secs(180);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// A code that Kafka 4.1 does not know is as good as this one.
-pub fn code_of(code: i16) -> ErrorCode {
+pub(crate) fn code_of(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 /// Special timestamps of ListOffsets.
 #[derive(Debug, Clone, Copy)]
-pub enum End {
+pub(crate) enum End {
     Latest = -1,
     Earliest = -2,
 }
 
 /// Creates the topics of the load, where they are missing, and waits for their leaders.
-pub fn prepare(options: &Options) -> Result<Leaders, PerfError> {
+pub(crate) fn prepare(options: &Options) -> Result<Leaders, PerfError> {
     let (names, configs) = (options.topic_names(), &options.configs);
     create(&options.broker, &names, options.partitions, options.replicas, configs)
 }
 
 /// Creates topics, where they are missing, and waits for their leaders.
-pub fn create(
+pub(crate) fn create(
     broker: &str,
     names: &[String],
     partitions: usize,
@@ -78,7 +78,7 @@ pub fn create(
 }
 
 /// Deletes all topics but the internal ones.
-pub fn delete_all(broker: &str) -> Result<(), PerfError> {
+pub(crate) fn delete_all(broker: &str) -> Result<(), PerfError> {
     let mut connection = Connection::open(broker)?;
     let all = connection.call(&MetadataRequest::default().with_topics(None), METADATA_VERSION)?;
     let names = all.topics.into_iter().filter(|it| !it.is_internal).filter_map(|it| it.name);
@@ -110,7 +110,7 @@ fn wait_for_leaders(
 }
 
 /// The first or next offset of each partition of a topic that one broker leads.
-pub fn offsets(
+pub(crate) fn offsets(
     connection: &mut Connection,
     topic: &str,
     partitions: usize,
@@ -122,7 +122,7 @@ pub fn offsets(
 
 /// The first or next offset of some partitions of a topic, in the order of the numbers. A leader that metadata names may not have
 /// taken its partition over yet, as Kafka's right after a topic was created: it is asked again.
-pub fn offsets_of(
+pub(crate) fn offsets_of(
     connection: &mut Connection,
     topic: &str,
     partitions: &[i32],
@@ -172,7 +172,7 @@ fn offsets_now(
 }
 
 /// A producer id of one's own, with its epoch.
-pub fn producer_id(connection: &mut Connection) -> Result<(i64, i16), PerfError> {
+pub(crate) fn producer_id(connection: &mut Connection) -> Result<(i64, i16), PerfError> {
     let request = requests::init_producer(None, 60_000);
     when_ready(|| {
         let answer = connection.call(&request, INIT_PRODUCER_ID_VERSION)?;
@@ -186,7 +186,8 @@ pub(super) fn topic_id(connection: &mut Connection, topic: &str) -> Result<Uuid,
     Ok(response.topics.first().ok_or(PerfError::Malformed("Metadata"))?.topic_id)
 }
 
-pub fn topic_name(name: &str) -> TopicName {
+#[cfg(test)]
+fn topic_name(name: &str) -> TopicName {
     requests::text(name)
 }
 

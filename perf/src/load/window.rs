@@ -9,14 +9,14 @@ use std::time::Duration;
 
 /// A request on its way: a run of the producer's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sent {
+pub(crate) struct Sent {
     pub correlation_id: i32,
     pub first: u64,
     pub count: u64,
     pub sent_ns: u64,
 }
 
-pub struct Window {
+pub(crate) struct Window {
     room: usize,
     state: Mutex<State>,
     changed: Condvar,
@@ -29,36 +29,36 @@ struct State {
 }
 
 impl Window {
-    pub fn new(room: usize) -> Window {
+    pub(crate) fn new(room: usize) -> Window {
         Window { room, state: Mutex::default(), changed: Condvar::new() }
     }
 
     /// Waits until one more request may be sent; false when the connection is done for.
-    pub fn wait_for_room(&self) -> bool {
+    pub(crate) fn wait_for_room(&self) -> bool {
         let full = |state: &mut State| state.waiting.len() >= self.room && !state.broken;
         let state = self.changed.wait_while(self.lock(), full);
         !state.expect("no holder panics").broken
     }
 
-    pub fn push(&self, sent: Sent) {
+    pub(crate) fn push(&self, sent: Sent) {
         self.lock().waiting.push_back(sent);
     }
 
     /// The request that an answer belongs to.
-    pub fn pop(&self) -> Option<Sent> {
+    pub(crate) fn pop(&self) -> Option<Sent> {
         let sent = self.lock().waiting.pop_front();
         self.changed.notify_all();
         sent
     }
 
     /// Lets the sender stop waiting: no answer will come any more.
-    pub fn break_off(&self) {
+    pub(crate) fn break_off(&self) {
         self.lock().broken = true;
         self.changed.notify_all();
     }
 
     /// Waits until everything is answered; false when that does not happen.
-    pub fn wait_until_empty(&self, limit: Duration) -> bool {
+    pub(crate) fn wait_until_empty(&self, limit: Duration) -> bool {
         let busy = |state: &mut State| !state.waiting.is_empty() && !state.broken;
         let (state, _) =
             self.changed.wait_timeout_while(self.lock(), limit, busy).expect("no holder panics");

@@ -49,7 +49,7 @@ const SERVED: [ApiKey; 9] = [
 ];
 
 /// Appends the body of the answer to `body`, a request without its header.
-pub fn encode(
+pub(crate) fn encode(
     key: ApiKey,
     version: i16,
     mut body: Bytes,
@@ -82,7 +82,7 @@ pub fn encode(
 }
 
 /// The answer to ApiVersions in a version from the future, in version 0 (KIP-511).
-pub fn unknown_api_versions(correlation_id: i32, out: &mut BytesMut) -> io::Result<()> {
+pub(crate) fn unknown_api_versions(correlation_id: i32, out: &mut BytesMut) -> io::Result<()> {
     let mut body = BytesMut::new();
     api_versions(ErrorCode::UnsupportedVersion).encode(&mut body, 0).map_err(invalid)?;
     out.extend_from_slice(&(body.len() as i32 + 4).to_be_bytes());

@@ -19,7 +19,7 @@ const FILE_BYTES: u64 = 64 << 20;
 const ENOUGH_BYTES: usize = 4 << 20;
 
 /// The log of one connection.
-pub struct Log {
+pub(crate) struct Log {
     file: File,
     position: u64,
     /// Of zeroes where nothing was gathered; direct writes begin on a block boundary in it.
@@ -29,7 +29,7 @@ pub struct Log {
 
 impl Log {
     /// A file of its own at `path`, written once.
-    pub fn create(path: &Path) -> io::Result<Log> {
+    pub(crate) fn create(path: &Path) -> io::Result<Log> {
         fs::write(path, vec![0; FILE_BYTES as usize])?;
         let flags = (OFlags::DIRECT | OFlags::DSYNC).bits() as i32;
         let file = File::options().write(true).custom_flags(flags).open(path)?;
@@ -38,7 +38,7 @@ impl Log {
     }
 
     /// Takes a frame into the next write.
-    pub fn gather(&mut self, frame: &[u8]) {
+    pub(crate) fn gather(&mut self, frame: &[u8]) {
         let end = self.gathered + frame.len();
         let needed = end.next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
         if self.buffer.len() < needed {
@@ -54,12 +54,12 @@ impl Log {
     }
 
     /// Whether the next write has its size.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.gathered >= ENOUGH_BYTES
     }
 
     /// What was gathered is durable when this returns.
-    pub fn write(&mut self) -> io::Result<()> {
+    pub(crate) fn write(&mut self) -> io::Result<()> {
         if self.gathered == 0 {
             return Ok(());
         }

@@ -15,7 +15,7 @@ const FLEXIBLE_FROM: i16 = 9;
 const TOPIC_IDS_FROM: i16 = 13;
 
 /// Appends the body of the answer; false when the producer wants none (acks=0).
-pub fn answer(frame: &[u8], version: i16, out: &mut BytesMut) -> Result<bool, Malformed> {
+pub(crate) fn answer(frame: &[u8], version: i16, out: &mut BytesMut) -> Result<bool, Malformed> {
     let flexible = version >= FLEXIBLE_FROM;
     let (text, count) = match flexible {
         true => (LengthWidth::Compact, LengthWidth::Compact),

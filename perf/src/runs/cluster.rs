@@ -14,7 +14,7 @@ use crate::error::PerfError;
 use crate::load::leaders::Leaders;
 use crate::process::Usage;
 
-pub const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// In which a cluster must have done what it does by itself.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -25,12 +25,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts three brokers with empty data folders, and waits until they are one cluster at rest.
-    pub fn settled(turn: &Turn<'_>, extra: &[&str]) -> Result<Cluster, PerfError> {
+    pub(crate) fn settled(turn: &Turn<'_>, extra: &[&str]) -> Result<Cluster, PerfError> {
         Cluster::settled_with(turn.subject, [turn.tools; NODES], extra)
     }
 
     /// The same with other tools for each node.
-    pub fn settled_with(
+    pub(crate) fn settled_with(
         subject: Subject,
         tools: [&Tools; NODES],
         extra: &[&str],
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     /// Starts three brokers with empty data folders, and returns at once.
-    pub fn begun(
+    pub(crate) fn begun(
         subject: Subject,
         tools: [&Tools; NODES],
         extra: &[&str],
@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// The same in these places.
-    pub fn begun_at(
+    pub(crate) fn begun_at(
         seats: Vec<Seat>,
         subject: Subject,
         tools: [&Tools; NODES],
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// Waits until brokers that have begun are one cluster at rest.
-    pub fn settle(mut self) -> Result<Cluster, PerfError> {
+    pub(crate) fn settle(mut self) -> Result<Cluster, PerfError> {
         for node in &mut self.nodes {
             node.wait_until_ready()?;
         }
@@ -70,13 +70,17 @@ impl Cluster {
     }
 
     /// Where clients reach each node.
-    pub fn addresses(&self) -> Vec<String> {
+    pub(crate) fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(Brokers::address).collect()
     }
 
     /// Waits until every node shows that all partitions of a topic have a leader, and all of their
     /// replicas in sync. Returns what the last one shows.
-    pub fn wait_until_whole(&self, topic: &str, partitions: usize) -> Result<Leaders, PerfError> {
+    pub(crate) fn wait_until_whole(
+        &self,
+        topic: &str,
+        partitions: usize,
+    ) -> Result<Leaders, PerfError> {
         let topics = [topic.to_owned()];
         self.wait_for("all replicas in sync", &topics, partitions, Leaders::are_whole)
     }
@@ -108,16 +112,16 @@ impl Cluster {
     }
 
     /// Ends a node's process with a signal. Nodes have the numbers 1, 2, 3.
-    pub fn end(&mut self, node: i32, signal: Signal) -> Result<(), PerfError> {
+    pub(crate) fn end(&mut self, node: i32, signal: Signal) -> Result<(), PerfError> {
         self.node(node).end(signal)
     }
 
     /// Starts a node again that has ended, and returns at once.
-    pub fn begin_again(&mut self, node: i32) -> Result<(), PerfError> {
+    pub(crate) fn begin_again(&mut self, node: i32) -> Result<(), PerfError> {
         self.node(node).begin_again().map(drop)
     }
 
-    pub fn node(&mut self, node: i32) -> &mut Running {
+    pub(crate) fn node(&mut self, node: i32) -> &mut Running {
         &mut self.nodes[node as usize - 1]
     }
 }

@@ -34,7 +34,7 @@ const PLAIN_COPIES: &str = "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=100
                             glibc.cpu.x86_rep_stosb_threshold=1000000000";
 
 /// The [`EVENTS`] of a process while `load` runs.
-pub fn of_kernel(
+pub(crate) fn of_kernel(
     pid: u32,
     load: impl FnOnce() -> Result<(), PerfError>,
 ) -> Result<Figures, PerfError> {
@@ -62,7 +62,7 @@ fn events_in(text: &str) -> Option<Figures> {
 }
 
 /// The same tools, but the broker starts under callgrind.
-pub fn with_callgrind(tools: &Tools) -> Tools {
+pub(crate) fn with_callgrind(tools: &Tools) -> Tools {
     let file = format!("--callgrind-out-file={}", profile(tools).display());
     let words =
         ["env", PLAIN_COPIES, "valgrind", "--tool=callgrind", "--compress-strings=no", &file];
@@ -71,7 +71,7 @@ pub fn with_callgrind(tools: &Tools) -> Tools {
 
 /// The instructions and allocations of such a broker while `load` runs. The profile stays in the
 /// work folder as `callgrind.1`, for `callgrind_annotate`.
-pub fn of_callgrind(
+pub(crate) fn of_callgrind(
     tools: &Tools,
     pid: u32,
     load: impl FnOnce() -> Result<(), PerfError>,

@@ -14,7 +14,11 @@ use crate::error::PerfError;
 use crate::null::durable::Log;
 
 /// The sorted latencies of records of 1 KB, one in each `interval`. The logs are made in `folder`.
-pub fn latencies(folder: &Path, records: u32, interval: Duration) -> io::Result<Vec<Duration>> {
+pub(crate) fn latencies(
+    folder: &Path,
+    records: u32,
+    interval: Duration,
+) -> io::Result<Vec<Duration>> {
     let shards = thread::available_parallelism()?.get();
     fs::create_dir_all(folder)?;
     let (path, mut logs) = (folder.join("floor"), Vec::new());

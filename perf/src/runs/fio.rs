@@ -9,7 +9,7 @@ use crate::error::PerfError;
 
 /// A pattern of durable writes, or of reads.
 #[derive(Clone, Copy)]
-pub enum Pattern {
+pub(crate) enum Pattern {
     /// Of this size, one at a time over old blocks, as a WAL makes them.
     Frames(&'static str),
     /// Of 1 MiB, four at a time into newly allocated space with an fsync after eight, as segments get them.
@@ -25,7 +25,7 @@ pub enum Pattern {
 }
 
 /// In bytes a second.
-pub fn rate(turn: &mut Turn<'_>, pattern: Pattern) -> Result<f64, PerfError> {
+pub(crate) fn rate(turn: &mut Turn<'_>, pattern: Pattern) -> Result<f64, PerfError> {
     let is_read = matches!(pattern, Pattern::SegmentReads | Pattern::KeptReads(_));
     let direction = if is_read { "read" } else { "write" };
     let pattern = match pattern {
@@ -54,7 +54,7 @@ pub fn rate(turn: &mut Turn<'_>, pattern: Pattern) -> Result<f64, PerfError> {
 
 /// The p99 of 2,000 durable overwrites of 16 KiB a second, optionally beside as many bytes that are
 /// appended to another file, as a flush to segments does.
-pub fn commit_p99_ms(turn: &mut Turn<'_>, has_copy: bool) -> Result<f64, PerfError> {
+pub(crate) fn commit_p99_ms(turn: &mut Turn<'_>, has_copy: bool) -> Result<f64, PerfError> {
     let mut jobs = "--ioengine=psync --rw=write --size=128M --name=commits --bs=16k --overwrite=1 \
                     --time_based --sync=dsync --rate_iops=2000"
         .to_owned();

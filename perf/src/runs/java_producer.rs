@@ -17,7 +17,7 @@ const SOURCE: &str = include_str!("WarmProducer.java");
 const TOOL: &str = "kafka-producer-perf-test";
 
 /// Call [`begin`](Self::begin) and [`finish`](Self::finish) in turns. Dropping it ends the JVM.
-pub struct JavaProducer {
+pub(crate) struct JavaProducer {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -26,7 +26,7 @@ pub struct JavaProducer {
 }
 
 impl JavaProducer {
-    pub fn start(tools: &Tools) -> Result<JavaProducer, PerfError> {
+    pub(crate) fn start(tools: &Tools) -> Result<JavaProducer, PerfError> {
         let source = tools.work.join("WarmProducer.java");
         // Another JVM may be reading the file.
         if !fs::read_to_string(&source).is_ok_and(|found| found == SOURCE) {
@@ -41,18 +41,18 @@ impl JavaProducer {
     }
 
     /// Begins a load, and returns at once.
-    pub fn begin(&mut self, arguments: &[String]) -> Result<(), PerfError> {
+    pub(crate) fn begin(&mut self, arguments: &[String]) -> Result<(), PerfError> {
         self.began = Instant::now();
         writeln!(self.input, "{}", arguments.join("\t")).map_err(PerfError::io(TOOL))
     }
 
     /// Waits for the end of the load.
-    pub fn finish(&mut self) -> Result<ProducerResult, PerfError> {
+    pub(crate) fn finish(&mut self) -> Result<ProducerResult, PerfError> {
         self.result(kafka::producer_result)
     }
 
     /// Runs `kafka-consumer-perf-test` in this JVM, and returns its MB/s.
-    pub fn consume(&mut self, arguments: &[String]) -> Result<f64, PerfError> {
+    pub(crate) fn consume(&mut self, arguments: &[String]) -> Result<f64, PerfError> {
         self.begin(&[&["consume".to_owned()], arguments].concat())?;
         self.result(kafka::consumer_mb_per_s)
     }
@@ -74,7 +74,7 @@ impl JavaProducer {
     }
 
     /// The duration of all its loads.
-    pub fn worked(&self) -> Duration {
+    pub(crate) fn worked(&self) -> Duration {
         self.worked
     }
 }

@@ -33,7 +33,12 @@ pub(super) fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> 
 
 /// Writes the configuration of a node that is broker and controller, and formats its log folder.
 /// The node removes the files of a deleted topic at once, and not during another subject's turn.
-pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<(), PerfError> {
+pub(crate) fn format(
+    tools: &Tools,
+    folder: &Path,
+    seat: &Seat,
+    flush: bool,
+) -> Result<(), PerfError> {
     let (port, controller, data) = (seat.port(), seat.peer_port(), folder.join("data"));
     let host = seat.host();
     let replicas = seat.nodes().min(3);
@@ -73,7 +78,7 @@ pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<
 }
 
 /// The broker, with what `kafka-server-start.sh` gives it.
-pub fn broker(tools: &Tools, folder: &Path) -> Result<Command, PerfError> {
+pub(crate) fn broker(tools: &Tools, folder: &Path) -> Result<Command, PerfError> {
     let flags = [
         "-Xmx1G",
         "-Xms1G",
@@ -90,7 +95,7 @@ pub fn broker(tools: &Tools, folder: &Path) -> Result<Command, PerfError> {
 
 /// The closing line of `kafka-producer-perf-test`.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct ProducerResult {
+pub(crate) struct ProducerResult {
     pub mb_per_s: f64,
     pub average_ms: f64,
     pub p50_ms: f64,
@@ -119,7 +124,7 @@ pub(super) fn consumer_mb_per_s(line: &str) -> Option<f64> {
 
 /// What `kafka-e2e-latency` prints at its end, in whole milliseconds but for the average.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct EndToEndResult {
+pub(crate) struct EndToEndResult {
     pub average_ms: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
@@ -127,7 +132,7 @@ pub struct EndToEndResult {
 }
 
 /// Runs `kafka-e2e-latency` with acks=all.
-pub fn end_to_end(
+pub(crate) fn end_to_end(
     tools: &Tools,
     broker: &str,
     topic: &str,

@@ -21,7 +21,7 @@ impl KernelSetting {
 
     /// With a scheduler group for each session, a thread of the lowest priority gives way only within
     /// its group. The kernel's workers, which complete the broker's writes, wait up to 4 ms for it.
-    pub fn one_scheduler_group() -> io::Result<KernelSetting> {
+    pub(crate) fn one_scheduler_group() -> io::Result<KernelSetting> {
         KernelSetting::set("/proc/sys/kernel/sched_autogroup_enabled", "0")
     }
 

@@ -73,27 +73,27 @@ pub struct Turn<'a> {
 
 impl Turn<'_> {
     /// The subject's broker, which stays running for its next turn.
-    pub fn node(&mut self) -> Result<Arc<Running>, PerfError> {
+    pub(crate) fn node(&mut self) -> Result<Arc<Running>, PerfError> {
         self.stage.node(self.subject, self.tools)
     }
 
     /// The subject's cluster, which stays running for its next turn.
-    pub fn cluster(&mut self) -> Result<Arc<Cluster>, PerfError> {
+    pub(crate) fn cluster(&mut self) -> Result<Arc<Cluster>, PerfError> {
         self.stage.cluster(self.subject, self.tools)
     }
 
     /// So many of something, scaled, at least one.
-    pub fn scaled(&self, amount: u64) -> u64 {
+    pub(crate) fn scaled(&self, amount: u64) -> u64 {
         ((amount as f64 * self.scale) as u64).max(1)
     }
 
-    pub fn scaled_seconds(&self, seconds: f64) -> String {
+    pub(crate) fn scaled_seconds(&self, seconds: f64) -> String {
         format!("{}", (seconds * self.scale).max(0.2))
     }
 
     /// Runs the load generator and returns its report. A load that lost records, or that could not
     /// be sent in time, is in the report; it is for the row to say what that means.
-    pub fn loadgen(&mut self, broker: &str, flags: &[&str]) -> Result<Value, PerfError> {
+    pub(crate) fn loadgen(&mut self, broker: &str, flags: &[&str]) -> Result<Value, PerfError> {
         let mut command = Command::new(&self.tools.loadgen);
         command.args(["--json", "--broker", broker]).args(flags).stdin(Stdio::null());
         self.note("loadgen", flags);
@@ -101,7 +101,11 @@ impl Turn<'_> {
     }
 
     /// Runs librdkafka's producer and returns its report.
-    pub fn native_producer(&mut self, broker: &str, flags: &[&str]) -> Result<Value, PerfError> {
+    pub(crate) fn native_producer(
+        &mut self,
+        broker: &str,
+        flags: &[&str],
+    ) -> Result<Value, PerfError> {
         let mut command = Command::new(&self.tools.native_producer);
         command.args(["--broker", broker]).args(flags).stdin(Stdio::null());
         self.note("native-producer", flags);
@@ -109,7 +113,7 @@ impl Turn<'_> {
     }
 
     /// Keeps a command for the record. Where the work folder lies is nobody's business: `WORK`.
-    pub fn note<T: AsRef<str>>(&mut self, program: &str, arguments: &[T]) {
+    pub(crate) fn note<T: AsRef<str>>(&mut self, program: &str, arguments: &[T]) {
         let arguments: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();
         let line = format!("{program} {}", arguments.join(" "));
         self.commands.push(line.replace(&*self.tools.work.display().to_string(), "WORK"));
@@ -117,7 +121,7 @@ impl Turn<'_> {
 }
 
 /// Runs a command to its end and returns what it printed.
-pub fn run(command: &mut Command) -> Result<String, PerfError> {
+pub(crate) fn run(command: &mut Command) -> Result<String, PerfError> {
     let output = command.output().map_err(PerfError::io(format!("{command:?}")))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
@@ -139,6 +143,6 @@ fn json_of(command: &mut Command, statuses: &[i32]) -> Result<Value, PerfError> 
 }
 
 /// A number inside a report.
-pub fn number(report: &Value, path: &str) -> Option<f64> {
+pub(crate) fn number(report: &Value, path: &str) -> Option<f64> {
     report.pointer(path)?.as_f64()
 }

@@ -36,7 +36,7 @@ impl Machine {
         }
     }
 
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let Machine { cpu, cores, memory_gib, kernel, file_system } = self;
         format!("{cpu}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}")
     }

@@ -8,14 +8,14 @@ use crate::connection::connect;
 use crate::error::PerfError;
 
 /// The sum of all series whose name and labels begin with `prefix`; 0 if there is none.
-pub fn sum(broker: &str, prefix: &str) -> Result<f64, PerfError> {
+pub(crate) fn sum(broker: &str, prefix: &str) -> Result<f64, PerfError> {
     let text = get(broker, "/metrics")?;
     let sum = sum_in(&text, prefix).filter(|_| text.contains("chronik_build_info"));
     sum.ok_or(PerfError::Malformed("/metrics"))
 }
 
 /// The answer to a GET request, with its head.
-pub fn get(broker: &str, path: &str) -> Result<String, PerfError> {
+pub(crate) fn get(broker: &str, path: &str) -> Result<String, PerfError> {
     let mut stream = connect(broker)?;
     let mut text = String::new();
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {broker}\r\n\r\n")

@@ -6,23 +6,22 @@
 //! table can be made from rounds that were run hours apart.
 
 pub mod cluster;
-pub mod counters;
+pub(crate) mod counters;
 mod curve;
-pub mod disk_floor;
+pub(crate) mod disk_floor;
 mod fio;
-pub mod java_producer;
+pub(crate) mod java_producer;
 pub mod kafka;
 pub mod kernel_setting;
 pub mod lab;
 pub mod machine;
 pub mod metrics;
-#[doc(hidden)]
 pub mod paired;
 pub mod plot;
 pub mod record;
 pub mod report;
 pub mod rows;
-pub mod seat;
+pub(crate) mod seat;
 pub mod sites;
 pub mod stage;
 pub mod store;

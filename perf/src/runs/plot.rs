@@ -16,7 +16,7 @@ const TITLE_HEIGHT: usize = 30;
 const COLUMNS: usize = 2;
 
 /// The picture of a row.
-pub fn row(row: &Row, records: &[Record]) -> String {
+pub(crate) fn row(row: &Row, records: &[Record]) -> String {
     let panels: Vec<_> = row
         .figures
         .iter()

@@ -42,7 +42,7 @@ pub fn append(folder: &Path, record: &Record) -> Result<(), PerfError> {
 }
 
 /// All records of a folder, by row, in the order they were made.
-pub fn load(folder: &Path) -> Result<Vec<Record>, PerfError> {
+pub(crate) fn load(folder: &Path) -> Result<Vec<Record>, PerfError> {
     let what = || folder.display().to_string();
     let mut records = Vec::new();
     for entry in fs::read_dir(folder).map_err(PerfError::io(what()))? {
@@ -64,7 +64,7 @@ pub fn load(folder: &Path) -> Result<Vec<Record>, PerfError> {
 
 /// The middle of some figures, and how far they lie apart.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Spread {
+pub(crate) struct Spread {
     pub median: f64,
     pub min: f64,
     pub max: f64,
@@ -72,7 +72,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    pub fn of(mut values: Vec<f64>) -> Option<Spread> {
+    pub(crate) fn of(mut values: Vec<f64>) -> Option<Spread> {
         values.sort_by(f64::total_cmp);
         let (min, max) = (*values.first()?, *values.last()?);
         let count = values.len();
@@ -82,7 +82,7 @@ impl Spread {
 }
 
 /// What a row's runs on a subject gave for one figure.
-pub fn spread(records: &[Record], row: &str, subject: &str, figure: &str) -> Option<Spread> {
+pub(crate) fn spread(records: &[Record], row: &str, subject: &str, figure: &str) -> Option<Spread> {
     let runs = records.iter().filter(|record| record.row == row && record.subject == subject);
     Spread::of(runs.filter_map(|record| record.figures.get(figure).copied()).collect())
 }

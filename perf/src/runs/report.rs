@@ -105,7 +105,6 @@ pub fn rows() -> impl Iterator<Item = (&'static Row, Vec<Subject>)> {
 }
 
 /// The rounds and the scale of a row in a report. Rows that need their full size get fewer rounds.
-#[doc(hidden)]
 pub fn effort(row: &Row, rounds: u32, scale: f64) -> (u32, f64) {
     match row.name {
         "load-curve" | "housekeeping" => (rounds.div_ceil(4), (4.0 * scale).min(1.0)),

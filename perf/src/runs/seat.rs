@@ -14,20 +14,20 @@ use crate::error::PerfError;
 const PORTS: Range<u16> = 20_000..32_000;
 
 /// The sites of nodes 1, 2 and 3.
-pub const SITES: [Site; 3] = [
+pub(crate) const SITES: [Site; 3] = [
     Site { rack: "fra", host: "10.77.0.1" },
     Site { rack: "ams", host: "10.77.0.2" },
     Site { rack: "lon", host: "10.77.0.3" },
 ];
 
 #[derive(Debug, Clone, Copy)]
-pub struct Site {
+pub(crate) struct Site {
     pub rack: &'static str,
     pub host: &'static str,
 }
 
 #[derive(Debug, Clone)]
-pub struct Seat {
+pub(crate) struct Seat {
     /// From 1.
     node: usize,
     /// The ports for clients, of nodes 1, 2, …
@@ -38,13 +38,13 @@ pub struct Seat {
 
 impl Seat {
     /// The place of a broker that stands alone.
-    pub fn alone() -> Result<Seat, PerfError> {
+    pub(crate) fn alone() -> Result<Seat, PerfError> {
         Ok(Seat::all(1)?.remove(0))
     }
 
     /// The places of all nodes of a new cluster. Somebody else may take a port before its node
     /// does; that run then fails, and says so.
-    pub fn all(nodes: usize) -> Result<Vec<Seat>, PerfError> {
+    pub(crate) fn all(nodes: usize) -> Result<Vec<Seat>, PerfError> {
         // Two calls at the same time begin at different ports.
         let begin = (std::process::id() as usize * 64 % PORTS.len()) & !1;
         let places = (0..PORTS.len()).step_by(2).map(|step| (begin + step) % PORTS.len());
@@ -57,7 +57,7 @@ impl Seat {
     }
 
     /// The places of the nodes in [`SITES`], which have these namespaces.
-    pub fn in_sites(namespaces: &[String]) -> Vec<Seat> {
+    pub(crate) fn in_sites(namespaces: &[String]) -> Vec<Seat> {
         let seat = |(node, namespace): (usize, &String)| Seat {
             node,
             ports: vec![9092; SITES.len()],
@@ -66,47 +66,47 @@ impl Seat {
         (1..).zip(namespaces).map(seat).collect()
     }
 
-    pub fn site(&self) -> Option<Site> {
+    pub(crate) fn site(&self) -> Option<Site> {
         self.namespace.as_ref().map(|_| SITES[self.node - 1])
     }
 
-    pub fn namespace(&self) -> Option<&str> {
+    pub(crate) fn namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
 
-    pub fn host(&self) -> &'static str {
+    pub(crate) fn host(&self) -> &'static str {
         self.host_of(self.node)
     }
 
-    pub fn node(&self) -> usize {
+    pub(crate) fn node(&self) -> usize {
         self.node
     }
 
-    pub fn nodes(&self) -> usize {
+    pub(crate) fn nodes(&self) -> usize {
         self.ports.len()
     }
 
     /// For clients.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.ports[self.node - 1]
     }
 
     /// For the other nodes.
-    pub fn peer_port(&self) -> u16 {
+    pub(crate) fn peer_port(&self) -> u16 {
         self.port() + 1
     }
 
-    pub fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         format!("{}:{}", self.host(), self.port())
     }
 
     /// All nodes, as `--peers` takes them.
-    pub fn peers(&self) -> String {
+    pub(crate) fn peers(&self) -> String {
         self.listed(0)
     }
 
     /// All nodes, as `controller.quorum.voters` takes them.
-    pub fn voters(&self) -> String {
+    pub(crate) fn voters(&self) -> String {
         self.listed(1)
     }
 

@@ -47,7 +47,6 @@ pub struct Stage {
     worked: BTreeMap<Subject, Duration>,
     producers: Vec<JavaProducer>,
     /// Whether the current turn does not count.
-    #[doc(hidden)]
     pub is_warming_up: bool,
     /// The rate of which the loads of the row `load-curve` are parts.
     pub(super) peak_mb_s: Option<f64>,
@@ -59,7 +58,7 @@ impl Stage {
     }
 
     /// How long a JVM must have worked before it is measured.
-    pub fn warm_up(&self) -> Duration {
+    pub(crate) fn warm_up(&self) -> Duration {
         self.warm_up
     }
 
@@ -74,7 +73,7 @@ impl Stage {
     }
 
     /// The same, for a row that pins its brokers or does not.
-    pub fn use_one_core(&mut self, is_on_one_core: bool) {
+    fn use_one_core(&mut self, is_on_one_core: bool) {
         if std::mem::replace(&mut self.is_on_one_core, is_on_one_core) != is_on_one_core {
             self.nodes.clear();
             self.worked.clear();
@@ -82,7 +81,6 @@ impl Stage {
     }
 
     /// The same, for everything in which the brokers of rows differ.
-    #[doc(hidden)]
     pub fn begin(&mut self, row: &Row) {
         if self.has_one_unpinned_shard != row.has_one_unpinned_shard() {
             self.has_one_unpinned_shard = row.has_one_unpinned_shard();
@@ -101,7 +99,11 @@ impl Stage {
         }
     }
 
-    pub fn node(&mut self, subject: Subject, tools: &Tools) -> Result<Arc<Running>, PerfError> {
+    pub(crate) fn node(
+        &mut self,
+        subject: Subject,
+        tools: &Tools,
+    ) -> Result<Arc<Running>, PerfError> {
         assert_eq!(self.setup, Setup::Node, "the row must name its setup");
         if let Some(node) = self.nodes.get(&subject) {
             return Ok(node.clone());
@@ -113,7 +115,11 @@ impl Stage {
         Ok(node)
     }
 
-    pub fn cluster(&mut self, subject: Subject, tools: &Tools) -> Result<Arc<Cluster>, PerfError> {
+    pub(crate) fn cluster(
+        &mut self,
+        subject: Subject,
+        tools: &Tools,
+    ) -> Result<Arc<Cluster>, PerfError> {
         assert_eq!(self.setup, Setup::Cluster, "the row must name its setup");
         if let Some(cluster) = self.clusters.get(&subject) {
             return Ok(cluster.clone());
@@ -125,7 +131,7 @@ impl Stage {
     }
 
     /// Runs `kafka-producer-perf-test` in so many processes at once.
-    pub fn produce(
+    pub(crate) fn produce(
         &mut self,
         tools: &Tools,
         arguments: &[String],
@@ -140,14 +146,18 @@ impl Stage {
     }
 
     /// Runs `kafka-consumer-perf-test` in the JVM of the first producer, and returns its MB/s.
-    pub fn consume(&mut self, tools: &Tools, arguments: &[String]) -> Result<f64, PerfError> {
+    pub(crate) fn consume(
+        &mut self,
+        tools: &Tools,
+        arguments: &[String],
+    ) -> Result<f64, PerfError> {
         if self.producers.is_empty() {
             self.producers.push(JavaProducer::start(tools)?);
         }
         self.producers[0].consume(arguments)
     }
 
-    pub fn are_producers_warm(&self, processes: usize) -> bool {
+    pub(crate) fn are_producers_warm(&self, processes: usize) -> bool {
         self.producers.iter().take(processes).all(|producer| producer.worked() >= self.warm_up)
     }
 

@@ -21,38 +21,38 @@ const ENVIRONMENT: &str =
     "env -i AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true";
 
 /// What a broker needs in order to use a bucket.
-pub struct Access {
+pub(crate) struct Access {
     pub tools: Tools,
     flags: Vec<String>,
 }
 
 impl Access {
-    pub fn none(tools: &Tools) -> Access {
+    pub(crate) fn none(tools: &Tools) -> Access {
         Access { tools: tools.clone(), flags: Vec::new() }
     }
 
-    pub fn flags(&self) -> Vec<&str> {
+    pub(crate) fn flags(&self) -> Vec<&str> {
         self.flags.iter().map(String::as_str).collect()
     }
 }
 
 /// The bucket of the backend `local`. Dropping it removes the objects.
-pub struct Folder(PathBuf);
+pub(crate) struct Folder(PathBuf);
 
 impl Folder {
-    pub fn new(tools: &Tools) -> Result<Folder, PerfError> {
+    pub(crate) fn new(tools: &Tools) -> Result<Folder, PerfError> {
         let path = tools.work.join(format!("bucket-{}", std::process::id()));
         fs::create_dir(&path).map_err(PerfError::io(path.display().to_string()))?;
         Ok(Folder(path))
     }
 
-    pub fn access(&self, tools: &Tools) -> Access {
+    pub(crate) fn access(&self, tools: &Tools) -> Access {
         let flags = vec!["--object-store-path".to_owned(), self.0.display().to_string()];
         Access { tools: tools.clone(), flags }
     }
 
     /// No object is ever overwritten, so each one stands for a PUT request.
-    pub fn objects(&self) -> usize {
+    pub(crate) fn objects(&self) -> usize {
         fn files(path: &Path) -> usize {
             fs::read_dir(path).map_or(1, |all| all.flatten().map(|it| files(&it.path())).sum())
         }
@@ -67,7 +67,7 @@ impl Drop for Folder {
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-pub struct Behaviour {
+pub(crate) struct Behaviour {
     pub delay: Duration,
     /// Answers everything with 503.
     pub is_down: bool,
@@ -82,13 +82,13 @@ struct State {
     has_ended: bool,
 }
 
-pub struct StandIn {
+pub(crate) struct StandIn {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
 impl StandIn {
-    pub fn start(behaviour: Behaviour) -> Result<StandIn, PerfError> {
+    pub(crate) fn start(behaviour: Behaviour) -> Result<StandIn, PerfError> {
         let listener = TcpListener::bind("127.0.0.1:0").map_err(PerfError::io("the store"))?;
         let address = listener.local_addr().map_err(PerfError::io("the store"))?;
         let state = Arc::new(Mutex::new(State { behaviour, ..State::default() }));
@@ -102,11 +102,11 @@ impl StandIn {
         Ok(StandIn { address, state })
     }
 
-    pub fn behave(&self, behaviour: Behaviour) {
+    pub(crate) fn behave(&self, behaviour: Behaviour) {
         lock(&self.state).behaviour = behaviour;
     }
 
-    pub fn access(&self, tools: &Tools) -> Access {
+    pub(crate) fn access(&self, tools: &Tools) -> Access {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect();
         let flags = format!(
             "--object-store-backend s3 --object-store-bucket b --object-store-endpoint http://{}",

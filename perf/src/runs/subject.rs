@@ -23,9 +23,9 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 
 /// Longer than the 2 s after its start at which ours begins to fill its log's spare files, which no
 /// later run of it would see.
-pub const REST_AFTER_START: Duration = Duration::from_millis(2_500);
+pub(crate) const REST_AFTER_START: Duration = Duration::from_millis(2_500);
 /// Longer than the 5 s after which ours writes even the smallest remainder to its segments.
-pub const REST_AFTER_LOAD: Duration = Duration::from_secs(6);
+pub(crate) const REST_AFTER_LOAD: Duration = Duration::from_secs(6);
 /// Next to nothing: Kafka's controller writes to its log twice a second for ever.
 const REST_BYTES: u64 = 256 << 10;
 const REST_LIMIT: Duration = Duration::from_secs(600);
@@ -62,7 +62,7 @@ impl Subject {
         Subject::KafkaFlush,
     ];
     /// These are measured only if they are named.
-    pub const VARIANTS: [Subject; 2] = [Subject::ChronikEpoll, Subject::ChronikOther];
+    pub(crate) const VARIANTS: [Subject; 2] = [Subject::ChronikEpoll, Subject::ChronikOther];
 
     pub fn is_kafka(self) -> bool {
         matches!(self, Subject::Kafka | Subject::KafkaFlush)
@@ -82,7 +82,7 @@ impl Subject {
     }
 
     /// The head of its column.
-    pub fn title(self) -> &'static str {
+    pub(crate) fn title(self) -> &'static str {
         match self {
             Subject::Null => "null broker",
             Subject::NullDurable => "null broker, durable",
@@ -107,7 +107,7 @@ impl fmt::Display for Subject {
 }
 
 /// What a load can be given to: one broker, or a cluster.
-pub trait Brokers {
+pub(crate) trait Brokers {
     /// Where clients begin.
     fn address(&self) -> String;
 
@@ -138,7 +138,7 @@ pub trait Brokers {
 
 /// A running broker, alone or in a cluster, with a data folder of its own. Dropping it kills the
 /// process and removes the folder.
-pub struct Running {
+pub(crate) struct Running {
     subject: Subject,
     tools: Tools,
     child: Child,
@@ -149,14 +149,18 @@ pub struct Running {
 
 impl Running {
     /// Starts a broker with an empty data folder, and waits until it answers.
-    pub fn start(subject: Subject, tools: &Tools, extra: &[&str]) -> Result<Running, PerfError> {
+    pub(crate) fn start(
+        subject: Subject,
+        tools: &Tools,
+        extra: &[&str],
+    ) -> Result<Running, PerfError> {
         let mut running = Running::begin(subject, tools, Seat::alone()?, extra)?;
         running.wait_until_ready()?;
         Ok(running)
     }
 
     /// Starts a broker with an empty data folder, and returns at once.
-    pub fn begin(
+    pub(crate) fn begin(
         subject: Subject,
         tools: &Tools,
         seat: Seat,
@@ -175,70 +179,74 @@ impl Running {
     }
 
     /// Starts a broker, and waits until it is at rest.
-    pub fn settled(subject: Subject, tools: &Tools, extra: &[&str]) -> Result<Running, PerfError> {
+    pub(crate) fn settled(
+        subject: Subject,
+        tools: &Tools,
+        extra: &[&str],
+    ) -> Result<Running, PerfError> {
         let running = Running::start(subject, tools, extra)?;
         running.rest(REST_AFTER_START)?;
         Ok(running)
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// Where its records lie.
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// Ends the process with a signal, and starts a new one on the same folder. Returns the time of
     /// that start, without waiting for the process to be ready.
-    pub fn restart(&mut self, signal: Signal) -> Result<Instant, PerfError> {
+    pub(crate) fn restart(&mut self, signal: Signal) -> Result<Instant, PerfError> {
         self.end(signal)?;
         self.begin_again()
     }
 
     /// Ends the process with a signal, and waits until it has ended.
-    pub fn end(&mut self, signal: Signal) -> Result<(), PerfError> {
+    pub(crate) fn end(&mut self, signal: Signal) -> Result<(), PerfError> {
         let ended = kill_process(Pid::from_child(&self.child), signal).map_err(io::Error::from);
         ended.and_then(|()| self.child.wait()).map_err(PerfError::io("ending the broker"))?;
         Ok(())
     }
 
     /// Ends the process at once, unless it has ended.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
     /// Replaces the further flags, for the next start.
-    pub fn set_flags(&mut self, extra: &[&str]) {
+    pub(crate) fn set_flags(&mut self, extra: &[&str]) {
         self.extra = extra.iter().map(|text| text.to_string()).collect();
     }
 
     /// The file with all that its processes have printed.
-    pub fn log_path(&self) -> PathBuf {
+    pub(crate) fn log_path(&self) -> PathBuf {
         self.folder.join("log")
     }
 
     /// Deletes the log of a broker that has ended.
-    pub fn forget_log(&self) -> Result<(), PerfError> {
+    pub(crate) fn forget_log(&self) -> Result<(), PerfError> {
         fs::remove_file(self.log_path()).map_err(PerfError::io("the broker's log"))
     }
 
     /// Deletes the data folder of a Chronik broker that has ended.
-    pub fn lose_disk(&self) -> Result<(), PerfError> {
+    pub(crate) fn lose_disk(&self) -> Result<(), PerfError> {
         remove(&self.folder.join("data"))
     }
 
     /// Starts a new process on the folder of one that has ended. Returns the time of that start.
-    pub fn begin_again(&mut self) -> Result<Instant, PerfError> {
+    pub(crate) fn begin_again(&mut self) -> Result<Instant, PerfError> {
         let begin = Instant::now();
         self.child = spawn(self.subject, &self.tools, &self.folder, &self.seat, &self.extra)?;
         Ok(begin)
     }
 
     /// Waits for an answer to ApiVersions.
-    pub fn wait_until_ready(&mut self) -> Result<(), PerfError> {
+    pub(crate) fn wait_until_ready(&mut self) -> Result<(), PerfError> {
         let deadline = Instant::now() + READY_LIMIT;
         while Instant::now() < deadline {
             let answer = Connection::open(&self.address())

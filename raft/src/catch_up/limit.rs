@@ -36,7 +36,7 @@ pub(super) struct Limit {
 
 impl Limit {
     /// None for a rate of 0.
-    pub fn new(shard: &Shard, bytes_per_second: u64) -> Option<Limit> {
+    pub(crate) fn new(shard: &Shard, bytes_per_second: u64) -> Option<Limit> {
         (bytes_per_second > 0).then(|| Limit {
             bytes_per_second,
             used_until: shard.common(|| UsedUntil(Arc::default())),
@@ -48,7 +48,7 @@ impl Limit {
     }
 
     /// Pays for what was read since the last call, and says whether another read may begin.
-    pub fn allows(&mut self, now: Instant, backlog: Backlog) -> bool {
+    pub(crate) fn allows(&mut self, now: Instant, backlog: Backlog) -> bool {
         let seen = std::mem::replace(&mut self.seen, backlog);
         let free_bytes = self.free_bytes + (backlog.written_bytes - seen.written_bytes) as i64;
         let read_bytes = (backlog.read_bytes - seen.read_bytes) as i64;
@@ -71,7 +71,7 @@ impl Limit {
     }
 
     /// When the rate allows another read, if it has refused the last one.
-    pub fn waits_until(&self) -> Option<Instant> {
+    pub(crate) fn waits_until(&self) -> Option<Instant> {
         self.waits_until
     }
 

@@ -37,7 +37,7 @@ const LIMITED_READ_BYTES: u64 = 256 << 10;
 
 /// How much the driver may read from archives now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ration {
+pub(crate) enum Ration {
     /// As much as may be in flight to followers that were away.
     Unlimited,
     /// At most this many bytes may be in a pending read or unacknowledged.
@@ -49,7 +49,7 @@ pub enum Ration {
 
 /// What the driver knows of followers that were away.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     /// A read has not returned yet.
     pub is_reading: bool,
     /// What was read for them, and is not acknowledged.
@@ -80,7 +80,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub fn new(shard: &Shard, options: &DriverOptions) -> CatchUp {
+    pub(crate) fn new(shard: &Shard, options: &DriverOptions) -> CatchUp {
         CatchUp {
             shard: shard.clone(),
             last_commit: shard.common(|| LastCommit(Arc::default())),
@@ -94,7 +94,7 @@ impl CatchUp {
     }
 
     /// Entries were committed on this shard.
-    pub fn committed(&self, now: Instant) {
+    pub(crate) fn committed(&self, now: Instant) {
         self.last_commit.0.store(now.as_nanos(), Ordering::Relaxed);
     }
 
@@ -104,12 +104,12 @@ impl CatchUp {
     }
 
     /// Followers lack nothing any more.
-    pub fn is_over(&mut self) {
+    pub(crate) fn is_over(&mut self) {
         (self.owed_bytes, self.overdue_bytes) = (0, 0);
     }
 
     /// What may be read now. To be asked after every event while there is a backlog.
-    pub fn ration(&mut self, now: Instant, backlog: Backlog) -> Ration {
+    pub(crate) fn ration(&mut self, now: Instant, backlog: Backlog) -> Ration {
         self.account(now, backlog);
         if self.limit.as_mut().is_some_and(|limit| !limit.allows(now, backlog)) {
             return Ration::Nothing;
@@ -144,7 +144,7 @@ impl CatchUp {
     }
 
     /// When to ask again if nothing happens before. Groups with lagging followers also get ticks.
-    pub fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.limit.as_ref()?.waits_until()
     }
 }

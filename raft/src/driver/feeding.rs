@@ -10,8 +10,6 @@ use crate::catch_up::{Backlog, Ration};
 
 /// Concurrent reads within a window. More would only queue at the disk, and take memory.
 const READS_MAX: u64 = 8;
-/// The key of the budget that [`Driver::limit_reads`] sets.
-const FIRST_BUDGET: u32 = 0;
 
 /// What some groups may still read together. It is negative after a read that was larger.
 pub(super) struct Budget {
@@ -21,14 +19,14 @@ pub(super) struct Budget {
 
 impl Driver {
     /// Begins as many archive reads as `ration` allows. After the first call there are no others.
-    pub fn feed(&mut self, ration: Ration) {
+    pub(crate) fn feed(&mut self, ration: Ration) {
         self.ration = ration;
         self.begin_fetches();
         self.ration = Ration::Nothing;
     }
 
     /// What followers lack that were away; `None` if there are none.
-    pub fn backlog(&self) -> Option<Backlog> {
+    pub(crate) fn backlog(&self) -> Option<Backlog> {
         let (is_reading, sent_bytes) = (self.fetching > 0, self.load.archived_bytes);
         let backlog = Backlog {
             is_reading,
@@ -41,7 +39,7 @@ impl Driver {
 
     /// Sets whether clients wait until a follower of this group has caught up. Its reads are not rationed then.
     /// Returns whether that is new.
-    pub fn hurry(&mut self, group: GroupId, clients_wait: bool) -> bool {
+    pub(crate) fn hurry(&mut self, group: GroupId, clients_wait: bool) -> bool {
         if !clients_wait {
             return self.hurried.remove(&group);
         }
@@ -52,14 +50,9 @@ impl Driver {
         is_new
     }
 
-    /// Gives these groups a shared budget of `bytes` for reads from their archives. All other groups have no limit.
-    /// What they do not use until the next call is lost, and what they use beyond it is owed.
-    pub fn limit_reads(&mut self, groups: BTreeSet<GroupId>, bytes: u64) {
-        self.limit_reads_of(FIRST_BUDGET, groups, bytes);
-    }
-
-    /// The same for one of several budgets. A group reads only while all of its budgets have bytes left.
-    pub(crate) fn limit_reads_of(&mut self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {
+    /// Gives these groups a shared budget of `bytes` for reads from their archives. What they do not use until the next
+    /// call with this key is lost, and what they use beyond it is owed. A group reads only while all of its budgets have bytes left.
+    pub(crate) fn limit_reads(&mut self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {
         let owed = self.budgets.remove(&key).map_or(0, |budget| budget.bytes.min(0));
         if !groups.is_empty() {
             self.budgets.insert(key, Budget { groups, bytes: owed.saturating_add_unsigned(bytes) });

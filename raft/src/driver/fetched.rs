@@ -27,7 +27,7 @@ pub(crate) struct Fetched {
 impl Fetched {
     /// The entries from `from` on that are here, up to `max_bytes` of payloads but at least one. If
     /// there are none, returns `None` and notes the request.
-    pub fn entries(
+    pub(crate) fn entries(
         &self,
         from: Index,
         max_bytes: u64,
@@ -50,25 +50,25 @@ impl Fetched {
         Some(found)
     }
 
-    pub fn payload(&self, index: Index) -> Option<&Bytes> {
+    pub(crate) fn payload(&self, index: Index) -> Option<&Bytes> {
         self.entries.get(&index).map(|entry| &entry.payload)
     }
 
-    pub fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         !self.wanted.borrow().is_empty()
     }
 
     /// Takes the requests for missing entries that were noted since the last call.
-    pub fn take_wanted(&self) -> Vec<(Index, GetEntriesContext)> {
+    pub(crate) fn take_wanted(&self) -> Vec<(Index, GetEntriesContext)> {
         self.wanted.take()
     }
 
-    pub fn keep(&mut self, entries: Vec<ArchivedEntry>) {
+    pub(crate) fn keep(&mut self, entries: Vec<ArchivedEntry>) {
         self.entries.extend(entries.into_iter().map(|entry| (entry.index, entry)));
     }
 
     /// Drops all entries. Only when the messages that carry them have left.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.entries.clear();
     }
 }

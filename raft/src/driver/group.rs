@@ -188,7 +188,7 @@ pub(crate) struct Group {
 
 impl Group {
     /// Makes the group of a recovered or new replica. A sole voter campaigns in its first turn.
-    pub fn new(
+    pub(crate) fn new(
         key: usize,
         owner: Owner,
         recovered: Recovered,
@@ -257,19 +257,19 @@ impl Group {
         group
     }
 
-    pub fn owner(&self) -> Owner {
+    pub(crate) fn owner(&self) -> Owner {
         self.owner
     }
 
     /// Whether the group needs ticks. A replica without others needs them only until it is elected.
-    pub fn needs_ticks(&self) -> bool {
+    pub(crate) fn needs_ticks(&self) -> bool {
         let decides_alone = self.is_alone() && self.raw.raft.state == StateRole::Leader;
         !self.rests && !decides_alone
     }
 
     // Events.
 
-    pub fn propose(
+    pub(crate) fn propose(
         &mut self,
         proposal: &Proposal<'_>,
         options: &DriverOptions,
@@ -359,7 +359,7 @@ impl Group {
 
     /// Handles a message from another replica, which [`crate::transport`] has checked. `payloads`
     /// has one payload per entry. Returns `false` if the message must end the replica's rest.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         mut message: Message,
         mut payloads: Vec<Bytes>,
@@ -406,14 +406,14 @@ impl Group {
         self.rests_after(received)
     }
 
-    pub fn report_unreachable(&mut self, replica: ReplicaId) {
+    pub(crate) fn report_unreachable(&mut self, replica: ReplicaId) {
         self.raw.report_unreachable(replica.0);
     }
 
     // The turn.
 
     /// Writes the output of raft-rs to the journal, sends its messages, and adds calls to the effects.
-    pub fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(crate) fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         if self.is_unusual {
             self.place_entries(turn)?;
             self.go_on_installing(turn.effects);
@@ -498,7 +498,7 @@ impl Group {
     // Becoming durable.
 
     /// A frame with records of this group is durable.
-    pub fn frame_durable(
+    pub(crate) fn frame_durable(
         &mut self,
         frame: FrameNumber,
         bytes: &Bytes,
@@ -589,7 +589,7 @@ impl Group {
     /// Writes a checkpoint: entries up to `index` are durable in segments. They are removed from
     /// memory when the checkpoint is durable and no message carries them. Returns `None` if this
     /// replica has meanwhile taken over newer data from another one.
-    pub fn checkpoint(
+    pub(crate) fn checkpoint(
         &mut self,
         index: Index,
         term: Term,
@@ -628,15 +628,15 @@ impl Group {
 
     // Getters and helpers.
 
-    pub fn has_machine(&self, machine: &MachineRef) -> bool {
+    pub(crate) fn has_machine(&self, machine: &MachineRef) -> bool {
         std::rc::Rc::ptr_eq(&self.machine, machine)
     }
 
-    pub fn prefetch_log(&self) {
+    pub(crate) fn prefetch_log(&self) {
         self.log().prefetch_end();
     }
 
-    pub fn term_of(&self, index: Index) -> Option<Term> {
+    pub(crate) fn term_of(&self, index: Index) -> Option<Term> {
         self.log().term_of(index)
     }
 

@@ -92,12 +92,12 @@ pub(crate) struct GroupLog {
 
 impl GroupLog {
     /// Releases memory that only a busy group needs.
-    pub fn release_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         self.slots.shrink_to_fit();
     }
 
     /// Creates a log without entries above `checkpoint`. `terms` are those of the entries up to it.
-    pub fn new(
+    pub(crate) fn new(
         checkpoint: Index,
         terms: Terms,
         membership: (Index, ConfState),
@@ -124,7 +124,7 @@ impl GroupLog {
     }
 
     /// Replaces this log by that of another replica, which ends at `checkpoint`.
-    pub fn begin_after(&mut self, checkpoint: Index, terms: Terms) {
+    pub(crate) fn begin_after(&mut self, checkpoint: Index, terms: Terms) {
         self.passed_bytes = self.end_bytes(self.last());
         self.slots.clear();
         self.durable_slots = 0;
@@ -135,26 +135,26 @@ impl GroupLog {
         self.start = checkpoint;
     }
 
-    pub fn membership(&self) -> &(Index, ConfState) {
+    pub(crate) fn membership(&self) -> &(Index, ConfState) {
         &self.membership
     }
 
-    pub fn set_membership(&mut self, index: Index, membership: ConfState) {
+    pub(crate) fn set_membership(&mut self, index: Index, membership: ConfState) {
         self.sole_voter = sole_voter(&membership);
         self.membership = (index, membership);
     }
 
-    pub fn sole_voter(&self) -> Option<u64> {
+    pub(crate) fn sole_voter(&self) -> Option<u64> {
         self.sole_voter
     }
 
     /// Loads the last slot into the CPU's caches. The next one usually follows it in memory.
-    pub fn prefetch_end(&self) {
+    pub(crate) fn prefetch_end(&self) {
         self.slots.back().into_iter().for_each(rt::prefetch);
     }
 
     /// Adds an entry that recovery has found in the write-ahead log.
-    pub fn restore(&mut self, mut slot: Slot) {
+    pub(crate) fn restore(&mut self, mut slot: Slot) {
         slot.end_bytes = self.end_bytes(self.last()) + u64::from(slot.descriptor.length);
         self.note_entry(slot.term, slot.kind, &slot.descriptor);
         self.slots.push_back(slot);
@@ -162,18 +162,18 @@ impl GroupLog {
     }
 
     /// Sets where entries below the checkpoint can be read.
-    pub fn set_archive(&mut self, archive: ArchiveRef) {
+    pub(crate) fn set_archive(&mut self, archive: ArchiveRef) {
         self.archive = Some(archive);
         self.find_start();
     }
 
-    pub fn archive(&self) -> Option<&ArchiveRef> {
+    pub(crate) fn archive(&self) -> Option<&ArchiveRef> {
         self.archive.as_ref()
     }
 
     /// Asks the archive for its start, which moves with retention. Call this only while raft-rs has
     /// no message to send, because a message may begin at the previous start.
-    pub fn find_start(&mut self) {
+    pub(crate) fn find_start(&mut self) {
         let archived = self.archive.as_ref().map_or(self.checkpoint, |archive| archive.start());
         self.start = archived.max(self.terms.start()).min(self.checkpoint);
         self.terms.forget_before(self.start);
@@ -187,47 +187,47 @@ impl GroupLog {
     }
 
     /// Whether a replica needs older terms. Answers once.
-    pub fn take_wants_terms(&self) -> bool {
+    pub(crate) fn take_wants_terms(&self) -> bool {
         self.wants_terms.take() && self.lacks_terms()
     }
 
     /// Whether raft-rs has asked for something that only the archive has.
-    pub fn needs_archive(&self) -> bool {
+    pub(crate) fn needs_archive(&self) -> bool {
         self.wants_terms.get() || self.fetched.is_wanted()
     }
 
     /// The archive has read the terms of all entries that it has. The log reaches back to them after
     /// [`GroupLog::find_start`].
-    pub fn complete_terms(&mut self, older: Vec<(Term, Index)>) -> bool {
+    pub(crate) fn complete_terms(&mut self, older: Vec<(Term, Index)>) -> bool {
         self.terms.complete(older)
     }
 
     /// The first entry that can be sent to other replicas.
-    pub fn first(&self) -> Index {
+    pub(crate) fn first(&self) -> Index {
         self.start.next()
     }
 
-    pub fn checkpoint(&self) -> Index {
+    pub(crate) fn checkpoint(&self) -> Index {
         self.checkpoint
     }
 
     /// The last index, which is the checkpoint's when there are no entries above it.
-    pub fn last(&self) -> Index {
+    pub(crate) fn last(&self) -> Index {
         Index(self.checkpoint.0 + self.slots.len() as u64)
     }
 
     /// The last entry whose latest record is durable.
-    pub fn last_durable(&self) -> Index {
+    pub(crate) fn last_durable(&self) -> Index {
         Index(self.checkpoint.0 + self.durable_slots as u64)
     }
 
-    pub fn slot(&self, index: Index) -> Option<&Slot> {
+    pub(crate) fn slot(&self, index: Index) -> Option<&Slot> {
         let at = index.0.checked_sub(self.checkpoint.0 + 1)?;
         self.slots.get(usize::try_from(at).ok()?)
     }
 
     /// The term of an entry of the log, including entries that only the archive has.
-    pub fn term_of(&self, index: Index) -> Option<Term> {
+    pub(crate) fn term_of(&self, index: Index) -> Option<Term> {
         match (self.slot(index), self.last_term) {
             (Some(_), Some((first, term))) if index >= first => Some(term),
             (Some(slot), _) => Some(slot.term),
@@ -235,17 +235,17 @@ impl GroupLog {
         }
     }
 
-    pub fn marks(&self) -> &Marks {
+    pub(crate) fn marks(&self) -> &Marks {
         self.terms.marks()
     }
 
     /// The terms of the log up to `index`, for a checkpoint there.
-    pub fn terms_up_to(&self, index: Index) -> Terms {
+    pub(crate) fn terms_up_to(&self, index: Index) -> Terms {
         self.terms.up_to(index)
     }
 
     /// Removes all entries from `from` on. Returns the sum of their payload bytes.
-    pub fn truncate(&mut self, from: Index) -> u64 {
+    pub(crate) fn truncate(&mut self, from: Index) -> u64 {
         assert!(from > self.checkpoint, "entry {from} is below the checkpoint {}", self.checkpoint);
         let keep = self.place_of(from);
         let cut_bytes = self.bytes_between(from.previous(), self.last());
@@ -259,7 +259,7 @@ impl GroupLog {
     }
 
     /// Adds the entry after the last one.
-    pub fn push(
+    pub(crate) fn push(
         &mut self,
         term: Term,
         kind: EntryKind,
@@ -298,7 +298,7 @@ impl GroupLog {
     }
 
     /// The first entry after `after` up to `last` that changes the membership.
-    pub fn first_change(&self, after: Index, last: Index) -> Option<Index> {
+    pub(crate) fn first_change(&self, after: Index, last: Index) -> Option<Index> {
         let changes = |index: &Index| {
             self.slot(*index).is_some_and(|slot| slot.kind == EntryKind::Membership)
         };
@@ -307,13 +307,13 @@ impl GroupLog {
     }
 
     /// Notes where the journal has put the record of an entry.
-    pub fn place(&mut self, index: Index, placed: Placed) {
+    pub(crate) fn place(&mut self, index: Index, placed: Placed) {
         let at = self.place_of(index);
         self.slots[at].placed = Some(placed);
     }
 
     /// A frame is durable: its entries now hold slices of its bytes.
-    pub fn frame_durable(&mut self, frame: FrameNumber, bytes: &Bytes) {
+    pub(crate) fn frame_durable(&mut self, frame: FrameNumber, bytes: &Bytes) {
         while let Some(slot) = self.slots.get_mut(self.durable_slots) {
             let Some(placed) = slot.placed.filter(|placed| placed.frame <= frame) else { break };
             if let Some(staged) = slot.staged.take() {
@@ -336,7 +336,7 @@ impl GroupLog {
 
     /// The payload for the machine. With `release` this log does not keep it, because it will not
     /// be sent.
-    pub fn payload(&mut self, index: Index, release: bool) -> Payload {
+    pub(crate) fn payload(&mut self, index: Index, release: bool) -> Payload {
         let at = self.place_of(index);
         let slot = &mut self.slots[at];
         if let SlotPayload::Durable(bytes) = &slot.payload {
@@ -356,7 +356,7 @@ impl GroupLog {
     }
 
     /// Gives a durable entry another copy of its payload.
-    pub fn replace_payload(&mut self, index: Index, payload: Bytes) {
+    pub(crate) fn replace_payload(&mut self, index: Index, payload: Bytes) {
         let at = self.place_of(index);
         assert!(at < self.durable_slots, "entry {index} is not written again");
         self.slots[at].payload = SlotPayload::Durable(payload);
@@ -364,7 +364,7 @@ impl GroupLog {
 
     /// Removes the slots of entries up to `index`, which are durable in segments. Call this only
     /// while raft-rs has no message to send, because a message may carry them.
-    pub fn compact(&mut self, index: Index) {
+    pub(crate) fn compact(&mut self, index: Index) {
         if index <= self.checkpoint {
             return;
         }
@@ -382,13 +382,13 @@ impl GroupLog {
     }
 
     /// The number of entries that have a slot.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
     /// The sum of payload bytes of the entries after `after` up to `last`. Entries without slots do
     /// not count.
-    pub fn bytes_between(&self, after: Index, last: Index) -> u64 {
+    pub(crate) fn bytes_between(&self, after: Index, last: Index) -> u64 {
         self.end_bytes(last).saturating_sub(self.end_bytes(after))
     }
 
@@ -401,7 +401,7 @@ impl GroupLog {
 
     /// Releases the payloads of entries up to `index` from memory. A later reader takes them from the
     /// write-ahead log.
-    pub fn release_up_to(&mut self, index: Index) {
+    pub(crate) fn release_up_to(&mut self, index: Index) {
         let index = index.min(self.last());
         self.released = self.released.max(self.checkpoint);
         while self.released < index {
@@ -416,13 +416,13 @@ impl GroupLog {
     }
 
     /// The last entry that [`GroupLog::spill`] has reached.
-    pub fn spilled(&self) -> Index {
+    pub(crate) fn spilled(&self) -> Index {
         self.spilled
     }
 
     /// Releases the durable batches after `applied` from memory. Each keeps the prefix that it would
     /// have after a restart, so it is sent and applied as a recovered entry is.
-    pub fn spill(&mut self, applied: Index) {
+    pub(crate) fn spill(&mut self, applied: Index) {
         self.spilled = self.spilled.max(applied).max(self.checkpoint);
         while self.spilled < self.last_durable() {
             self.spilled = self.spilled.next();
@@ -435,11 +435,11 @@ impl GroupLog {
         }
     }
 
-    pub fn fetched(&self) -> &Fetched {
+    pub(crate) fn fetched(&self) -> &Fetched {
         &self.fetched
     }
 
-    pub fn fetched_mut(&mut self) -> &mut Fetched {
+    pub(crate) fn fetched_mut(&mut self) -> &mut Fetched {
         &mut self.fetched
     }
 

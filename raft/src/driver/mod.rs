@@ -308,7 +308,7 @@ impl Driver {
 
     /// Whether the payload is too long for the log. Fails if it cannot be staged now either. A turn must
     /// follow such a proposal at once.
-    pub fn must_stage(
+    pub(crate) fn must_stage(
         &self,
         group: GroupId,
         proposal: &Proposal<'_>,
@@ -329,7 +329,7 @@ impl Driver {
     }
 
     /// Whether a message has a payload that is too long for the log. A turn must precede and follow it.
-    pub fn is_oversized(&self, incoming: &Incoming) -> bool {
+    pub(crate) fn is_oversized(&self, incoming: &Incoming) -> bool {
         incoming.payloads.iter().any(|it| it.len() as u64 > self.options.entry_max_bytes)
     }
 
@@ -419,7 +419,7 @@ impl Driver {
 
     /// The caller knows that a group has no leader. A follower does not wait for the election timeout
     /// then: it votes for others at once, and campaigns after so many ticks.
-    pub fn campaign_after(&mut self, group: GroupId, ticks: usize) {
+    pub(crate) fn campaign_after(&mut self, group: GroupId, ticks: usize) {
         if let Ok((key, group)) = self.running(group) {
             group.campaign_after(ticks);
             self.wake(key);
@@ -450,21 +450,13 @@ impl Driver {
 
     /// From now on the leader of a group tells the others of each commit at once. Otherwise they learn of
     /// it with the next entry or heartbeat, which costs no message of its own.
-    pub fn tell_commits(&mut self, group: GroupId) {
+    pub(crate) fn tell_commits(&mut self, group: GroupId) {
         self.set_tells_commits(group, true);
     }
 
     pub(crate) fn set_tells_commits(&mut self, group: GroupId, tells: bool) {
         if let Ok((_, group)) = self.running(group) {
             group.set_tells_commits(tells);
-        }
-    }
-
-    /// Sets the priority of this replica: among replicas with equal logs, the one with the highest
-    /// priority is elected.
-    pub fn set_priority(&mut self, group: GroupId, priority: i64) {
-        if let Ok((_, group)) = self.running(group) {
-            group.set_priority(priority);
         }
     }
 
@@ -536,7 +528,7 @@ impl Driver {
     }
 
     /// A payload of [`Effects::payloads`] is written, or writing it has failed.
-    pub fn payload_arrived(&mut self, owner: Owner, index: Index) {
+    pub(crate) fn payload_arrived(&mut self, owner: Owner, index: Index) {
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
             group.payload_arrived(index);
@@ -581,7 +573,7 @@ impl Driver {
     }
 
     /// Writes all waiting entries to the journal. From now on no entry waits.
-    pub fn close(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
+    pub(crate) fn close(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
         self.waits = false;
         for key in 0..self.members.len() {
             self.with(key, journal, |group, turn| group.place_all(turn))?;
@@ -590,23 +582,28 @@ impl Driver {
     }
 
     /// Approximate log bytes needed by entries that wait for staged payloads.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.waiting_bytes
     }
 
     /// Whether a payload of this length may go to the group's staging area.
-    pub fn is_long(&self, group: GroupId, payload_bytes: usize) -> bool {
+    pub(crate) fn is_long(&self, group: GroupId, payload_bytes: usize) -> bool {
         payload_bytes >= self.staged_min_bytes as usize
             && self.group(group).is_some_and(|group| group.is_long(payload_bytes))
     }
 
     /// Whether an entry that is proposed now, directly after a turn, would be staged.
-    pub fn would_stage(&self, group: GroupId, kind: EntryKind, descriptor: Descriptor) -> bool {
+    pub(crate) fn would_stage(
+        &self,
+        group: GroupId,
+        kind: EntryKind,
+        descriptor: Descriptor,
+    ) -> bool {
         self.group(group).is_some_and(|group| group.would_stage(kind, descriptor))
     }
 
     /// Starts reading the payload of an entry if it is staged.
-    pub fn read_staged(&self, group: GroupId, index: Index) -> Option<PayloadRead> {
+    pub(crate) fn read_staged(&self, group: GroupId, index: Index) -> Option<PayloadRead> {
         self.group(group)?.read_staged(index)
     }
 

@@ -17,12 +17,12 @@ pub(super) struct Absences(Rc<OnceCell<IsAbsent>>);
 type IsAbsent = Box<dyn Fn(GroupId, ReplicaId) -> bool>;
 
 impl Absences {
-    pub fn set(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
+    pub(crate) fn set(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
         let set = self.0.set(Box::new(is_absent));
         assert!(set.is_ok(), "there is one source of absences");
     }
 
-    pub fn include(&self, group: GroupId, replica: ReplicaId) -> bool {
+    pub(crate) fn include(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.0.get().is_some_and(|is_absent| is_absent(group, replica))
     }
 }
@@ -40,7 +40,7 @@ impl Driver {
     }
 
     /// The same for a caller that knows which groups may have a replica on that node.
-    pub fn wake_where(&mut self, is_affected: impl Fn(GroupId) -> bool) {
+    pub(crate) fn wake_where(&mut self, is_affected: impl Fn(GroupId) -> bool) {
         for key in 0..self.members.len() {
             let group = self.member(key).map(|member| member.owner().group);
             group
@@ -61,7 +61,7 @@ impl Driver {
     }
 
     /// Releases memory that only a busy group needs. Groups that come to rest do so themselves.
-    pub fn release_memory(&mut self, group: GroupId) {
+    pub(crate) fn release_memory(&mut self, group: GroupId) {
         if let Ok((_, group)) = self.running(group) {
             group.release_memory();
         }

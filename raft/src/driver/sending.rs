@@ -21,12 +21,12 @@ pub(crate) struct Sending {
 
 impl Sending {
     /// Returns false if the caller must use [`Self::later`].
-    pub fn at_once(&self, group: GroupId, message: &Message, payloads: &[&Bytes]) -> bool {
+    pub(crate) fn at_once(&self, group: GroupId, message: &Message, payloads: &[&Bytes]) -> bool {
         let outbound = self.outbound.as_ref().filter(|_| !self.has_waiting && is_ordered(message));
         outbound.is_some_and(|outbound| outbound.send_at_once(group, message, payloads))
     }
 
-    pub fn later(&mut self, outgoing: Outgoing, effects: &mut Effects) {
+    pub(crate) fn later(&mut self, outgoing: Outgoing, effects: &mut Effects) {
         self.has_waiting |= is_ordered(&outgoing.message);
         effects.messages.push(outgoing);
     }

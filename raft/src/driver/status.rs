@@ -40,17 +40,17 @@ impl Driver {
 
     /// Whether a snapshot is replacing the data of a replica: its entries may be gone from the journal,
     /// and its machine does not know it yet.
-    pub fn is_switching(&self, group: GroupId) -> bool {
+    pub(crate) fn is_switching(&self, group: GroupId) -> bool {
         self.group(group).is_some_and(Group::is_switching)
     }
 
     /// The term of an entry that can be sent to other replicas.
-    pub fn term_of(&self, group: GroupId, index: Index) -> Option<Term> {
+    pub(crate) fn term_of(&self, group: GroupId, index: Index) -> Option<Term> {
         self.group(group)?.term_of(index)
     }
 
     /// The archive of a replica, if it has one.
-    pub fn archive(&self, owner: Owner) -> Option<ArchiveRef> {
+    pub(crate) fn archive(&self, owner: Owner) -> Option<ArchiveRef> {
         let group = self.group(owner.group).filter(|group| group.owner() == owner)?;
         group.archive().cloned()
     }

@@ -46,7 +46,7 @@ struct Lane {
 }
 
 impl Ticks {
-    pub fn remove(&mut self, key: usize) {
+    pub(crate) fn remove(&mut self, key: usize) {
         self.lanes.iter_mut().for_each(|lane| lane.wheel.remove(key));
     }
 }
@@ -109,7 +109,7 @@ impl Driver {
     }
 
     /// How many slots of the wheel are to be turned together, since all but the last are empty.
-    pub fn slots_to_tick(&self) -> usize {
+    pub(crate) fn slots_to_tick(&self) -> usize {
         let slots = |lane: &Lane| if lane.due.is_empty() { lane.wheel.slots_to_next() } else { 1 };
         self.ticks.lanes.iter().map(slots).fold(SLOTS, usize::min)
     }
@@ -140,7 +140,7 @@ impl Driver {
 
     /// The groups that need ticks. In all others that have several replicas, nothing has happened for a
     /// while.
-    pub fn awake(&self) -> Vec<GroupId> {
+    pub(crate) fn awake(&self) -> Vec<GroupId> {
         self.groups_at(self.ticks.lanes.iter().flat_map(|lane| lane.wheel.members()))
     }
 

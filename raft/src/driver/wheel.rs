@@ -19,38 +19,38 @@ pub(crate) struct Wheel {
 }
 
 impl Wheel {
-    pub fn insert(&mut self, key: usize) {
+    pub(crate) fn insert(&mut self, key: usize) {
         if self.slots[key % SLOTS].insert(key) {
             self.members += 1;
         }
     }
 
-    pub fn remove(&mut self, key: usize) {
+    pub(crate) fn remove(&mut self, key: usize) {
         if self.slots[key % SLOTS].remove(&key) {
             self.members -= 1;
         }
     }
 
-    pub fn members(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn members(&self) -> impl Iterator<Item = usize> + '_ {
         self.slots.iter().flatten().copied()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.members
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.members == 0
     }
 
     /// How many slots to turn until one with groups has turned; a whole round if there is none.
-    pub fn slots_to_next(&self) -> usize {
+    pub(crate) fn slots_to_next(&self) -> usize {
         let is_used = |ahead: &usize| !self.slots[(self.next + ahead - 1) % SLOTS].is_empty();
         (1..SLOTS).find(is_used).unwrap_or(SLOTS)
     }
 
     /// The groups of the next slot, which tick now. Call this `SLOTS` times per tick interval.
-    pub fn turn(&mut self) -> Vec<usize> {
+    pub(crate) fn turn(&mut self) -> Vec<usize> {
         let slot = self.next;
         self.next = (slot + 1) % SLOTS;
         self.slots[slot].iter().copied().collect()

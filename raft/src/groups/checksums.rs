@@ -14,25 +14,21 @@ pub(super) const VERIFY_AFTER: Duration = Duration::from_millis(500);
 
 impl Groups {
     /// How often followers on this shard have refused a corrupt entry.
-    #[doc(hidden)]
     pub fn refused_entries(&self) -> u64 {
         self.inner.driver.borrow().checksums.refusals
     }
 
     /// Whether a follower cannot catch up, because the next entry has only arrived corrupt.
-    #[doc(hidden)]
     pub fn lacks_refused(&self, group: GroupId) -> bool {
         self.inner.driver.borrow().lacks_refused(group)
     }
 
     /// The replicas that have been found since the last call to have a corrupt entry on their disk.
-    #[doc(hidden)]
     pub fn take_corrupt(&self) -> Vec<(Owner, Index)> {
         std::mem::take(&mut self.inner.driver.borrow_mut().checksums.corrupt).into_iter().collect()
     }
 
     /// For the simulator: changes the durable payloads that a group has in memory.
-    #[doc(hidden)]
     pub fn edit_payloads(&self, group: GroupId, edit: &dyn Fn(&mut [u8])) {
         self.inner.driver.borrow_mut().edit_payloads(group, edit);
     }

@@ -34,28 +34,24 @@ impl Groups {
         self.inner.driver.borrow().standing(group)
     }
 
-    /// The same for one of several budgets; key 0 is that of [`Groups::limit_reads`]. A group reads only while all of
-    /// its budgets have bytes left.
-    pub fn limit_reads_of(&self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {
-        self.inner.driver.borrow_mut().limit_reads_of(key, groups, bytes);
+    /// Gives these groups a shared budget of `bytes` for reads from their archives, until the next call with this key.
+    pub fn limit_reads(&self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {
+        self.inner.driver.borrow_mut().limit_reads(key, groups, bytes);
         self.wake();
     }
 
     /// Adds to one of those budgets, which keeps its groups and its unused bytes.
-    #[doc(hidden)]
     pub fn raise_read_budget(&self, key: u32, bytes: u64) {
         self.inner.driver.borrow_mut().raise_read_budget(key, bytes);
         self.wake();
     }
 
     /// What the budgets of a group let it read now; `u64::MAX` without a limit.
-    #[doc(hidden)]
     pub fn read_budget(&self, group: GroupId) -> u64 {
         self.inner.driver.borrow().allowed_bytes(group)
     }
 
     /// Counts bytes that a follower has got beside the entries, as part of a snapshot.
-    #[doc(hidden)]
     pub fn charge_read_budgets(&self, group: GroupId, bytes: u64) {
         self.inner.driver.borrow_mut().charge_budgets(group, bytes);
     }

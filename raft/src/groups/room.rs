@@ -23,7 +23,6 @@ impl Groups {
     /// Handles a message from another node. Records for which there is no room are dropped, as if the
     /// message was lost: the leader sends them again. So are corrupt ones. Everything else is always accepted.
     /// The CRC-32C of all payloads in a row, if the transport knows it, saves reading them.
-    #[doc(hidden)]
     pub fn receive(&self, mut incoming: Incoming, payloads_crc: Option<u32>) {
         self.inner.drop_unaccepted(&mut incoming);
         let is_oversized = self.inner.driver.borrow().is_oversized(&incoming);

@@ -61,42 +61,35 @@ pub(super) async fn follow(inner: Rc<Inner>) {
 impl Groups {
     /// Whether this shard may have sent its heartbeats late since the last call. The shards of the
     /// other nodes should then get [`Groups::note_overload`].
-    #[doc(hidden)]
     pub fn take_overload(&self) -> bool {
         self.inner.overload.is_own.take()
     }
 
-    #[doc(hidden)]
     pub fn note_overload(&self) {
         self.inner.overload.patient_until.set(self.inner.shard.now() + PATIENT_FOR);
     }
 
     /// A shard of another node hangs, or replicas there have gone offline.
-    #[doc(hidden)]
     pub fn suspect_leaders(&self) {
         self.inner.overload.suspects_until.set(self.inner.shard.now() + 2 * PATIENT_FOR);
     }
 
     /// How many groups are awake, but not [active](Groups::active).
-    #[doc(hidden)]
     pub fn idle_awake_count(&self) -> usize {
         self.inner.driver.borrow().idle_awake_count()
     }
 
     /// The groups that have had entries since their last rest.
-    #[doc(hidden)]
     pub fn active(&self) -> Vec<GroupId> {
         self.inner.driver.borrow().active()
     }
 
     /// The groups whose leaders here have come to rest since the last call.
-    #[doc(hidden)]
     pub fn take_rested(&self) -> Vec<GroupId> {
         self.inner.driver.borrow_mut().take_rested()
     }
 
     /// As [`Groups::wake_where`], for one group.
-    #[doc(hidden)]
     pub fn wake_group(&self, group: GroupId) {
         self.inner.driver.borrow_mut().wake_group(group);
         self.wake();

@@ -1,5 +1,7 @@
 //! Tests of the group driver as a state machine: drivers over logs and links in memory.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod catch_up;
 mod harness;
 mod leaders;

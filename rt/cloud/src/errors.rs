@@ -9,7 +9,7 @@ const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 const DENIED: [&str; 3] = ["401 Unauthorized", "403 Forbidden", "ExpiredToken"];
 
-pub fn explained(error: &Error) -> ObjectError {
+pub(crate) fn explained(error: &Error) -> ObjectError {
     let whole = error.to_string();
     let said = said(error, &whole);
     let has = |words: &[&str]| words.iter().any(|word| whole.contains(word));
@@ -37,13 +37,13 @@ pub fn explained(error: &Error) -> ObjectError {
 }
 
 /// Whether the store wants a checksum header, as S3 does for a bucket with Object Lock.
-pub fn asks_for_checksum(error: &Error) -> bool {
+pub(crate) fn asks_for_checksum(error: &Error) -> bool {
     let whole = error.to_string().to_ascii_lowercase();
     ["content-md5", "x-amz-checksum"].iter().any(|header| whole.contains(header))
 }
 
 /// The code and the message in a server's XML, or else the error with its first cause.
-pub fn said(error: &Error, whole: &str) -> String {
+pub(crate) fn said(error: &Error, whole: &str) -> String {
     let element = |name: &str| whole.split_once(&format!("<{name}>"))?.1.split(['<', '\n']).next();
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();

@@ -14,7 +14,7 @@ use rt::ObjectError;
 use crate::errors::explained;
 
 #[derive(Clone)]
-pub enum Lister {
+pub(crate) enum Lister {
     /// A file system has no pages.
     Whole(Arc<dyn ObjectStore>),
     /// Azurite and S3 Express cannot start at a key.
@@ -23,7 +23,7 @@ pub enum Lister {
 
 impl Lister {
     /// The names after `after`, and the token for the next page.
-    pub async fn page(
+    pub(crate) async fn page(
         &self,
         folder: &Path,
         after: &str,

@@ -20,7 +20,10 @@ use crate::{Backend, Environment, Location, SettingsError};
 /// The store, its lister, the path of the prefix in it, and the URL of that.
 type Opened = (Arc<dyn ObjectStore>, Lister, Path, String);
 
-pub fn open(location: &Location, environment: &Environment) -> Result<Opened, SettingsError> {
+pub(crate) fn open(
+    location: &Location,
+    environment: &Environment,
+) -> Result<Opened, SettingsError> {
     let prefix = Path::parse(&location.prefix).map_err(|_| {
         SettingsError(format!(
             "object_store.prefix is {:?}, which is no path in a bucket: write names with single slashes between them",
@@ -50,12 +53,12 @@ fn paged(
 }
 
 /// As `object_store` reads a flag.
-pub fn is_true(value: &str) -> bool {
+pub(crate) fn is_true(value: &str) -> bool {
     ["1", "true", "on", "yes", "y"].contains(&&*value.trim().to_ascii_lowercase())
 }
 
 /// The S3 store with a checksum header on each upload. It is not the usual one, because some stores reject that header.
-pub fn with_checksums(
+pub(crate) fn with_checksums(
     location: &Location,
     environment: &Environment,
 ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
@@ -65,7 +68,7 @@ pub fn with_checksums(
 }
 
 /// Creates the folder of a prefix so that only its owner can enter it. One that exists stays as it is.
-pub fn make_private(folder: &std::path::Path) -> std::io::Result<()> {
+pub(crate) fn make_private(folder: &std::path::Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     if folder.is_dir() {
         return Ok(());
@@ -99,7 +102,10 @@ fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
 }
 
 /// Also the source of credentials for other services of AWS.
-pub fn s3(location: &Location, environment: &Environment) -> Result<AmazonS3, SettingsError> {
+pub(crate) fn s3(
+    location: &Location,
+    environment: &Environment,
+) -> Result<AmazonS3, SettingsError> {
     use AmazonS3ConfigKey as Key;
     let set = |name: &str| environment.get(name).filter(|value| !value.is_empty());
     let mut builder = AmazonS3Builder::new()

@@ -10,17 +10,17 @@ use tokio::task::AbortHandle;
 /// Files of the local backend and DNS questions block this number of further threads at most.
 const BLOCKING_THREADS_MAX: usize = 16;
 
-pub struct Threads(Option<Runtime>);
+pub(crate) struct Threads(Option<Runtime>);
 
 impl Threads {
-    pub fn start(count: usize) -> io::Result<Threads> {
+    pub(crate) fn start(count: usize) -> io::Result<Threads> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(count).max_blocking_threads(BLOCKING_THREADS_MAX);
         Ok(Threads(Some(builder.thread_name("object-store").enable_all().build()?)))
     }
 
     /// Starts a request. It is aborted when the result is dropped.
-    pub fn run<T: Send + 'static>(
+    pub(crate) fn run<T: Send + 'static>(
         &self,
         request: impl Future<Output = Result<T, ObjectError>> + Send + 'static,
     ) -> ObjectRequest<T> {

@@ -98,7 +98,6 @@ impl Commits {
     }
 
     /// The same. Returns whether the disk has become saturated with this frame.
-    #[doc(hidden)]
     pub fn done_and_saturates(&mut self, now: Instant, commit: Commit) -> bool {
         let was_saturated = self.disk.device.meter.is_saturated(now);
         self.done(now, commit);

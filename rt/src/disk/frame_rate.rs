@@ -46,19 +46,24 @@ pub(crate) struct FrameRate {
 
 impl FrameRate {
     /// The time until which a frame must wait, if any. `turn` holds its place between calls.
-    pub fn wait(&self, now: Instant, bytes: u64, turn: &mut Option<Instant>) -> Option<Instant> {
+    pub(crate) fn wait(
+        &self,
+        now: Instant,
+        bytes: u64,
+        turn: &mut Option<Instant>,
+    ) -> Option<Instant> {
         let due = *turn.get_or_insert_with(|| Instant::from_nanos(self.take_turn(now.as_nanos())));
         *turn = (due > now && bytes < LONG_BYTES).then_some(due);
         *turn
     }
 
     /// Reports a frame that has just become durable.
-    pub fn note(&self, now: Instant, bytes: u64, took: Duration) {
+    pub(crate) fn note(&self, now: Instant, bytes: u64, took: Duration) {
         let stall = (bytes < LONG_BYTES && took >= STALL).then_some(took.as_nanos() as u64);
         self.count(now.as_nanos(), stall);
     }
 
-    pub fn is_limited(&self, now: Instant) -> bool {
+    pub(crate) fn is_limited(&self, now: Instant) -> bool {
         now.as_nanos() < self.limited_until.load(Relaxed)
     }
 

@@ -76,7 +76,7 @@ impl Default for Meter {
 }
 
 impl Meter {
-    pub fn note_commit(&self, now: Instant, bytes: u64, took: Duration) {
+    pub(crate) fn note_commit(&self, now: Instant, bytes: u64, took: Duration) {
         self.note_staged(now, bytes);
         self.note_write(bytes, took);
         let took = took.as_nanos() as u64;
@@ -115,7 +115,7 @@ impl Meter {
         }
     }
 
-    pub fn note_staged(&self, now: Instant, bytes: u64) {
+    pub(crate) fn note_staged(&self, now: Instant, bytes: u64) {
         self.committed_bytes.fetch_add(bytes, Relaxed);
         self.commits_until.store((now + ACTIVE).as_nanos(), Relaxed);
     }
@@ -129,7 +129,7 @@ impl Meter {
         self.commits_in_flight.fetch_sub(1, Relaxed);
     }
 
-    pub fn note_commit_wait(&self, waited: Duration, debt: f64) {
+    pub(crate) fn note_commit_wait(&self, waited: Duration, debt: f64) {
         if !waited.is_zero() {
             self.commits_waited.fetch_add(waited.as_nanos() as u64, Relaxed);
         }
@@ -137,7 +137,7 @@ impl Meter {
     }
 
     /// Other operations and a busy shard only make a write seem slower, so the fastest one counts.
-    pub fn note_write(&self, bytes: u64, took: Duration) {
+    pub(crate) fn note_write(&self, bytes: u64, took: Duration) {
         // A short one says too little by itself, but can show that the disk has become faster.
         if (bytes >= STEP_MIN_BYTES || self.bytes_per_second().is_some()) && !took.is_zero() {
             self.bytes_per_second.fetch_max((bytes as f64 / took.as_secs_f64()) as u64, Relaxed);
@@ -151,7 +151,7 @@ impl Meter {
         shared.is_urgent.store(is_urgent, Relaxed);
     }
 
-    pub fn note_saturation(&self, until: Instant) {
+    pub(crate) fn note_saturation(&self, until: Instant) {
         self.saturated_until.store(until.as_nanos(), Relaxed);
     }
 
@@ -176,15 +176,15 @@ impl Meter {
         }
     }
 
-    pub fn is_saturated(&self, now: Instant) -> bool {
+    pub(crate) fn is_saturated(&self, now: Instant) -> bool {
         now.as_nanos() < self.saturated_until.load(Relaxed)
     }
 
-    pub fn bytes_per_second(&self) -> Option<u64> {
+    pub(crate) fn bytes_per_second(&self) -> Option<u64> {
         Some(self.bytes_per_second.load(Relaxed)).filter(|rate| *rate > 0)
     }
 
-    pub fn commit_stats(&self, now: Instant) -> ClassStats {
+    pub(crate) fn commit_stats(&self, now: Instant) -> ClassStats {
         let is_current = self.has_commits(now);
         ClassStats {
             bytes: self.committed_bytes.load(Relaxed),

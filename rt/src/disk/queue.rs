@@ -44,7 +44,7 @@ pub(super) struct Conditions {
 }
 
 impl Conditions {
-    pub fn step_bytes(&self, work: Work) -> u64 {
+    pub(crate) fn step_bytes(&self, work: Work) -> u64 {
         let bytes = match work.class {
             Class::Read => self.read_window_bytes / 2,
             _ => (self.step_bytes as f64 * self.share(work).max(1.0)) as u64,
@@ -105,7 +105,7 @@ struct Request {
 
 impl Queue {
     /// Returns the ticket. The caller must [`Self::leave`] with it, whether it was admitted or not.
-    pub fn enter(&mut self, shard: ShardId, work: Work, bytes: u64, now: Instant) -> u64 {
+    pub(crate) fn enter(&mut self, shard: ShardId, work: Work, bytes: u64, now: Instant) -> u64 {
         self.tickets += 1;
         let request = Request { ticket: self.tickets, shard, work, bytes, since: now, waker: None };
         let lane = &mut self.lanes[work.class as usize];
@@ -115,7 +115,7 @@ impl Queue {
     }
 
     /// `None` if the operation begins. Otherwise the caller asks again at that time, or when it is woken.
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         class: Class,
         ticket: u64,
@@ -145,7 +145,7 @@ impl Queue {
         None
     }
 
-    pub fn leave(&mut self, class: Class, ticket: u64, now: Instant) {
+    pub(crate) fn leave(&mut self, class: Class, ticket: u64, now: Instant) {
         let lane = &mut self.lanes[class as usize];
         let Some(place) = lane.running.iter().position(|request| request.ticket == ticket) else {
             lane.take(lane.place_of(ticket).expect("it has entered"));
@@ -158,7 +158,7 @@ impl Queue {
 
     /// Admits all that may begin. Returns their wakers, and those of the requests whose time may have
     /// changed: the first of each class except for this ticket, and this shard's first read.
-    pub fn dispatch(
+    pub(crate) fn dispatch(
         &mut self,
         (shard, ticket): (ShardId, u64),
         (now, conditions): (Instant, Conditions),
@@ -177,7 +177,7 @@ impl Queue {
         wakers
     }
 
-    pub fn use_of(&self, class: Class) -> Use {
+    pub(crate) fn use_of(&self, class: Class) -> Use {
         let lane = &self.lanes[class as usize];
         Use {
             until: if lane.running.is_empty() { lane.ended } else { Instant::FAR },
@@ -186,7 +186,7 @@ impl Queue {
         }
     }
 
-    pub fn stats(&self, class: Class, now: Instant) -> ClassStats {
+    pub(crate) fn stats(&self, class: Class, now: Instant) -> ClassStats {
         let stats = self.lanes[class as usize].stats;
         let is_current = now < self.use_of(class).until + WAIT_MAX;
         ClassStats { debt: if is_current { stats.debt } else { 0.0 }, ..stats }

@@ -194,7 +194,7 @@ impl<T> Receiver<T> {
         .await
     }
 
-    pub fn try_recv(&mut self) -> Option<T> {
+    fn try_recv(&mut self) -> Option<T> {
         let (value, waker) = {
             let mut state = self.shared.borrow_mut();
             let value = state.values.pop_front()?;
@@ -205,14 +205,6 @@ impl<T> Receiver<T> {
             waker.wake();
         }
         Some(value)
-    }
-
-    pub fn len(&self) -> usize {
-        self.shared.borrow().values.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -83,7 +83,7 @@ pub struct Receiver<T> {
 
 impl<T> Receiver<T> {
     /// The value, if it was already sent.
-    pub fn try_recv(&mut self) -> Option<T> {
+    pub(crate) fn try_recv(&mut self) -> Option<T> {
         self.shared.borrow_mut().value.take()
     }
 }

@@ -126,12 +126,6 @@ impl Permit {
         Permit { shared: Rc::clone(&self.shared), permits }
     }
 
-    /// Adds the permits of another one of the same semaphore.
-    pub fn merge(&mut self, mut other: Permit) {
-        assert!(Rc::ptr_eq(&self.shared, &other.shared), "permits of another semaphore");
-        self.permits += std::mem::take(&mut other.permits);
-    }
-
     /// Removes the permits from the semaphore for ever.
     pub fn forget(mut self) {
         self.permits = 0;

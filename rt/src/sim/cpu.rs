@@ -11,7 +11,6 @@ use std::time::Duration;
 const SLICE_NS: u64 = 300_000;
 
 /// The CPU time of what the runtime does for a shard.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CpuModel {
     /// With the calls on files and sockets that it makes, but without their bytes.
@@ -23,7 +22,6 @@ pub struct CpuModel {
 }
 
 /// What the shards of a node have done since they got their model.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CpuUse {
     pub time: Duration,
@@ -44,21 +42,21 @@ pub(super) struct Cpu {
 }
 
 impl Cpu {
-    pub fn new(model: CpuModel, own_work: Box<dyn Fn() -> Duration>) -> Cpu {
+    pub(crate) fn new(model: CpuModel, own_work: Box<dyn Fn() -> Duration>) -> Cpu {
         let (used, busy_until, slice_ends) = Default::default();
         Cpu { model, own_work_seen: own_work().into(), own_work, used, busy_until, slice_ends }
     }
 
-    pub fn used(&self) -> CpuUse {
+    pub(crate) fn used(&self) -> CpuUse {
         self.used.get()
     }
 
-    pub fn busy_until(&self) -> u64 {
+    pub(crate) fn busy_until(&self) -> u64 {
         self.busy_until.get()
     }
 
     /// Begins a turn. Returns false if the shard has slept, so that waking takes this turn.
-    pub fn is_awake(&self, now: u64) -> bool {
+    pub(crate) fn is_awake(&self, now: u64) -> bool {
         let has_slept = self.busy_until.replace(now) < now;
         if has_slept {
             self.spend(self.model.wake_up, |used| used.wake_ups += 1);
@@ -67,7 +65,7 @@ impl Cpu {
     }
 
     /// Whether the shard looks for new work before its next poll.
-    pub fn begins_slice(&self, now: u64, has_tasks: bool) -> bool {
+    pub(crate) fn begins_slice(&self, now: u64, has_tasks: bool) -> bool {
         let begins = !has_tasks || now >= self.slice_ends.get();
         if begins {
             self.slice_ends.set(now + SLICE_NS);
@@ -75,12 +73,12 @@ impl Cpu {
         begins
     }
 
-    pub fn note_transfer(&self, bytes: u64) {
+    pub(crate) fn note_transfer(&self, bytes: u64) {
         let time = self.model.mebibyte.mul_f64(bytes as f64 / f64::from(1 << 20));
         self.spend(time, |used| used.bytes += bytes);
     }
 
-    pub fn note_poll(&self) {
+    pub(crate) fn note_poll(&self) {
         let total = (self.own_work)();
         let own_work = total - self.own_work_seen.replace(total);
         // Time must pass while a task yields in a loop.

@@ -27,7 +27,7 @@ pub use cpu::{CpuModel, CpuUse};
 pub(crate) use host::Host;
 pub use link::Link;
 pub use model::{DeviceModel, ModelledDevice, Operation};
-pub use objects::{Bucket, BucketCounts, BucketFaults};
+pub use objects::{Bucket, BucketFaults};
 pub use seeds::{assert_revealed, for_seeds};
 pub use volume::DiskState;
 
@@ -291,14 +291,12 @@ impl World {
     }
 
     /// Makes the CPU slow that all nodes share: each byte that a task reads from a socket takes this time.
-    #[doc(hidden)]
     pub fn set_cpu_cost(&self, per_byte: Duration) {
         self.inner.cpu_ns_per_byte.set(per_byte.as_nanos() as u64);
     }
 
     /// Gives each running shard of the node a core of its own, until the node restarts. `own_work` returns the
     /// total time of a shard's work that the model does not count. Every poll of a node without a model stops all cores.
-    #[doc(hidden)]
     pub fn set_cpu(
         &self,
         node: NodeId,
@@ -314,7 +312,6 @@ impl World {
     }
 
     /// The sum over the shards that have a model.
-    #[doc(hidden)]
     pub fn cpu_use(&self, node: NodeId) -> CpuUse {
         let hosts = self.inner.hosts(node.index());
         let uses = hosts.iter().filter_map(|(_, host)| Some(host.cpu.get()?.used()));
@@ -397,7 +394,7 @@ impl World {
     }
 
     /// Delivers the data that was held back.
-    pub fn heal_link(&self, from: NodeId, to: NodeId) {
+    fn heal_link(&self, from: NodeId, to: NodeId) {
         let mut state = self.inner.state.borrow_mut();
         let laters = state.net.heal(from.index(), to.index(), self.inner.now.get());
         for later in laters {
@@ -438,7 +435,6 @@ impl World {
     }
 
     /// Switches a deliberate fault on, on every node.
-    #[doc(hidden)]
     pub fn mutate(&self, mutation: Mutation) {
         self.inner.mutations.borrow_mut().push(mutation);
     }
@@ -503,7 +499,6 @@ impl Disk<'_> {
     }
 
     /// From now on, the model decides how long reads, writes and syncs take.
-    #[doc(hidden)]
     pub fn set_model(&self, model: DeviceModel) {
         self.with(|volume| volume.modelled = Some(ModelledDevice::new(model)));
     }
@@ -529,13 +524,11 @@ impl Disk<'_> {
     }
 
     /// The bytes of all writes to the disks of the node since the world began.
-    #[doc(hidden)]
     pub fn written_bytes(&self) -> u64 {
         self.world.inner.state.borrow().nodes[self.device.node].written_bytes
     }
 
     /// The same for reads, in whole blocks, as direct I/O transfers them.
-    #[doc(hidden)]
     pub fn read_bytes(&self) -> u64 {
         self.world.inner.state.borrow().nodes[self.device.node].read_bytes
     }
@@ -564,7 +557,6 @@ impl Disk<'_> {
     }
 
     /// Creates a directory and its parents durably. False if that fails.
-    #[doc(hidden)]
     pub fn create_dir(&self, path: impl AsRef<Path>) -> bool {
         self.with(|volume| volume.disk.create_dir_all(path.as_ref()).is_ok())
     }

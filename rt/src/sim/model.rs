@@ -12,7 +12,6 @@ use crate::Instant;
 const MICROSECOND: Duration = Duration::from_micros(1);
 
 /// How fast a device is.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct DeviceModel {
     /// The time of an operation without its transfer.
@@ -67,7 +66,6 @@ impl DeviceModel {
 }
 
 /// An operation, as far as its time depends on it. A sync is durable and has no bytes.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Operation {
     pub bytes: u64,
@@ -76,7 +74,6 @@ pub struct Operation {
 }
 
 /// A device at work. It serves operations in the order of their arrival.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ModelledDevice {
     model: DeviceModel,

@@ -47,7 +47,7 @@ pub struct BucketFaults {
 
 /// The requests that have arrived.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct BucketCounts {
+pub(crate) struct BucketCounts {
     pub requests: u64,
     pub creates: u64,
     pub created_bytes: u64,
@@ -97,10 +97,6 @@ impl Bucket {
 
     pub fn set_faults(&self, faults: BucketFaults) {
         self.store().faults = faults;
-    }
-
-    pub fn counts(&self) -> BucketCounts {
-        self.store().counts
     }
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {

@@ -30,7 +30,7 @@ pub(crate) struct DiskThreads {
 }
 
 impl DiskThreads {
-    pub fn new() -> DiskThreads {
+    pub(crate) fn new() -> DiskThreads {
         DiskThreads {
             calls: PerDisk::new(CALLS_MAX),
             lookups: PerDisk::new(CALLS_MAX),
@@ -40,13 +40,13 @@ impl DiskThreads {
     }
 
     /// The device that a path is probably on. Asking the file system could block.
-    pub fn guess(&self, path: &Path) -> u64 {
+    pub(crate) fn guess(&self, path: &Path) -> u64 {
         let mounts = self.mounts();
         path.ancestors().find_map(|it| mounts.get(it).copied()).unwrap_or(UNKNOWN)
     }
 
     /// Corrects a wrong guess.
-    pub fn note(&self, path: &Path, device: u64) {
+    pub(crate) fn note(&self, path: &Path, device: u64) {
         self.mounts().insert(path.to_owned(), device);
     }
 
@@ -64,12 +64,12 @@ pub(super) struct Descriptor {
 }
 
 impl Descriptor {
-    pub fn new(fd: OwnedFd, disks: &DiskThreads) -> Descriptor {
+    pub(crate) fn new(fd: OwnedFd, disks: &DiskThreads) -> Descriptor {
         let device = super::fs::status(fd.as_raw_fd()).map_or(UNKNOWN, |status| status.st_dev);
         Descriptor { fd: Some(fd), device, threads: disks.calls.of(device) }
     }
 
-    pub fn fd(&self) -> &OwnedFd {
+    pub(crate) fn fd(&self) -> &OwnedFd {
         self.fd.as_ref().expect("it is not being dropped")
     }
 }

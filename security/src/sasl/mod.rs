@@ -6,12 +6,10 @@
 mod claims;
 mod credential;
 mod delegation;
-#[doc(hidden)]
 pub mod kerberos;
 mod oauth;
 mod scram;
 
-#[doc(hidden)]
 pub use claims::GroupsClaim;
 pub use credential::{Credential, Hash, ITERATIONS};
 pub use delegation::TokenHmac;
@@ -88,32 +86,27 @@ pub trait Users {
     fn delegation(&self, id: &str, hash: Hash) -> Option<Account>;
 
     /// The service for GSSAPI, if the listener with this name offers that.
-    #[doc(hidden)]
     fn kerberos(&self, _listener: &str) -> Option<Arc<kerberos::Service>> {
         None
     }
 
     /// The claim of an OAuth token that lists the groups of its user.
-    #[doc(hidden)]
     fn groups_claim(&self) -> Option<&str> {
         None
     }
 
     /// Begins the check of a password for this name. None if failed logins are not limited.
-    #[doc(hidden)]
     fn attempt(&self, _: IpAddr, _name: &str) -> Option<Box<dyn Attempt>> {
         None
     }
 
     /// Whether connections that have logged in with this must end.
-    #[doc(hidden)]
     fn has_ended(&self, _: &Stored) -> bool {
         false
     }
 }
 
 /// One check of a password, within the rate of failed logins.
-#[doc(hidden)]
 pub trait Attempt {
     fn turn(&mut self) -> Turn;
 
@@ -122,7 +115,6 @@ pub trait Attempt {
 }
 
 /// When a password may be checked.
-#[doc(hidden)]
 pub enum Turn {
     Now,
     AskAgain(std::time::Duration),
@@ -131,7 +123,6 @@ pub enum Turn {
 }
 
 /// What a login rests on, if the cluster stores that.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Stored {
     Password { user: String },

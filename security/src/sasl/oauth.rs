@@ -57,7 +57,6 @@ impl KeySet {
     }
 
     /// Also accepts a set without a key that can be used. Its issuer has withdrawn the earlier ones.
-    #[doc(hidden)]
     pub fn of_issuer(json: &[u8]) -> io::Result<KeySet> {
         let set: Value = serde_json::from_slice(json).unwrap_or_default();
         let all = set["keys"].as_array().ok_or_else(|| io::Error::other(NO_KEY))?;
@@ -80,7 +79,6 @@ impl KeySet {
     }
 
     /// A sentence for each signing key that verifies no token.
-    #[doc(hidden)]
     pub fn unread(&self) -> &[String] {
         &self.unread
     }
@@ -109,7 +107,6 @@ impl Issuer {
     /// Takes the client's first message. Returns the user and the time for which the token is still
     /// valid, or the reason for the log.
     /// Also returns the groups in a [`GroupsClaim`], if the token has that.
-    #[doc(hidden)]
     pub fn verify(
         &self,
         message: &[u8],

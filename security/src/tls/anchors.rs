@@ -38,7 +38,7 @@ pub(super) enum Standing {
 
 impl Side {
     /// Reads what `openssl x509 -addtrust` and `-addreject` append to a certificate. None if that is malformed.
-    pub fn standing_in(self, settings: &[u8]) -> Option<Standing> {
+    pub(crate) fn standing_in(self, settings: &[u8]) -> Option<Standing> {
         let purpose: &[u8] = match self {
             Side::Client => b"\x2b\x06\x01\x05\x05\x07\x03\x02",
             Side::Server => b"\x2b\x06\x01\x05\x05\x07\x03\x01",
@@ -68,7 +68,7 @@ pub(super) struct Anchors {
 }
 
 impl Anchors {
-    pub fn new(all: &Authorities, side: Side, revocations: &Revocations) -> Anchors {
+    pub(crate) fn new(all: &Authorities, side: Side, revocations: &Revocations) -> Anchors {
         let rejected = all.rejected.iter().filter(|(it, _)| *it == side);
         let rejected = rejected.filter_map(|(_, der)| Certificate::parse(der));
         let mut anchors = Anchors {
@@ -98,7 +98,7 @@ impl Anchors {
 
     /// Those that may issue certificates. The others are trusted only for themselves, or their owners could pose
     /// as anybody.
-    pub fn issuers(&self) -> Arc<RootCertStore> {
+    pub(crate) fn issuers(&self) -> Arc<RootCertStore> {
         // A verifier needs a root. This one has issued nothing.
         let (subject, subject_public_key_info) = (Vec::new().into(), Vec::new().into());
         let nobody = TrustAnchor { subject, subject_public_key_info, name_constraints: None };
@@ -108,7 +108,7 @@ impl Anchors {
     }
 
     /// Calls `verify` unless a certificate of the chain is revoked or rejected.
-    pub fn check<T>(
+    pub(crate) fn check<T>(
         &self,
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -138,7 +138,11 @@ impl Anchors {
     }
 
     /// Whether a chain that was once accepted is now revoked or rejected. `is_valid` verifies it.
-    pub fn revoke(&self, chain: &[&CertificateDer<'_>], is_valid: impl FnOnce() -> bool) -> bool {
+    pub(crate) fn revoke(
+        &self,
+        chain: &[&CertificateDer<'_>],
+        is_valid: impl FnOnce() -> bool,
+    ) -> bool {
         if self.revocations.is_empty() && self.rejected_keys.is_empty() {
             return false;
         }
@@ -150,7 +154,7 @@ impl Anchors {
 
     /// Whether it is a root whose list has its serial number, probably for another certificate. That is
     /// common where both are numbered from 1, and excluding the root would lock everybody out.
-    pub fn shares_revoked_serial(&self, root: &Certificate<'_>) -> bool {
+    pub(crate) fn shares_revoked_serial(&self, root: &Certificate<'_>) -> bool {
         root.subject == root.issuer
             && root.serial.len() < RANDOM_SERIAL_MIN_BYTES
             && self.revocations.revokes(root)

@@ -61,7 +61,6 @@ impl Authority {
     }
 
     /// The same for a node, with these DNS names instead of the one that all clusters share.
-    #[doc(hidden)]
     pub fn issue_for_node(&self, names: Vec<String>, days: u32) -> Result<String, Error> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         self.sign("Chronik node", names, vec![ServerAuth, ClientAuth], days)

@@ -54,7 +54,11 @@ pub(super) fn is_pinned(
 }
 
 impl ClientVerifier {
-    pub fn revokes(&self, own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+    pub(crate) fn revokes(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
         let chain = Vec::from_iter([own].into_iter().chain(intermediates));
         self.anchors.revoke(&chain, || self.verify(own, intermediates, UnixTime::now()).is_ok())
     }

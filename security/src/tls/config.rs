@@ -64,7 +64,6 @@ impl Trust {
     }
 
     /// Accepts any certificate. Only for a request without a secret to a port of this machine.
-    #[doc(hidden)]
     pub fn unverified() -> io::Result<Trust> {
         Trust::by(BrokerVerifier::new(None, false), None)
     }
@@ -99,7 +98,6 @@ impl Trust {
     }
 
     /// Of the files for a connection to brokers, with the earliest first.
-    #[doc(hidden)]
     pub fn expiries(&self) -> Arc<[Expiry]> {
         self.1.clone()
     }
@@ -129,7 +127,6 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    #[doc(hidden)]
     pub fn new(keystore: Keystore, clients: &ClientAuth, policy: &Policy) -> io::Result<Acceptor> {
         let trusted = match clients {
             ClientAuth::None => None,
@@ -179,7 +176,6 @@ impl Acceptor {
     }
 
     /// Of its certificates, authorities and revocation lists, with the earliest first.
-    #[doc(hidden)]
     pub fn expiries(&self) -> Arc<[Expiry]> {
         self.expiries.clone()
     }

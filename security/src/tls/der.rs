@@ -36,13 +36,13 @@ pub(super) struct Values<'a>(pub &'a [u8]);
 
 impl<'a> Values<'a> {
     /// The contents of the next value, if it has this tag and is complete.
-    pub fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
+    pub(crate) fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
         self.0.first().filter(|first| **first == tag)?;
         Some(self.take_any()?.1)
     }
 
     /// The same with any tag, even one that x509-cert does not know.
-    pub fn take_any(&mut self) -> Option<(u8, &'a [u8])> {
+    pub(crate) fn take_any(&mut self) -> Option<(u8, &'a [u8])> {
         let (tag, length, rest) = self.header()?;
         let (contents, rest) = rest.split_at_checked(length)?;
         self.0 = rest;
@@ -50,7 +50,7 @@ impl<'a> Values<'a> {
     }
 
     /// The values inside the next one, as far as they are there.
-    pub fn enter(&mut self, tag: u8) -> Option<Values<'a>> {
+    pub(crate) fn enter(&mut self, tag: u8) -> Option<Values<'a>> {
         let (_, length, rest) = self.header().filter(|(found, ..)| *found == tag)?;
         let (contents, rest) = rest.split_at(length.min(rest.len()));
         self.0 = rest;
@@ -58,7 +58,7 @@ impl<'a> Values<'a> {
     }
 
     /// The contents of the values, for as long as they have this tag.
-    pub fn each(mut self, tag: u8) -> impl Iterator<Item = Values<'a>> {
+    pub(crate) fn each(mut self, tag: u8) -> impl Iterator<Item = Values<'a>> {
         std::iter::from_fn(move || self.take(tag).map(Values))
     }
 

@@ -19,7 +19,6 @@ const LIST_SHARE: u64 = 12;
 /// the issuers of the own chain are ever due, or the warning would never end, and hide the next one.
 const OWN_AUTHORITIES_MAX: usize = 30;
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiring {
     /// Of a keystore.
@@ -29,7 +28,6 @@ pub enum Expiring {
     RevocationList,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
     pub what: Expiring,

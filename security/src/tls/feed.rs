@@ -33,7 +33,7 @@ pub(super) struct Feed {
 
 impl Feed {
     /// Removes the byte that rustls already has, if any. `arrived` must not be empty.
-    pub fn received(&mut self, arrived: &mut BytesMut) -> io::Result<()> {
+    pub(crate) fn received(&mut self, arrived: &mut BytesMut) -> io::Result<()> {
         if self.passed_bytes == usize::from(self.is_ahead) {
             self.burst_bytes = 0;
         }
@@ -47,7 +47,7 @@ impl Feed {
 
     /// Offers the next piece to `take`, and removes as many bytes as that returns. `may_run_ahead`
     /// requires a completed handshake of TLS 1.3.
-    pub fn pass(
+    pub(crate) fn pass(
         &mut self,
         arrived: &mut BytesMut,
         may_run_ahead: bool,

@@ -19,7 +19,7 @@ const NAME_SHOWN_MAX_CHARS: usize = 200;
 pub(super) struct Name(Vec<Vec<(Vec<u8>, String)>>);
 
 impl Name {
-    pub fn of(contents: &[u8]) -> Name {
+    pub(crate) fn of(contents: &[u8]) -> Name {
         let attribute = |mut fields: Values<'_>| {
             let kind = fields.take(OID).unwrap_or_default().to_vec();
             (kind, fields.take_any().map(normalized).unwrap_or_default())
@@ -33,7 +33,7 @@ impl Name {
     }
 
     /// For messages and labels.
-    pub fn shown(contents: &[u8]) -> String {
+    pub(crate) fn shown(contents: &[u8]) -> String {
         let name = x509_cert::name::Name::from_der(&wrap(SEQUENCE, &[contents]));
         let text = name.map(|it| it.to_string()).unwrap_or_default();
         text.chars().take(NAME_SHOWN_MAX_CHARS).collect()
@@ -67,7 +67,7 @@ pub(super) struct Signed<'a> {
 
 impl<'a> Signed<'a> {
     /// None unless the bytes begin with a complete one.
-    pub fn parse(der: &'a [u8]) -> Option<Signed<'a>> {
+    pub(crate) fn parse(der: &'a [u8]) -> Option<Signed<'a>> {
         let mut outer = Values(der);
         let mut parts = Values(outer.take(SEQUENCE)?);
         let (fields, _algorithm) = (parts.take(SEQUENCE)?, parts.take(SEQUENCE)?);
@@ -76,7 +76,7 @@ impl<'a> Signed<'a> {
     }
 
     /// False also for an algorithm that is not supported, such as SHA-1.
-    pub fn is_by(&self, issuer: &Certificate<'_>) -> bool {
+    pub(crate) fn is_by(&self, issuer: &Certificate<'_>) -> bool {
         let signed = wrap(SEQUENCE, &[self.fields]);
         let all = super::config::provider().signature_verification_algorithms.all;
         all.iter().any(|it| it.verify_signature(issuer.key, &signed, self.signature).is_ok())
@@ -95,7 +95,7 @@ pub(super) struct Certificate<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    pub fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
+    pub(crate) fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
         let signed = Signed::parse(der)?;
         let mut fields = Values(signed.fields);
         let _version = fields.take(FIRST);
@@ -114,7 +114,7 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    pub fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         Name::shown(self.encoded_subject)
     }
 }

@@ -70,7 +70,6 @@ impl Keystore {
     }
 
     /// The parts of its files that have no effect.
-    #[doc(hidden)]
     pub fn unread(&self) -> &[Unread] {
         &self.unread
     }

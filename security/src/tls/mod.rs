@@ -29,21 +29,16 @@ mod watch;
 
 pub use authority::{Authority, Role};
 pub use config::{Acceptor, ClientAuth, Trust};
-#[doc(hidden)]
 pub use expiry::{Expiring, Expiry};
 pub use failure::explain;
 pub use keystore::Keystore;
-#[doc(hidden)]
 pub use nodes::{name_of_cluster, name_of_node, NodeMode};
 pub use nodes::{NodeTls, NODE_NAME};
-#[doc(hidden)]
 pub use parts::{Doubt, Unread};
-#[doc(hidden)]
 pub use policy::Policy;
 #[cfg(test)]
 pub(crate) use principal::written_subject;
 pub use principal::PrincipalRules;
-#[doc(hidden)]
 pub use revocations::Revocations;
 pub use stores::StoreError;
 pub use stream::{Detached, Transport};

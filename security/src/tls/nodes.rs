@@ -24,7 +24,6 @@ const SUFFIX: &str = ".chronik.internal";
 
 /// The steps by which a running cluster enables TLS between its nodes, in their order. A node can
 /// talk to those that are one step ahead or behind. No step falls back to plaintext after a failure.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeMode {
     /// The node accepts TLS and plaintext, and connects in plaintext.
@@ -68,7 +67,6 @@ pub struct NodeTls {
 
 impl NodeTls {
     /// Without `names`, those of its own certificate are accepted.
-    #[doc(hidden)]
     pub fn new(
         own: Keystore,
         trusted: Authorities,
@@ -86,19 +84,16 @@ impl NodeTls {
         Ok(tls)
     }
 
-    #[doc(hidden)]
     pub fn with_mode(self, mode: NodeMode) -> NodeTls {
         NodeTls { mode, ..self }
     }
 
     /// It is for the owner of the port to follow: `connect` and `accept` always use TLS.
-    #[doc(hidden)]
     pub fn mode(&self) -> NodeMode {
         self.mode
     }
 
     /// The names that make a certificate that of a node.
-    #[doc(hidden)]
     pub fn names(&self) -> &[String] {
         &self.names
     }
@@ -109,19 +104,16 @@ impl NodeTls {
     }
 
     /// The caller may have read the first bytes already.
-    #[doc(hidden)]
     pub async fn accept_after(&self, stream: rt::Stream, first: BytesMut) -> io::Result<Transport> {
         self.of_node(Transport::accept_after(stream, &self.acceptor, first).await?)
     }
 
     /// The node ids to which the other side's certificate is bound. Empty if it is for any node.
-    #[doc(hidden)]
     pub fn bound_ids(&self, transport: &Transport) -> Vec<i32> {
         transport.peer_certificate().map(|it| self.ids_in(&it)).unwrap_or_default()
     }
 
     /// The same for this node's certificate.
-    #[doc(hidden)]
     pub fn own_ids(&self) -> Vec<i32> {
         self.ids_in(self.acceptor.keystore.certificate())
     }
@@ -155,7 +147,6 @@ impl NodeTls {
 impl Keystore {
     /// The names by which this certificate belongs to a cluster: those below `chronik.internal`,
     /// or else its only one.
-    #[doc(hidden)]
     pub fn cluster_names(&self) -> io::Result<Vec<String>> {
         let all = dns_names(self.certificate());
         let mut names = all.clone();
@@ -186,13 +177,11 @@ fn explain_lack_of_tls(error: io::Error) -> io::Error {
 }
 
 /// The name that binds a certificate with the name `cluster` to a node.
-#[doc(hidden)]
 pub fn name_of_node(id: i32, cluster: &str) -> String {
     format!("node-{id}.{cluster}")
 }
 
 /// A name for a new cluster.
-#[doc(hidden)]
 pub fn name_of_cluster(random: u64) -> String {
     format!("cluster-{random:016x}{SUFFIX}")
 }

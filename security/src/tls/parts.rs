@@ -24,7 +24,6 @@ const BASE64_LINE_MIN_BYTES: usize = 60;
 const SIGNED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
 
 /// A part of a file that has no effect. The text says where it is, and leaves out the file's name.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Unread {
@@ -33,7 +32,6 @@ pub struct Unread {
 }
 
 /// Whether a part that has no effect could have been meant to exclude somebody.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
     /// No, because it is understood.
@@ -72,7 +70,7 @@ pub(super) enum Content {
 }
 
 impl Part {
-    pub fn unread(&self, doubt: Doubt, consequence: &str) -> Unread {
+    pub(crate) fn unread(&self, doubt: Doubt, consequence: &str) -> Unread {
         let what = match &self.content {
             Content::Certificate(..) => "a certificate".into(),
             Content::List(_) => "a revocation list".into(),

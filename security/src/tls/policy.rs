@@ -13,7 +13,6 @@ use super::Revocations;
 /// Kafka's files often list these too. They are never offered.
 const OLD_VERSIONS: [&str; 4] = ["TLSv1", "TLSv1.1", "SSLv2Hello", "SSLv3"];
 
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,

@@ -70,7 +70,6 @@ impl PrincipalRules {
     }
 
     /// The first thing that a rule does although its author hardly means it.
-    #[doc(hidden)]
     pub fn surprise(&self) -> Option<&'static str> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Subject => None,
@@ -79,7 +78,6 @@ impl PrincipalRules {
     }
 
     /// Whether a rule follows `DEFAULT`, which matches every subject.
-    #[doc(hidden)]
     pub fn has_unreachable(&self) -> bool {
         self.0.iter().rev().skip(1).any(|rule| matches!(rule, Rule::Subject))
     }

@@ -29,7 +29,6 @@ const DIRECTORY_NAME: u8 = FIRST + 4;
 type Entries = BTreeMap<Name, BTreeSet<Vec<u8>>>;
 
 /// Cheap to clone.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Revocations {
     revoked: Arc<Entries>,

@@ -28,7 +28,7 @@ pub(super) struct BrokerVerifier {
 }
 
 impl BrokerVerifier {
-    pub fn new(anchors: Option<Anchors>, checks_name: bool) -> BrokerVerifier {
+    pub(crate) fn new(anchors: Option<Anchors>, checks_name: bool) -> BrokerVerifier {
         let roots =
             anchors.as_ref().map_or_else(|| RootCertStore::empty().into(), Anchors::issuers);
         BrokerVerifier { roots, anchors, checks_name }

@@ -68,7 +68,7 @@ pub(super) struct Store {
 
 impl Store {
     /// Tries each of the passwords.
-    pub fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
+    pub(crate) fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
         if bytes.starts_with(jks::MAGIC) {
             return jks::read(bytes, passwords);
         }

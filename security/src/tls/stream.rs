@@ -83,7 +83,6 @@ impl Transport {
         tls.handshake(socket).await
     }
 
-    #[doc(hidden)]
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
     }

@@ -75,7 +75,6 @@ impl Authorities {
     }
 
     /// These and those of this machine, if it has any. Blocks.
-    #[doc(hidden)]
     pub fn with_those_of_machine(&self) -> io::Result<Authorities> {
         let mut all = rustls_native_certs::load_native_certs().certs;
         all.extend(self.certificates.iter().cloned());
@@ -84,7 +83,6 @@ impl Authorities {
 
     /// Keeps the revocations of the truststore that it replaces, if one of those lists has gone or may
     /// be incomplete: a failed download looks the same as a removal. Also returns the issuers of the former.
-    #[doc(hidden)]
     pub fn replacing(self, previous: &Authorities) -> (Authorities, Vec<String>) {
         let gone = previous.revocations.lacking_in(&self.revocations, Some(&self));
         let kept = match self.unread.iter().all(|it| it.doubt == Doubt::None) {
@@ -96,13 +94,11 @@ impl Authorities {
     }
 
     /// The parts of its file that have no effect.
-    #[doc(hidden)]
     pub fn unread(&self) -> &[Unread] {
         &self.unread
     }
 
     /// A sentence for each part that has no effect on clients, or a doubtful one, under these lists.
-    #[doc(hidden)]
     pub fn findings(&self, revocations: &Revocations) -> Vec<String> {
         let anchors = Anchors::new(self, Side::Client, revocations);
         let spared = self.parsed().filter(|it| anchors.shares_revoked_serial(it)).map(|it| {
@@ -116,7 +112,6 @@ impl Authorities {
     }
 
     /// Whether a server with this certificate is accepted now, whatever its name.
-    #[doc(hidden)]
     pub fn accept(&self, own: &Keystore, revocations: &Revocations) -> bool {
         let verifier =
             BrokerVerifier::new(Some(Anchors::new(self, Side::Server, revocations)), false);

@@ -27,11 +27,11 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub fn new(port: PortTls) -> Watch {
+    pub(crate) fn new(port: PortTls) -> Watch {
         Watch { port, accepted: Cell::new(0) }
     }
 
-    pub fn check(&self, session: &Connection) -> io::Result<()> {
+    pub(crate) fn check(&self, session: &Connection) -> io::Result<()> {
         let version = match &self.port {
             PortTls::OfClients(tls) => tls.version(),
             PortTls::OfNodes(tls) => tls.version(),

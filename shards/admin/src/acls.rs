@@ -85,7 +85,6 @@ impl Acl {
 
     /// Whether the host matches clients in Chronik, and none in Kafka, which compares it with the text
     /// that Java prints for an address.
-    #[doc(hidden)]
     pub fn has_host_that_kafka_ignores(&self) -> bool {
         let as_in_java = self.host.parse().map(|it: IpAddr| match it.to_canonical() {
             IpAddr::V4(address) => address.to_string(),

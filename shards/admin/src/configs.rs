@@ -74,7 +74,6 @@ pub async fn describe<C: Cluster>(
 
 /// The resource is Kafka's number for its type, its name, and the broker that must be asked. An error
 /// begins with `what`.
-#[doc(hidden)]
 pub async fn describe_resource<C: Cluster>(
     cluster: &C,
     (kind, name, broker): (i8, String, Option<i32>),
@@ -109,7 +108,6 @@ pub async fn alter<C: Cluster>(
 }
 
 /// The names of all resources of a type. See [`describe_resource`].
-#[doc(hidden)]
 pub async fn list_resources<C: Cluster>(
     cluster: &C,
     kind: i8,
@@ -122,7 +120,6 @@ pub async fn list_resources<C: Cluster>(
 }
 
 /// See [`describe_resource`].
-#[doc(hidden)]
 pub async fn alter_resource<C: Cluster>(
     cluster: &C,
     (kind, name, broker): (i8, String, Option<i32>),

@@ -20,7 +20,6 @@ pub mod share_groups;
 mod streams_groups;
 pub mod topics;
 pub mod transactions;
-#[doc(hidden)]
 pub mod untimed;
 pub mod users;
 
@@ -31,7 +30,6 @@ fn only<T>(what: &str, results: Vec<T>) -> Result<T, client::Error> {
 
 /// Works on several items at once, until one fails. A session reuses its connections if items for
 /// the same broker follow each other.
-#[doc(hidden)]
 pub async fn concurrently<T, E>(
     at_once: usize,
     items: impl IntoIterator<Item = T>,

@@ -67,7 +67,7 @@ pub fn owner(text: &str) -> Result<String, BadName> {
 
 /// Refuses to create something for a name that no client would ever send, such as one from a file
 /// with Windows line ends. Lists and deletions take such names, because other tools may have stored them.
-pub fn check_new(name: &str) -> Result<(), BadName> {
+pub(crate) fn check_new(name: &str) -> Result<(), BadName> {
     match name.contains(char::is_control) || name.trim() != name {
         true => Err(BadName::Untrimmed(name.to_owned())),
         false => Ok(()),

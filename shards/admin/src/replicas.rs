@@ -54,13 +54,7 @@ pub async fn sizes<C: Cluster>(
         .collect())
 }
 
-/// The least free space among a broker's disks, if it tells (KIP-827).
-pub async fn free_bytes<C: Cluster>(cluster: &C, broker: i32) -> Option<u64> {
-    free_and_reserved_bytes(cluster, broker).await.map(|(free, _)| free)
-}
-
 /// The same, and the broker's `disk_reserve_bytes` if it tells that too.
-#[doc(hidden)]
 pub async fn free_and_reserved_bytes<C: Cluster>(
     cluster: &C,
     broker: i32,

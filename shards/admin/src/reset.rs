@@ -24,7 +24,6 @@ pub struct Planned {
 }
 
 /// In the order of the partitions' numbers. `committed` are the group's offsets in this topic.
-#[doc(hidden)]
 pub async fn plan<C: Cluster>(
     cluster: &C,
     (topic, partitions): (&str, &[i32]),

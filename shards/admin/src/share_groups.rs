@@ -24,7 +24,6 @@ pub struct Progress {
 }
 
 /// What waits in a partition of a group with key ordering, a back-off or a delay.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Waits {
     /// The records that wait for a time, and those behind them. They are part of the lag.
@@ -35,7 +34,6 @@ pub struct Waits {
 }
 
 /// By topic and partition.
-#[doc(hidden)]
 pub type Details = BTreeMap<(String, i32), (Progress, Option<Waits>)>;
 
 /// Whether a code says that there is no such group of this type, or can be none.
@@ -91,7 +89,6 @@ pub async fn progress<C: Cluster>(
     Ok(details.into_iter().map(|(partition, (progress, _))| (partition, progress)).collect())
 }
 
-#[doc(hidden)]
 pub async fn details<C: Cluster>(
     cluster: &C,
     broker: i32,

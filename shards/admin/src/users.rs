@@ -76,7 +76,6 @@ pub async fn describe_newest<C: Cluster>(
 }
 
 /// The minimum number of characters in a password that the broker asks for.
-#[doc(hidden)]
 pub async fn password_min_chars<C: Cluster>(cluster: &C, user: &str) -> Result<usize, C::Error> {
     let named = vec![UserName::default().with_name(text(user))];
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));

@@ -65,7 +65,7 @@ impl Catalog {
     }
 
     /// Applies the next point, or any full one. After an error this catalog must not be used.
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         summary: Summary,
         changes: Changes,

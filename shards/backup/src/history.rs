@@ -18,7 +18,7 @@ pub use crate::salvage::{load_despite_damage, Unreadable};
 pub use crate::search::at;
 
 /// At least every so many points one is full.
-pub const FULL_EVERY: u64 = 60;
+const FULL_EVERY: u64 = 60;
 pub(crate) const COPIES: &str = "point-copies";
 /// The points that are read at the same time.
 const READ_AT_ONCE: usize = 16;

@@ -10,8 +10,3 @@ pub fn format(wall_ms: i64) -> String {
         |it| it.to_rfc3339_opts(SecondsFormat::Millis, true),
     )
 }
-
-/// Milliseconds since 1970. The text must name its time zone.
-pub fn parse(text: &str) -> Option<i64> {
-    Some(DateTime::parse_from_rfc3339(text.trim()).ok()?.timestamp_millis())
-}

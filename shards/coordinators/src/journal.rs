@@ -123,7 +123,7 @@ struct Queue {
 }
 
 impl Journal {
-    pub fn new(shard: &Shard, log: Rc<dyn CoordinatorLog>) -> Journal {
+    pub(crate) fn new(shard: &Shard, log: Rc<dyn CoordinatorLog>) -> Journal {
         Journal {
             shard: shard.clone(),
             log,
@@ -133,33 +133,33 @@ impl Journal {
         }
     }
 
-    pub fn log(&self) -> &dyn CoordinatorLog {
+    pub(crate) fn log(&self) -> &dyn CoordinatorLog {
         &*self.log
     }
 
     /// The longest batch that both the log and the operator allow.
-    pub fn batch_max_bytes(&self) -> usize {
+    pub(crate) fn batch_max_bytes(&self) -> usize {
         self.log.batch_max_bytes().min(self.log.message_max_bytes())
     }
 
     /// Whether too many records wait for the log.
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.queue.borrow().records.len() > QUEUE_RECORDS_MAX
     }
 
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.ended.get()
     }
 
     /// Nothing more is written, and the actions that wait are dropped.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.ended.set(true);
         self.queue.take();
         self.filled.notify_one();
     }
 
     /// Queues the records of one event.
-    pub fn push(&self, records: Vec<RawRecord>) {
+    pub(crate) fn push(&self, records: Vec<RawRecord>) {
         if records.is_empty() || self.has_ended() {
             return;
         }
@@ -172,7 +172,7 @@ impl Journal {
     }
 
     /// Appends all queued records now, so that the caller can append a batch of its own after them.
-    pub fn flush(&self) -> Result<(), AppendError> {
+    pub(crate) fn flush(&self) -> Result<(), AppendError> {
         if self.has_ended() {
             return Err(AppendError::Lost("its coordinator has ended".to_owned()));
         }
@@ -186,7 +186,7 @@ impl Journal {
     }
 
     /// The caller has appended a batch, directly after [`Journal::flush`].
-    pub fn appended(&self, committing: Committing) {
+    pub(crate) fn appended(&self, committing: Committing) {
         let mut queue = self.queue.borrow_mut();
         assert!(queue.records.is_empty(), "the log has the order of the events");
         queue.given += 1;
@@ -195,7 +195,7 @@ impl Journal {
     }
 
     /// Runs `action` when all records so far are committed, or drops it if that never happens.
-    pub fn then(&self, action: impl FnOnce() + 'static) {
+    pub(crate) fn then(&self, action: impl FnOnce() + 'static) {
         let (given, committed) = {
             let queue = self.queue.borrow();
             (queue.given, queue.committed)
@@ -208,14 +208,14 @@ impl Journal {
     }
 
     /// Waits until all records so far are committed; false if that is not known to happen.
-    pub async fn committed(&self) -> bool {
+    pub(crate) async fn committed(&self) -> bool {
         let (sender, receiver) = rt::oneshot();
         self.then(|| sender.send(()).unwrap_or_default());
         receiver.await.is_ok()
     }
 
     /// Writes the queue to the log, until that fails for good or the journal ends.
-    pub async fn write(&self) -> AppendError {
+    pub(crate) async fn write(&self) -> AppendError {
         loop {
             let appended = self.queue.borrow_mut().appended.pop_front();
             let outcome = match appended {

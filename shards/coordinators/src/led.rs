@@ -51,12 +51,12 @@ struct Entry<T> {
 }
 
 impl<T: Running> Led<T> {
-    pub fn new(shard: &Shard) -> Rc<Led<T>> {
+    pub(crate) fn new(shard: &Shard) -> Rc<Led<T>> {
         Rc::new(Led { shard: shard.clone(), partitions: RefCell::default(), loaded: Notify::new() })
     }
 
     /// Loads the coordinator of a partition in the background, in place of an earlier one.
-    pub fn lead(
+    pub(crate) fn lead(
         self: &Rc<Self>,
         partition: i32,
         log: Rc<dyn CoordinatorLog>,
@@ -68,7 +68,7 @@ impl<T: Running> Led<T> {
         self.partitions.borrow_mut().insert(partition, Entry { ready: None, _task: task });
     }
 
-    pub fn cease(&self, partition: i32) {
+    pub(crate) fn cease(&self, partition: i32) {
         let entry = self.partitions.borrow_mut().remove(&partition);
         if let Some(running) = entry.and_then(|entry| entry.ready) {
             running.end();
@@ -76,15 +76,15 @@ impl<T: Running> Led<T> {
     }
 
     /// Includes those that are being loaded.
-    pub fn partitions(&self) -> Vec<i32> {
+    pub(crate) fn partitions(&self) -> Vec<i32> {
         self.partitions.borrow().keys().copied().collect()
     }
 
-    pub fn ready(&self) -> Vec<Rc<T>> {
+    pub(crate) fn ready(&self) -> Vec<Rc<T>> {
         self.partitions.borrow().values().filter_map(|entry| entry.ready.clone()).collect()
     }
 
-    pub fn find(&self, partition: i32) -> Result<Rc<T>, Absent> {
+    pub(crate) fn find(&self, partition: i32) -> Result<Rc<T>, Absent> {
         self.partitions
             .borrow()
             .get(&partition)
@@ -95,7 +95,7 @@ impl<T: Running> Led<T> {
     }
 
     /// The same after a short wait, if the partition is being loaded.
-    pub async fn wait_for(&self, partition: i32) -> Result<Rc<T>, Absent> {
+    pub(crate) async fn wait_for(&self, partition: i32) -> Result<Rc<T>, Absent> {
         let until = self.shard.now() + LOAD_WAIT;
         while matches!(self.find(partition), Err(Absent::Loading)) && self.shard.now() < until {
             rt::either(self.loaded.notified(), self.shard.sleep_until(until)).await;

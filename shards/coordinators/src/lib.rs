@@ -28,7 +28,7 @@ pub fn follows_recovery(earlier_epoch: i32, later_epoch: i32) -> bool {
 
 /// The time of an event: monotonic for sessions and rebalances, wall clock for what is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
+pub(crate) struct Now {
     pub mono: Instant,
     pub wall_ms: i64,
 }

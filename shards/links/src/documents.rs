@@ -50,7 +50,6 @@ pub struct MirrorStatus {
     /// Offsets that the source has and the mirror lacks, if both ends of every partition are known.
     pub lag: Option<i64>,
     /// The same with the source's ends at the last contact, however old that is.
-    #[doc(hidden)]
     pub last_known_lag: Option<i64>,
     /// The mirror has all that the source had so long ago.
     pub lag_seconds: Option<i64>,
@@ -124,6 +123,5 @@ pub struct Promotion {
     /// Those that take writes.
     pub promoted: Vec<String>,
     /// By promoted topic: how the ACLs keep clients from writing.
-    #[doc(hidden)]
     pub write_restrictions: Option<BTreeMap<String, String>>,
 }

@@ -112,17 +112,17 @@ impl Order {
         Ok(Order { verb, parameters })
     }
 
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.parameters.get(name).map(String::as_str)
     }
 
-    pub fn flag(&self, name: &str) -> Result<bool, Refusal> {
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Refusal> {
         let flag = self.text(name).map_or(Ok(false), |value| parameters::flag(name, value));
         flag.map_err(|mistake| (400, mistake))
     }
 
     /// The name of the link.
-    pub fn name(&self) -> Result<&str, Refusal> {
+    pub(crate) fn name(&self) -> Result<&str, Refusal> {
         let mistake = "the `name` of a link has 1 to 64 of the characters a-z A-Z 0-9 _ -";
         self.text("name").filter(|name| crate::is_link_name(name)).ok_or((400, mistake.to_owned()))
     }

@@ -98,19 +98,19 @@ fn json<T: Serialize + DeserializeOwned>(key: String) -> Note<T> {
 }
 
 impl<T> Note<T> {
-    pub fn read(&self, image: &Image) -> Option<T> {
+    pub(crate) fn read(&self, image: &Image) -> Option<T> {
         (self.decode)(image.configs(&RESOURCE)?.get(&self.key)?)
     }
 
-    pub fn exists(&self, image: &Image) -> bool {
+    pub(crate) fn exists(&self, image: &Image) -> bool {
         image.configs(&RESOURCE).is_some_and(|notes| notes.contains_key(&self.key))
     }
 
-    pub fn set(&self, value: T) -> ConfigChange {
+    pub(crate) fn set(&self, value: T) -> ConfigChange {
         ConfigChange { name: self.key.clone(), value: Some((self.encode)(value)) }
     }
 
-    pub fn removal(&self) -> ConfigChange {
+    pub(crate) fn removal(&self) -> ConfigChange {
         ConfigChange { name: self.key.clone(), value: None }
     }
 }
@@ -157,6 +157,6 @@ pub(crate) async fn commit(
     origin: Origin,
     command: Command,
 ) -> Result<(), String> {
-    let outcome = Admin::submit_for(broker, origin, command, Duration::from_secs(20)).await;
+    let outcome = Admin::submit(broker, origin, command, Duration::from_secs(20)).await;
     outcome.map(drop).map_err(|error| error.to_string())
 }

@@ -78,14 +78,14 @@ pub(crate) enum Trouble {
 }
 
 impl Source {
-    pub fn new(broker: &Broker, link: Arc<str>) -> Source {
+    pub(crate) fn new(broker: &Broker, link: Arc<str>) -> Source {
         let (session, known, sessions, login_at) = Default::default();
         Source { broker: broker.clone(), link, session, known, sessions, login_at }
     }
 
     /// Describes the named topics, or all, if the source has this cluster id; an empty one stands for any. Other
     /// requests need a session that this has opened.
-    pub async fn describe(
+    pub(crate) async fn describe(
         &self,
         cluster: &str,
         topics: Option<&[String]>,
@@ -141,11 +141,11 @@ impl Source {
         opened.map(Rc::new).map_err(|error| self.explain(&error))
     }
 
-    pub fn session(&self) -> Result<Rc<Session>, String> {
+    pub(crate) fn session(&self) -> Result<Rc<Session>, String> {
         self.session.borrow().clone().ok_or_else(|| "the source cannot be reached".to_owned())
     }
 
-    pub async fn request<R: Sent>(
+    pub(crate) async fn request<R: Sent>(
         &self,
         broker: Option<i32>,
         request: R,
@@ -153,7 +153,7 @@ impl Source {
         self.in_time(self.session()?.request(broker, request)).await
     }
 
-    pub async fn in_time<T>(
+    pub(crate) async fn in_time<T>(
         &self,
         asking: impl std::future::Future<Output = Result<T, Error>>,
     ) -> Result<T, String> {
@@ -163,7 +163,7 @@ impl Source {
     }
 
     /// After a refused login, the next session reads the credentials again.
-    pub fn explain(&self, error: &Error) -> String {
+    pub(crate) fn explain(&self, error: &Error) -> String {
         let file = format!("{}.properties", self.link);
         let (what, advice) = match error {
             Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.is_login) => {
@@ -203,7 +203,7 @@ impl Source {
 
     /// The offsets of partitions at [`admin::offsets::LATEST`] or [`admin::offsets::EARLIEST`], as far as their leaders
     /// give them, and the first error.
-    pub async fn offsets(
+    pub(crate) async fn offsets(
         &self,
         partitions: impl IntoIterator<Item = (&str, i32, Leader)>,
         timestamp: i64,
@@ -266,7 +266,7 @@ fn topic_of(topic: &MetadataResponseTopic) -> Result<SourceTopic, i16> {
 
 impl Described {
     /// The topic that a mirror follows. The request must have named it.
-    pub fn topic(&self, name: &str, id: TopicId) -> Result<&SourceTopic, Trouble> {
+    pub(crate) fn topic(&self, name: &str, id: TopicId) -> Result<&SourceTopic, Trouble> {
         const REMEDY: &str = "promote the mirror with --force to keep it, or delete it";
         match self.topics.get(name) {
             Some(Ok(topic)) if topic.id == id => Ok(topic),
@@ -283,7 +283,7 @@ impl Described {
 }
 
 impl Trouble {
-    pub fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         let (Trouble::Passing(text) | Trouble::Fatal(text) | Trouble::Diverged(text)) = self;
         text
     }

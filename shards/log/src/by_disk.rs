@@ -11,19 +11,16 @@ use crate::types::PartitionIdentity;
 
 impl LogContext {
     /// The ledger of each disk.
-    #[doc(hidden)]
     pub fn ledgers(&self) -> &[Arc<Ledger>] {
         &self.files.ledgers
     }
 
     /// The disk of a replica. One whose directory is not known yet counts for the first.
-    #[doc(hidden)]
     pub fn known_disk(&self, identity: &PartitionIdentity) -> usize {
         self.files.disk(identity).unwrap_or(0)
     }
 
     /// Whether an operation of this shard has been waiting for seconds, while this disk made no progress.
-    #[doc(hidden)]
     pub fn disk_hangs(&self, disk: usize) -> bool {
         self.files.disks.hangs(disk)
     }

@@ -12,9 +12,9 @@ use super::epochs::{EpochList, EpochStart};
 use super::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// "CKLC", little endian.
-pub const CHECKPOINT_MAGIC: u32 = u32::from_le_bytes(*b"CKLC");
+const CHECKPOINT_MAGIC: u32 = u32::from_le_bytes(*b"CKLC");
 /// The version without a remote start.
-pub const CHECKPOINT_VERSION: u16 = 5;
+const CHECKPOINT_VERSION: u16 = 5;
 /// The version with one, from format level 4 on.
 const REMOTE_VERSION: u16 = 6;
 const FLAG_ACTIVE: u16 = 1;

@@ -158,7 +158,6 @@ impl LogContext {
     }
 
     /// Lets kept files be freed in steps, which needs a sync of the WAL's directory.
-    #[doc(hidden)]
     pub fn set_wal_dir(&self, dir: Dir) {
         self.files.disks.set_home(&dir);
         self.files.reclaim.wal_dir.replace(Some(dir));
@@ -179,7 +178,6 @@ impl LogContext {
     }
 
     /// Keeps new replicas off these disks.
-    #[doc(hidden)]
     pub fn cordon(&self, disks: std::collections::BTreeSet<usize>) {
         self.files.disks.cordoned.replace(disks);
     }

@@ -14,7 +14,6 @@ use crate::types::{CommittedBatch, Offset, Payload};
 
 impl LogContext {
     /// How often this shard has found a batch changed in memory.
-    #[doc(hidden)]
     pub fn corrupt_in_memory(&self) -> u64 {
         self.corrupt_in_memory.get()
     }
@@ -22,13 +21,11 @@ impl LogContext {
 
 impl PartitionLog {
     /// Reports that a batch of this partition has changed in memory.
-    #[doc(hidden)]
     pub fn note_corrupt_memory(&self, which: &dyn Display) {
         self.inner.note_corrupt_memory(which);
     }
 
     /// For the simulator: changes the batches in the tail, and the chunks.
-    #[doc(hidden)]
     pub fn edit_cached(&self, edit: &dyn Fn(&mut [u8])) {
         let PartitionInner { state, context, identity, .. } = &*self.inner;
         for batch in &mut state.borrow_mut().tail {
@@ -45,7 +42,7 @@ impl PartitionLog {
 }
 
 impl PartitionInner {
-    pub fn note_corrupt_memory(&self, which: &dyn Display) {
+    pub(crate) fn note_corrupt_memory(&self, which: &dyn Display) {
         self.context.corrupt_in_memory.update(|count| count + 1);
         tracing::error!(
             "a record batch of {} has changed in memory ({which}); this node's memory is suspect, so \
@@ -55,7 +52,7 @@ impl PartitionInner {
     }
 
     /// Removes a corrupt batch from the tail. False if it has no copy on disk.
-    pub fn evict_corrupt(&self, base_offset: Offset) -> bool {
+    pub(crate) fn evict_corrupt(&self, base_offset: Offset) -> bool {
         self.note_corrupt_memory(&format_args!("offset {base_offset}"));
         self.state.borrow_mut().evict(&(base_offset..=base_offset))
     }

@@ -38,7 +38,7 @@ impl EpochList {
     /// Combines parts of a history that were stored at different times, oldest first; `None` if its
     /// epochs are not in ascending order. Entries below the log start may be inconsistent, so call
     /// [`EpochList::move_start`] afterwards.
-    pub fn from_history(stored: impl IntoIterator<Item = EpochStart>) -> Option<Self> {
+    pub(crate) fn from_history(stored: impl IntoIterator<Item = EpochStart>) -> Option<Self> {
         let mut starts: Vec<EpochStart> = Vec::new();
         for entry in stored {
             if starts.last().is_some_and(|last| last.epoch >= entry.epoch) {
@@ -54,13 +54,13 @@ impl EpochList {
     }
 
     /// The epochs that began at `offset` or before.
-    pub fn below(&self, offset: Offset) -> EpochList {
+    pub(crate) fn below(&self, offset: Offset) -> EpochList {
         let end = self.starts.partition_point(|entry| entry.start <= offset);
         EpochList { starts: self.starts[..end].to_vec() }
     }
 
     /// The epochs after `epoch`; all if it is `None`.
-    pub fn after(&self, epoch: Option<i32>) -> EpochList {
+    pub(crate) fn after(&self, epoch: Option<i32>) -> EpochList {
         let from = self.starts.partition_point(|entry| Some(entry.epoch) <= epoch);
         EpochList { starts: self.starts[from..].to_vec() }
     }
@@ -85,7 +85,7 @@ impl EpochList {
 
     /// The log start has moved: removes entries completely below it, and shortens the one that
     /// contains it.
-    pub fn move_start(&mut self, log_start: Offset) {
+    pub(crate) fn move_start(&mut self, log_start: Offset) {
         let keep_from = self.starts.iter().rposition(|entry| entry.start <= log_start);
         let Some(keep_from) = keep_from else { return };
         self.starts.drain(..keep_from);
@@ -93,13 +93,13 @@ impl EpochList {
     }
 
     /// The epoch of the record at `offset`; `None` below the history.
-    pub fn epoch_at(&self, offset: Offset) -> Option<i32> {
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<i32> {
         let after = self.starts.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|at| self.starts[at].epoch)
     }
 
     /// The newest epoch that wrote a record.
-    pub fn last_epoch(&self) -> Option<i32> {
+    pub(crate) fn last_epoch(&self) -> Option<i32> {
         self.starts.last().map(|entry| entry.epoch)
     }
 
@@ -109,7 +109,7 @@ impl EpochList {
     /// result is the largest epoch up to it that has records, and the start of the next one; for
     /// one before the history, the epoch itself and `log_start`; for a newer or negative one,
     /// `None`, which the protocol represents as (-1, -1).
-    pub fn end_offset(
+    pub(crate) fn end_offset(
         &self,
         asked: i32,
         current: i32,

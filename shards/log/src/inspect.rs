@@ -149,7 +149,6 @@ impl KeptSurvey {
     }
 
     /// Adds all segments in a directory and in those below it.
-    #[doc(hidden)]
     pub async fn add_all(&mut self, dir: &Dir) -> io::Result<()> {
         for entry in dir.list().await?.into_iter().filter(|entry| entry.is_dir) {
             match parse_holes_name(&entry.name) {

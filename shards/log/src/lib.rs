@@ -67,7 +67,6 @@ pub use segment::index::{
 };
 pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
-#[doc(hidden)]
 pub use store::debt::{Account, Ledger, Owed};
 pub use store::slabs::CacheBudget;
 pub use store::spans::KeptStats;

@@ -321,13 +321,11 @@ impl PartitionLog {
     }
 
     /// While nobody is expected to read this log, rounds cache it only in memory that is to spare.
-    #[doc(hidden)]
     pub fn set_unread(&self, is_unread: bool) {
         self.inner.is_unread.set(is_unread);
     }
 
     /// Loads its state into the CPU's caches.
-    #[doc(hidden)]
     pub fn prefetch(&self) {
         rt::prefetch::<PartitionInner>(&self.inner);
     }
@@ -345,11 +343,6 @@ impl PartitionLog {
     /// The offset of the next committed record: the high watermark.
     pub fn log_end(&self) -> Offset {
         self.inner.state.borrow().next_offset
-    }
-
-    /// Whether a read from this offset begins among the recent batches, and not in a segment.
-    pub fn is_recent(&self, offset: Offset) -> bool {
-        self.inner.state.borrow().is_in_tail(offset)
     }
 
     /// Whether it begins with a recent batch that needs no read of the WAL either.
@@ -379,7 +372,8 @@ impl PartitionLog {
     }
 
     /// Number of segment files.
-    pub fn segments(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn segments(&self) -> usize {
         let state = self.inner.state.borrow();
         state.closed.len() + usize::from(state.active.is_some())
     }
@@ -395,7 +389,8 @@ impl PartitionLog {
     }
 
     /// The newest epoch that wrote a record.
-    pub fn last_epoch(&self) -> Option<i32> {
+    #[cfg(test)]
+    pub(crate) fn last_epoch(&self) -> Option<i32> {
         self.inner.state.borrow().epochs.last_epoch()
     }
 
@@ -451,7 +446,7 @@ impl LogContext {
 
 impl PartitionInner {
     /// Adds the partition to the next round, if it needs one.
-    pub fn note_dirty(self: &Rc<Self>) {
+    pub(crate) fn note_dirty(self: &Rc<Self>) {
         let (writable, retired) = {
             let state = self.state.borrow();
             (state.writable_bytes(), state.has_retired() || self.has_older.get())
@@ -462,7 +457,7 @@ impl PartitionInner {
         }
     }
 
-    pub fn count_crowd(&self) {
+    pub(crate) fn count_crowd(&self) {
         let state = self.state.borrow();
         let is_writable = state.writable_bytes() > 0 && !self.removed.get();
         self.crowd.set(if is_writable { state.last_index.0 - state.flushed.index.0 } else { 0 });
@@ -470,7 +465,7 @@ impl PartitionInner {
 
     /// Adds the partition to the next round if a batch begins a new segment by its time. Otherwise a
     /// log that fills no block would never have a closed segment.
-    pub fn request_roll(self: &Rc<Self>) {
+    pub(crate) fn request_roll(self: &Rc<Self>) {
         let state = self.state.borrow();
         let times = || state.pending().map(|batch| batch.max_timestamp);
         let first = state.active.as_ref().map(|active| active.first_timestamp).or(times().next());
@@ -517,7 +512,7 @@ impl PartitionInner {
     }
 
     /// Whether a round will soon copy the batch with this offset.
-    pub fn will_write(&self, offset: Offset) -> bool {
+    pub(crate) fn will_write(&self, offset: Offset) -> bool {
         let state = self.state.borrow();
         offset >= state.flushed.next_offset && state.writable_bytes() > 0 && !self.removed.get()
     }

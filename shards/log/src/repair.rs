@@ -41,9 +41,7 @@ use crate::types::{
 use rewrite::{FoundSegment, Workshop};
 use scan::{begins_with, follow, scan, Expected};
 
-pub use placeholder::{
-    is_placeholder, may_hide_markers, placeholder, PLACEHOLDER_OFFSETS_MAX, RESERVED_OFFSETS,
-};
+pub use placeholder::{is_placeholder, may_hide_markers, placeholder, RESERVED_OFFSETS};
 
 /// The segments of one partition, up to what its checkpoint says.
 pub struct LogSurvey {
@@ -293,7 +291,6 @@ impl LogSurvey {
 
     /// Links the damaged segments to the kept WAL files with their batches. Call it for all damaged
     /// partitions before any is repaired, because a repair removes links that another may need.
-    #[doc(hidden)]
     pub async fn link_kept(&self) -> io::Result<()> {
         let segments = self.damaged.iter().chain(&self.active);
         for segment in segments.filter(|segment| !segment.salvaged.is_empty()) {

@@ -183,7 +183,7 @@ pub(super) struct LogState {
 
 impl LogState {
     /// A partition without files. Its first entry has the index after `before`.
-    pub fn new(before: Index, term: Term, now_ms: i64) -> Self {
+    pub(crate) fn new(before: Index, term: Term, now_ms: i64) -> Self {
         let flushed = Flushed { index: before, term, next_offset: Offset(0) };
         LogState {
             log_start: Offset(0),
@@ -216,7 +216,7 @@ impl LogState {
 
     /// Restores the state from a checkpoint. The caller lists the folder and adds the segments.
     /// `epochs` are those of the checkpoint and of its state file.
-    pub fn restore(checkpoint: &LogCheckpoint, epochs: EpochList, now_ms: i64) -> Self {
+    pub(crate) fn restore(checkpoint: &LogCheckpoint, epochs: EpochList, now_ms: i64) -> Self {
         let flushed = Flushed {
             index: checkpoint.flushed_index,
             term: checkpoint.flushed_term,
@@ -238,7 +238,7 @@ impl LogState {
 
     /// Adds staged batches that will be committed again. Their segments must be kept, and they keep
     /// their positions.
-    pub fn restore_pins(&mut self, staged: &[StagedEntry]) {
+    pub(crate) fn restore_pins(&mut self, staged: &[StagedEntry]) {
         let flushed = self.flushed.index;
         for entry in staged.iter().filter(|entry| entry.index > flushed) {
             let StagedEntry { index, base_offset, at, .. } = *entry;
@@ -247,7 +247,7 @@ impl LogState {
     }
 
     /// Takes committed entries in Raft order. A gap is a bug of the layer that orders them.
-    pub fn commit(&mut self, entry: LogEntry, now_ms: i64) {
+    pub(crate) fn commit(&mut self, entry: LogEntry, now_ms: i64) {
         let (index, term) = match &entry {
             LogEntry::Batch(batch) => (batch.index, batch.term),
             LogEntry::Bare { index, term, .. } => (*index, *term),
@@ -284,13 +284,13 @@ impl LogState {
     }
 
     /// The part of the unwritten bytes that makes whole blocks.
-    pub fn writable_bytes(&self) -> u64 {
+    pub(crate) fn writable_bytes(&self) -> u64 {
         // `written` is a multiple of the block size, so the unwritten bytes begin at a boundary.
         self.unwritten_bytes / BLOCK * BLOCK
     }
 
     /// Gives up the records below an offset; `false` if there are none.
-    pub fn drop_below(&mut self, to: Offset) -> bool {
+    pub(crate) fn drop_below(&mut self, to: Offset) -> bool {
         let to = to.min(self.next_offset);
         if to <= self.log_start {
             return false;
@@ -307,7 +307,7 @@ impl LogState {
 
     /// Whether there are segments or pending batches completely below the log start, or files that
     /// must be removed after a checkpoint. The disk may have been full when a round had to do that.
-    pub fn has_retired(&self) -> bool {
+    pub(crate) fn has_retired(&self) -> bool {
         self.has_given_up()
             || self.closed.first().is_some_and(|segment| segment.next_offset <= self.log_start)
             || (self.active_is_below() || self.pending_is_below())
@@ -316,7 +316,7 @@ impl LogState {
 
     /// Whether a checkpoint would release files or entries of the WAL, although no round has written
     /// anything since the last one.
-    pub fn has_given_up(&self) -> bool {
+    pub(crate) fn has_given_up(&self) -> bool {
         let is_obsolete = !(self.obsolete.is_empty() && self.obsolete_state.is_empty());
         is_obsolete || self.flushed.index > self.checkpointed
     }
@@ -353,7 +353,7 @@ impl LogState {
 
     /// The first closed segment that would be left if all below the log start were given up, in case
     /// any would be.
-    pub fn first_left(&self) -> Option<Offset> {
+    pub(crate) fn first_left(&self) -> Option<Offset> {
         let gone = self.closed.partition_point(|segment| segment.next_offset <= self.log_start);
         self.closed.get(gone).filter(|_| gone > 0).map(|segment| segment.base_offset)
     }
@@ -361,7 +361,7 @@ impl LogState {
     /// Drops everything completely below the log start: pending batches count as flushed, and
     /// segments become obsolete. The first step of a round. `first_left`: see
     /// `PartitionInner::first_left`.
-    pub fn retire(&mut self, first_left: Option<(Offset, Index)>) {
+    pub(crate) fn retire(&mut self, first_left: Option<(Offset, Index)>) {
         let to = self.retirable();
         if !self.is_held(to) && (to != self.flushed || self.active_is_below()) {
             self.retire_pending(to);
@@ -388,19 +388,19 @@ impl LogState {
     }
 
     /// The entries behind this one are in segments, and the next record takes this offset.
-    pub fn note_entries_start(&mut self, start: Index, offset: Offset) {
+    pub(crate) fn note_entries_start(&mut self, start: Index, offset: Offset) {
         if start >= self.entries_start {
             (self.entries_start, self.entries_offset) = (start, Some(offset));
         }
     }
 
     /// Whether retention has dropped the segment that began at this offset.
-    pub fn has_given_up_segment(&self, base: Offset) -> bool {
+    pub(crate) fn has_given_up_segment(&self, base: Offset) -> bool {
         base < self.closed.first().map_or(self.flushed.next_offset, |first| first.base_offset)
     }
 
     /// A copy has replaced the closed segments with its offsets.
-    pub fn swap(&mut self, copy: ClosedSegment, compacted: Compacted) {
+    pub(crate) fn swap(&mut self, copy: ClosedSegment, compacted: Compacted) {
         let before = |offset| self.closed.partition_point(|segment| segment.base_offset < offset);
         let replaced = before(copy.base_offset)..before(copy.next_offset);
         self.tail.drain(..self.tail.partition_point(|batch| batch.base_offset < copy.next_offset));
@@ -408,7 +408,7 @@ impl LogState {
         self.note_compacted(compacted);
     }
 
-    pub fn note_compacted(&mut self, compacted: Compacted) {
+    pub(crate) fn note_compacted(&mut self, compacted: Compacted) {
         self.compacted = compacted;
         let (index, offset) = compacted.entries_start;
         // A repair may have set the log back.
@@ -418,7 +418,7 @@ impl LogState {
     }
 
     /// The offset after the last closed segment.
-    pub fn closed_end(&self) -> Offset {
+    pub(crate) fn closed_end(&self) -> Offset {
         self.closed.last().map_or(Offset(0), |segment| segment.next_offset)
     }
 
@@ -444,7 +444,7 @@ impl LogState {
     }
 
     /// A round has written and synced what was planned.
-    pub fn apply(&mut self, applied: Applied) {
+    pub(crate) fn apply(&mut self, applied: Applied) {
         assert!(applied.flushed.index >= self.flushed.index, "segments never shrink");
         self.closed.extend(applied.closed);
         self.active = applied.active;
@@ -476,7 +476,7 @@ impl LogState {
 
     /// Assigns positions to the pending batches up to `to`. The index of the active segment must
     /// have been read.
-    pub fn place_pending(&mut self, to: Index, input: &PlanInput<'_>) {
+    pub(crate) fn place_pending(&mut self, to: Index, input: &PlanInput<'_>) {
         let mut cursor = self.positions.cursor.unwrap_or_else(|| self.cursor_at_flushed());
         let from = self.tail.partition_point(|batch| batch.index <= cursor.index());
         for batch in self.tail.range(from..).take_while(|batch| batch.index <= to) {
@@ -487,7 +487,7 @@ impl LogState {
 
     /// Assigns positions to all batches before an entry that will be appended; `before` contains
     /// the uncommitted ones. `None` if the index of the active segment was not read yet.
-    pub fn place_before(
+    pub(crate) fn place_before(
         &mut self,
         next: Index,
         before: &dyn Fn(Index) -> Option<Upcoming>,
@@ -521,7 +521,7 @@ impl LogState {
 
     /// Uncommitted entries from `from` on are truncated. Returns the segments that were begun for
     /// them, which may not be needed again.
-    pub fn unplace(&mut self, from: Index) -> Vec<Offset> {
+    pub(crate) fn unplace(&mut self, from: Index) -> Vec<Offset> {
         assert!(from > self.last_index, "committed entries stay");
         let end = self.next_offset;
         let staged = self.positions.truncated(from, self.last_index, end);
@@ -530,13 +530,13 @@ impl LogState {
     }
 
     /// Whether the file of this segment is in use, although no checkpoint names it yet.
-    pub fn stages_into(&self, segment: Offset) -> bool {
+    pub(crate) fn stages_into(&self, segment: Offset) -> bool {
         let room = self.room.as_ref().is_some_and(|room| room.segment == segment);
         room || self.positions.names(segment)
     }
 
     /// Batches are staged after all written blocks, and so after all readable data.
-    pub fn assert_unwritten(&self, at: StagedAt) {
+    pub(crate) fn assert_unwritten(&self, at: StagedAt) {
         let active = self.active.as_ref().filter(|active| active.base_offset >= at.segment);
         let Some(active) = active else { return };
         assert_eq!(active.base_offset, at.segment, "nothing is staged in a closed segment");
@@ -572,12 +572,12 @@ impl LogState {
     }
 
     /// Batches that are not completely in written blocks.
-    pub fn pending(&self) -> impl Iterator<Item = &CommittedBatch> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &CommittedBatch> {
         self.pending_after(self.flushed.index)
     }
 
     /// Those after the entry `index`.
-    pub fn pending_after(&self, index: Index) -> impl Iterator<Item = &CommittedBatch> {
+    pub(crate) fn pending_after(&self, index: Index) -> impl Iterator<Item = &CommittedBatch> {
         let from = self.tail.partition_point(|batch| batch.index <= index);
         self.tail.range(from..)
     }
@@ -585,7 +585,7 @@ impl LogState {
     /// Frees the memory of the batches with these base offsets. Flushed ones are removed from the
     /// cache together with all earlier ones; others remain only in the WAL. `false` if one must
     /// stay in memory.
-    pub fn evict(&mut self, base_offsets: &RangeInclusive<Offset>) -> bool {
+    pub(crate) fn evict(&mut self, base_offsets: &RangeInclusive<Offset>) -> bool {
         let (&first, &last) = (base_offsets.start(), base_offsets.end());
         let flushed = self.flushed.next_offset;
         while self.tail.front().is_some_and(|it| it.base_offset <= last && it.base_offset < flushed)
@@ -609,7 +609,7 @@ impl LogState {
     }
 
     /// The batch in the tail that contains `offset`.
-    pub fn batch_at(&self, offset: Offset) -> Option<&CommittedBatch> {
+    pub(crate) fn batch_at(&self, offset: Offset) -> Option<&CommittedBatch> {
         self.tail.get(self.count_before(offset)).filter(|batch| batch.base_offset <= offset)
     }
 
@@ -622,7 +622,7 @@ impl LogState {
     }
 
     /// Where the batch that contains `offset` is; `offset` is within the log.
-    pub fn source(&self, offset: Offset, bound: ReadBound) -> Source {
+    pub(crate) fn source(&self, offset: Offset, bound: ReadBound) -> Source {
         if offset >= bound.limit || offset >= self.next_offset {
             return Source::End;
         }
@@ -635,7 +635,7 @@ impl LogState {
         }
     }
 
-    pub fn is_in_tail(&self, offset: Offset) -> bool {
+    pub(crate) fn is_in_tail(&self, offset: Offset) -> bool {
         self.tail
             .front()
             .is_some_and(|it| self.flushed.next_offset <= offset || it.base_offset <= offset)
@@ -669,13 +669,13 @@ impl LogState {
     }
 
     /// The closed segment of this name.
-    pub fn closed_segment(&mut self, base_offset: Offset) -> Option<&mut ClosedSegment> {
+    pub(crate) fn closed_segment(&mut self, base_offset: Offset) -> Option<&mut ClosedSegment> {
         let at = self.closed.binary_search_by_key(&base_offset, |segment| segment.base_offset);
         self.closed.get_mut(at.ok()?)
     }
 
     /// The segment that covers `offset`, if its bytes are sealed.
-    pub fn segment_at(&self, offset: Offset) -> Option<SegmentPart> {
+    pub(crate) fn segment_at(&self, offset: Offset) -> Option<SegmentPart> {
         if let Some(part) = self.active_part()
             && part.base_offset <= offset
         {
@@ -687,7 +687,7 @@ impl LogState {
     }
 
     /// The sealed part of the active segment.
-    pub fn active_part(&self) -> Option<SegmentPart> {
+    pub(crate) fn active_part(&self) -> Option<SegmentPart> {
         let active = self.active.as_ref()?;
         Some(SegmentPart {
             base_offset: active.base_offset,
@@ -698,7 +698,7 @@ impl LogState {
     }
 
     /// All segments with sealed bytes, oldest first.
-    pub fn parts(&self) -> Vec<SegmentPart> {
+    pub(crate) fn parts(&self) -> Vec<SegmentPart> {
         let closed = self.closed.iter().map(ClosedSegment::part);
         let parts = closed.chain(self.active_part());
         parts.filter(|part| part.next_offset > part.base_offset).collect()
@@ -706,7 +706,7 @@ impl LogState {
 
     /// What a checkpoint taken now says, of files in the folder of this generation. A state file
     /// that it does not name any more is obsolete.
-    pub fn checkpoint(&mut self, generation: u32, kept: Kept) -> LogCheckpoint {
+    pub(crate) fn checkpoint(&mut self, generation: u32, kept: Kept) -> LogCheckpoint {
         let before = std::mem::replace(&mut self.state_file, kept.file).map(|file| file.number);
         let now = kept.file.map(|file| file.number);
         self.obsolete_state.extend(before.filter(|_| before != now));
@@ -729,7 +729,7 @@ impl LogState {
 }
 
 impl ClosedSegment {
-    pub fn part(&self) -> SegmentPart {
+    pub(crate) fn part(&self) -> SegmentPart {
         SegmentPart {
             base_offset: self.base_offset,
             next_offset: self.next_offset,

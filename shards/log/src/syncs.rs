@@ -39,19 +39,19 @@ impl Default for Syncs {
 
 impl Syncs {
     /// A writer begins.
-    pub fn now(&self) -> Since {
+    pub(crate) fn now(&self) -> Since {
         Since(self.full.get())
     }
 
     /// Makes all writes to `file` since then durable. After an error of kind `StorageFull`, the
     /// caller must write all of it again.
-    pub async fn sync(&self, file: &File, since: Since) -> io::Result<()> {
+    pub(crate) async fn sync(&self, file: &File, since: Since) -> io::Result<()> {
         self.turn(since).await?.sync(file).await
     }
 
     /// Locks the syncs for a writer that began at this time: no other sync runs until the lock is
     /// released.
-    pub async fn turn(&self, since: Since) -> io::Result<Turn<'_>> {
+    pub(crate) async fn turn(&self, since: Since) -> io::Result<Turn<'_>> {
         let held = self.turn.acquire(1).await;
         if let Some(error) = self.broken.get() {
             return Err(io::Error::from_raw_os_error(error));
@@ -71,7 +71,7 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    pub async fn sync(self, file: &File) -> io::Result<()> {
+    pub(crate) async fn sync(self, file: &File) -> io::Result<()> {
         let Syncs { full, broken, .. } = self.syncs;
         // It counts as failed until it has succeeded, because it may be cancelled.
         broken.set(Some(EIO));

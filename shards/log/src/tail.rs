@@ -45,7 +45,7 @@ struct Run {
 }
 
 impl Tail {
-    pub fn new(base_bytes: u64, budget: CacheBudget, shards: u64) -> Tail {
+    pub(crate) fn new(base_bytes: u64, budget: CacheBudget, shards: u64) -> Tail {
         let (runs, open_bytes, bytes, growth_bytes) = Default::default();
         Tail {
             runs,
@@ -60,11 +60,11 @@ impl Tail {
         }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub fn add(&mut self, partition: &Rc<PartitionInner>, base_offset: Offset, length: u32) {
+    pub(crate) fn add(&mut self, partition: &Rc<PartitionInner>, base_offset: Offset, length: u32) {
         let bytes = u64::from(length) + BATCH_OVERHEAD_BYTES;
         let next = self.first + self.runs.len() as u64;
         self.bytes += bytes;
@@ -84,7 +84,7 @@ impl Tail {
     }
 
     /// Removes the oldest batches until the rest fit beside `other_bytes`. No partition may be borrowed.
-    pub fn shrink(&mut self, other_bytes: u64, may_grow: bool) {
+    pub(crate) fn shrink(&mut self, other_bytes: u64, may_grow: bool) {
         for _ in 0..self.runs.len() {
             let needed_bytes = (self.bytes + other_bytes).saturating_sub(self.base_bytes);
             if needed_bytes <= self.growth_bytes {
@@ -109,7 +109,7 @@ impl Tail {
     }
 
     /// Takes a step towards a lower limit of the cache. Returns whether the caller must shrink it.
-    pub fn follow_budget(&mut self) -> bool {
+    pub(crate) fn follow_budget(&mut self) -> bool {
         let excess_bytes = self.growth_bytes.saturating_sub(self.growth_max_bytes());
         self.set_growth(
             self.growth_bytes - excess_bytes.min(self.base_bytes.div_ceil(RUN_DIVISOR)),

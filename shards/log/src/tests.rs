@@ -192,11 +192,11 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    pub async fn start(shard: Shard, durable: Rc<Durable>, options: LogOptions) -> Bench {
+    pub(crate) async fn start(shard: Shard, durable: Rc<Durable>, options: LogOptions) -> Bench {
         Bench::start_in("/data/topics", shard, durable, options).await
     }
 
-    pub async fn start_in(
+    pub(crate) async fn start_in(
         folder: &str,
         shard: Shard,
         durable: Rc<Durable>,
@@ -211,11 +211,11 @@ impl Bench {
     }
 
     /// Opens or creates a partition, and replays what is above its checkpoint.
-    pub async fn open(&self, partition: i32, config: SegmentConfig) -> Partition {
+    pub(crate) async fn open(&self, partition: i32, config: SegmentConfig) -> Partition {
         self.try_open(partition, config).await.expect("what a checkpoint names is there")
     }
 
-    pub async fn try_open(
+    pub(crate) async fn try_open(
         &self,
         partition: i32,
         config: SegmentConfig,
@@ -223,7 +223,7 @@ impl Bench {
         self.open_as(identity(partition), config).await
     }
 
-    pub async fn open_as(
+    pub(crate) async fn open_as(
         &self,
         identity: PartitionIdentity,
         config: SegmentConfig,
@@ -324,12 +324,12 @@ impl Partition {
     }
 
     /// Commits a batch; its payload is made of its offset and its partition. Answers its bytes.
-    pub fn batch(&self, records: u32, payload_bytes: usize, timestamp: i64) -> Bytes {
+    pub(crate) fn batch(&self, records: u32, payload_bytes: usize, timestamp: i64) -> Bytes {
         let (index, term) = self.log.last_entry();
         self.batch_in(index.next(), term, records, payload_bytes, timestamp)
     }
 
-    pub fn batch_in(
+    fn batch_in(
         &self,
         index: Index,
         term: Term,
@@ -363,7 +363,7 @@ impl Partition {
     /// Appends batches one after the other, long ones staged if there is room; takes all after the
     /// first `kept` back again; commits the others together when all are durable. Answers how many
     /// were staged. With `hasty` the WAL does not wait for what its pointers name.
-    pub async fn pipeline(
+    pub(crate) async fn pipeline(
         &self,
         payloads: &[usize],
         timestamp: i64,
@@ -439,7 +439,7 @@ impl Partition {
 
     /// Reads entries from `from` to `last` in pieces of `max_bytes`; each must be the one that was
     /// committed.
-    pub async fn check_entries(
+    pub(crate) async fn check_entries(
         &self,
         from: Index,
         last: Index,
@@ -473,7 +473,7 @@ impl Partition {
     }
 
     /// No entry is given up whose records can be read.
-    pub fn check_entries_start(&self) {
+    pub(crate) fn check_entries_start(&self) {
         let (start, log_start) = (self.log.entries_start(), self.log.log_start());
         let entries = self.durable.entries.borrow();
         let readable = entries.get(&self.owner).into_iter().flatten().find(|entry| match entry {
@@ -484,20 +484,20 @@ impl Partition {
     }
 
     /// Commits an entry without records, under the next term.
-    pub fn election(&self) {
+    pub(crate) fn election(&self) {
         let (index, term) = self.log.last_entry();
         self.add(LogEntry::Bare { index: index.next(), term: term.next(), body: Bytes::new() });
     }
 
     /// Commits an entry without records that says something.
-    pub fn control(&self, body: &[u8]) {
+    pub(crate) fn control(&self, body: &[u8]) {
         let (index, term) = self.log.last_entry();
         let body = Bytes::copy_from_slice(body);
         self.add(LogEntry::Bare { index: index.next(), term, body });
     }
 
     /// All batches ever committed, with their base offsets.
-    pub fn committed(&self) -> Vec<(Offset, Offset, Bytes)> {
+    pub(crate) fn committed(&self) -> Vec<(Offset, Offset, Bytes)> {
         let entries = self.durable.entries.borrow();
         let entries = entries.get(&self.owner).map(Vec::as_slice).unwrap_or_default();
         let batches = entries.iter().filter_map(|entry| match entry {
@@ -511,7 +511,7 @@ impl Partition {
 
     /// Reads from `from` to the end in pieces of `max_bytes`; every piece must be what was
     /// committed.
-    pub async fn check_from(&self, from: Offset, max_bytes: u64) -> Result<(), ReadError> {
+    pub(crate) async fn check_from(&self, from: Offset, max_bytes: u64) -> Result<(), ReadError> {
         let end = self.log.log_end();
         let mut expected =
             self.committed().into_iter().filter(|(_, next, _)| *next > from).peekable();

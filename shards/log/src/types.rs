@@ -82,7 +82,7 @@ impl PartitionIdentity {
     }
 
     /// Where its files are, from the folder of all topics on.
-    pub fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         let (topic, partition) = (self.topic_folder(), self.partition_folder());
         format!("{topic}/{partition}/{}", self.replica_folder())
     }
@@ -162,7 +162,7 @@ pub struct CommittedBatch {
 
 impl CommittedBatch {
     /// The offset after the last record.
-    pub fn next_offset(&self) -> Offset {
+    pub(crate) fn next_offset(&self) -> Offset {
         Offset(self.base_offset.0 + i64::from(self.records))
     }
 }

@@ -77,7 +77,6 @@ pub enum BalanceStep {
 }
 
 impl Image {
-    #[doc(hidden)]
     pub fn balancing(&self) -> &Balancing {
         &self.balancing
     }

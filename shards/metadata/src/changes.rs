@@ -41,14 +41,12 @@ impl Image {
 
     /// The topics whose first partition has this group or a later one. Groups only rise, so these
     /// include all topics that were created since it was [`Image::next_group`].
-    #[doc(hidden)]
     pub fn topics_since(&self, group: GroupId) -> impl Iterator<Item = &Arc<Topic>> {
         let ranges = self.topics.groups.range(group..).map(|(_, range)| range);
         ranges.filter(|range| range.first_partition == 0).map(|range| &range.topic)
     }
 
     /// Whether the nodes have the same racks, states and configurations in both images.
-    #[doc(hidden)]
     pub fn has_same_nodes(&self, other: &Image) -> bool {
         self.broker_configs_version == other.broker_configs_version
             && self.format_level == other.format_level

@@ -57,44 +57,44 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub fn u8(&mut self, v: u8) {
+    pub(crate) fn u8(&mut self, v: u8) {
         self.out.put_u8(v);
     }
-    pub fn bool(&mut self, v: bool) {
+    pub(crate) fn bool(&mut self, v: bool) {
         self.out.put_u8(v.into());
     }
-    pub fn u16(&mut self, v: u16) {
+    pub(crate) fn u16(&mut self, v: u16) {
         self.out.put_u16_le(v);
     }
-    pub fn i16(&mut self, v: i16) {
+    pub(crate) fn i16(&mut self, v: i16) {
         self.out.put_i16_le(v);
     }
-    pub fn u32(&mut self, v: u32) {
+    pub(crate) fn u32(&mut self, v: u32) {
         self.out.put_u32_le(v);
     }
-    pub fn i32(&mut self, v: i32) {
+    pub(crate) fn i32(&mut self, v: i32) {
         self.out.put_i32_le(v);
     }
-    pub fn u64(&mut self, v: u64) {
+    pub(crate) fn u64(&mut self, v: u64) {
         self.out.put_u64_le(v);
     }
-    pub fn i64(&mut self, v: i64) {
+    pub(crate) fn i64(&mut self, v: i64) {
         self.out.put_i64_le(v);
     }
-    pub fn uuid(&mut self, v: Uuid) {
+    pub(crate) fn uuid(&mut self, v: Uuid) {
         self.out.put_slice(v.as_bytes());
     }
-    pub fn str(&mut self, v: &str) {
+    pub(crate) fn str(&mut self, v: &str) {
         self.count(v.len());
         self.out.put_slice(v.as_bytes());
     }
-    pub fn option<T>(&mut self, v: Option<T>, write: impl FnOnce(&mut Writer, T)) {
+    pub(crate) fn option<T>(&mut self, v: Option<T>, write: impl FnOnce(&mut Writer, T)) {
         self.bool(v.is_some());
         if let Some(v) = v {
             write(self, v);
         }
     }
-    pub fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
         mut write: impl FnMut(&mut Writer, T),
@@ -105,13 +105,13 @@ impl Writer {
             write(self, item);
         }
     }
-    pub fn raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.out.put_slice(bytes);
     }
-    pub fn written(&self) -> &[u8] {
+    pub(crate) fn written(&self) -> &[u8] {
         &self.out
     }
-    pub fn finish(self) -> Bytes {
+    pub(crate) fn finish(self) -> Bytes {
         self.out.freeze()
     }
     fn count(&mut self, n: usize) {

@@ -196,7 +196,7 @@ impl State {
 }
 
 impl Healing {
-    pub fn write(&self, w: &mut Writer) {
+    pub(crate) fn write(&self, w: &mut Writer) {
         w.list(&self.standing_by, |w, node| w.i32(node.0));
         w.list(&self.rulers, |w, (group, Ruler { replica, term })| {
             [group.0, replica.0, term.0].into_iter().for_each(|number| w.u64(number));
@@ -204,7 +204,7 @@ impl Healing {
         w.u64(self.move_bytes_per_second);
     }
 
-    pub fn read(r: &mut Fields<'_>) -> Result<Healing, FieldError> {
+    pub(crate) fn read(r: &mut Fields<'_>) -> Result<Healing, FieldError> {
         let standing_by = r.list(|r| r.i32().map(NodeId))?.into_iter().collect();
         let rulers = r.list(|r| {
             let (group, replica) = (GroupId(r.u64()?), ReplicaId(r.u64()?));

@@ -10,7 +10,7 @@ use uuid::Uuid;
 pub use wal::{GroupId, NodeId, ReplicaId, Term};
 
 /// Most replicas of a partition: as many as a Raft group can have.
-pub const REPLICAS_MAX: usize = raft::REPLICAS_MAX;
+pub(crate) const REPLICAS_MAX: usize = raft::REPLICAS_MAX;
 
 /// The id of a topic. A topic that is deleted and created again has a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -335,7 +335,6 @@ impl Image {
     }
 
     /// The subscriptions to client metrics, by name.
-    #[doc(hidden)]
     pub fn client_metrics(&self) -> impl Iterator<Item = &Arc<Configs>> {
         let rest = self.configs.range(ConfigResource::ClientMetrics(String::new())..);
         rest.filter(|it| matches!(it.0, ConfigResource::ClientMetrics(_))).map(|it| it.1)
@@ -418,7 +417,6 @@ impl Partition {
     }
 
     /// The same for any number of voters.
-    #[doc(hidden)]
     pub fn needed_of(voters: usize, minimum: usize) -> usize {
         minimum.min(voters).max(voters / 2 + 1)
     }
@@ -435,7 +433,7 @@ impl Partition {
     /// Whether the partition has a majority without its replica on a node. While it moves, replicas that are
     /// listed may be empty, or removed already; so it can then lose only the one that is being filled, if all
     /// others are as they were.
-    pub fn can_lose(&self, node: NodeId) -> bool {
+    pub(crate) fn can_lose(&self, node: NodeId) -> bool {
         let others = self.replicas.iter().filter(|replica| replica.node != node);
         let newest = self.replicas.iter().max_by_key(|replica| replica.id);
         let fills_only = |moving: &Move| {

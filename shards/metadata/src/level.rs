@@ -62,21 +62,17 @@ pub const LINKS_LEVEL: u16 = 8;
 pub const KEPT_FILES_LEVEL: u16 = 9;
 
 /// The level from which on the metadata has [`crate::Stops`].
-#[doc(hidden)]
 pub const STOPS_LEVEL: u16 = 10;
 
 /// The level from which on the metadata has [`crate::balancing::Balancing`].
-#[doc(hidden)]
 pub const BALANCING_LEVEL: u16 = 10;
 
 /// The level from which on the metadata has a [`crate::policy::Policy`], and rules for topics. An older node
 /// would also ignore schema validation, and the order and the delays of share groups.
-#[doc(hidden)]
 pub const POLICY_LEVEL: u16 = 11;
 
 /// The level from which on `__consumer_offsets` has the changes of share groups' windows. An older coordinator
 /// would skip them, and deliver finished records again.
-#[doc(hidden)]
 pub const WINDOW_CHANGES_LEVEL: u16 = 12;
 
 /// The level from which on the metadata has the cluster's defaults for retention.

@@ -10,7 +10,6 @@
 
 pub mod access;
 mod backup_mark;
-#[doc(hidden)]
 pub mod balancing;
 mod changes;
 mod codec;
@@ -22,7 +21,6 @@ mod image;
 mod leaving;
 mod level;
 mod links;
-#[doc(hidden)]
 pub mod policy;
 mod provisional;
 mod restore;
@@ -58,8 +56,7 @@ pub use links::{Link, LinkStep, Links, Mirror, Stage, LINKED_PRODUCER_IDS};
 pub use provisional::Provisional;
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
-pub use snapshot::SNAPSHOT_VERSION;
-pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};
+pub use state::{State, FIRST_TERM};
 pub use stops::{StopGrant, StopStep, Stops};
 pub use tally::Tally;
 

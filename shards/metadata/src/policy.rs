@@ -71,7 +71,6 @@ pub enum PolicyStep {
 }
 
 impl Image {
-    #[doc(hidden)]
     pub fn policy(&self) -> &Arc<Policy> {
         &self.policy
     }

@@ -51,7 +51,7 @@ pub(super) struct Chosen<'a> {
 
 impl Chosen<'_> {
     /// The first group from `next` on that is on the shard of the new partition at this place.
-    pub fn group(self, place: usize, next: GroupId) -> GroupId {
+    pub(crate) fn group(self, place: usize, next: GroupId) -> GroupId {
         let Some(shard) = self.partitions.get(place) else { return next };
         let shards = u64::from(self.shards.max(1));
         GroupId(next.0 + (u64::from(*shard) + shards - next.0 % shards) % shards)

@@ -101,7 +101,6 @@ pub(crate) fn of_whole_topic(topic: &Topic) -> usize {
     of_topic(&topic.name) + configs + topic.partitions.len() * PARTITION_BYTES
 }
 
-#[doc(hidden)]
 pub fn of_membership<'a>(user: &str, groups: impl Iterator<Item = &'a String>) -> usize {
     THING_BYTES + user.len() + groups.map(|group| CONFIG_BYTES + group.len()).sum::<usize>()
 }

@@ -59,7 +59,7 @@ use super::stops::Stops;
 use super::topics::Topics;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 14;
+pub(crate) const SNAPSHOT_VERSION: u32 = 14;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version

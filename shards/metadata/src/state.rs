@@ -24,7 +24,7 @@ use super::image::{
 use super::shard_choice::{Chosen, ShardChoice};
 
 /// How many producer ids a node reserves at a time.
-pub const PRODUCER_ID_BLOCK: i32 = 1000;
+pub(crate) const PRODUCER_ID_BLOCK: i32 = 1000;
 
 /// Groups below are not partitions: 0 is `__meta`.
 const FIRST_GROUP: GroupId = GroupId(1);

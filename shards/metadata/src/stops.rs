@@ -23,14 +23,12 @@ use super::ids::NodeId;
 use super::image::Image;
 use super::state::State;
 
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stops {
     pub grants: BTreeMap<NodeId, StopGrant>,
     pub maintenance: BTreeSet<NodeId>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopGrant {
     /// The version of the image in which it was given or last renewed.
@@ -39,7 +37,6 @@ pub struct StopGrant {
     pub is_forced: bool,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopStep {
     /// Changes nothing if it is not forced and [`Stops::rival`] finds a node.
@@ -53,7 +50,6 @@ pub enum StopStep {
 }
 
 impl Image {
-    #[doc(hidden)]
     pub fn stops(&self) -> &Stops {
         &self.stops
     }

@@ -30,7 +30,7 @@ pub(super) struct GroupRange {
 
 impl Topics {
     /// Inserts a topic, or replaces the old version of it.
-    pub fn insert(&mut self, topic: Arc<Topic>) {
+    pub(crate) fn insert(&mut self, topic: Arc<Topic>) {
         let old = self.unlink(topic.id);
         self.tally.replace(old.as_ref().map(|(old, _)| &**old), Some(&topic));
         if let Some(name) = metric_name(&topic.name) {
@@ -42,7 +42,7 @@ impl Topics {
         self.link(topic, counts);
     }
 
-    pub fn remove(&mut self, topic: &Topic) {
+    pub(crate) fn remove(&mut self, topic: &Topic) {
         self.tally.replace(Some(topic), None);
         if let Some(name) = metric_name(&topic.name) {
             self.metric_names.remove(&name);
@@ -51,7 +51,7 @@ impl Topics {
     }
 
     /// Replaces one partition. The topic is copied only if an older image or the caller holds it.
-    pub fn put_partition(&mut self, id: TopicId, number: usize, new: Partition) {
+    pub(crate) fn put_partition(&mut self, id: TopicId, number: usize, new: Partition) {
         let (mut topic, counts) = self.unlink(id).expect("the caller has found the topic");
         let old = &topic.partitions[number];
         assert_eq!(old.group, new.group, "the ranges stay valid");

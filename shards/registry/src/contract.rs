@@ -31,7 +31,7 @@ struct Part {
 }
 
 impl Contract {
-    pub fn new(metadata: Option<Value>, rules: Option<Value>) -> Contract {
+    pub(crate) fn new(metadata: Option<Value>, rules: Option<Value>) -> Contract {
         let number = metadata.as_ref().and_then(|it| text(&it["properties"][NUMBER_PROPERTY]));
         Contract {
             metadata: metadata.and_then(|it| Part::new(it, canonical_metadata)),
@@ -40,40 +40,40 @@ impl Contract {
         }
     }
 
-    pub fn metadata(&self) -> Option<Value> {
+    pub(crate) fn metadata(&self) -> Option<Value> {
         serde_json::from_str(&self.metadata.as_ref()?.json).ok()
     }
 
-    pub fn rules(&self) -> Option<Value> {
+    pub(crate) fn rules(&self) -> Option<Value> {
         serde_json::from_str(&self.rules.as_ref()?.json).ok()
     }
 
-    pub fn is_absent(&self) -> bool {
+    pub(crate) fn is_absent(&self) -> bool {
         self.metadata.is_none() && self.rules.is_none()
     }
 
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.metadata.iter().chain(&self.rules).map(|it| it.json.len()).sum()
     }
 
     /// Whether both mean the same, apart from their numbers.
-    pub fn has_terms_of(&self, other: &Contract) -> bool {
+    pub(crate) fn has_terms_of(&self, other: &Contract) -> bool {
         let identity = |part: &Option<Part>| part.as_ref()?.identity;
         identity(&self.metadata) == identity(&other.metadata)
             && identity(&self.rules) == identity(&other.rules)
     }
 
-    pub fn is_equivalent(&self, other: &Contract) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Contract) -> bool {
         self.has_terms_of(other) && self.number == other.number
     }
 
     /// Takes each absent part from `previous`. An empty object is not absent, so it clears a part.
-    pub fn inheriting(&self, previous: &Contract) -> Contract {
+    pub(crate) fn inheriting(&self, previous: &Contract) -> Contract {
         let base = if self.metadata.is_some() { self } else { previous };
         Contract { rules: self.rules.as_ref().or(previous.rules.as_ref()).cloned(), ..base.clone() }
     }
 
-    pub fn numbered(&self, number: i32) -> Contract {
+    pub(crate) fn numbered(&self, number: i32) -> Contract {
         let mut metadata = self.metadata().unwrap_or_default();
         if !metadata["properties"].is_object() {
             metadata["properties"] = json!({});
@@ -83,7 +83,7 @@ impl Contract {
     }
 
     /// Adds its share of a GUID, as Confluent's registry and clients compute it.
-    pub fn hash(&self, md5: &mut Md5) {
+    pub(crate) fn hash(&self, md5: &mut Md5) {
         let metadata = self.metadata().map(|it| canonical_metadata(&it));
         let rules = self.rules().map(|it| canonical_rules(&it));
         for part in metadata.iter().chain(&rules) {
@@ -93,7 +93,7 @@ impl Contract {
     }
 
     /// The same for the GUIDs that older releases assign.
-    pub fn hash_as_json(&self, md5: &mut Md5) {
+    pub(crate) fn hash_as_json(&self, md5: &mut Md5) {
         for part in self.metadata().iter().chain(&self.rules()) {
             if part.as_object().is_some_and(|it| it.values().any(|it| !it.is_null())) {
                 md5.update(part.to_string());

@@ -39,11 +39,11 @@ pub(crate) enum Code {
 }
 
 impl Code {
-    pub fn because(self, message: impl Into<String>) -> Error {
+    pub(crate) fn because(self, message: impl Into<String>) -> Error {
         Error { code: self, message: message.into() }
     }
 
-    pub fn status(self) -> u16 {
+    pub(crate) fn status(self) -> u16 {
         let code = self as u32;
         (if code > 999 { code / 100 } else { code }) as u16
     }

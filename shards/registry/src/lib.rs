@@ -34,7 +34,7 @@ use validation::keeper::Keeper;
 use validation::{TopicValidator, Validation};
 
 /// The topic that has all state.
-pub const TOPIC: &str = "_schemas";
+pub(crate) const TOPIC: &str = "_schemas";
 
 /// The feature on one shard. Every node has it, since any of them may lead the topic.
 pub struct Registry {

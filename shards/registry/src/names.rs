@@ -52,7 +52,7 @@ pub(crate) fn check(subject: &str) -> Result<()> {
 pub(crate) struct Visible(pub Option<TopicFilter>);
 
 impl Visible {
-    pub fn has(&self, subject: &str) -> bool {
+    pub(crate) fn has(&self, subject: &str) -> bool {
         self.0.as_ref().is_none_or(|has| has(topic_of(subject).unwrap_or(subject)))
     }
 }

@@ -83,7 +83,7 @@ struct KeyFields {
 }
 
 impl Key {
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let (kind, subject) = match self {
             Key::Schema(subject, version) => {
                 let subject = json!(subject);
@@ -102,13 +102,13 @@ impl Key {
         format!(r#"{{"keytype":"{kind}","subject":{subject},"magic":0}}"#).into()
     }
 
-    pub fn with(&self, value: &Value) -> Record {
+    pub(crate) fn with(&self, value: &Value) -> Record {
         (self.encode(), Some(value.to_string().into()))
     }
 }
 
 impl Version {
-    pub fn to_record(&self, subject: &str, number: i32) -> Record {
+    pub(crate) fn to_record(&self, subject: &str, number: i32) -> Record {
         let (mut value, base64) =
             (self.schema.to_json(), |it: &Digest| data_encoding::BASE64.encode(it));
         (value["subject"], value["version"]) = (json!(subject), json!(number));
@@ -122,7 +122,7 @@ impl Version {
 }
 
 impl Entry {
-    pub fn read(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Entry {
+    pub(crate) fn read(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Entry {
         let known = || {
             let (bytes, fields): (_, KeyFields) = (key?, serde_json::from_slice(key?).ok()?);
             let subject = fields.subject.unwrap_or_default();

@@ -79,13 +79,13 @@ pub(crate) fn trouble(broker: &Broker) -> Option<String> {
 }
 
 impl Local {
-    pub fn new(follower: Rc<Follower>) -> Local {
+    pub(crate) fn new(follower: Rc<Follower>) -> Local {
         let ([reads, checks, changes], (responses, is_full)) =
             ([1, 2, 1].map(Semaphore::new), Default::default());
         Local { follower, reads, checks, changes, responses, is_full }
     }
 
-    pub fn add_metrics(&self, samples: &mut Samples) {
+    pub(crate) fn add_metrics(&self, samples: &mut Samples) {
         let (counts, none) = (self.follower.counts.get(), &Labels::none());
         let help = "Versions in the schema registry, including soft-deleted ones.";
         samples.gauge("chronik_schema_registry_versions", help, none, counts.versions as f64);

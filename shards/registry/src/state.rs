@@ -62,12 +62,12 @@ pub(crate) type Found<'a> = (&'a Arc<str>, i32, &'a Version);
 
 impl State {
     /// Forgets all but the ids that were given.
-    pub fn start_over(&mut self) -> State {
+    pub(crate) fn start_over(&mut self) -> State {
         let highest_before = self.ids.highest.max(self.highest_before);
         std::mem::replace(self, State { highest_before, ..State::default() })
     }
 
-    pub fn apply(&mut self, entry: Entry) {
+    pub(crate) fn apply(&mut self, entry: Entry) {
         let (key, change, spelling) = match entry {
             Entry::Known(key, change, spelling) => (key, change, spelling),
             Entry::Meaningless => return,
@@ -160,19 +160,19 @@ impl State {
     }
 
     /// The id above which none was ever given, for the log that `origin` names.
-    pub fn highest_id(&self, origin: &str) -> i32 {
+    pub(crate) fn highest_id(&self, origin: &str) -> i32 {
         let highest = self.ids.highest.max(self.highest_before);
         let is_whole = self.ids.origin == origin && self.ids.highest == highest;
         highest.saturating_add(if is_whole || highest == 0 { 0 } else { ID_GAP })
     }
 
     /// In the order of subjects and numbers, with the soft-deleted ones.
-    pub fn found_by(&self, clue: Clue) -> impl Iterator<Item = Found<'_>> {
+    pub(crate) fn found_by(&self, clue: Clue) -> impl Iterator<Item = Found<'_>> {
         self.found_from(clue, "")
     }
 
     /// The same from a subject on.
-    pub fn found_from<'a>(
+    pub(crate) fn found_from<'a>(
         &'a self,
         clue: Clue,
         first: &str,
@@ -183,18 +183,18 @@ impl State {
     }
 
     /// An alias counts only if no schema has it as its GUID.
-    pub fn clue_of_guid(&self, guid: Digest) -> Clue {
+    pub(crate) fn clue_of_guid(&self, guid: Digest) -> Clue {
         self.found_by(Clue::Guid(guid)).next().map_or(Clue::Alias(guid), |_| Clue::Guid(guid))
     }
 
     /// The newest version that is not deleted.
-    pub fn latest(&self, subject: &str) -> Option<(i32, &Version)> {
+    pub(crate) fn latest(&self, subject: &str) -> Option<(i32, &Version)> {
         let found = self.subjects.get(subject)?.iter().rfind(|(_, it)| !it.is_deleted);
         found.map(|(number, it)| (*number, it))
     }
 
     /// The versions of a subject, of a context or of the whole registry.
-    pub fn within<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = Found<'a>> {
+    pub(crate) fn within<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = Found<'a>> {
         let is_subject = names::topic_of(scope).is_some();
         let subjects = self.subjects.range(Arc::from(scope)..);
         let subjects = subjects.take_while(move |(it, _)| {
@@ -204,7 +204,7 @@ impl State {
             .flat_map(|(subject, all)| all.iter().map(move |(number, it)| (subject, *number, it)))
     }
 
-    pub fn referrers(
+    pub(crate) fn referrers(
         &self,
         subject: &str,
         number: i32,
@@ -213,7 +213,7 @@ impl State {
     }
 
     /// Whether a version is in a visible subject, or a schema of one imports it at any depth.
-    pub fn is_readable(&self, subject: &str, number: i32, visible: &Visible) -> bool {
+    pub(crate) fn is_readable(&self, subject: &str, number: i32, visible: &Visible) -> bool {
         let mut seen = BTreeSet::new();
         let mut pending = vec![(subject, number)];
         while let Some((subject, number)) = pending.pop() {
@@ -227,20 +227,20 @@ impl State {
         false
     }
 
-    pub fn tombstones(&self, key: Key) -> Vec<Record> {
+    pub(crate) fn tombstones(&self, key: Key) -> Vec<Record> {
         let others = self.spellings.get(&key).into_iter().flatten().cloned();
         others.chain([key.encode()]).map(|key| (key, None)).collect()
     }
 
     /// What must precede a change of a subject's DELETE_SUBJECT record, on which its cleared versions depend.
-    pub fn tombstones_of_cleared(&self, subject: &str) -> Vec<Record> {
+    pub(crate) fn tombstones_of_cleared(&self, subject: &str) -> Vec<Record> {
         let all = self.cleared.range((subject.into(), 0)..=(subject.into(), i32::MAX));
         all.flat_map(|(_, number)| self.tombstones(Key::Schema(subject.to_owned(), *number)))
             .collect()
     }
 
     /// The settings that apply to a scope.
-    pub fn config(&self, scope: &str) -> Config {
+    pub(crate) fn config(&self, scope: &str) -> Config {
         let all = names::scopes(scope).map(|it| self.configs.get(&it));
         let all = || all.iter().flatten();
         Config {
@@ -249,14 +249,14 @@ impl State {
         }
     }
 
-    pub fn mode(&self, scope: &str) -> &str {
+    pub(crate) fn mode(&self, scope: &str) -> &str {
         let all = names::scopes(scope).map(|it| self.modes.get(&it));
         let overriding = all.iter().flatten().find(|it| **it == "READONLY_OVERRIDE");
         overriding.or(all.iter().flatten().next()).map_or("READWRITE", |it| it)
     }
 
     /// Resolves the references of a schema of this subject.
-    pub fn bundle(&self, subject: &str, schema: &Arc<Stored>) -> Result<Bundle> {
+    pub(crate) fn bundle(&self, subject: &str, schema: &Arc<Stored>) -> Result<Bundle> {
         let mut imports = Vec::new();
         self.add_imports(subject, schema, 0, &mut imports)?;
         Ok(Bundle { schema: schema.clone(), imports })

@@ -62,7 +62,7 @@ pub(crate) struct Fields {
 
 impl Stored {
     /// None without a schema.
-    pub fn of(fields: Fields) -> Option<Stored> {
+    pub(crate) fn of(fields: Fields) -> Option<Stored> {
         let digest = |text: Option<String>| {
             Digest::try_from(data_encoding::BASE64.decode(text?.as_bytes()).ok()?).ok()
         };
@@ -80,13 +80,13 @@ impl Stored {
     }
 
     /// Without `salt`, this is the GUID that Confluent's registry gives the schema.
-    pub fn digest(&self, salt: &[u8]) -> Digest {
+    pub(crate) fn digest(&self, salt: &[u8]) -> Digest {
         self.hash(Contract::hash).chain_update(salt).finalize().into()
     }
 
     /// Its second GUID. Older releases hash metadata and rules differently from Confluent's
     /// registry, and records may carry either result.
-    pub fn alias(&self) -> Option<Digest> {
+    pub(crate) fn alias(&self) -> Option<Digest> {
         if self.contract.is_absent() {
             return None;
         }
@@ -106,27 +106,27 @@ impl Stored {
     }
 
     /// Its text with message indexes that count map entries, if that makes a difference.
-    pub fn pinned_text(&self) -> Option<Box<str>> {
+    pub(crate) fn pinned_text(&self) -> Option<Box<str>> {
         let text = (&*self.format == "PROTOBUF").then(|| self.text.replace("\r\n", "\n"))?;
         schemas::pin_message_indexes(&text).map(Into::into)
     }
 
-    pub fn meaning(&self) -> Meaning {
+    pub(crate) fn meaning(&self) -> Meaning {
         (self.guid, Format::named(&self.format), [self.is_pinned(), self.fingerprint.is_some()])
     }
 
-    pub fn is_pinned(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         schemas::unpinned(&self.text).is_some()
     }
 
     /// Whether it may be Avro's `bytes`, and is too new for the records of 0.3.0, which have a length.
-    pub fn has_raw_bytes(&self) -> bool {
+    pub(crate) fn has_raw_bytes(&self) -> bool {
         let may_be_bytes = || self.text.contains("\"bytes\"") && !self.text.contains("\"fields\"");
         self.fingerprint.is_some() && &*self.format == "AVRO" && may_be_bytes()
     }
 
     /// Whether both have the same format and references, in any order.
-    pub fn is_comparable(&self, other: &Stored) -> bool {
+    pub(crate) fn is_comparable(&self, other: &Stored) -> bool {
         let (own, others) = (&self.references, &other.references);
         self.format == other.format
             && own.len() == others.len()
@@ -134,21 +134,21 @@ impl Stored {
     }
 
     /// Whether both are the same, byte for byte.
-    pub fn is_copy_of(&self, other: &Stored) -> bool {
+    pub(crate) fn is_copy_of(&self, other: &Stored) -> bool {
         self.guid == other.guid
             && self.text == other.text
             && self.is_comparable(other)
             && self.contract == other.contract
     }
 
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let references =
             self.references.iter().map(|it| 128 + it.name.len() + 2 * it.subject.len());
         self.text.len() + self.format.len() + self.contract.size_bytes() + references.sum::<usize>()
     }
 
     /// Its fingerprint, for which it is parsed at most once. None if it is invalid.
-    pub fn fingerprint_by(
+    pub(crate) fn fingerprint_by(
         &self,
         normalize: bool,
         bundle: impl FnOnce() -> Option<Bundle>,
@@ -166,7 +166,7 @@ impl Stored {
     }
 
     /// The fields that responses and records have in common.
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut all = json!({ "schemaType": self.format, "schema": self.text });
         if !self.references.is_empty() {
             all["references"] = json!(self.references);
@@ -189,11 +189,11 @@ pub(crate) struct Bundle {
 }
 
 impl Bundle {
-    pub fn files(&self) -> impl Iterator<Item = &Arc<Stored>> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Arc<Stored>> {
         self.imports.iter().map(|it| &it.1).chain([&self.schema])
     }
 
-    pub fn parse(&self) -> Result<Schema> {
+    pub(crate) fn parse(&self) -> Result<Schema> {
         let format = Format::named(&self.schema.format).ok_or_else(|| {
             let name = &self.schema.format;
             Code::InvalidSchema

@@ -18,7 +18,7 @@ pub const BULK_MAX_BYTES: usize = 16 << 20;
 /// Calls of this kind and above may transfer much data, and so use a separate connection.
 pub const BULK_KINDS: u16 = 0x8000;
 /// The longest request or answer during the founding of a cluster.
-pub const FOUNDING_MAX_BYTES: usize = 64 << 10;
+pub(crate) const FOUNDING_MAX_BYTES: usize = 64 << 10;
 /// The longest notice.
 pub const NOTICE_MAX_BYTES: usize = 256 << 10;
 

@@ -79,7 +79,6 @@ impl Destination {
 impl Network {
     /// Connects to a peer with TLS, and closes that connection. It succeeds if each of the two
     /// nodes accepts the other's certificate. None if the node is no peer, or this one has no TLS.
-    #[doc(hidden)]
     pub async fn test_tls(&self, node: NodeId) -> Option<Result<(), ConnectError>> {
         let peer = self.inner.peer(node).filter(|_| self.inner.config.tls.is_some())?;
         let node = Some(peer.identity());

@@ -145,11 +145,11 @@ impl Batch {
         }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn frames(&self) -> u64 {
+    pub(crate) fn frames(&self) -> u64 {
         self.frames
     }
 
@@ -191,10 +191,10 @@ pub struct Request {
 }
 
 /// The bytes of a request before its body.
-pub const REQUEST_HEADER_BYTES: usize = 16;
+pub(crate) const REQUEST_HEADER_BYTES: usize = 16;
 
 impl Request {
-    pub fn encode(self) -> Vec<Bytes> {
+    pub(crate) fn encode(self) -> Vec<Bytes> {
         let mut head = BytesMut::with_capacity(REQUEST_HEADER_BYTES);
         head.put_u64_le(self.id);
         head.put_u32_le(self.patience_ms);
@@ -203,7 +203,7 @@ impl Request {
         vec![head.freeze(), self.body]
     }
 
-    pub fn decode(mut frame: Bytes) -> Result<Request, FrameError> {
+    pub(crate) fn decode(mut frame: Bytes) -> Result<Request, FrameError> {
         if frame.len() < REQUEST_HEADER_BYTES {
             return Err(FrameError::Body(Kind::Request));
         }
@@ -234,17 +234,17 @@ pub struct Response {
 }
 
 /// The bytes of a response before its body.
-pub const RESPONSE_HEADER_BYTES: usize = 12;
+const RESPONSE_HEADER_BYTES: usize = 12;
 
 impl Response {
-    pub fn encode(self) -> Vec<Bytes> {
+    pub(crate) fn encode(self) -> Vec<Bytes> {
         let mut head = BytesMut::with_capacity(RESPONSE_HEADER_BYTES);
         head.put_u64_le(self.id);
         head.put_u32_le(self.status as u32);
         vec![head.freeze(), self.body]
     }
 
-    pub fn decode(mut frame: Bytes) -> Result<Response, FrameError> {
+    pub(crate) fn decode(mut frame: Bytes) -> Result<Response, FrameError> {
         if frame.len() < RESPONSE_HEADER_BYTES {
             return Err(FrameError::Body(Kind::Response));
         }
@@ -268,17 +268,17 @@ pub struct Notice {
 }
 
 /// The bytes of a notice before its body.
-pub const NOTICE_HEADER_BYTES: usize = 4;
+pub(crate) const NOTICE_HEADER_BYTES: usize = 4;
 
 impl Notice {
-    pub fn encode(self) -> Vec<Bytes> {
+    pub(crate) fn encode(self) -> Vec<Bytes> {
         let mut head = BytesMut::with_capacity(NOTICE_HEADER_BYTES);
         head.put_u16_le(self.kind);
         head.put_u16_le(0);
         vec![head.freeze(), self.body]
     }
 
-    pub fn decode(mut frame: Bytes) -> Result<Notice, FrameError> {
+    pub(crate) fn decode(mut frame: Bytes) -> Result<Notice, FrameError> {
         if frame.len() < NOTICE_HEADER_BYTES {
             return Err(FrameError::Body(Kind::Notice));
         }

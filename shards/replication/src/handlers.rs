@@ -56,7 +56,6 @@ pub trait Handlers {
     fn call(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>>;
 
     /// The same if the peer has shown its certificate on the connection of this request.
-    #[doc(hidden)]
     fn call_over_tls(&self, from: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
         self.call(from, kind, body)
     }

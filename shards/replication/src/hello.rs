@@ -23,14 +23,14 @@ pub(crate) const OLDEST_PEER_RELEASE: &str = "0.6.0";
 pub(crate) const LAST_RELEASE_FOR_OLDER_PEERS: &str = "0.7.0";
 
 /// The longest cluster name.
-pub const CLUSTER_NAME_MAX_BYTES: usize = 200;
+pub(crate) const CLUSTER_NAME_MAX_BYTES: usize = 200;
 
 const HELLO_MAGIC: &[u8; 8] = b"CHRONODE";
 const ANSWER_MAGIC: &[u8; 8] = b"CHRONACK";
 /// Magic, length of the body, checksum.
-pub const PREAMBLE_BYTES: usize = 16;
+pub(crate) const PREAMBLE_BYTES: usize = 16;
 /// The longest body of a hello or an answer, of any version.
-pub const BODY_MAX_BYTES: usize = 1024;
+pub(crate) const BODY_MAX_BYTES: usize = 1024;
 
 const HELLO_FIXED_BYTES: usize = 57;
 const ANSWER_FIXED_BYTES: usize = 45;
@@ -62,7 +62,7 @@ impl Purpose {
         Purpose::ALL.into_iter().find(|purpose| *purpose as u8 == code)
     }
 
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Purpose::Founding => "founding",
             Purpose::Raft => "raft",
@@ -296,7 +296,7 @@ fn take_identity(body: &mut Bytes, node: NodeId, flags: u8) -> Result<Identity, 
 }
 
 /// Whether this is a valid cluster name. Other nodes show it in their logs.
-pub fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     name.len() <= CLUSTER_NAME_MAX_BYTES && !name.chars().any(char::is_control)
 }
 

@@ -58,15 +58,11 @@ mod wire;
 
 pub use ask::{AskError, Reply};
 pub use calls::{CallError, Place};
-pub use config::{
-    Config, Limits, BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES,
-    NOTICE_MAX_BYTES,
-};
+pub use config::{Config, Limits, BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES, NOTICE_MAX_BYTES};
 pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;
 pub use handlers::{Founding, Handlers, Handshake, LocalFuture, PeerChange, PeerEvent, RaftGroups};
-pub use hello::CLUSTER_NAME_MAX_BYTES;
 pub use ids::{ClusterId, Identity, NodeUuid};
 pub use network::Network;
 pub use peers::Peer;

@@ -193,7 +193,6 @@ impl Network {
     }
 
     /// The address at which a peer has responded, unless it is down.
-    #[doc(hidden)]
     pub fn address_of(&self, node: NodeId) -> Option<std::net::IpAddr> {
         Some(self.inner.peer(node)?.reached_now()?.at.ip().to_canonical())
     }

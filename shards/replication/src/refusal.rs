@@ -248,7 +248,7 @@ impl Stranger {
     }
 
     /// The value of the label `reason` in metrics.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Stranger::Http => "http",
             Stranger::Tls => "tls",

@@ -147,27 +147,6 @@ impl Snapshot {
     pub fn of_nobody() -> Snapshot {
         Stats::default().snapshot()
     }
-
-    /// Adds another shard's counters.
-    pub fn merge(&mut self, other: &Snapshot) {
-        for (name, theirs) in &other.traffic {
-            let ours = self.traffic.entry(name).or_default();
-            ours.frames_in += theirs.frames_in;
-            ours.bytes_in += theirs.bytes_in;
-            ours.frames_out += theirs.frames_out;
-            ours.bytes_out += theirs.bytes_out;
-        }
-        for (name, count) in &other.messages_dropped {
-            *self.messages_dropped.entry(name).or_default() += count;
-        }
-        for (name, count) in &other.handshakes_refused {
-            *self.handshakes_refused.entry(name).or_default() += count;
-        }
-        self.connections_made += other.connections_made;
-        self.connections_accepted += other.connections_accepted;
-        self.connections_failed += other.connections_failed;
-        self.connections_open += other.connections_open;
-    }
 }
 
 #[cfg(test)]
@@ -181,12 +160,11 @@ mod tests {
         Stranger::ALL.into_iter().for_each(|who| stats.stranger(who));
         Loss::ALL.into_iter().for_each(|why| stats.dropped(why));
         Purpose::ALL.into_iter().for_each(|purpose| stats.received(purpose, 7));
-        let mut sum = stats.snapshot();
+        let sum = stats.snapshot();
         assert_eq!(sum.handshakes_refused.len(), Refusal::ALL.len() + Stranger::ALL.len());
-        sum.merge(&stats.snapshot());
-        assert!(sum.handshakes_refused.values().all(|count| *count == 2));
-        assert!(sum.messages_dropped.values().all(|count| *count == 2));
-        assert!(sum.traffic.values().all(|traffic| traffic.bytes_in == 14));
+        assert!(sum.handshakes_refused.values().all(|count| *count == 1));
+        assert!(sum.messages_dropped.values().all(|count| *count == 1));
+        assert!(sum.traffic.values().all(|traffic| traffic.bytes_in == 7));
         assert_eq!(sum.traffic.len(), Purpose::ALL.len());
     }
 }

@@ -19,7 +19,6 @@ pub use metadata::SubmitError;
 /// The broker, as these handlers use it.
 pub trait Admin {
     /// Lets the other tasks of the shard run.
-    #[doc(hidden)]
     fn yield_now(&self) -> impl Future<Output = ()> {
         std::future::ready(())
     }
@@ -42,7 +41,6 @@ pub trait Admin {
         false
     }
 
-    #[doc(hidden)]
     fn profile(&self) -> crate::config::Profile {
         crate::config::Profile::DEFAULT
     }
@@ -74,13 +72,11 @@ pub trait Admin {
     ) -> impl Future<Output = Result<Outcome, SubmitError>>;
 
     /// A share group is about to get a delay, which must not apply to the records that it has already.
-    #[doc(hidden)]
     fn note_backlog(&self, _group: &str) -> impl Future<Output = ()> {
         std::future::ready(())
     }
 
     /// Records that a user has chosen replicas of these topics, which need not exist yet.
-    #[doc(hidden)]
     fn mark_manual(&self, _topics: Vec<TopicId>) -> impl Future<Output = Result<(), SubmitError>> {
         std::future::ready(Ok(()))
     }
@@ -122,7 +118,8 @@ pub trait Admin {
     /// Gives up a dead node, unless a partition has no majority without it.
     fn replace_node(&self, node: NodeId) -> impl Future<Output = Result<(), ReplaceError>> {
         async move {
-            self.submit(Command::UnregisterBroker { node }, SUBMIT_TIMEOUT).await?;
+            self.submit(Origin::Request, Command::UnregisterBroker { node }, SUBMIT_TIMEOUT)
+                .await?;
             Ok(())
         }
     }
@@ -145,7 +142,6 @@ pub trait Admin {
     }
 
     /// Whether new partitions use a broker only if there are too few others.
-    #[doc(hidden)]
     fn is_avoided(&self, node: NodeId) -> bool {
         !self.has_room(node)
     }
@@ -156,7 +152,6 @@ pub trait Admin {
     }
 
     /// For how long this node has not heard from a broker.
-    #[doc(hidden)]
     fn absence(&self, _node: NodeId) -> Duration {
         Duration::MAX
     }

@@ -11,7 +11,6 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::audit::{self, json, Event, Value};
 use net::{ApiKey, ConnectionContext, ErrorCode, Request, StrBytes};
 
-#[doc(hidden)]
 pub use net::audit::Origin;
 
 use crate::shard::audit::is_uncertain;
@@ -42,7 +41,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// None if the request changes nothing that is audited here. Users, ACLs, quotas and tokens are in `security`.
-    pub fn of(broker: &Broker, request: &Request, body: &RequestKind) -> Option<Changes> {
+    pub(crate) fn of(broker: &Broker, request: &Request, body: &RequestKind) -> Option<Changes> {
         let mut asked = BTreeMap::new();
         let mut note = |name: &StrBytes, number: i32, details: &dyn Debug, fields: Value| {
             // An item may be repeated with other details.
@@ -71,7 +70,7 @@ impl Changes {
         })
     }
 
-    pub fn settle(mut self, response: &ResponseKind) {
+    pub(crate) fn settle(mut self, response: &ResponseKind) {
         refused_by_rules(response, |key, rule| {
             if let Some(details) = self.asked.remove(&key) {
                 self.entry(&key, &details).deny(rule);

@@ -7,7 +7,7 @@
 use kafka_protocol::messages::ResponseKind;
 
 /// Calls `note` with every code of the answer that is not 0.
-pub fn each(response: &ResponseKind, note: &mut impl FnMut(i16)) {
+pub(crate) fn each(response: &ResponseKind, note: &mut impl FnMut(i16)) {
     let mut note = |code: i16| {
         if code != 0 {
             note(code);

@@ -14,21 +14,21 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
         Refusal { code, message: Some(message.into()) }
     }
 
     /// An error code without a message: clients have their own text for it.
-    pub fn bare(code: ErrorCode) -> Refusal {
+    pub(crate) fn bare(code: ErrorCode) -> Refusal {
         Refusal { code, message: None }
     }
 
     /// A request breaks a rule for topics.
-    pub fn by_rule(message: String) -> Refusal {
+    pub(crate) fn by_rule(message: String) -> Refusal {
         Refusal::new(ErrorCode::PolicyViolation, message)
     }
 
-    pub fn text(&self) -> Option<StrBytes> {
+    pub(crate) fn text(&self) -> Option<StrBytes> {
         self.message.clone().map(StrBytes::from_string)
     }
 }

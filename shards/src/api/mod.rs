@@ -13,14 +13,14 @@ mod authorization;
 pub(crate) mod broker;
 pub mod cluster;
 pub mod configs;
-pub mod error_codes;
+pub(crate) mod error_codes;
 mod errors;
 pub mod groups;
 mod items;
 mod names;
 pub(crate) mod quotas;
 pub mod records;
-pub mod scatter;
+pub(crate) mod scatter;
 pub mod security;
 pub(crate) mod share;
 mod software;
@@ -31,9 +31,9 @@ pub mod topics;
 pub mod transactions;
 
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
-pub use authorization::{answer, visible_topics, Caller};
-#[doc(hidden)]
+pub(crate) use authorization::answer;
 pub use authorization::{explain, Explanation, Question};
+pub use authorization::{visible_topics, Caller};
 
 #[cfg(test)]
 mod tests;

@@ -40,7 +40,7 @@ const REQUEST_OVERHEAD: Duration = Duration::from_micros(20);
 const REQUEST_THROTTLE_MAX_MS: i32 = 1000;
 
 /// The quota that applies to a client.
-pub struct Quota {
+pub(crate) struct Quota {
     broker: Broker,
     /// Who shares the bucket.
     key: (QuotaEntity, Rate),
@@ -67,7 +67,7 @@ impl Bucket {
 
 impl Quota {
     /// The most specific quota of the client of a request. The user counts more than the client id.
-    pub fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
+    pub(crate) fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
         let image = broker.image_with_quotas()?;
         if awaits_login(broker, &request.context) {
             // A stranger may claim any client id, and is not the anonymous user of other listeners.
@@ -98,7 +98,7 @@ impl Quota {
     }
 
     /// What a client that was idle may use at once. The times are those of Kafka's windows.
-    pub fn burst(&self) -> f64 {
+    pub(crate) fn burst(&self) -> f64 {
         let seconds = match self.key.1 {
             Rate::Produce | Rate::Fetch | Rate::RequestTime => 10.0,
             Rate::Mutations => 11.0,
@@ -108,7 +108,7 @@ impl Quota {
     }
 
     /// Charges an amount, mutes the connection if it is too much, and returns `throttle_time_ms`.
-    pub fn charge(&self, context: &ConnectionContext, amount: usize) -> i32 {
+    pub(crate) fn charge(&self, context: &ConnectionContext, amount: usize) -> i32 {
         let max_ms =
             if self.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
         let throttle_ms = self.add(amount as f64).min(max_ms);
@@ -162,7 +162,7 @@ fn awaits_login(broker: &Broker, context: &ConnectionContext) -> bool {
 }
 
 /// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
-pub fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i32 {
+pub(crate) fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i32 {
     let charge = |rate, amount| {
         Quota::of(broker, request, rate).map_or(0, |quota| quota.charge(&request.context, amount))
     };
@@ -170,7 +170,7 @@ pub fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i
 }
 
 /// Whether an address may open one more connection now. Refused ones do not count.
-pub fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
+pub(crate) fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
     let Some(quota) = of_address(broker, address) else { return true };
     let is_admitted = quota.add(1.0) == 0;
     if !is_admitted {

@@ -15,14 +15,14 @@ const USUAL_SLOTS: usize = 8;
 
 /// The request to a shard for one slot.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask<A> {
+pub(crate) struct Ask<A> {
     pub slot: usize,
     pub group: GroupId,
     pub what: A,
 }
 
 /// The slots of one request, with their answers or the requests to be sent.
-pub struct Scatter<A, T> {
+pub(crate) struct Scatter<A, T> {
     asks: Vec<(ShardId, Vec<Ask<A>>)>,
     found: Vec<Option<T>>,
 }
@@ -35,12 +35,12 @@ impl<A, T> Default for Scatter<A, T> {
 
 impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
     /// Adds a slot that has its answer already.
-    pub fn answer(&mut self, found: T) {
+    pub(crate) fn answer(&mut self, found: T) {
         self.found.push(Some(found));
     }
 
     /// Adds a slot whose request goes to the shard that owns `group`.
-    pub fn ask(&mut self, broker: &Broker, group: GroupId, what: A) {
+    pub(crate) fn ask(&mut self, broker: &Broker, group: GroupId, what: A) {
         let slot = self.found.len();
         self.found.push(None);
         let shard = broker.shard_of(group);
@@ -52,7 +52,7 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
     }
 
     /// The shard of all requests, if they have the same one.
-    pub fn only_shard(&self) -> Option<ShardId> {
+    pub(crate) fn only_shard(&self) -> Option<ShardId> {
         match self.asks[..] {
             [(shard, _)] => Some(shard),
             _ => None,
@@ -61,7 +61,7 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
 
     /// Sends the requests to all shards. Their order is fixed when this returns; the
     /// future returns the answers of all slots in request order.
-    pub fn send<F, Fut>(
+    pub(crate) fn send<F, Fut>(
         self,
         broker: &Broker,
         run: F,

@@ -1,8 +1,5 @@
 //! Keeps a handler that visits many topics or partitions from blocking its shard.
 
-use std::future::Future;
-use std::task::{Context, Poll, Waker};
-
 use super::Admin;
 
 /// About a millisecond of work.
@@ -16,7 +13,7 @@ pub(super) struct Steps(usize);
 
 impl Steps {
     /// Counts steps of about a microsecond, and lets other tasks run when it is time.
-    pub async fn take(&mut self, admin: &impl Admin, count: usize) {
+    pub(crate) async fn take(&mut self, admin: &impl Admin, count: usize) {
         self.0 += count;
         if self.0 >= STEPS_AT_ONCE {
             self.0 = 0;
@@ -38,16 +35,4 @@ pub(super) async fn collect<T>(
         all.push(item);
     }
     all
-}
-
-/// Runs a handler that waits for nothing but its steps, for the public functions that are not async.
-pub(super) fn at_once<T>(handler: impl Future<Output = T>) -> T {
-    let mut handler = std::pin::pin!(handler);
-    loop {
-        if let Poll::Ready(response) =
-            handler.as_mut().poll(&mut Context::from_waker(Waker::noop()))
-        {
-            return response;
-        }
-    }
 }

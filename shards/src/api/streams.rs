@@ -38,7 +38,7 @@ const CREATION_TIMEOUT_MS: i32 = 5000;
 const CREATION_VERSION: i16 = 7;
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
-pub async fn heartbeat(
+pub(crate) async fn heartbeat(
     broker: Broker,
     request: Request,
     body: StreamsGroupHeartbeatRequest,
@@ -155,7 +155,7 @@ async fn create(broker: &Broker, request: &Request, topics: Vec<TopicInfo>) -> O
     ))
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     broker: Broker,
     request: Request,
     body: StreamsGroupDescribeRequest,

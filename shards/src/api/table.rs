@@ -20,7 +20,7 @@ use super::{
 use crate::shard::Broker;
 
 /// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
-pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
+pub(crate) fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
     match body {
         RequestKind::Produce(body) => records::produce::handle(broker, request, body),
@@ -114,7 +114,7 @@ async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -
 
 /// Handles a request for consumer groups; returns the body if it is another one. Heartbeats, joins
 /// and syncs take effect in the order of the requests.
-pub async fn answer_of_groups<G: Groups>(
+pub(crate) async fn answer_of_groups<G: Groups>(
     broker: &G,
     context: &ConnectionContext,
     client_id: Option<&StrBytes>,
@@ -187,7 +187,7 @@ async fn answer_of_transactions(
 }
 
 /// Handles a request that reads the metadata; returns the body if it is another one.
-pub async fn answer_of_metadata<A: Admin>(
+pub(crate) async fn answer_of_metadata<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,

@@ -192,7 +192,7 @@ pub(super) struct Served {
 
 impl Served {
     /// Takes the waiting requests, and responds to those that need no further point.
-    pub fn take(bucket: &Bucket) -> Served {
+    pub(crate) fn take(bucket: &Bucket) -> Served {
         let mut requests = bucket.last_point.waiting.take();
         requests.retain(|it| !it.sender.is_closed());
         for request in requests.extract_if(.., |it| bucket.has_last_point(Some(it.node))) {
@@ -201,12 +201,12 @@ impl Served {
         Served { requests, held_for: None }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
     /// To be called before the cut.
-    pub async fn hold_writes(&mut self, broker: &Broker) {
+    pub(crate) async fn hold_writes(&mut self, broker: &Broker) {
         if self.is_empty() {
             return;
         }
@@ -225,7 +225,7 @@ impl Served {
         self.held_for = Some((stopping, end));
     }
 
-    pub async fn finish(self, broker: &Broker, is_consistent: bool) {
+    pub(crate) async fn finish(self, broker: &Broker, is_consistent: bool) {
         if let Some((stopping, stage)) = self.held_for.filter(|_| is_consistent) {
             // Before any node stops, because the others cannot ask afterwards.
             calls::hold(broker, &stopping, stage).await;

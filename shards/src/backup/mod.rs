@@ -83,7 +83,7 @@ impl Feature for Backup {
 }
 
 /// Starts the tasks of this shard, if the node has a bucket. The node must have opened its partitions.
-pub fn start(broker: &Broker) {
+fn start(broker: &Broker) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
     bucket.is_started.set(true);
     shard.spawn(fill::follow(broker.clone())).detach();

@@ -45,7 +45,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub async fn load(store: &Store, point: u64) -> Result<Source, Error> {
+    pub(crate) async fn load(store: &Store, point: u64) -> Result<Source, Error> {
         let (catalog, unreadable) = history::load_despite_damage(store, point).await?;
         let empty = || {
             Error::Refused(format!("point {point} has nothing: the backup has only begun with it"))
@@ -56,7 +56,7 @@ impl Source {
     }
 
     /// The clients' topics that it has whole.
-    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         let is_whole = |it: &&Arc<Topic>| {
             self.catalog.topics.contains_key(&it.id) && !self.image.is_restoring(it)
         };

@@ -21,13 +21,13 @@ pub struct Change {
 }
 
 /// Kafka's operations of IncrementalAlterConfigs.
-pub const SET: i8 = 0;
-pub const DELETE: i8 = 1;
-pub const APPEND: i8 = 2;
-pub const SUBTRACT: i8 = 3;
+pub(crate) const SET: i8 = 0;
+pub(crate) const DELETE: i8 = 1;
+pub(crate) const APPEND: i8 = 2;
+pub(crate) const SUBTRACT: i8 = 3;
 
 /// The resource to change, with its previous configuration.
-pub enum Target<'a> {
+pub(crate) enum Target<'a> {
     Topic { set: &'a Configs, brokers: &'a BrokerView<'a> },
     Broker { set: &'a Configs, brokers: &'a BrokerView<'a> },
     AllBrokers { set: &'a Configs },
@@ -36,7 +36,7 @@ pub enum Target<'a> {
 }
 
 /// Changes some keys and leaves the others.
-pub fn incremental(
+pub(crate) fn incremental(
     target: &Target<'_>,
     changes: &[Change],
 ) -> Result<Vec<ConfigChange>, ConfigError> {
@@ -55,7 +55,7 @@ pub fn incremental(
 }
 
 /// Sets exactly these keys; all others of the resource are removed.
-pub fn replacing(
+pub(crate) fn replacing(
     target: &Target<'_>,
     configs: &[(String, Option<String>)],
 ) -> Result<Vec<ConfigChange>, ConfigError> {

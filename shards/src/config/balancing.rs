@@ -55,7 +55,6 @@ pub(super) fn check_cordoned(list: &str, broker: &BrokerView<'_>) -> Result<(), 
 
 impl Settings {
     /// Checks the operator's `cordoned.log.dirs` against `log.dirs`.
-    #[doc(hidden)]
     pub fn check_cordoned(&self) -> Result<(), ConfigError> {
         let list = self.set().get(CORDONED).map_or("", String::as_str);
         check_cordoned(list, &BrokerView::new(self, &Image::empty()))

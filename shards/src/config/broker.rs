@@ -175,7 +175,7 @@ impl BrokerConfig {
     }
 
     /// The numbers of partitions and replicas of a coordinator's topic; `None` for other topics.
-    pub fn internal_topic(&self, name: &str) -> Option<(i32, i16)> {
+    pub(crate) fn internal_topic(&self, name: &str) -> Option<(i32, i16)> {
         match name {
             OFFSETS_TOPIC => {
                 Some((self.offsets_topic_partitions, self.offsets_topic_replication_factor))
@@ -231,7 +231,7 @@ pub(crate) fn parsed<T: FromStr>(settings: &Settings, image: &Image, key: &str) 
 }
 
 /// Describes every key of this broker; a throttle, or `leader.racks`, only if it is set.
-pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
+pub(crate) fn describe(view: &BrokerView<'_>) -> Vec<Described> {
     BROKER_KEYS
         .iter()
         .map(|key| {
@@ -251,7 +251,7 @@ pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
 }
 
 /// Describes what was set for all brokers, and nothing else.
-pub fn describe_all_brokers(all: &Configs) -> Vec<Described> {
+pub(crate) fn describe_all_brokers(all: &Configs) -> Vec<Described> {
     all.iter()
         .filter_map(|(name, value)| {
             let definition = definition(name)?;

@@ -12,7 +12,7 @@ use Type::{Boolean, Class, Double, Int, List, Long, Short, String};
 
 /// A broker configuration and who may change it.
 #[derive(Clone, Copy, Debug)]
-pub struct BrokerKey {
+pub(crate) struct BrokerKey {
     pub definition: Definition,
     pub mode: Mode,
     /// Keys whose values apply if this one is not set, in order; begins with the key itself.
@@ -21,7 +21,7 @@ pub struct BrokerKey {
 
 /// How a broker configuration can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Read at the start only.
     ReadOnly,
     /// Kafka can change it at run time, but this broker reads it at the start: it is described as
@@ -49,7 +49,7 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 
 /// By name.
 #[rustfmt::skip]
-pub static BROKER_KEYS: &[BrokerKey] = &[
+pub(crate) static BROKER_KEYS: &[BrokerKey] = &[
     row("address.change.leader.delay.ms", Long, Some("60000"), Between(0, 600_000), ClusterWide, "For how long a node leads only if no other replica can, after its IP address has changed. Clients use its old address until their DNS caches expire. The default covers 30 seconds in CoreDNS and 30 in Java. Specific to Chronik."),
     row("advertised.listeners", List, None, Any, ReadOnly, "The listener addresses that the broker advertises to clients."),
     row("authorizer.class.name", String, Some(""), Any, ReadOnly, "The class name of the authorizer. Empty means that authorization is disabled."),

@@ -53,12 +53,12 @@ const FIELDS: [&str; 6] = [
     "client_source_port",
 ];
 
-pub fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
+pub(crate) fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
     KEYS.iter()
 }
 
 /// Checks all configurations of a subscription and returns their canonical texts.
-pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
+pub(crate) fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
     let definition = |name: &str| KEYS.iter().find(|definition| definition.name == name);
     if let Some(name) = configs.keys().find(|name| definition(name).is_none()) {
         return Err(ConfigError::UnknownClientMetricsConfig(name.clone()));
@@ -103,7 +103,7 @@ pub(crate) fn selectors(value: &str) -> Result<Vec<(usize, Regex)>, ConfigError>
 }
 
 /// Describes every key of a subscription. A default has no synonyms here, as in Kafka.
-pub fn describe(configs: &Configs) -> Vec<Described> {
+pub(crate) fn describe(configs: &Configs) -> Vec<Described> {
     definitions()
         .map(|definition| match configs.get(definition.name) {
             Some(value) => {

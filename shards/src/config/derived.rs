@@ -12,7 +12,7 @@ use log::{RetentionConfig, SegmentConfig};
 use super::{BrokerConfig, TopicConfig};
 
 /// The segment settings in a topic's configuration.
-pub fn segment_config(config: &TopicConfig) -> SegmentConfig {
+pub(crate) fn segment_config(config: &TopicConfig) -> SegmentConfig {
     SegmentConfig {
         segment_bytes: u64::from(config.segment_bytes),
         segment_ms: match config.cleanup.compact {
@@ -26,7 +26,7 @@ pub fn segment_config(config: &TopicConfig) -> SegmentConfig {
 }
 
 /// The retention settings in a topic's configuration.
-pub fn retention_config(config: &TopicConfig) -> RetentionConfig {
+pub(crate) fn retention_config(config: &TopicConfig) -> RetentionConfig {
     RetentionConfig {
         // A compacted topic keeps the last record of every key, whatever its age.
         delete: config.cleanup.delete,
@@ -36,7 +36,7 @@ pub fn retention_config(config: &TopicConfig) -> RetentionConfig {
 }
 
 /// The settings of the group coordinators in the broker's configuration.
-pub fn groups_config(config: &BrokerConfig) -> GroupsConfig {
+pub(crate) fn groups_config(config: &BrokerConfig) -> GroupsConfig {
     let ms = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     GroupsConfig {
         min_session_timeout_ms: config.group_min_session_timeout_ms,
@@ -53,7 +53,7 @@ pub fn groups_config(config: &BrokerConfig) -> GroupsConfig {
 
 /// The current limits of connections, for all shards together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     /// `max.connections`, or fewer if the limit of open files requires it.
     pub total_max: u32,
     /// `max.connections.per.ip`.
@@ -65,14 +65,14 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    pub fn of_address(&self, address: &IpAddr) -> u32 {
+    pub(crate) fn of_address(&self, address: &IpAddr) -> u32 {
         self.overrides.get(address).copied().unwrap_or(self.per_address_max)
     }
 }
 
 /// Why a new connection is closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConnectionRefusal {
+pub(crate) enum ConnectionRefusal {
     #[error("max.connections = {max} is reached")]
     Total { max: u32 },
     #[error("max.connections.per.ip = {max} is reached")]

@@ -119,7 +119,7 @@ const fn row(
     GroupKey { definition, limits }
 }
 
-pub fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
+pub(crate) fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
     GROUP_KEYS.iter().map(|key| &key.definition)
 }
 
@@ -187,7 +187,7 @@ pub(super) fn number(configs: Option<&Configs>, brokers: &BrokerView<'_>, name: 
 }
 
 /// Describes the keys of a group.
-pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
+pub(crate) fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
     definitions()
         .filter(|it| !OWN_KEYS.contains(&it.name) || configs.contains_key(it.name))
         .map(|definition| {

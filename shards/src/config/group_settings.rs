@@ -21,14 +21,14 @@ pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// The most that a batch of one dead letter takes besides its record, and the names of its group and topic.
 const LETTER_OVERHEAD_BYTES: usize = 400;
 
-pub struct GroupSettings<'a> {
+pub(crate) struct GroupSettings<'a> {
     own: Option<&'a Configs>,
     brokers: BrokerView<'a>,
     image: &'a Image,
 }
 
 /// Where a group's dead letters for one topic go.
-pub enum DeadLetterTarget<'a> {
+pub(crate) enum DeadLetterTarget<'a> {
     /// The group wants none.
     Unset,
     Ready {
@@ -42,7 +42,7 @@ pub enum DeadLetterTarget<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetReset {
+pub(crate) enum OffsetReset {
     Earliest,
     Latest,
     /// The first record of this many milliseconds before now.
@@ -50,34 +50,34 @@ pub enum OffsetReset {
 }
 
 impl<'a> GroupSettings<'a> {
-    pub fn of(settings: &'a Settings, image: &'a Image, group: &str) -> GroupSettings<'a> {
+    pub(crate) fn of(settings: &'a Settings, image: &'a Image, group: &str) -> GroupSettings<'a> {
         let own = image.configs(&ConfigResource::Group(group.to_owned())).map(|it| &**it);
         GroupSettings { own, brokers: BrokerView::new(settings, image), image }
     }
 
     /// A group configuration, such as `share.session.timeout.ms`.
-    pub fn number(&self, name: &str) -> i32 {
+    pub(crate) fn number(&self, name: &str) -> i32 {
         number(self.own, &self.brokers, name)
     }
 
     /// A limit that only the broker has, such as `group.share.max.size`.
-    pub fn limit(&self, name: &str) -> usize {
+    pub(crate) fn limit(&self, name: &str) -> usize {
         of_broker(&self.brokers, name).and_then(|it| it.parse().ok()).unwrap_or_default()
     }
 
-    pub fn lock_duration(&self) -> Duration {
+    pub(crate) fn lock_duration(&self) -> Duration {
         Duration::from_millis(self.number("share.record.lock.duration.ms") as u64)
     }
 
-    pub fn offset_reset(&self) -> OffsetReset {
+    pub(crate) fn offset_reset(&self) -> OffsetReset {
         self.text(OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest)
     }
 
-    pub fn reads_committed(&self) -> bool {
+    pub(crate) fn reads_committed(&self) -> bool {
         self.text("share.isolation.level") == Some("read_committed")
     }
 
-    pub fn allows_renewal(&self) -> bool {
+    pub(crate) fn allows_renewal(&self) -> bool {
         self.text("share.renew.acknowledge.enable") != Some("false")
     }
 
@@ -85,12 +85,12 @@ impl<'a> GroupSettings<'a> {
         self.text(KEY_ORDERING) == Some("true")
     }
 
-    pub fn dead_letter_topic(&self) -> Option<&'a str> {
+    pub(crate) fn dead_letter_topic(&self) -> Option<&'a str> {
         self.text(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty())
     }
 
     /// `group` is the name of this group, and `source` the topic of the rejected records.
-    pub fn dead_letter_target(&self, group: &str, source: &str) -> DeadLetterTarget<'a> {
+    pub(crate) fn dead_letter_target(&self, group: &str, source: &str) -> DeadLetterTarget<'a> {
         use DeadLetterTarget::{Missing, Ready, Unset, Unsuitable};
         let Some(name) = self.dead_letter_topic() else { return Unset };
         let prefix = self.dead_letter_prefix();
@@ -120,7 +120,7 @@ impl<'a> GroupSettings<'a> {
         }
     }
 
-    pub fn copies_dead_letters(&self) -> bool {
+    pub(crate) fn copies_dead_letters(&self) -> bool {
         self.text(DEAD_LETTERS_COPY) == Some("true")
     }
 
@@ -128,7 +128,7 @@ impl<'a> GroupSettings<'a> {
         of_broker(&self.brokers, "errors.deadletterqueue.topic.name.prefix").unwrap_or_default()
     }
 
-    pub fn creates_dead_letter_topics(&self) -> bool {
+    pub(crate) fn creates_dead_letter_topics(&self) -> bool {
         of_broker(&self.brokers, "errors.deadletterqueue.auto.create.topics.enable") == Some("true")
     }
 

@@ -101,7 +101,7 @@ impl<'a> BrokerView<'a> {
     /// source, and within a source in the order of the chain. A chain with a null default
     /// (`log.retention.ms`, which falls back to minutes and hours) hides its fallback's default
     /// while nothing is set.
-    pub fn synonyms(&self, chain: &[&'static str]) -> Vec<Synonym> {
+    pub(crate) fn synonyms(&self, chain: &[&'static str]) -> Vec<Synonym> {
         let definitions = || chain.iter().filter_map(|name| broker::definition(name));
         let layers: [(Option<&Configs>, Source); 2] = [
             (self.own.map(Arc::as_ref), Source::Broker),

@@ -15,19 +15,19 @@ const RACKS_MAX: usize = 16;
 
 /// The list that applies to a partition or to `__meta`. It may be empty.
 #[derive(Clone, Copy)]
-pub struct LeaderRacks<'a> {
+pub(crate) struct LeaderRacks<'a> {
     image: &'a Image,
     list: &'a str,
 }
 
 impl<'a> LeaderRacks<'a> {
     /// The list of the group's topic, or else the default of the cluster, which `__meta` has too.
-    pub fn of(image: &'a Image, group: GroupId) -> LeaderRacks<'a> {
+    pub(crate) fn of(image: &'a Image, group: GroupId) -> LeaderRacks<'a> {
         LeaderRacks::of_topic(image, image.partition_by_group(group).map(|it| &**it.topic))
     }
 
     /// The same for a topic that the image may not have yet.
-    pub fn of_topic(image: &'a Image, topic: Option<&'a Topic>) -> LeaderRacks<'a> {
+    pub(crate) fn of_topic(image: &'a Image, topic: Option<&'a Topic>) -> LeaderRacks<'a> {
         let own = topic.and_then(|topic| topic.configs.get(KEY));
         let list = own.or_else(|| image.configs(&ConfigResource::AllBrokers)?.get(KEY));
         // A restore may bring the configuration into a cluster with a lower level.
@@ -35,26 +35,26 @@ impl<'a> LeaderRacks<'a> {
         LeaderRacks { image, list: list.map_or("", String::as_str) }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
     /// The place of a node's rack in the list. All other nodes share the place after the last.
-    pub fn rank(&self, node: NodeId) -> usize {
+    pub(crate) fn rank(&self, node: NodeId) -> usize {
         let rack = || self.image.broker(node)?.rack.as_deref();
         let listed = self.list.split_terminator(',');
         listed.take_while(|name| Some(*name) != rack()).count()
     }
 
     /// Orders replicas by their racks, and then as they were.
-    pub fn order(&self, mut replicas: Vec<Replica>) -> Vec<Replica> {
+    pub(crate) fn order(&self, mut replicas: Vec<Replica>) -> Vec<Replica> {
         replicas.sort_by_key(|replica| self.rank(replica.node));
         replicas
     }
 }
 
 /// The replicas that a partition is to have, in the order in which they should lead. Empty for other groups.
-pub fn preferred(image: &Image, group: GroupId) -> Vec<Replica> {
+pub(crate) fn preferred(image: &Image, group: GroupId) -> Vec<Replica> {
     let wanted = image.partition_by_group(group).map(|it| it.partition.wanted());
     let mut replicas = LeaderRacks::of(image, group).order(wanted.unwrap_or_default());
     // While a spare leads, clients see other replicas than were assigned.
@@ -63,7 +63,7 @@ pub fn preferred(image: &Image, group: GroupId) -> Vec<Replica> {
 }
 
 /// The names in any list that are the rack of no node. Each has a topic with that list, or none for the cluster's.
-pub fn unknown(image: &Image) -> BTreeMap<&str, Option<&str>> {
+pub(crate) fn unknown(image: &Image) -> BTreeMap<&str, Option<&str>> {
     let of_topics = image.topics().map(|topic| (&topic.configs, Some(&*topic.name)));
     let all = of_topics.chain(image.configs(&ConfigResource::AllBrokers).map(|it| (it, None)));
     let lists = all.filter_map(|(configs, topic)| Some((configs.get(KEY)?, topic)));
@@ -89,7 +89,11 @@ pub(super) fn mistake(names: &[&str]) -> Option<String> {
 }
 
 /// Refuses a new list below its format level.
-pub fn check_level(configs: &Configs, before: &Configs, level: u16) -> Result<(), ConfigError> {
+pub(crate) fn check_level(
+    configs: &Configs,
+    before: &Configs,
+    level: u16,
+) -> Result<(), ConfigError> {
     let is_new = configs.get(KEY).is_some_and(|list| before.get(KEY) != Some(list));
     match is_new && level < SITES_LEVEL {
         true => Err(ConfigError::NeedsLevel { name: KEY, level: SITES_LEVEL }),

@@ -30,7 +30,6 @@ mod link_sources;
 pub mod options;
 mod profile;
 pub(crate) mod retention;
-#[doc(hidden)]
 pub mod schema_rules;
 mod security;
 pub(crate) mod spare_replicas;
@@ -45,20 +44,19 @@ pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use console_url::ConsoleUrl;
 pub use definition::{Definition, Effect, Rule, Type};
-pub use derived::{
+pub(crate) use derived::{
     groups_config, retention_config, segment_config, ConnectionLimits, ConnectionRefusal,
 };
 pub use error::ConfigError;
 pub use file_option::{file_option, FileOption};
 pub use kept::KeptLimits;
 pub use layers::{BrokerView, Source, Synonym};
-pub use leader_racks::LeaderRacks;
+pub(crate) use leader_racks::LeaderRacks;
 pub use link_sources::{LinkSource, LinkSources};
 pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
     HealingOptions, Method, Options, PeerOptions, ReplicationOptions, SchemaRegistryOptions,
 };
-#[doc(hidden)]
 pub use profile::Profile;
 pub use timings::Timings;
 pub use topic::{CleanupPolicy, Compression, TimestampType, TopicConfig};

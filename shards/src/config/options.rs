@@ -332,19 +332,8 @@ impl Options {
     }
 
     /// The largest record batch that fits into the write-ahead log with `shards` shards.
-    pub fn batch_max_bytes(&self, shards: u16) -> u64 {
+    pub(crate) fn batch_max_bytes(&self, shards: u16) -> u64 {
         raft::payload_max_bytes(self.wal_options(shards, Flush::Fdatasync).body_max_bytes())
-    }
-
-    /// The smallest `wal_budget_bytes`, in steps of 64 MiB for each shard, with which batches of this size need no
-    /// staging. That matters only below format level 2.
-    pub fn wal_budget_for(batch_bytes: u64, shards: u16) -> Option<u64> {
-        let takes = |budget: &u64| {
-            let log = WalOptions::for_shards(*budget, shards);
-            raft::payload_max_bytes(log.body_max_bytes()) >= batch_bytes
-        };
-        // With a larger budget than the last step, log files do not become larger.
-        (1..=16).map(|step| step * (64 << 20) * u64::from(shards)).find(takes)
     }
 
     /// The defaults for a node with this data folder.

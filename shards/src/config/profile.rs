@@ -4,7 +4,6 @@
 //! table is the whole difference between the profiles.
 
 /// The demands of a node's security profile.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// The value of `security_profile`.

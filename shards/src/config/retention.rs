@@ -62,7 +62,7 @@ impl Settings {
     }
 
     /// What this node asks of a cluster that has stored `retention`.
-    pub fn wishes(&self, retention: &Retention) -> Wishes {
+    pub(crate) fn wishes(&self, retention: &Retention) -> Wishes {
         KEYS.iter().map(|key| (key.0.to_owned(), self.wish(*key, retention))).collect()
     }
 

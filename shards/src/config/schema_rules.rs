@@ -59,7 +59,6 @@ impl SchemaRules {
 }
 
 impl Options {
-    #[doc(hidden)]
     pub fn with_schema_registry(mut self, registry: Option<SchemaRegistryOptions>) -> Options {
         self.settings.has_registry = registry.is_some();
         Options { schema_registry: registry, ..self }

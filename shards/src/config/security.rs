@@ -106,12 +106,12 @@ pub struct LoginOptions {
 
 impl SecurityOptions {
     /// What its file has now.
-    pub fn current_admin_token(&self) -> Option<Secret> {
+    pub(crate) fn current_admin_token(&self) -> Option<Secret> {
         self.admin_token.as_ref().map(Reloadable::current)
     }
 
     /// How many keys of the OAuth issuer this node has; none without OAUTHBEARER.
-    pub fn issuer_keys(&self) -> Option<usize> {
+    pub(crate) fn issuer_keys(&self) -> Option<usize> {
         self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
     }
 
@@ -131,7 +131,6 @@ impl SecurityOptions {
     }
 
     /// Whether nodes with these settings distrust the connections that this one opens.
-    #[doc(hidden)]
     pub fn is_distrusted(&self) -> bool {
         self.distrusts_peers() && !self.node_mode().is_some_and(NodeMode::connects_with_tls)
     }
@@ -151,7 +150,7 @@ impl SecurityOptions {
         self.listeners.iter().any(ListenerOptions::authenticates)
     }
 
-    pub fn admits_anonymous(&self) -> bool {
+    pub(crate) fn admits_anonymous(&self) -> bool {
         self.listeners.is_empty() || self.listeners.iter().any(ListenerOptions::admits_anonymous)
     }
 
@@ -161,7 +160,7 @@ impl SecurityOptions {
     }
 
     /// Whether a password or token that is sent over HTTP from another machine needs TLS.
-    pub fn http_needs_tls(&self) -> bool {
+    pub(crate) fn http_needs_tls(&self) -> bool {
         let encrypts = |it: &ListenerOptions| it.tls.is_some() && it.authenticates();
         !self.http.plaintext && self.listeners.iter().any(encrypts)
     }

@@ -16,7 +16,7 @@ const CONNECTION_BYTES_PER_SECOND: u64 = 250_000_000;
 pub const ELECTION_MIN_ROUND_TRIPS: u32 = 10;
 
 /// [`Timings::confirmed_at_once`] in one datacentre.
-pub const CONFIRMED_AT_ONCE: usize = 64;
+pub(crate) const CONFIRMED_AT_ONCE: usize = 64;
 
 /// Times and sizes that depend on the distance between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -68,7 +68,7 @@ pub struct TopicConfig {
 
 impl TopicConfig {
     /// Whether a restore or a link writes the topic's records and moves its log start, instead of clients and retention.
-    pub fn is_imported(&self) -> bool {
+    pub(crate) fn is_imported(&self) -> bool {
         self.is_restoring || self.link.is_some()
     }
 }

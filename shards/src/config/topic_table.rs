@@ -5,7 +5,7 @@ use super::definition::{Definition, Effect, Rule, Type};
 
 /// A topic configuration and where its default comes from when the topic does not set it.
 #[derive(Clone, Copy, Debug)]
-pub struct TopicKey {
+pub(crate) struct TopicKey {
     pub definition: Definition,
     /// The broker keys whose values are the default, in the order in which they apply. If empty,
     /// only the table's default applies.
@@ -14,7 +14,7 @@ pub struct TopicKey {
 
 /// A broker key, and the factor from its unit to that of the topic key.
 #[derive(Clone, Copy, Debug)]
-pub struct Synonymous {
+pub(crate) struct Synonymous {
     pub name: &'static str,
     pub factor: i64,
 }
@@ -48,7 +48,7 @@ const STRATEGIES: Rule = Rule::OneOf(&[
 const TOPIC_NAME: Option<&str> = Some("io.confluent.kafka.serializers.subject.TopicNameStrategy");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 53] = [
+pub(crate) static TOPIC_KEYS: [TopicKey; 53] = [
     row("auto.balance", Type::String, None, Rule::OneOf(&["true", "false"]), &[],
         "Whether the balancer may move the topic's replicas and leaders. By default it may, unless a user has assigned replicas of the topic. Specific to Chronik."),
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],

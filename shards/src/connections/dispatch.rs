@@ -25,12 +25,12 @@ use crate::shard::Broker;
 const OPENING_WAIT: Duration = Duration::from_secs(3);
 const OPENING_CHECK: Duration = Duration::from_millis(20);
 
-pub struct Service {
+pub(crate) struct Service {
     broker: Broker,
 }
 
 impl Service {
-    pub fn new(broker: Broker) -> Service {
+    pub(crate) fn new(broker: Broker) -> Service {
         Service { broker }
     }
 }
@@ -100,11 +100,6 @@ pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
         false => api::answer(broker.clone(), request),
         true => Box::pin(when_open(broker.clone(), request)),
     }
-}
-
-/// The same for the broker's own HTTP paths.
-pub fn answer_http(broker: &Broker, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-    Box::pin(crate::http::handle(broker.clone(), request, Proofs::default()))
 }
 
 /// Clients connect again after a closed connection.

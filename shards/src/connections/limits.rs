@@ -17,7 +17,7 @@ use crate::shard::Broker;
 
 /// The counts of one node, shared by all of its shards.
 #[derive(Clone)]
-pub struct ConnectionCounts(Arc<Mutex<Counts>>);
+pub(crate) struct ConnectionCounts(Arc<Mutex<Counts>>);
 
 pub(crate) struct Counts {
     /// Invariant: the sum of these is the sum of `addresses`.
@@ -29,7 +29,7 @@ pub(crate) struct Counts {
 
 impl ConnectionCounts {
     /// The counts of the node to which this shard belongs.
-    pub fn of(broker: &Broker) -> ConnectionCounts {
+    pub(crate) fn of(broker: &Broker) -> ConnectionCounts {
         let shards = broker.shard().count();
         broker.shard().common(|| ConnectionCounts::new(shards))
     }
@@ -49,7 +49,7 @@ impl ConnectionCounts {
 
     /// Counts one more connection of `address`, on the shard with the fewest; if several have the
     /// fewest, `here` is preferred.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         here: ShardId,
         address: IpAddr,
@@ -74,14 +74,14 @@ impl ConnectionCounts {
 
     /// Whether a connection may move between these shards. A few may follow their partitions; many
     /// connections of one partition would leave all the work to its shard.
-    pub fn allows_move(&self, from: ShardId, to: ShardId) -> bool {
+    pub(crate) fn allows_move(&self, from: ShardId, to: ShardId) -> bool {
         let counts = self.counts();
         counts.shards[usize::from(to.0)] <= 2 * counts.shards[usize::from(from.0)]
     }
 
     /// How long the next connection has to wait for `max.connection.creation.rate`; if zero, the
     /// connection is counted.
-    pub fn creation_delay(&self, now: Instant, rate_max: u32) -> Duration {
+    pub(crate) fn creation_delay(&self, now: Instant, rate_max: u32) -> Duration {
         self.counts().creation.take(now, rate_max)
     }
 }
@@ -95,7 +95,7 @@ impl Counts {
 }
 
 /// A connection that counts until this is dropped.
-pub struct Admitted {
+pub(crate) struct Admitted {
     connections: ConnectionCounts,
     /// The shard that must serve it.
     pub shard: ShardId,
@@ -104,7 +104,7 @@ pub struct Admitted {
 
 impl Admitted {
     /// Counts the connection on another shard from now on.
-    pub fn move_to(&mut self, to: ShardId) {
+    pub(crate) fn move_to(&mut self, to: ShardId) {
         let mut counts = self.connections.counts();
         counts.shards[usize::from(self.shard.0)] -= 1;
         counts.shards[usize::from(to.0)] += 1;

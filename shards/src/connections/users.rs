@@ -35,7 +35,7 @@ pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listene
 }
 
 /// How clients of this shard log in.
-pub fn sasl(broker: &Broker) -> Sasl {
+pub(crate) fn sasl(broker: &Broker) -> Sasl {
     let security = &broker.options().security;
     Sasl {
         mechanisms: security.mechanisms.clone(),

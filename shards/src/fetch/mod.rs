@@ -75,7 +75,7 @@ pub struct FetchedPartition {
 }
 
 impl FetchedPartition {
-    pub fn failed(slot: usize, error: ErrorCode) -> FetchedPartition {
+    pub(crate) fn failed(slot: usize, error: ErrorCode) -> FetchedPartition {
         FetchedPartition {
             slot,
             error,
@@ -90,7 +90,7 @@ impl FetchedPartition {
         }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.records.iter().map(Bytes::len).sum()
     }
 
@@ -116,7 +116,7 @@ impl FetchedPartition {
     }
 
     /// A client that waits for data must get this answer now, because it has to react to it.
-    pub fn ends_wait(&self) -> bool {
+    pub(crate) fn ends_wait(&self) -> bool {
         self.diverging.is_some()
             || self.nearer.is_some()
             || !matches!(self.error, ErrorCode::None | ErrorCode::UnknownTopicOrPartition)
@@ -413,7 +413,7 @@ fn check(partition: &Partition, item: &Item) -> Checked {
 
 /// The error if the client has another leader epoch than this replica (KIP-320), or if this replica
 /// is not the leader.
-pub fn epoch_error(partition: &Partition, current_leader_epoch: i32) -> Option<ErrorCode> {
+pub(crate) fn epoch_error(partition: &Partition, current_leader_epoch: i32) -> Option<ErrorCode> {
     if current_leader_epoch >= 0 {
         let epoch = partition.leader_epoch();
         if current_leader_epoch < epoch {
@@ -428,7 +428,7 @@ pub fn epoch_error(partition: &Partition, current_leader_epoch: i32) -> Option<E
 }
 
 /// Waits until one of `items` has more data, or must be answered for another reason.
-pub async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
+pub(crate) async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
     let (mut waits, mut loads) = (Vec::with_capacity(items.len()), Vec::new());
     for item in &items {
         let Ok(partition) = find(item.group) else { continue };
@@ -453,7 +453,7 @@ pub async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
 
 /// Cuts `records` to the whole batches that fit into `max_bytes`; with `at_least_one` the first
 /// batch stays whatever its size.
-pub fn fit(records: &mut Vec<Bytes>, max_bytes: usize, at_least_one: bool) {
+pub(crate) fn fit(records: &mut Vec<Bytes>, max_bytes: usize, at_least_one: bool) {
     let mut left = max_bytes;
     let mut kept = 0;
     for slice in records.iter_mut() {

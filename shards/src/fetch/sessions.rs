@@ -38,7 +38,7 @@ const FIRST_INCREMENTAL_EPOCH: i32 = 1;
 
 /// How a request names a topic: by id from version 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum TopicKey {
+pub(crate) enum TopicKey {
     Name(String),
     Id(Uuid),
 }
@@ -56,7 +56,7 @@ pub struct Ask {
 
 /// The last answer that a client got for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastAnswer {
+pub(crate) struct LastAnswer {
     pub high_watermark: i64,
     pub log_start: i64,
 }
@@ -71,11 +71,11 @@ pub(crate) type Asked = (TopicKey, i32, Ask);
 
 /// Why a session request is refused at the top level, with no topics in the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionError(pub ErrorCode);
+pub(crate) struct SessionError(pub ErrorCode);
 
 /// The partitions to read for one request, in the order in which they get room in the answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The session to answer with; 0 without one.
     pub session_id: i32,
     /// True if the answer contains only partitions that have changed.
@@ -85,7 +85,7 @@ pub struct Plan {
 
 /// The session fields and the partitions of one request.
 #[derive(Clone, Debug)]
-pub struct SessionRequest {
+pub(crate) struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
     /// Whether topics are named by id; one session never changes that.
@@ -164,7 +164,7 @@ impl Session {
 }
 
 /// All sessions of one shard, `slots_max` at most, and those in borrowed slots.
-pub struct Sessions {
+pub(crate) struct Sessions {
     slots_max: usize,
     max_bytes: usize,
     pool: Pool,
@@ -172,7 +172,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    pub fn new(slots_max: usize) -> Sessions {
+    #[cfg(test)]
+    fn new(slots_max: usize) -> Sessions {
         Sessions::with_pool(slots_max, Pool::default())
     }
 
@@ -185,16 +186,18 @@ impl Sessions {
         self.max_bytes = max_bytes.min(self.max_bytes as u64) as usize;
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
     /// Returns the partitions that a request reads. `random` becomes the id of a new session.
-    pub fn plan(
+    #[cfg(test)]
+    fn plan(
         &mut self,
         request: SessionRequest,
         now: Instant,
@@ -271,7 +274,7 @@ impl Sessions {
 
     /// Records the answer for one partition. False if an incremental answer must omit the
     /// partition, because nothing has changed. `has_news`: records, an error or a divergence.
-    pub fn note(
+    pub(crate) fn note(
         &mut self,
         session_id: i32,
         topic: &TopicKey,

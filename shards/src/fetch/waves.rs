@@ -16,13 +16,13 @@ pub(crate) struct Waves {
 
 impl Waves {
     /// `found` has what the items have given from memory, by slot.
-    pub fn new(items: &[Item], found: &[FetchedPartition], max_bytes: usize) -> Waves {
+    pub(crate) fn new(items: &[Item], found: &[FetchedPartition], max_bytes: usize) -> Waves {
         let rest = items.iter().filter(|item| is_unread(item, &found[item.slot]));
         Waves { rest: rest.copied().collect(), max_bytes, count: 0 }
     }
 
     /// What all waves can give, apart from one longer batch. `None` if no wave is needed.
-    pub fn most_bytes(&self, found: &[FetchedPartition]) -> Option<usize> {
+    pub(crate) fn most_bytes(&self, found: &[FetchedPartition]) -> Option<usize> {
         Some(self.room(found)?.min(self.rest.iter().map(Item::asked_bytes).sum()))
     }
 
@@ -34,7 +34,7 @@ impl Waves {
     }
 
     /// The partitions to read next, and the room for them. `found` has the results so far.
-    pub fn next(&mut self, found: &[FetchedPartition]) -> Option<(Vec<Item>, usize)> {
+    pub(crate) fn next(&mut self, found: &[FetchedPartition]) -> Option<(Vec<Item>, usize)> {
         let left = self.room(found)?;
         // Partitions that give little would otherwise need many waves.
         let hope = 2_usize.saturating_pow(self.count / 2);

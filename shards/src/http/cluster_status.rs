@@ -98,7 +98,7 @@ fn not_joined(broker: &Broker, image: &Image) -> Vec<NodeStatus> {
 }
 
 /// The whole answer, for a caller that has reached this node by that host.
-pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
+pub(crate) async fn status(broker: &Broker, reached: Option<&str>) -> Value {
     let balancer = broker.shard().spawn(balancer::status(broker.clone()));
     let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
     let links = survival::links(broker).await;

@@ -46,7 +46,6 @@ documents! {
         problems: Option<Vec<String>>,
         problem_details: Option<Vec<Verbatim<ProblemDetail>>>,
         partitions: PartitionCounts,
-        #[doc(hidden)]
         balancer: Option<Verbatim<crate::cluster::balancer::BalancerStatus>>,
     }
 
@@ -145,7 +144,6 @@ documents! {
     }
 
     /// `POST /cluster/resume`.
-    #[doc(hidden)]
     struct Resumed {
         resumed: Vec<i32>,
     }
@@ -189,7 +187,6 @@ documents! {
         leaders: Transfers,
         replicas: Vec<Verbatim<Reassignment>>,
         /// The topics of the plan that the balancer would leave alone.
-        #[doc(hidden)]
         excluded_from_balancer: crate::cluster::balancer::ExcludedTopics,
     }
 

@@ -52,7 +52,7 @@ struct Led {
 /// A leader for a partition, or why there is none.
 type Choice = Result<NodeId, String>;
 
-pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let mut wanted = match Selection::parse(request) {
         Ok(wanted) => wanted,
         Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
@@ -89,7 +89,7 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 }
 
 /// Returns every partition to its preferred replica.
-pub async fn return_leaders(broker: &Broker) -> Transfers {
+pub(crate) async fn return_leaders(broker: &Broker) -> Transfers {
     let to_first = |led: Led| {
         let first =
             *led.replicas.first().filter(|node| broker.view_of(**node).wants_clients().is_ok())?;

@@ -32,7 +32,7 @@ const BUCKETS_MAX: usize = 10_000;
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// The limit of one address. Call [`LoginRate::delay_seconds`] before checking a credential.
-pub struct LoginRate {
+pub(crate) struct LoginRate {
     shard: Shard,
     address: IpAddr,
     rate: Rate,
@@ -50,7 +50,7 @@ pub(crate) struct Delays {
 
 impl LoginRate {
     /// The address's `connection_creation_rate` can lower the rate and the burst, but not raise them.
-    pub fn of(broker: &Broker, address: IpAddr) -> LoginRate {
+    pub(crate) fn of(broker: &Broker, address: IpAddr) -> LoginRate {
         let rate = Rate::within(quotas::connection_rate(broker, address));
         LoginRate { rate, ..LoginRate::without_quota(broker.shard(), address) }
     }
@@ -70,7 +70,7 @@ impl LoginRate {
     }
 
     /// Names what is about to be checked. Without this, every failure counts as a new guess.
-    pub fn for_credential(self, credential: impl Hash) -> LoginRate {
+    pub(crate) fn for_credential(self, credential: impl Hash) -> LoginRate {
         let salt =
             self.with(|failures, _| *failures.salt.get_or_insert_with(|| self.shard.entropy()));
         let mut hasher = DefaultHasher::new();
@@ -79,7 +79,7 @@ impl LoginRate {
     }
 
     /// Whether this credential has recently failed from this address.
-    pub fn is_repetition(&self) -> bool {
+    pub(crate) fn is_repetition(&self) -> bool {
         self.with(|failures, now| {
             let full_at = self.credential.and_then(|it| failures.credentials.0.get(&it));
             full_at.is_some_and(|it| now < *it + REMEMBERED)
@@ -87,7 +87,7 @@ impl LoginRate {
     }
 
     /// The whole seconds until the address may log in again. None if it may now.
-    pub fn delay_seconds(&self) -> Option<u64> {
+    pub(crate) fn delay_seconds(&self) -> Option<u64> {
         let Delays { of_address, of_credential } = self.delays();
         let delay = of_address.filter(|it| !it.is_zero()).unwrap_or(of_credential);
         (!delay.is_zero()).then(|| delay.as_secs_f64().ceil() as u64)
@@ -106,7 +106,7 @@ impl LoginRate {
         })
     }
 
-    pub fn note_failure(&self) {
+    pub(crate) fn note_failure(&self) {
         if !self.is_repetition() {
             self.with(|failures, now| failures.addresses.draw(self.address, self.rate, now));
         }

@@ -27,7 +27,7 @@ enum Action {
     Replace { accepts_loss: bool },
 }
 
-pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let (node, action) = match parse(request) {
         Ok(parsed) => parsed,
         Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),

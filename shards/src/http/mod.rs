@@ -17,16 +17,14 @@ mod hardware_test;
 mod health;
 mod leader_requests;
 mod leaving;
-pub mod login_rate;
+pub(crate) mod login_rate;
 mod member_requests;
 mod moves;
 pub mod orders;
 pub mod parameters;
 mod rebalance;
 mod recovery;
-#[doc(hidden)]
 pub mod security;
-#[doc(hidden)]
 pub mod sign_in;
 mod stops;
 mod upgrade;
@@ -45,7 +43,6 @@ use crate::metrics::{clients, holdings, report, telemetry, usage};
 use crate::shard::feature::{Access, Endpoint};
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::{address, controller, warnings};
-#[doc(hidden)]
 pub use health::why_not_ready;
 use orders::Order;
 

@@ -14,7 +14,7 @@ use crate::shard::Broker;
 /// The most moves that the answer lists. Waiting moves come first, and the totals include all moves.
 const SHOWN_MAX: usize = 100;
 
-pub async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     match parse(request) {
         Ok(node) => json(200, &json!(of(broker, node).await)),
         Err(mistake) => HttpAnswer::text(400, format!("{mistake}\n")),

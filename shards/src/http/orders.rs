@@ -20,7 +20,7 @@ pub enum Order {
 
 impl Order {
     /// `None` if the path is not one of an order.
-    pub fn parse(request: &HttpRequest) -> Option<Result<Order, HttpAnswer>> {
+    pub(crate) fn parse(request: &HttpRequest) -> Option<Result<Order, HttpAnswer>> {
         let is_join = match request.path.as_str() {
             "/cluster/init" => false,
             "/cluster/join" => true,
@@ -43,7 +43,7 @@ impl Order {
         Some(order.map_err(|mistake| HttpAnswer::text(400, format!("{mistake}\n"))))
     }
 
-    pub async fn carry_out(self, orders: Rc<dyn Orders>) -> Outcome {
+    pub(crate) async fn carry_out(self, orders: Rc<dyn Orders>) -> Outcome {
         match self {
             Order::Init => orders.init().await,
             Order::Join(address) => orders.join(address).await,
@@ -51,7 +51,7 @@ impl Order {
     }
 }
 
-pub fn answer(outcome: Outcome) -> HttpAnswer {
+pub(crate) fn answer(outcome: Outcome) -> HttpAnswer {
     match outcome {
         Ok(text) => HttpAnswer::text(200, format!("{text}\n")),
         Err(reason) => HttpAnswer::text(409, format!("{reason}\n")),

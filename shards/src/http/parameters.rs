@@ -22,7 +22,7 @@ pub fn of(request: &HttpRequest) -> Result<Vec<(String, String)>, String> {
 }
 
 /// A number that is not negative.
-pub fn number(name: &str, value: &str) -> Result<i32, String> {
+pub(crate) fn number(name: &str, value: &str) -> Result<i32, String> {
     let number = value.parse::<i32>().ok().filter(|number| *number >= 0);
     number.ok_or_else(|| format!("`{name}` is a number, not `{value}`"))
 }

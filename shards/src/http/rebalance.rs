@@ -41,7 +41,7 @@ struct Asked {
     cancels: bool,
 }
 
-pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let answered = match parse(request) {
         Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
         Ok(asked) if asked.cancels => cancel(broker).await,

@@ -22,7 +22,7 @@ struct Asked {
     confirm: Option<String>,
 }
 
-pub async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let refuse =
         |status, reason: &dyn std::fmt::Display| HttpAnswer::text(status, format!("{reason}\n"));
     let Asked { topic, partition, confirm } = match parse(request) {

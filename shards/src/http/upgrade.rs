@@ -15,7 +15,7 @@ use super::{json, parameters};
 use crate::api::audit::Origin;
 use crate::shard::Broker;
 
-pub async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+pub(crate) async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let (to, dry_run) = match parse(request) {
         Ok(parsed) => parsed,
         Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),

@@ -169,7 +169,7 @@ async fn collect(broker: &Broker) {
 pub(super) struct Collector(RefCell<Table>);
 
 impl Collector {
-    pub fn new(now: Instant) -> Collector {
+    pub(crate) fn new(now: Instant) -> Collector {
         let (named, other, software) = Default::default();
         Collector(RefCell::new(Table {
             named,

@@ -9,17 +9,17 @@ use crate::metrics::{Labels, Samples};
 use crate::shard::nodes::distances;
 use crate::shard::Broker;
 
-pub struct Distances {
+pub(crate) struct Distances {
     setting: Duration,
     measured: Vec<(NodeId, RoundTrip)>,
 }
 
 impl Distances {
-    pub fn gather(broker: &Broker) -> Distances {
+    pub(crate) fn gather(broker: &Broker) -> Distances {
         Distances { setting: broker.timings().round_trip, measured: distances::measured(broker) }
     }
 
-    pub fn add_to(&self, samples: &mut Samples) {
+    pub(crate) fn add_to(&self, samples: &mut Samples) {
         let (name, help) = (
             "chronik_round_trip_setting_seconds",
             "Configured maximum round-trip time between nodes (network.round_trip_ms).",

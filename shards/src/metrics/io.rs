@@ -10,7 +10,7 @@ use crate::shard::broker::absolute;
 use crate::shard::disks::slow::directory_of;
 use crate::shard::Broker;
 
-pub fn io(broker: &Broker, samples: &mut Samples) {
+pub(crate) fn io(broker: &Broker, samples: &mut Samples) {
     let labels = &shard_labels(broker);
     wal(broker, samples, labels);
     segments(broker, samples, labels);

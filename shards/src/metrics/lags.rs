@@ -37,7 +37,7 @@ pub(super) struct Lag {
 }
 
 impl Lags {
-    pub fn last(&self) -> Arc<Measured> {
+    pub(crate) fn last(&self) -> Arc<Measured> {
         self.0.borrow().clone()
     }
 }

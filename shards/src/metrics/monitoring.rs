@@ -25,7 +25,7 @@ pub(crate) struct Monitoring {
 }
 
 impl Monitoring {
-    pub fn plug_into(broker: &Broker) {
+    pub(crate) fn plug_into(broker: &Broker) {
         broker.plug_in(Rc::new(Monitoring {
             clients: clients::Collector::new(broker.shard().now()),
             lags: lags::Lags::default(),
@@ -36,7 +36,7 @@ impl Monitoring {
         }));
     }
 
-    pub fn of(broker: &Broker) -> Rc<Monitoring> {
+    pub(crate) fn of(broker: &Broker) -> Rc<Monitoring> {
         assert_eq!(broker.shard().id(), META_SHARD, "only shard 0 monitors");
         broker.feature().expect("every shard has the feature")
     }

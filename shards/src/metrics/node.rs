@@ -19,14 +19,14 @@ use crate::shard::Broker;
 const SPACE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many nodes of the cluster can be reached, this one included, and how many there are.
-pub fn reachable(broker: &Broker) -> (usize, usize) {
+pub(crate) fn reachable(broker: &Broker) -> (usize, usize) {
     let image = broker.image();
     let members = image.brokers().len();
     let reachable = image.brokers().filter(|node| broker.nodes().is_alive(node.id)).count();
     (reachable, members)
 }
 
-pub struct Node {
+pub(crate) struct Node {
     members: usize,
     reachable: usize,
     /// For each node that votes on the metadata: whether it can be reached.
@@ -51,7 +51,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub async fn gather(broker: &Broker) -> Node {
+    pub(crate) async fn gather(broker: &Broker) -> Node {
         let (reachable, members) = reachable(broker);
         let (security, voters) =
             (&broker.options().security, broker.nodes().voters(&broker.image()));
@@ -84,7 +84,7 @@ impl Node {
         }
     }
 
-    pub fn add_to(&self, samples: &mut Samples) {
+    pub(crate) fn add_to(&self, samples: &mut Samples) {
         let none = &Labels::none();
         let mut gauge = |name, help, value: f64| samples.gauge(name, help, none, value);
         gauge("cluster_size", "Number of cluster members.", self.members as f64);

@@ -36,7 +36,7 @@ pub(super) struct Partitions {
 
 impl Partitions {
     /// Adds `__meta` and the partitions that are offline.
-    pub fn begin(broker: &Broker, samples: &mut Samples, detail: Detail) -> Partitions {
+    pub(crate) fn begin(broker: &Broker, samples: &mut Samples, detail: Detail) -> Partitions {
         let (shard, shards) = (broker.shard().id().0, u64::from(broker.shard().count()));
         let share = |series: u64| (series / SERIES_EACH + u64::from(shard)) / shards;
         let room = match detail {
@@ -61,7 +61,7 @@ impl Partitions {
         all
     }
 
-    pub fn add(&mut self, broker: &Broker, samples: &mut Samples, partition: &Partition) {
+    pub(crate) fn add(&mut self, broker: &Broker, samples: &mut Samples, partition: &Partition) {
         let (identity, in_sync) = (partition.identity(), InSync::of(broker, partition));
         // A leader without a majority still serves reads, as long as there can be no other.
         if partition.is_leader() || partition.is_isolated() {
@@ -102,7 +102,7 @@ impl Partitions {
     }
 
     /// Adds the sums. They have no labels, so those of all shards add up.
-    pub fn end(self, samples: &mut Samples) {
+    pub(crate) fn end(self, samples: &mut Samples) {
         let none = Labels::none();
         let mut gauge = |name, help, value: usize| samples.gauge(name, help, &none, value as f64);
         gauge("chronik_partitions_led", "Partitions that this node leads.", self.led);

@@ -38,7 +38,7 @@ pub(crate) enum Detail {
 }
 
 /// The whole text of a scrape.
-pub async fn scrape(broker: &Broker) -> String {
+pub(crate) async fn scrape(broker: &Broker) -> String {
     in_detail(broker, Detail::Partitions).await
 }
 

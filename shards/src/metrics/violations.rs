@@ -64,7 +64,7 @@ pub(crate) struct Client<'a> {
 }
 
 impl Client<'_> {
-    pub fn names(self) -> Names {
+    pub(crate) fn names(self) -> Names {
         let shortened = |name: &str| name.chars().take(NAME_MAX_CHARS).collect();
         (shortened(self.user), shortened(self.id))
     }
@@ -168,7 +168,6 @@ pub async fn of_cluster(broker: &Broker, topic: &str) -> Violations {
 }
 
 /// The records of the topic that all nodes were to check, and the unchecked ones. Any shard.
-#[doc(hidden)]
 pub async fn totals_of_cluster(broker: &Broker, topic: &str) -> (u64, u64) {
     let all = ask_all::<Totals>(broker, TOTALS, &topic, PATIENCE).await;
     all.into_iter().filter_map(|(_, totals)| totals).fold((0, 0), |sums, it| {

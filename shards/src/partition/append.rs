@@ -87,7 +87,7 @@ pub enum AppendError {
 
 impl AppendError {
     /// The code for the client.
-    pub fn code(&self) -> ErrorCode {
+    pub(crate) fn code(&self) -> ErrorCode {
         match self {
             AppendError::NotLeader => ErrorCode::NotLeaderOrFollower,
             AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
@@ -150,7 +150,7 @@ impl Partition {
     }
 
     /// Whether the log may lack batches that the producer has sent before this one.
-    pub fn may_lack_earlier(&self, batch: &Batch) -> bool {
+    pub(crate) fn may_lack_earlier(&self, batch: &Batch) -> bool {
         let info = producer_of(&batch.header, &batch.bytes);
         info.is_some_and(|info| self.producers.may_lack_earlier(&info))
     }
@@ -269,7 +269,7 @@ impl Partition {
     }
 
     /// Waits until the entry at `index` is durable on this replica.
-    pub fn wait_for_persist(&mut self, index: Index) -> Wait {
+    pub(crate) fn wait_for_persist(&mut self, index: Index) -> Wait {
         self.waiters.wait_for_persist(index)
     }
 }

@@ -111,7 +111,7 @@ impl Waiting {
 }
 
 impl Backlog {
-    pub fn new(max_bytes: u64) -> Backlog {
+    pub(crate) fn new(max_bytes: u64) -> Backlog {
         let queue = RefCell::new(Queue { max_bytes, ..Queue::default() });
         let (failed, appended_count, stalls, held) = Default::default();
         let shared = Shared { queue, bell: Notify::new(), failed, appended_count, stalls, held };
@@ -223,7 +223,7 @@ impl Backlog {
 
     /// The batch that ends at `end` has failed with a retriable error. Callers must report their
     /// own refusals before they append the next batch; the backlog notes those that it makes.
-    pub fn note_failure(&self, group: GroupId, end: Option<Boundary>) {
+    pub(crate) fn note_failure(&self, group: GroupId, end: Option<Boundary>) {
         self.shared.failed.borrow_mut().note(group, end);
     }
 
@@ -258,14 +258,14 @@ impl Backlog {
     }
 
     /// A partition was deleted or is not led here any more: its waiting appends are answered.
-    pub fn look_again(&self) {
+    pub(crate) fn look_again(&self) {
         if self.waiting() > 0 {
             self.shared.bell.notify_one();
         }
     }
 
     /// Tries the waiting appends again whenever there may be room. Runs as long as the shard.
-    pub async fn run(self, wal: Wal, groups: Groups) {
+    pub(crate) async fn run(self, wal: Wal, groups: Groups) {
         loop {
             let bell = self.shared.bell.notified();
             let room = wal.gains_room();

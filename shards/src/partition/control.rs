@@ -50,7 +50,7 @@ pub struct UnknownControl {
 
 impl Control {
     /// Tools can distinguish them in the log without the payload.
-    pub fn kind(self) -> u8 {
+    pub(crate) fn kind(self) -> u8 {
         match self {
             Control::LogStart(_) => LOG_START,
             Control::Expiry(_) => EXPIRY,

@@ -15,7 +15,7 @@ pub struct Elections {
 }
 
 impl Elections {
-    pub fn new() -> Elections {
+    pub(crate) fn new() -> Elections {
         Elections { changed: Rc::default(), bell: Notify::new() }
     }
 
@@ -25,7 +25,7 @@ impl Elections {
     }
 
     /// Waits for changes and takes them. What they are, the partitions say.
-    pub async fn next(&self) -> BTreeSet<GroupId> {
+    pub(crate) async fn next(&self) -> BTreeSet<GroupId> {
         self.bell.notified().await;
         std::mem::take(&mut self.changed.borrow_mut())
     }

@@ -51,7 +51,7 @@ impl Partition {
     /// `expiration_ms`. To be called regularly. Does nothing on a replica that is not the leader,
     /// for a partition without producers, or while no producer of the partition is active and none
     /// can expire yet.
-    pub fn expire_producers(
+    pub(crate) fn expire_producers(
         &mut self,
         now: Instant,
         wall_ms: i64,

@@ -32,7 +32,7 @@ const LATECOMERS_MAX: usize = 256;
 
 /// Where one batch of a producer ends and its next one begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Boundary {
+pub(crate) struct Boundary {
     producer_id: i64,
     epoch: i16,
     /// The first sequence of the later batch.
@@ -41,21 +41,21 @@ pub struct Boundary {
 
 impl Boundary {
     /// None if the producer is not idempotent.
-    pub fn before(batch: &BatchHeader) -> Option<Boundary> {
+    pub(crate) fn before(batch: &BatchHeader) -> Option<Boundary> {
         let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } =
             *batch;
         batch.has_producer().then_some(Boundary { producer_id, epoch, sequence })
     }
 
     /// None if the producer is not idempotent.
-    pub fn after(batch: &BatchHeader) -> Option<Boundary> {
+    pub(crate) fn after(batch: &BatchHeader) -> Option<Boundary> {
         let sequence = sequence_after(batch.base_sequence, batch.record_count);
         Boundary::before(batch).map(|before| Boundary { sequence, ..before })
     }
 }
 
 /// The ends of failed batches. `P` identifies a partition.
-pub struct FailedBatches<P> {
+pub(crate) struct FailedBatches<P> {
     newer: BTreeSet<(P, Boundary)>,
     /// These are forgotten when `newer` is full.
     older: BTreeSet<(P, Boundary)>,
@@ -68,12 +68,12 @@ impl<P> Default for FailedBatches<P> {
 }
 
 impl<P: Ord> FailedBatches<P> {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.newer.is_empty() && self.older.is_empty()
     }
 
     /// The batch that ends at `end` has failed. Without a boundary, nothing is noted.
-    pub fn note(&mut self, partition: P, end: Option<Boundary>) {
+    pub(crate) fn note(&mut self, partition: P, end: Option<Boundary>) {
         let Some(end) = end else { return };
         if self.newer.len() == REMEMBERED_MIN {
             self.older = std::mem::take(&mut self.newer);
@@ -83,7 +83,7 @@ impl<P: Ord> FailedBatches<P> {
 
     /// Whether the batch right before this one has failed; that failure is then forgotten. Its
     /// retry may have succeeded in the meantime.
-    pub fn take_previous(&mut self, partition: P, batch: &BatchHeader) -> bool {
+    pub(crate) fn take_previous(&mut self, partition: P, batch: &BatchHeader) -> bool {
         let Some(end) = Boundary::before(batch) else { return false };
         let failure = (partition, end);
         // Both sets may have it.
@@ -102,7 +102,7 @@ pub(super) struct Latecomers(BTreeSet<Boundary>);
 
 impl Latecomers {
     /// True only the first time that a batch arrives.
-    pub fn refuse(&mut self, batch: &BatchHeader) -> bool {
+    pub(crate) fn refuse(&mut self, batch: &BatchHeader) -> bool {
         self.0.len() < LATECOMERS_MAX && Boundary::before(batch).is_some_and(|it| self.0.insert(it))
     }
 }

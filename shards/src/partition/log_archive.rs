@@ -70,21 +70,21 @@ pub(super) struct Successors {
 }
 
 impl Successors {
-    pub fn new(replicas: Rc<dyn Replicas>) -> Successors {
+    pub(crate) fn new(replicas: Rc<dyn Replicas>) -> Successors {
         Successors { replicas, prepared: Rc::default(), fault: Rc::default() }
     }
 
-    pub fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
+    pub(crate) fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
         self.replicas.lack_space(group, voters)
     }
 
     /// The one that a checkpoint has switched to. No other one is needed any more.
-    pub fn take(&self, application: &Bytes) -> Option<Successor> {
+    pub(crate) fn take(&self, application: &Bytes) -> Option<Successor> {
         self.prepared.take().remove(application)
     }
 
     /// Removes those that are of no use, because the replica has got their entries in another way.
-    pub fn discard_up_to(&self, committed: Index) {
+    pub(crate) fn discard_up_to(&self, committed: Index) {
         self.prepared.borrow_mut().retain(|_, successor| {
             let is_ahead = successor.log.last_entry().0 > committed;
             if !is_ahead {
@@ -95,7 +95,11 @@ impl Successors {
     }
 
     /// The producers of another replica, as of the entry `upto` or a later one.
-    pub async fn fetch_producers(&self, of: Owner, upto: Index) -> Result<ProducerStates, String> {
+    pub(crate) async fn fetch_producers(
+        &self,
+        of: Owner,
+        upto: Index,
+    ) -> Result<ProducerStates, String> {
         let (mut pieces, mut after) = (Vec::new(), Index(0));
         loop {
             let Changes { bytes, up_to, complete } = self.replicas.producers(of, after).await?;
@@ -208,7 +212,11 @@ async fn read(
 }
 
 /// Changes of producers in the form that checkpoints need.
-pub fn changes(producers: &ProducerStates, after: Index, bytes_max: usize) -> ProducerChanges {
+pub(crate) fn changes(
+    producers: &ProducerStates,
+    after: Index,
+    bytes_max: usize,
+) -> ProducerChanges {
     let Changes { bytes, up_to, complete } = producers.changes(after, bytes_max);
     let state_bytes = producers.snapshot_bytes();
     ProducerChanges { bytes: bytes.into(), up_to, complete, state_bytes }

@@ -15,7 +15,7 @@ use wal::{Index, Location, Pointer, RecoveredReplica};
 const _: () = assert!(STAGED_HEAD_BYTES == STAGED_HEAD_MIN_BYTES);
 const _: () = assert!(STAGED_HEAD_BYTES >= net::batch::HEADER_BYTES);
 
-pub struct LogStaging(pub PartitionLog);
+pub(crate) struct LogStaging(pub PartitionLog);
 
 impl Staging for LogStaging {
     fn min_bytes(&self) -> u32 {
@@ -74,7 +74,7 @@ fn upcoming(index: Index, descriptor: &Descriptor) -> Upcoming {
 }
 
 /// The position in the segment to which a pointer refers.
-pub fn staged_at(pointer: &Pointer) -> StagedAt {
+pub(crate) fn staged_at(pointer: &Pointer) -> StagedAt {
     StagedAt { segment: Offset(pointer.segment as i64), position: Position(pointer.position) }
 }
 

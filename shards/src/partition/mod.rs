@@ -19,7 +19,7 @@ pub mod control;
 pub(crate) mod doubts;
 pub mod elections;
 mod expiry;
-pub mod failed_batches;
+pub(crate) mod failed_batches;
 pub mod log_archive;
 pub mod log_staging;
 mod machine;
@@ -54,7 +54,6 @@ pub use append::{AppendError, Appended, Full};
 pub(crate) use expiry::is_nearly_full;
 pub(crate) use remote::Remote;
 pub use traffic::Traffic;
-pub use transactions::Ticket;
 pub use waiters::{Outcome, Wait};
 
 use crate::config::{segment_config, TopicConfig};
@@ -68,8 +67,6 @@ use transaction_ages::OpenSince;
 use transactions::Admissions;
 use unreadable::Unreadable;
 use waiters::Waiters;
-
-pub use crate::config::timings::CONFIRMED_AT_ONCE;
 
 /// The longest segment of an internal topic. The active one is not compacted, and a new coordinator
 /// reads all of it before it answers.
@@ -93,7 +90,7 @@ pub struct Identity {
 
 impl Identity {
     /// Whether a coordinator writes to the partition.
-    pub fn is_internal(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         matches!(&*self.topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC)
     }
 }
@@ -261,18 +258,18 @@ impl Partition {
     }
 
     /// Whether there are, or can be, replicas on other nodes.
-    pub fn is_replicated(&self) -> bool {
+    pub(crate) fn is_replicated(&self) -> bool {
         self.elections.is_some()
     }
 
     /// So many of `replicas` are in sync.
-    pub fn note_in_sync(&mut self, in_sync: usize, replicas: usize) {
+    pub(crate) fn note_in_sync(&mut self, in_sync: usize, replicas: usize) {
         self.in_sync = Some((in_sync, replicas));
     }
 
     /// Whether enough replicas are in sync for a batch with acks=all. `min.insync.replicas` cannot ask
     /// for more than there are.
-    pub fn has_min_in_sync(&self) -> bool {
+    pub(crate) fn has_min_in_sync(&self) -> bool {
         let needed = self.config.min_insync_replicas as usize;
         self.in_sync.is_none_or(|(in_sync, replicas)| in_sync >= needed.min(replicas))
     }
@@ -284,23 +281,23 @@ impl Partition {
 
     /// True if clients are to be sent to this replica: it was elected, even if it does not know the
     /// high watermark yet, or it is the last leader while there can be no other.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         !matches!(self.leadership, Leadership::Follower { .. })
     }
 
     /// True if this replica was the leader until it lost contact with a majority of the replicas.
-    pub fn is_isolated(&self) -> bool {
+    pub(crate) fn is_isolated(&self) -> bool {
         matches!(self.leadership, Leadership::Isolated { .. })
     }
 
     /// An isolated leader stays the one to which clients are sent: no other can have been elected.
-    pub fn refuse_appends(&mut self) {
+    pub(crate) fn refuse_appends(&mut self) {
         assert!(self.is_isolated(), "the partition has a leader");
         self.waiters.majority_lost();
     }
 
     /// An isolated leader gives way: the other replicas may have elected another one.
-    pub fn give_way(&mut self) {
+    pub(crate) fn give_way(&mut self) {
         assert!(self.is_isolated(), "the partition has a leader");
         self.leadership = Leadership::Follower { term: self.term() };
         self.waiters.leadership_lost();
@@ -317,7 +314,7 @@ impl Partition {
         }
     }
 
-    pub fn leader_epoch(&self) -> i32 {
+    pub(crate) fn leader_epoch(&self) -> i32 {
         epoch_of(self.term())
     }
 
@@ -349,7 +346,7 @@ impl Partition {
     }
 
     /// Replaces the topic's configuration; appends and retention follow it from now on.
-    pub fn configure(&mut self, config: Arc<TopicConfig>) {
+    pub(crate) fn configure(&mut self, config: Arc<TopicConfig>) {
         let mut segments = segment_config(&config);
         if self.identity.is_internal() {
             segments.segment_bytes = segments.segment_bytes.min(INTERNAL_SEGMENT_MAX_BYTES);
@@ -362,7 +359,7 @@ impl Partition {
     }
 
     /// Ends all requests that wait for this partition, because its topic was deleted.
-    pub fn mark_deleted(&mut self) {
+    pub(crate) fn mark_deleted(&mut self) {
         self.deleted = true;
         self.waiters.fail_all();
     }
@@ -370,7 +367,7 @@ impl Partition {
     /// This replica cannot continue, for this reason: it is not the leader any more, applies no
     /// further entries, and leaves its files unchanged. If it is called again, the first reason is
     /// kept.
-    pub fn fail(&mut self, reason: String) {
+    pub(crate) fn fail(&mut self, reason: String) {
         self.log.abandon();
         self.leadership = Leadership::Follower { term: self.term() };
         self.waiters.give_up();
@@ -382,12 +379,12 @@ impl Partition {
         self.failure.as_deref()
     }
 
-    pub fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         self.deleted
     }
 
     /// Waits until records after `offset` can be read.
-    pub fn wait_for_data(&mut self, offset: i64) -> Wait {
+    pub(crate) fn wait_for_data(&mut self, offset: i64) -> Wait {
         self.waiters.wait_for_data(offset, self.high_watermark(), self.deleted)
     }
 
@@ -397,12 +394,12 @@ impl Partition {
     }
 
     /// Whether this replica has been the leader since this append.
-    pub fn has_led_since(&self, appended: &Appended) -> bool {
+    pub(crate) fn has_led_since(&self, appended: &Appended) -> bool {
         self.is_leader() && self.term() == appended.term
     }
 
     /// Waits until this replica is the leader and knows the high watermark.
-    pub fn wait_for_leadership(&mut self) -> Wait {
+    pub(crate) fn wait_for_leadership(&mut self) -> Wait {
         self.waiters.wait_for_leadership(self.is_leader())
     }
 

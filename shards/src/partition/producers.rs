@@ -27,26 +27,27 @@ mod transactions;
 
 use transactions::AbortedList;
 
-pub use snapshot::{Changes, SnapshotError, PIECE_MIN_BYTES};
-pub use transactions::{KnownTransactions, OpenTransaction};
+pub(crate) use snapshot::PIECE_MIN_BYTES;
+pub use snapshot::{Changes, SnapshotError};
+pub(crate) use transactions::{KnownTransactions, OpenTransaction};
 
 /// How many batches of each producer are remembered. A client may have as many requests in flight
 /// (`max.in.flight.requests.per.connection` <= 5), so a retry is always within the window.
-pub const WINDOW_BATCHES: usize = 5;
+pub(crate) const WINDOW_BATCHES: usize = 5;
 
 /// The leader commits its clock this many times within the expiration time, while there are new
 /// batches. So a producer expires late by at most this fraction of the time.
 const MARKS_PER_EXPIRATION: i64 = 8;
 
 /// The maximum number of those times. It is reached only if the expiration time was increased.
-pub const TIME_MARKS_MAX: usize = 16;
+pub(crate) const TIME_MARKS_MAX: usize = 16;
 
 const _: () = assert!(MARKS_PER_EXPIRATION + 2 < TIME_MARKS_MAX as i64);
 
 /// The maximum number of producers of a partition. If there are more, the one that was inactive for
 /// the longest time is forgotten, as if it had expired. Without a limit, a client that invents
 /// producer ids could fill the memory: Kafka accepts ids that were never assigned (kafka-semantics.md).
-pub const PRODUCERS_MAX: usize = 65_536;
+pub(crate) const PRODUCERS_MAX: usize = 65_536;
 
 /// The producer fields of a batch header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +79,7 @@ impl BatchInfo {
 
 /// What to do with a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Append,
     /// The log has this batch already. The retry must be answered with these values once the entry
     /// at `index` is committed, or with an error if that entry is truncated.
@@ -92,7 +93,7 @@ pub enum Verdict {
 
 /// Why a batch is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reject {
+pub(crate) enum Reject {
     /// A gap, an overlap, a batch older than the window, or a new epoch that does not begin at 0:
     /// OUT_OF_ORDER_SEQUENCE_NUMBER(45).
     OutOfOrderSequence,
@@ -185,7 +186,7 @@ struct Uncommitted {
 
 /// A producer after one of its batches or markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Status {
+pub(crate) struct Status {
     pub epoch: i16,
     /// The Raft index and the largest timestamp of that batch.
     pub index: Index,
@@ -264,17 +265,17 @@ impl ProducerStates {
     }
 
     /// The size of the whole state in the form of [`changes`](Self::changes).
-    pub fn snapshot_bytes(&self) -> usize {
+    pub(crate) fn snapshot_bytes(&self) -> usize {
         snapshot::state_bytes(self)
     }
 
     /// The last committed entry, whose effect no truncation can undo.
-    pub fn committed_index(&self) -> Index {
+    pub(crate) fn committed_index(&self) -> Index {
         self.committed_index
     }
 
     /// Breaks deduplication on purpose, for the simulator.
-    pub fn forget_all_but_the_last(&mut self) {
+    pub(crate) fn forget_all_but_the_last(&mut self) {
         self.window_batches = 1;
     }
 
@@ -288,7 +289,7 @@ impl ProducerStates {
 
     /// Checks the next batch of a producer against the whole log, including uncommitted entries.
     /// The rules are those of Kafka (kafka-semantics.md).
-    pub fn check(&self, info: &BatchInfo) -> Verdict {
+    pub(crate) fn check(&self, info: &BatchInfo) -> Verdict {
         let Some(producer) = self.producers.get(&info.producer_id) else { return Verdict::Append };
         let epoch = producer.status().expect("a producer has a batch").epoch;
         if info.epoch < epoch {
@@ -317,7 +318,7 @@ impl ProducerStates {
 
     /// Whether earlier batches of the producer may be missing: the partition does not know the
     /// producer, or the batch is out of order.
-    pub fn may_lack_earlier(&self, info: &BatchInfo) -> bool {
+    pub(crate) fn may_lack_earlier(&self, info: &BatchInfo) -> bool {
         !self.producers.contains_key(&info.producer_id)
             || self.check(info) == Verdict::Reject(Reject::OutOfOrderSequence)
     }
@@ -479,7 +480,12 @@ impl ProducerStates {
     /// What the leader should commit now, if anything: the expiry of producers that were inactive
     /// for `expiration_ms`, or its current time, which is needed only after new batches. With
     /// `only_time`, no producer expires. See `expiry.rs` for the clock.
-    pub fn expiry_due(&self, now_ms: i64, expiration_ms: i64, only_time: bool) -> Option<Expiry> {
+    pub(crate) fn expiry_due(
+        &self,
+        now_ms: i64,
+        expiration_ms: i64,
+        only_time: bool,
+    ) -> Option<Expiry> {
         let oldest = self.forgettable().next()?;
         let (&newest, _) = self.by_last_use.last_key_value()?;
         let silent_ms = |mark: &TimeMark| now_ms.saturating_sub(mark.leader_ms);
@@ -493,12 +499,12 @@ impl ProducerStates {
     }
 
     /// When the leader's clock was committed last, in its time.
-    pub fn last_mark_ms(&self) -> Option<i64> {
+    pub(crate) fn last_mark_ms(&self) -> Option<i64> {
         self.marks.back().map(|mark| mark.leader_ms)
     }
 
     /// Entries from `from` on were removed from the log; their effect is undone.
-    pub fn truncated(&mut self, from: Index) {
+    pub(crate) fn truncated(&mut self, from: Index) {
         assert!(from > self.committed_index, "committed entries are never truncated");
         while let Some(&(index, producer_id)) = self.uncommitted.back() {
             if index < from {

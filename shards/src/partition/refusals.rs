@@ -51,7 +51,7 @@ const NAMES: [&str; Refusal::Decompression as usize + 1] = [
 
 impl Refusal {
     /// None if the error has another code.
-    pub fn of(error: &AppendError) -> Option<Refusal> {
+    pub(crate) fn of(error: &AppendError) -> Option<Refusal> {
         Some(match error {
             AppendError::NoMajority => Refusal::NoMajority,
             AppendError::Full(Full::Backlog) => Refusal::RequestMemory,
@@ -79,12 +79,12 @@ pub(crate) struct Refusals([Cell<u64>; NAMES.len()]);
 
 impl Refusals {
     /// Counts a refused batch, and returns the message for its client.
-    pub fn note(&self, cause: Refusal, reason: impl Display) -> String {
+    pub(crate) fn note(&self, cause: Refusal, reason: impl Display) -> String {
         self.0[cause as usize].update(|count| count + 1);
         format!("{reason} (cause: {})", NAMES[cause as usize])
     }
 
-    pub fn by_cause(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+    pub(crate) fn by_cause(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         NAMES.into_iter().zip(self.0.iter().map(Cell::get))
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct PendingDeletions {
 }
 
 impl Remote {
-    pub fn reader(&self) -> Result<&Reader, Error> {
+    pub(crate) fn reader(&self) -> Result<&Reader, Error> {
         self.reader
             .as_ref()
             .ok_or_else(|| Error::Refused("this node has no object store".to_owned()))

@@ -12,12 +12,12 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    pub fn appended(&self, bytes: u64, records: u64) {
+    pub(crate) fn appended(&self, bytes: u64, records: u64) {
         self.bytes_in.set(self.bytes_in.get() + bytes);
         self.records_in.set(self.records_in.get() + records);
     }
 
-    pub fn read(&self, bytes: u64) {
+    pub(crate) fn read(&self, bytes: u64) {
         self.bytes_out.set(self.bytes_out.get() + bytes);
     }
 }

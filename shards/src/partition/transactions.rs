@@ -27,7 +27,7 @@ const DECISIONS_PER_PRODUCER: usize = 16;
 
 /// The end of the log before the coordinator was asked.
 #[derive(Clone, Copy, Debug)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     term: Term,
     index: Index,
     omitted: u64,
@@ -52,7 +52,7 @@ pub(super) struct Admissions {
 
 impl Partition {
     /// The first offset that a read_committed consumer may not see.
-    pub fn last_stable_offset(&self) -> i64 {
+    pub(crate) fn last_stable_offset(&self) -> i64 {
         if self.producers.committed_index() > self.committed_index {
             // After a start or a snapshot, the producers describe a later log than this one.
             return self.log_start().min(self.high_watermark());
@@ -67,12 +67,12 @@ impl Partition {
     /// The aborted transactions among the records from `from` to `end`, which were read just now.
     /// Those that compaction has removed are left out: their markers may be gone too, and consumers
     /// would drop the later records of these producers.
-    pub fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
+    pub(crate) fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         self.producers.aborted_between(from.max(self.log.compacted().clean.0), end)
     }
 
     /// Frees the memory of aborted transactions whose records are gone.
-    pub fn forget_aborted(&mut self) {
+    pub(crate) fn forget_aborted(&mut self) {
         self.producers.forget_aborted(self.local_start().max(self.log.compacted().clean.0));
         self.count_producers();
     }
@@ -123,12 +123,12 @@ impl Partition {
     }
 
     /// Waits until the last stable offset exceeds `offset`.
-    pub fn wait_for_stable(&mut self, offset: i64) -> Wait {
+    pub(crate) fn wait_for_stable(&mut self, offset: i64) -> Wait {
         self.waiters.wait_for_stable(offset, self.last_stable_offset(), self.deleted)
     }
 
     /// `None` if the producer may write to its transaction without a question to the coordinator.
-    pub fn ticket(&self, producer: Producer) -> Result<Option<Ticket>, AppendError> {
+    pub(crate) fn ticket(&self, producer: Producer) -> Result<Option<Ticket>, AppendError> {
         let (term, status) = (self.check_open()?, self.producers.status(producer.id));
         if let Some(link) = &self.config.link {
             return Err(AppendError::Mirror(link.clone()));
@@ -146,7 +146,7 @@ impl Partition {
 
     /// The coordinator has confirmed that this partition is in the producer's transaction. Nothing
     /// happens if the ticket is void.
-    pub fn admit(&mut self, producer: Producer, ticket: Ticket) {
+    pub(crate) fn admit(&mut self, producer: Producer, ticket: Ticket) {
         if self.check_open() == Ok(ticket.term)
             && ticket.omitted == self.admissions.omitted
             && !self.producers.has_changed_since(producer.id, ticket.index)
@@ -162,7 +162,7 @@ impl Partition {
     }
 
     /// The first batch of a producer that is new here must have sequence 0.
-    pub fn expect_sequence_zero(&mut self, producer: Producer) {
+    pub(crate) fn expect_sequence_zero(&mut self, producer: Producer) {
         let from_zero = &mut self.admissions.from_zero;
         if from_zero.len() >= FROM_ZERO_MAX {
             from_zero.pop_first();
@@ -192,7 +192,11 @@ impl Partition {
 
     /// Appends a marker; false if the log has it already. The outcome rests on uncommitted entries,
     /// so the caller must wait for [`Partition::wait_for_producers`].
-    pub fn append_marker(&mut self, decision: Decision, now_ms: i64) -> Result<bool, MarkerError> {
+    pub(crate) fn append_marker(
+        &mut self,
+        decision: Decision,
+        now_ms: i64,
+    ) -> Result<bool, MarkerError> {
         let Decision { producer, marker, coordinator_epoch, serial } = decision;
         self.check_open().map_err(|_| MarkerError::Unavailable)?;
         match self.producers.status(producer.id) {
@@ -232,7 +236,7 @@ impl Partition {
     }
 
     /// Waits until all batches and markers of producers are committed that the log has now.
-    pub fn wait_for_producers(&mut self) -> Wait {
+    pub(crate) fn wait_for_producers(&mut self) -> Wait {
         self.wait_for_commit(self.producers.last_index())
     }
 }

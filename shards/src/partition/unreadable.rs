@@ -80,7 +80,7 @@ impl Partition {
     }
 
     /// Takes note of damage that a flush or a read for another replica has found.
-    pub fn note_failed_copy(&mut self) {
+    pub(crate) fn note_failed_copy(&mut self) {
         let of_entries = self.successors.as_ref().and_then(|it| it.fault.take());
         if let Some(error) = of_entries.or_else(|| self.log.take_failed_read()) {
             self.note_unreadable(&error);
@@ -88,7 +88,7 @@ impl Partition {
     }
 
     /// Whether another replica is to lead now, because this one cannot read what a third one lacks.
-    pub fn may_hand_over(&mut self, now: Instant) -> bool {
+    pub(crate) fn may_hand_over(&mut self, now: Instant) -> bool {
         let is_due = self.handed_over.is_none_or(|last| last + HAND_OVER_INTERVAL <= now);
         if is_due {
             self.handed_over = Some(now);
@@ -97,7 +97,7 @@ impl Partition {
     }
 
     /// Why some records at or above the log start cannot be read, as far as anybody has tried.
-    pub fn unreadable(&self) -> Option<&str> {
+    pub(crate) fn unreadable(&self) -> Option<&str> {
         let known = self.unreadable.as_ref();
         known.filter(|known| known.offset >= self.log.log_start()).map(|known| &*known.reason)
     }

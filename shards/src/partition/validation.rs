@@ -24,16 +24,16 @@ use net::records::RecordError;
 use net::ErrorCode;
 
 use crate::config::{Compression, TimestampType, TopicConfig};
-pub use effort::Effort;
+pub(crate) use effort::Effort;
 use effort::Purpose;
-pub use workers::Workers;
+pub(crate) use workers::Workers;
 
 /// The maximum number of invalid records that an answer lists.
 const OFFENDERS_MAX: usize = 100;
 
 /// Why a batch is refused, for the answer to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub(crate) struct Refused {
     pub error: ErrorCode,
     /// Kafka finds this before it looks at the log: the answer has log start -1.
     pub hides_log_start: bool,
@@ -44,11 +44,11 @@ pub struct Refused {
 
 impl Refused {
     /// An error code without a message.
-    pub fn code(error: ErrorCode) -> Refused {
+    pub(crate) fn code(error: ErrorCode) -> Refused {
         Refused { error, hides_log_start: true, record_errors: Vec::new(), message: None }
     }
 
-    pub fn with_message(error: ErrorCode, message: String) -> Refused {
+    pub(crate) fn with_message(error: ErrorCode, message: String) -> Refused {
         Refused { message: Some(message), ..Refused::code(error) }
     }
 }
@@ -66,7 +66,7 @@ impl From<BatchError> for Refused {
 
 /// A batch in the form in which it will be stored, except for its base offset and leader epoch.
 #[derive(Clone, Debug)]
-pub struct Stored {
+pub(crate) struct Stored {
     pub batch: Batch,
     /// The time that was stamped into it; -1 unless the topic says LogAppendTime.
     pub log_append_time_ms: i64,
@@ -74,7 +74,7 @@ pub struct Stored {
 
 /// Checks the records of one partition of a Produce of `version`, and converts them as the topic
 /// requires. `partition` is (topic, number), for messages.
-pub fn batch(
+pub(crate) fn batch(
     records: Option<&Bytes>,
     config: &TopicConfig,
     partition: (&str, i32),

@@ -57,7 +57,7 @@ impl Future for Wait {
 type Queue = VecDeque<(Index, oneshot::Sender<Outcome>)>;
 
 #[derive(Default)]
-pub struct Waiters {
+pub(crate) struct Waiters {
     commits: Queue,
     persists: Queue,
     receipts: Queue,
@@ -81,11 +81,11 @@ struct Readers {
 }
 
 impl Waiters {
-    pub fn wait_for_commit(&mut self, index: Index, committed: Index) -> Wait {
+    pub(crate) fn wait_for_commit(&mut self, index: Index, committed: Index) -> Wait {
         wait_for(&mut self.commits, index, committed, self.is_deleted)
     }
 
-    pub fn wait_for_persist(&mut self, index: Index) -> Wait {
+    pub(crate) fn wait_for_persist(&mut self, index: Index) -> Wait {
         wait_for(&mut self.persists, index, self.persisted, self.is_deleted)
     }
 
@@ -98,15 +98,25 @@ impl Waiters {
     }
 
     /// Waits until the high watermark exceeds `offset`.
-    pub fn wait_for_data(&mut self, offset: i64, high_watermark: i64, deleted: bool) -> Wait {
+    pub(crate) fn wait_for_data(
+        &mut self,
+        offset: i64,
+        high_watermark: i64,
+        deleted: bool,
+    ) -> Wait {
         self.data.wait(offset, high_watermark, deleted)
     }
 
-    pub fn wait_for_stable(&mut self, offset: i64, last_stable_offset: i64, deleted: bool) -> Wait {
+    pub(crate) fn wait_for_stable(
+        &mut self,
+        offset: i64,
+        last_stable_offset: i64,
+        deleted: bool,
+    ) -> Wait {
         self.stable.wait(offset, last_stable_offset, deleted)
     }
 
-    pub fn wait_for_leadership(&mut self, leads: bool) -> Wait {
+    pub(crate) fn wait_for_leadership(&mut self, leads: bool) -> Wait {
         if leads {
             return Wait::Over(Outcome::Done);
         }
@@ -116,14 +126,14 @@ impl Waiters {
     }
 
     /// This replica leads and knows the high watermark.
-    pub fn leads(&mut self) {
+    pub(crate) fn leads(&mut self) {
         for sender in self.leadership.drain(..) {
             let _ = sender.send(Outcome::Done);
         }
     }
 
     /// Everything up to `index` is committed.
-    pub fn committed(&mut self, index: Index) {
+    pub(crate) fn committed(&mut self, index: Index) {
         release(&mut self.commits, index);
         self.on_majority(index);
     }
@@ -140,14 +150,14 @@ impl Waiters {
     }
 
     /// Everything up to `index` is durable on this replica.
-    pub fn persisted(&mut self, index: Index) {
+    pub(crate) fn persisted(&mut self, index: Index) {
         self.persisted = self.persisted.max(index);
         release(&mut self.persists, index);
     }
 
     /// Entries from `from` on are gone: what takes their place is not durable yet, and is not what anybody
     /// waits for.
-    pub fn truncated(&mut self, from: Index) {
+    pub(crate) fn truncated(&mut self, from: Index) {
         self.persisted = self.persisted.min(from.previous());
         for waits in
             [&mut self.commits, &mut self.persists, &mut self.receipts, &mut self.majorities]
@@ -160,33 +170,33 @@ impl Waiters {
     }
 
     /// The high watermark is now `high_watermark`.
-    pub fn data_up_to(&mut self, high_watermark: i64) {
+    pub(crate) fn data_up_to(&mut self, high_watermark: i64) {
         self.data.wake(high_watermark);
         self.watchers.notify();
     }
 
-    pub fn stable_up_to(&mut self, last_stable_offset: i64) {
+    pub(crate) fn stable_up_to(&mut self, last_stable_offset: i64) {
         self.stable.wake(last_stable_offset);
     }
 
     /// This replica no longer leads.
-    pub fn leadership_lost(&mut self) {
+    pub(crate) fn leadership_lost(&mut self) {
         self.end(Outcome::LeadershipLost);
     }
 
     /// This replica cannot reach a majority, and there is no other leader.
-    pub fn majority_lost(&mut self) {
+    pub(crate) fn majority_lost(&mut self) {
         self.end(Outcome::MajorityLost);
     }
 
     /// This replica will never be the leader again, so waits for that end too.
-    pub fn give_up(&mut self) {
+    pub(crate) fn give_up(&mut self) {
         self.leadership.clear();
         self.leadership_lost();
     }
 
     /// The partition was deleted.
-    pub fn fail_all(&mut self) {
+    pub(crate) fn fail_all(&mut self) {
         self.is_deleted = true;
         self.leadership.clear();
         self.end(Outcome::Deleted);

@@ -20,18 +20,18 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub fn new(partitions: usize) -> Arc<Watch> {
+    pub(crate) fn new(partitions: usize) -> Arc<Watch> {
         let bits = || (0..partitions.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
         Arc::new(Watch { changed: bits(), subscribed: bits(), waker: Default::default() })
     }
 
     /// The partition must be read again.
-    pub fn mark(&self, index: usize) {
+    pub(crate) fn mark(&self, index: usize) {
         self.changed[index / 64].fetch_or(bit(index), SeqCst);
     }
 
     /// Clears the marks, and returns their indexes.
-    pub fn take(&self) -> Vec<usize> {
+    pub(crate) fn take(&self) -> Vec<usize> {
         let mut indexes = Vec::new();
         for (at, word) in self.changed.iter().enumerate().filter(|it| it.1.load(SeqCst) != 0) {
             let mut bits = word.swap(0, SeqCst);
@@ -44,7 +44,7 @@ impl Watch {
     }
 
     /// Resolves when there is a mark.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         let poll = poll_fn(|context| {
             self.waker.register(context.waker());
             match self.changed.iter().any(|word| word.load(SeqCst) != 0) {
@@ -62,7 +62,7 @@ impl Watch {
 pub(super) struct Watchers(Vec<(Weak<Watch>, usize)>);
 
 impl Watchers {
-    pub fn subscribe(&mut self, watch: &Arc<Watch>, index: usize) {
+    pub(crate) fn subscribe(&mut self, watch: &Arc<Watch>, index: usize) {
         if watch.subscribed[index / 64].fetch_or(bit(index), SeqCst) & bit(index) != 0 {
             return;
         }
@@ -74,7 +74,7 @@ impl Watchers {
         self.0.push((Arc::downgrade(watch), index));
     }
 
-    pub fn notify(&mut self) {
+    pub(crate) fn notify(&mut self) {
         for (watch, index) in self.0.drain(..) {
             let Some(watch) = watch.upgrade() else { continue };
             watch.subscribed[index / 64].fetch_and(!bit(index), SeqCst);

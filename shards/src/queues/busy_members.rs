@@ -18,7 +18,7 @@ use crate::shard::nodes::json_calls;
 use crate::shard::Broker;
 
 /// The longest wait of a busy member.
-pub const WAIT: Duration = Duration::from_millis(5);
+pub(crate) const WAIT: Duration = Duration::from_millis(5);
 /// A shard tells the other nodes at most once in this time.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// A member is busy for so long, and for one more fetch, since its work may take longer.
@@ -39,7 +39,7 @@ pub(super) struct Unsent {
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<BTreeMap<Id, Instant>>>);
 
-pub fn announce(broker: &Broker, holder: &Holder) {
+pub(crate) fn announce(broker: &Broker, holder: &Holder) {
     let queues = Queues::of(broker);
     if calls::has_changes(broker) {
         queues.busy.members.borrow_mut().insert(id(holder));
@@ -75,7 +75,7 @@ pub(super) async fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
     json_calls::respond(request, note).await
 }
 
-pub fn is_busy_elsewhere(broker: &Broker, holder: &Holder) -> bool {
+pub(crate) fn is_busy_elsewhere(broker: &Broker, holder: &Holder) -> bool {
     with_heard(broker, |heard, now| {
         let Some(&at) = heard.get(&id(holder)) else { return false };
         if now > at + BUSY {

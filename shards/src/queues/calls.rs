@@ -186,7 +186,7 @@ async fn respond_to_store(broker: &Broker, question: &[u8]) -> Option<Bytes> {
 }
 
 /// The offsets of a partition's log if its leader responds, and the three numbers about the group's waiting records.
-pub async fn bounds(
+pub(crate) async fn bounds(
     broker: &Broker,
     partition: GroupId,
     group: &str,
@@ -200,7 +200,7 @@ pub async fn bounds(
 
 /// Loads a window that was reset to `start` in the name of the present leader. If an unclean
 /// election comes before the first fetch, the window is then truncated like any other.
-pub async fn bind_to_term(
+pub(crate) async fn bind_to_term(
     broker: &Broker,
     group: &str,
     topic: &Topic,
@@ -233,7 +233,7 @@ async fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
 }
 
 /// Makes the leaders of a group note which records are due, before the group gets a delay.
-pub async fn note_backlog(broker: &Broker, group: &str) {
+pub(crate) async fn note_backlog(broker: &Broker, group: &str) {
     if let Some(home) = home(broker, group).filter(|_| has_changes(broker)) {
         ask(broker, home, OPEN_ALL, &[group.as_bytes()]).await;
     }

@@ -26,7 +26,7 @@ const READS_MAX: usize = 64;
 
 /// What a response still has room for.
 #[derive(Clone, Copy, Debug)]
-pub struct Room {
+pub(crate) struct Room {
     pub wanted: Wanted,
     pub bytes: usize,
     /// Whether it has no records yet. Its first batch may exceed `bytes` (KIP-74).
@@ -34,7 +34,7 @@ pub struct Room {
 }
 
 #[derive(Debug)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     pub records: Vec<Bytes>,
     pub acquired: Vec<AcquiredRecords>,
     /// Whether records wait behind these, so that the member should return soon.
@@ -42,16 +42,16 @@ pub struct Delivery {
 }
 
 /// The partitions that have records or an error, each by its index in the request.
-pub type Deliveries = Vec<(usize, Result<Delivery, ErrorCode>)>;
+pub(crate) type Deliveries = Vec<(usize, Result<Delivery, ErrorCode>)>;
 
 impl Room {
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.wanted.records <= 0 || self.bytes == 0
     }
 }
 
 /// Acquires records from one partition after the other, without waiting for any.
-pub async fn acquire(
+pub(crate) async fn acquire(
     broker: Broker,
     holder: Holder,
     partitions: Vec<(usize, GroupId)>,
@@ -204,7 +204,7 @@ async fn pieces(
 }
 
 /// Waits until one of the partitions may have records for the group, or must be asked again for another reason.
-pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupId)>) {
+pub(crate) async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupId)>) {
     let (queues, mut changes, mut items) = (Queues::of(&broker), Vec::new(), Vec::new());
     for (_, partition) in partitions {
         let queue = match queues.open(&broker, &holder.group, partition) {

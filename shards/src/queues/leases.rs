@@ -39,14 +39,14 @@ pub(super) struct Lease {
 
 impl Lease {
     /// `None` while the member has another one.
-    pub async fn take(queue: &Rc<Queue>, holder: &Holder, offset: i64) -> Option<Lease> {
+    pub(crate) async fn take(queue: &Rc<Queue>, holder: &Holder, offset: i64) -> Option<Lease> {
         let id = queue.broker.shard().random().to_le_bytes();
         let lease = Lease { queue: queue.clone(), holder: holder.clone(), offset, id };
         (lease.call(true).await.as_deref() != Some(&[0])).then_some(lease)
     }
 
     /// Returns the lease once its first record is not locked.
-    pub async fn end(self) {
+    pub(crate) async fn end(self) {
         let queue = &self.queue;
         while queue.is_open() && queue.look(|it| it.is_locked(self.offset)) == Some(true) {
             queue.changed.notified().await;

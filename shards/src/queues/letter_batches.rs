@@ -87,7 +87,7 @@ pub(super) fn copy(batches: impl Iterator<Item = Batch>, offsets: &[i64]) -> (Co
 
 impl Letters {
     /// A batch of as many letters as fit, and the reason for each one that lacks its record.
-    pub fn build(&self, max_bytes: usize) -> Option<(Batch, Vec<&'static str>)> {
+    pub(crate) fn build(&self, max_bytes: usize) -> Option<(Batch, Vec<&'static str>)> {
         let mut builder = BatchBuilder::new();
         let mut omissions = Vec::new();
         let bare_bytes = bare_letter_bytes(&self.group, &self.topic);

@@ -44,7 +44,7 @@ impl Default for Counts {
 }
 
 impl Counts {
-    pub fn add(&self, queue: &Queue, more: Tally) {
+    pub(crate) fn add(&self, queue: &Queue, more: Tally) {
         if more.discarded > 0 {
             self.warn(queue, "a share group discards records at its delivery count limit: set errors.deadletterqueue.topic.name to keep them");
         }
@@ -63,25 +63,25 @@ impl Counts {
         });
     }
 
-    pub fn stored(&self, took: Duration) {
+    pub(crate) fn stored(&self, took: Duration) {
         self.store_us.borrow_mut().saturating_record(took.as_micros() as u64);
     }
 
-    pub fn wrote_dead_letters(&self, count: usize) {
+    pub(crate) fn wrote_dead_letters(&self, count: usize) {
         self.dead_letters.update(|it| it + count as u64);
     }
 
-    pub fn shortened_dead_letter(&self, queue: &Queue, reason: &str) {
+    pub(crate) fn shortened_dead_letter(&self, queue: &Queue, reason: &str) {
         self.shortened_letters.update(|it| it + 1);
         self.warn(queue, &format!("a dead letter of a share group lacks its record: {reason}"));
     }
 
-    pub fn dropped_dead_letters(&self, queue: &Queue, count: usize) {
+    pub(crate) fn dropped_dead_letters(&self, queue: &Queue, count: usize) {
         self.dropped_letters.update(|it| it + count as u64);
         self.warn(queue, "a share group drops its waiting dead letters, because errors.deadletterqueue.topic.name was cleared");
     }
 
-    pub fn warn(&self, queue: &Queue, message: &str) {
+    pub(crate) fn warn(&self, queue: &Queue, message: &str) {
         let now = queue.broker.shard().now();
         let pause =
             |last: &str| if last == message { REPETITION_INTERVAL } else { WARNING_INTERVAL };
@@ -92,7 +92,7 @@ impl Counts {
         }
     }
 
-    pub fn add_to(&self, broker: &Broker, samples: &mut Samples, queues: &[Rc<Queue>]) {
+    pub(crate) fn add_to(&self, broker: &Broker, samples: &mut Samples, queues: &[Rc<Queue>]) {
         let (shard, records) = (broker.shard().id().to_string(), self.records.get());
         for (event, count) in [
             ("acquired", records.acquired),

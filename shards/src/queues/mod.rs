@@ -4,11 +4,11 @@
 //! coordinator at the first fetch, and every change is stored there before an acknowledgement is confirmed. Locks are
 //! only in memory. `Partition` knows nothing of queues, so a produce does not pay for them. One instance per shard.
 
-pub mod busy_members;
-pub mod calls;
+pub(crate) mod busy_members;
+pub(crate) mod calls;
 mod dead_letters;
 mod delay;
-pub mod delivery;
+pub(crate) mod delivery;
 mod gaps;
 mod keys;
 mod leases;
@@ -22,7 +22,7 @@ mod stores;
 mod tests;
 mod thinning;
 mod unpacked;
-pub mod window;
+pub(crate) mod window;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), (ErrorCode, Stri
 /// A share group and a partition.
 type Key = (Arc<str>, GroupId);
 
-pub struct Queues {
+pub(crate) struct Queues {
     /// None of them is closed.
     table: RefCell<BTreeMap<Key, Rc<Queue>>>,
     stores: stores::Stores,
@@ -93,25 +93,25 @@ impl Feature for Queues {
 }
 
 impl Queues {
-    pub fn new(create_topic: CreateTopic) -> Queues {
+    pub(crate) fn new(create_topic: CreateTopic) -> Queues {
         let (table, stores, counts, leases, unpacked, busy, started) = Default::default();
         Queues { table, stores, counts, leases, unpacked, busy, started, create_topic }
     }
 
-    pub fn of(broker: &Broker) -> Rc<Queues> {
+    pub(crate) fn of(broker: &Broker) -> Rc<Queues> {
         broker.feature().expect("every shard has queues")
     }
 
     /// A session has added a partition. The group may have been reset or created since its queue was loaded. A missing
     /// queue is loaded now, because that decides where a new group starts.
-    pub fn check(self: &Rc<Self>, broker: &Broker, group: &Arc<str>, partition: GroupId) {
+    pub(crate) fn check(self: &Rc<Self>, broker: &Broker, group: &Arc<str>, partition: GroupId) {
         self.find(group, partition).into_iter().for_each(|queue| queue.check());
         // The fetch reports an error.
         let _ = self.open(broker, group, partition);
     }
 
     /// Applies the acknowledgements of one partition at once. The future resolves when they are stored.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &self,
         holder: &Holder,
         partition: GroupId,
@@ -131,7 +131,7 @@ impl Queues {
     }
 
     /// A session has ended, so its records are available again.
-    pub fn release(&self, holder: &Holder) {
+    pub(crate) fn release(&self, holder: &Holder) {
         let [first, last] = [0, u64::MAX].map(|it| (holder.group.clone(), GroupId(it)));
         let queues =
             Vec::from_iter(self.table.borrow().range(first..=last).map(|(_, it)| it.clone()));

@@ -28,7 +28,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub fn of(config: GroupSettings<'_>, format_level: u16) -> Settings {
+    pub(crate) fn of(config: GroupSettings<'_>, format_level: u16) -> Settings {
         let duration = |name| Duration::from_millis(config.number(name) as u64);
         let rules = Rules {
             delivery_limit: config.number("share.delivery.count.limit") as u8,
@@ -54,7 +54,7 @@ impl Settings {
 
     /// Waiting records leave half of the memory for groups to other state, and those behind
     /// busy keys three quarters.
-    pub fn limit_to(&mut self, memory: &Allowance) {
+    pub(crate) fn limit_to(&mut self, memory: &Allowance) {
         if !memory.admits(RUN_BYTES, Claimant::Known) {
             self.rules.window_limit = SHORT_WINDOW_LIMIT;
         }
@@ -68,7 +68,7 @@ impl Settings {
     }
 
     /// Whether records can wait for a time or for their key.
-    pub fn has_waits(&self) -> bool {
+    pub(crate) fn has_waits(&self) -> bool {
         self.rules.is_sparse() || self.delay_ms > 0
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub fn add(&self, queue: &Rc<Queue>) {
+    pub(crate) fn add(&self, queue: &Rc<Queue>) {
         if queue.is_queued_for_store.replace(true) {
             return;
         }
@@ -63,7 +63,7 @@ impl Stores {
         waiting.push_back(queue.clone());
     }
 
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         drop(self.waiting.take());
     }
 

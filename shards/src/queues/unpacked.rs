@@ -36,7 +36,7 @@ struct Entry {
 
 impl Cache {
     /// The batch with this offset, if the queue has tried to unpack it.
-    pub fn find(&self, queue: u64, offset: i64) -> Option<Option<Rc<Unpacked>>> {
+    pub(crate) fn find(&self, queue: u64, offset: i64) -> Option<Option<Rc<Unpacked>>> {
         let Entries { by_key, by_use, uses, .. } = &mut *self.0.borrow_mut();
         let found = by_key.range_mut((queue, offset.saturating_add(1))..).next();
         let (key, entry) = found.filter(|(key, it)| key.0 == queue && it.base_offset <= offset)?;
@@ -47,7 +47,7 @@ impl Cache {
     }
 
     /// The new batch stays even if it exceeds the limit.
-    pub fn insert(
+    pub(crate) fn insert(
         &self,
         queue: u64,
         offsets: Range<i64>,
@@ -70,7 +70,7 @@ impl Cache {
     }
 
     /// Drops the queue's batches below this offset.
-    pub fn forget(&self, queue: u64, end: i64) {
+    pub(crate) fn forget(&self, queue: u64, end: i64) {
         let mut entries = self.0.borrow_mut();
         while let Some((&key, _)) = entries.by_key.range((queue, i64::MIN)..=(queue, end)).next() {
             entries.remove(key);

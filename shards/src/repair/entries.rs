@@ -80,12 +80,12 @@ pub(super) struct Mended {
 
 impl Mended {
     /// The log holds other entries than before, or will.
-    pub fn changes_entries(&self) -> bool {
+    pub(crate) fn changes_entries(&self) -> bool {
         !self.restated.is_empty()
     }
 
     /// Staged batches go into the log as well: a place in a segment depends on all that comes before.
-    pub fn restate_staged(&mut self, entries: &[Entry]) {
+    pub(crate) fn restate_staged(&mut self, entries: &[Entry]) {
         let staged = entries.iter().filter(|entry| entry.staged == Some(Staged::Readable));
         let staged = staged.map(|entry| {
             let (index, term) = (entry.index, entry.term);

@@ -89,21 +89,16 @@ pub struct Plan {
     term: Term,
 }
 
-impl Loss {
-    /// Among the offsets that clients may have seen.
-    pub fn lost_records(&self) -> i64 {
-        self.lost.iter().map(|lost| lost.end - lost.start).sum()
-    }
-}
+impl Loss {}
 
 impl Plan {
     /// The log of its shard is to be opened.
-    pub fn needs_log(&self) -> bool {
+    pub(crate) fn needs_log(&self) -> bool {
         !self.only_closed
     }
 
     /// Files of segments are replaced, and the damaged ones kept elsewhere.
-    pub fn replaces_files(&self) -> bool {
+    pub(crate) fn replaces_files(&self) -> bool {
         self.segments.as_ref().is_some_and(|segments| segments.replaces_files(self.closes()))
     }
 

@@ -32,7 +32,7 @@ pub(super) struct NewProducers {
 
 impl MendedLog {
     /// `entries` have survived behind the checkpoint at `base`.
-    pub fn of(base: Index, entries: &[Entry], restated: &[Restated]) -> MendedLog {
+    pub(crate) fn of(base: Index, entries: &[Entry], restated: &[Restated]) -> MendedLog {
         let survivor = |index: Index| {
             let place = entries.binary_search_by_key(&index, |entry| entry.index).ok()?;
             Some(&entries[place]).filter(|entry| entry.offsets.is_some())

@@ -67,7 +67,7 @@ struct Crossing {
 
 impl Scan {
     /// Continues behind the last entry that these states reflect.
-    pub fn after(states: &ProducerStates) -> Scan {
+    pub(crate) fn after(states: &ProducerStates) -> Scan {
         let mut scan = Scan { aborted: states.for_compaction().aborted, ..Scan::default() };
         for known in states.active() {
             let producer_id = known.producer_id;
@@ -84,7 +84,7 @@ impl Scan {
 
     /// Takes the next batch. Only a marker needs more `bytes` than its header. `is_one_batch`: if this is a
     /// placeholder, it is known to stand for a single batch.
-    pub fn take(&mut self, bytes: &[u8], is_one_batch: bool) {
+    pub(crate) fn take(&mut self, bytes: &[u8], is_one_batch: bool) {
         let Ok(header) = BatchHeader::parse(bytes) else { return };
         match Marker::read(&header, bytes) {
             Some((marker, _)) => self.take_marker(&header, marker),
@@ -95,7 +95,7 @@ impl Scan {
         }
     }
 
-    pub fn finish(mut self) -> (KnownTransactions, Vec<AbortedRecords>) {
+    pub(crate) fn finish(mut self) -> (KnownTransactions, Vec<AbortedRecords>) {
         let mut cuts = Vec::new();
         for (transaction, marker, marker_offset) in std::mem::take(&mut self.interrupted) {
             let first_offset = self.cut(&transaction, &mut cuts);

@@ -58,7 +58,7 @@ pub struct Broker {
 }
 
 /// The parts of a broker; [`crate::node::lifecycle`] creates them.
-pub struct Parts {
+pub(crate) struct Parts {
     pub shard: Shard,
     pub options: Arc<Options>,
     pub router: Router<Broker>,
@@ -117,7 +117,7 @@ pub(super) struct Inner {
 }
 
 impl Broker {
-    pub fn new(parts: Parts) -> Broker {
+    pub(crate) fn new(parts: Parts) -> Broker {
         let image = Arc::new(Image::empty());
         let config = BrokerConfig::resolve(&parts.options.settings, &image);
         let request_bytes = parts.options.request_memory_bytes as usize;
@@ -194,7 +194,6 @@ impl Broker {
         &self.inner.parts.options
     }
 
-    #[doc(hidden)]
     pub fn profile(&self) -> &Profile {
         &self.options().security.profile
     }
@@ -230,7 +229,7 @@ impl Broker {
     }
 
     /// The current metadata if they have any quota. Otherwise the reference count, which all shards share, is not touched.
-    pub fn image_with_quotas(&self) -> Option<Arc<Image>> {
+    pub(crate) fn image_with_quotas(&self) -> Option<Arc<Image>> {
         let image = self.inner.image.borrow();
         (!image.access().quotas.is_empty()).then(|| image.clone())
     }
@@ -241,7 +240,7 @@ impl Broker {
     }
 
     /// The limits of client connections, from the configuration and the limit of open files.
-    pub fn connection_limits(&self) -> ConnectionLimits {
+    pub(crate) fn connection_limits(&self) -> ConnectionLimits {
         let (config, ceiling) = (self.config(), self.options().connections_ceiling);
         let unlimited = i32::MAX as u32;
         ConnectionLimits {
@@ -256,13 +255,13 @@ impl Broker {
         }
     }
 
-    pub fn sessions(&self) -> &RefCell<Sessions> {
+    pub(crate) fn sessions(&self) -> &RefCell<Sessions> {
         &self.inner.sessions
     }
 
     /// A producer id from a block that `__meta` has reserved for this node, so each is assigned only
     /// once. `None` if no block can be reserved at the moment.
-    pub async fn new_producer_id(&self) -> Option<i64> {
+    pub(crate) async fn new_producer_id(&self) -> Option<i64> {
         loop {
             if let Some(id) = self.inner.producer_ids.borrow_mut().next() {
                 return Some(id);
@@ -288,12 +287,12 @@ impl Broker {
     }
 
     /// The same, or the error code if this shard cannot serve the group.
-    pub fn find_partition(&self, group: GroupId) -> Result<PartitionRef, ErrorCode> {
+    pub(crate) fn find_partition(&self, group: GroupId) -> Result<PartitionRef, ErrorCode> {
         self.partition(group).ok_or_else(|| self.absent(group))
     }
 
     /// What to answer for a group that is not among the partitions of this shard.
-    pub fn absent(&self, group: GroupId) -> ErrorCode {
+    pub(crate) fn absent(&self, group: GroupId) -> ErrorCode {
         let placed = self
             .image()
             .partition_by_group(group)
@@ -343,7 +342,6 @@ impl Broker {
     }
 
     /// As [`Self::submit`], with another origin. The handler of a request audits it itself.
-    #[doc(hidden)]
     pub fn submit_for(
         &self,
         origin: Origin,
@@ -404,12 +402,12 @@ impl Broker {
     }
 
     /// The term in which this node leads a group, on any shard; none if it does not.
-    pub fn led_in(&self, group: GroupId) -> Option<Term> {
+    pub(crate) fn led_in(&self, group: GroupId) -> Option<Term> {
         self.inner.led.borrow().get(&group).copied()
     }
 
     /// All groups that this node leads, on all of its shards, with their terms.
-    pub fn led(&self) -> BTreeMap<GroupId, Term> {
+    pub(crate) fn led(&self) -> BTreeMap<GroupId, Term> {
         self.inner.led.borrow().clone()
     }
 
@@ -442,7 +440,7 @@ impl Broker {
         self.inner.port.get()
     }
 
-    pub fn set_port(&self, port: u16) {
+    pub(crate) fn set_port(&self, port: u16) {
         self.inner.port.set(port);
     }
 
@@ -450,7 +448,7 @@ impl Broker {
         self.inner.disk_full.get()
     }
 
-    pub fn set_disk_full(&self, full: bool) {
+    pub(crate) fn set_disk_full(&self, full: bool) {
         self.inner.disk_full.set(full);
     }
 
@@ -463,7 +461,7 @@ impl Broker {
         self.nodes().departures().is_draining(node, self.shard().now())
     }
 
-    pub fn set_stopping(&self) {
+    pub(crate) fn set_stopping(&self) {
         self.inner.stopping.set(true);
         self.inner.stopped.notify_all();
     }
@@ -495,7 +493,7 @@ impl Broker {
     }
 
     /// The sizes of the present image.
-    pub fn metadata_sizes(&self) -> Rc<Sizes> {
+    pub(crate) fn metadata_sizes(&self) -> Rc<Sizes> {
         let (image, mut measured) = (self.image(), self.inner.measured.borrow_mut());
         measured.take_if(|sizes| sizes.version != image.version());
         measured.get_or_insert_with(|| Rc::new(Sizes::of(&image))).clone()
@@ -520,7 +518,7 @@ impl Broker {
 
     /// The batches of this shard's connections that have failed before they reached the backlog of
     /// their partition. The topic may be unknown, so a hash of the partition's name is the key.
-    pub fn early_failures(&self) -> &RefCell<FailedBatches<u64>> {
+    pub(crate) fn early_failures(&self) -> &RefCell<FailedBatches<u64>> {
         &self.inner.early_failures
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct Budgets {
 
 impl Budgets {
     /// All shards of a node must pass the same sizes.
-    pub fn of(shard: &Shard, request_bytes: usize, fetch_sessions: usize) -> Budgets {
+    pub(crate) fn of(shard: &Shard, request_bytes: usize, fetch_sessions: usize) -> Budgets {
         let shards = usize::from(shard.count());
         let divide = |all: usize| {
             let pooled = if shards > 2 { all / 4 } else { 0 };
@@ -43,7 +43,7 @@ impl Budgets {
     }
 
     /// The parts of the node's limits for compaction that a pass may use while it holds the loan.
-    pub fn of_compaction(&self, limits: [u64; 2]) -> ([u64; 2], Loan) {
+    pub(crate) fn of_compaction(&self, limits: [u64; 2]) -> ([u64; 2], Loan) {
         let loan = self.compaction.pool.lend(PARTS);
         let parts = (self.compaction.own + loan.amount()) as u128;
         (limits.map(|limit| (u128::from(limit) * parts / PARTS as u128) as u64), loan)

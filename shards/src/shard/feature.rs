@@ -41,7 +41,6 @@ pub trait Feature: Any {
 
     /// What responds in place of some of those calls, on a plaintext connection to a node that
     /// [distrusts its peers](crate::config::SecurityOptions::distrusts_peers).
-    #[doc(hidden)]
     fn distrusted_calls(&self) -> &'static [Call] {
         &[]
     }
@@ -52,7 +51,6 @@ pub trait Feature: Any {
     }
 
     /// The same, with the access that each route declares; see [`crate::endpoints`].
-    #[doc(hidden)]
     fn endpoints(&self) -> &'static [Endpoint] {
         &[]
     }
@@ -63,7 +61,6 @@ pub trait Feature: Any {
     }
 
     /// Judges the batches of one topic on this shard, for as long as the topic has these rules.
-    #[doc(hidden)]
     fn validator(&self, _topic: &Arc<str>, _: SchemaRules) -> Option<Box<dyn Validator>> {
         None
     }
@@ -126,12 +123,10 @@ pub struct CompactionBounds {
 pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>>;
 
 /// A route that declares who may use it.
-#[doc(hidden)]
 pub type Endpoint =
     net::http::router::Route<(Access, fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>)>;
 
 /// The kinds of routes. `http/gate.rs` says what each demands.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// A health check. A stranger gets its status code, but no names.
@@ -194,7 +189,6 @@ macro_rules! routes {
 }
 
 /// A table of [`Endpoint`]s: `endpoints! { broker, request; GET "/path" Read => respond(&broker).await; }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! endpoints {
     ($broker:ident, $request:ident; $($method:ident $path:literal $access:ident => $response:expr;)*) => {
@@ -219,16 +213,16 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    pub fn all(&self) -> Vec<Rc<dyn Feature>> {
+    pub(crate) fn all(&self) -> Vec<Rc<dyn Feature>> {
         self.all.borrow().clone()
     }
 
-    pub fn call(&self, kind: u16) -> Option<Call> {
+    pub(crate) fn call(&self, kind: u16) -> Option<Call> {
         self.calls.borrow().get(&kind).copied()
     }
 
     /// None if the call is the same for every caller.
-    pub fn distrusted_call(&self, kind: u16) -> Option<Call> {
+    pub(crate) fn distrusted_call(&self, kind: u16) -> Option<Call> {
         self.distrusted_calls.borrow().get(&kind).copied()
     }
 

@@ -15,29 +15,24 @@ pub(crate) mod expiries;
 pub mod feature;
 pub mod health;
 mod key_refreshes;
-#[doc(hidden)]
 pub mod lag;
 pub(crate) mod leaders;
 pub mod nodes;
-#[doc(hidden)]
 pub mod pace;
 pub mod pools;
-#[doc(hidden)]
 pub mod positions;
-#[doc(hidden)]
 pub mod process;
 pub(crate) mod replicas;
 pub mod router;
 pub mod samples;
 pub(crate) mod start_error;
 pub mod stats;
-#[doc(hidden)]
 pub mod validators;
 
 pub use broker::{Broker, META_SHARD};
 pub use controller::offline;
 pub use coordination::{admission, leader_calls, markers};
 pub use disks::returned::set_aside_superseded;
-pub use leaders::leader_moves;
 pub use nodes::orders;
-pub use replicas::{import, partition_table, placement, storage};
+pub(crate) use replicas::partition_table;
+pub use replicas::{import, placement, storage};

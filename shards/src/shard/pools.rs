@@ -19,7 +19,7 @@ pub struct Pools {
 }
 
 impl Pools {
-    pub fn of(options: &Options, shards: u16) -> Pools {
+    pub(crate) fn of(options: &Options, shards: u16) -> Pools {
         Pools { memory_bytes: options.memory_bytes.unwrap_or(u64::MAX) / u64::from(shards) }
     }
 

@@ -35,7 +35,7 @@ type Running = Pin<Box<dyn Future<Output = Boxed>>>;
 const SEVERAL: u64 = 0;
 
 /// One message between two shards. `H` is the handle that calls run against (the broker).
-pub enum Message<H> {
+pub(crate) enum Message<H> {
     /// Run this call on the receiving shard and answer with the same number.
     Call { id: u64, run: Box<dyn FnOnce(H) -> Running + Send>, is_awaited: Arc<AtomicBool> },
     /// The answer to the receiver's call with this number.
@@ -45,7 +45,7 @@ pub enum Message<H> {
 }
 
 /// This shard's end of the rings to all other shards.
-pub struct Router<H: Clone + 'static> {
+pub(crate) struct Router<H: Clone + 'static> {
     inner: Rc<Inner<H>>,
 }
 
@@ -77,7 +77,10 @@ struct Outbox<H> {
 impl<H: Clone + 'static> Router<H> {
     /// Joins the rings between the shards and starts to send. Calls are executed once
     /// [`Router::serve`] runs.
-    pub fn join(shard: &Shard, mesh: &Mesh<Message<H>>) -> (Router<H>, rt::Port<Message<H>>) {
+    pub(crate) fn join(
+        shard: &Shard,
+        mesh: &Mesh<Message<H>>,
+    ) -> (Router<H>, rt::Port<Message<H>>) {
         let port = mesh.join(shard);
         let outboxes = (0..shard.count())
             .map(|to| Outbox {
@@ -102,7 +105,7 @@ impl<H: Clone + 'static> Router<H> {
     }
 
     /// Executes the calls of other shards, with `handle`, as long as the shard runs.
-    pub async fn serve(self, port: rt::Port<Message<H>>, handle: H) {
+    pub(crate) async fn serve(self, port: rt::Port<Message<H>>, handle: H) {
         loop {
             let (from, message) = port.recv().await;
             self.receive(from, message, &handle);
@@ -134,7 +137,7 @@ impl<H: Clone + 'static> Router<H> {
     /// Runs `call` on the shard `to` and returns its result. When this function returns, the call
     /// has its place, or its synchronous part is done if `to` is this shard. Dropping the future
     /// cancels the rest of the call.
-    pub fn call<T, F, Fut>(&self, to: ShardId, handle: &H, call: F) -> CallFuture<H, T>
+    pub(crate) fn call<T, F, Fut>(&self, to: ShardId, handle: &H, call: F) -> CallFuture<H, T>
     where
         T: Send + 'static,
         F: FnOnce(H) -> Fut + Send + 'static,
@@ -188,12 +191,13 @@ impl<H: Clone + 'static> Router<H> {
     }
 
     /// The number of messages that this shard has sent to others.
-    pub fn messages_sent(&self) -> u64 {
+    pub(crate) fn messages_sent(&self) -> u64 {
         self.inner.messages_sent.get()
     }
 
     /// The number of calls of this shard that are not answered yet; for metrics and tests.
-    pub fn calls_in_flight(&self) -> usize {
+    #[cfg(test)]
+    fn calls_in_flight(&self) -> usize {
         self.inner.waiting.borrow().len()
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The type of a metric family in Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Counter,
     Gauge,
     Histogram,
@@ -158,7 +158,7 @@ impl Labels {
 
 impl Samples {
     /// Adds `value` to a counter or gauge; the same labels on several shards add up.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         name: &'static str,
         help: &'static str,
@@ -182,7 +182,7 @@ impl Samples {
     }
 
     /// Adds a histogram of times, recorded in microseconds.
-    pub fn latency(
+    pub(crate) fn latency(
         &mut self,
         name: &'static str,
         help: &'static str,
@@ -193,7 +193,7 @@ impl Samples {
     }
 
     /// Adds a histogram of sizes.
-    pub fn sizes(
+    pub(crate) fn sizes(
         &mut self,
         name: &'static str,
         help: &'static str,
@@ -219,7 +219,7 @@ impl Samples {
     }
 
     /// Adds everything that another shard has counted.
-    pub fn merge(&mut self, other: Samples) {
+    pub(crate) fn merge(&mut self, other: Samples) {
         for (name, family) in other.families {
             let mine = self.family(name, family.help, family.kind);
             for (labels, value) in family.samples {
@@ -235,7 +235,7 @@ impl Samples {
     }
 
     /// The text that a scrape gets.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut out = String::new();
         for (name, family) in &self.families {
             let (help, kind) = (family.help, family.kind.name());

@@ -73,32 +73,32 @@ impl Stats {
     }
 
     /// A batch was appended; bytes with its header.
-    pub fn appended(&self, bytes: u64, records: u64) {
+    pub(crate) fn appended(&self, bytes: u64, records: u64) {
         self.bytes_in.set(self.bytes_in.get() + bytes);
         self.records_in.set(self.records_in.get() + records);
         self.batch_bytes.borrow_mut().saturating_record(bytes);
     }
 
     /// This node has begun to lead so many partitions.
-    pub fn won_elections(&self, count: usize) {
+    pub(crate) fn won_elections(&self, count: usize) {
         self.elections_won.set(self.elections_won.get() + count as u64);
     }
 
-    pub fn elections_won(&self) -> u64 {
+    pub(crate) fn elections_won(&self) -> u64 {
         self.elections_won.get()
     }
 
     /// A damaged replica has given way to a new one.
-    pub fn count_refill(&self) {
+    pub(crate) fn count_refill(&self) {
         self.refills.set(self.refills.get() + 1);
     }
 
-    pub fn refills(&self) -> u64 {
+    pub(crate) fn refills(&self) -> u64 {
         self.refills.get()
     }
 
     /// The scan for damage has found so many bytes to be whole.
-    pub fn count_scanned(&self, bytes: u64) {
+    pub(crate) fn count_scanned(&self, bytes: u64) {
         self.scanned_bytes.set(self.scanned_bytes.get() + bytes);
     }
 
@@ -108,23 +108,23 @@ impl Stats {
 
     /// The cleaner has looked at all partitions: the number in which it has failed, and the number
     /// that wait for another replica.
-    pub fn note_blocked_compactions(&self, failed: usize, waiting: usize) {
+    pub(crate) fn note_blocked_compactions(&self, failed: usize, waiting: usize) {
         self.blocked_compactions.set((failed, waiting));
     }
 
     /// What [`Stats::note_blocked_compactions`] was told last.
-    pub fn blocked_compactions(&self) -> (usize, usize) {
+    pub(crate) fn blocked_compactions(&self) -> (usize, usize) {
         self.blocked_compactions.get()
     }
 
     /// Batches were sent to a consumer.
-    pub fn fetched(&self, bytes: u64) {
+    pub(crate) fn fetched(&self, bytes: u64) {
         self.bytes_out.set(self.bytes_out.get() + bytes);
     }
 
     /// Counts an error that is returned to a client for one partition or other item. Success is not
     /// counted.
-    pub fn told(&self, api: ApiKey, code: i16) {
+    fn told(&self, api: ApiKey, code: i16) {
         if code != ErrorCode::None.code() {
             *self.errors.borrow_mut().entry((api as i16, code)).or_default() += 1;
         }
@@ -139,7 +139,7 @@ impl Stats {
     }
 
     /// A new connection was refused.
-    pub fn refused_connection(&self, refusal: &ConnectionRefusal) {
+    pub(crate) fn refused_connection(&self, refusal: &ConnectionRefusal) {
         let count = match refusal {
             ConnectionRefusal::Total { .. } => &self.over_total_max,
             ConnectionRefusal::Address { .. } => &self.over_address_max,
@@ -148,7 +148,7 @@ impl Stats {
     }
 
     /// Refused connections, by the limit's name in the metric.
-    pub fn connections_over_limit(&self) -> [(&'static str, u64); 2] {
+    pub(crate) fn connections_over_limit(&self) -> [(&'static str, u64); 2] {
         [
             ("max_connections", self.over_total_max.get()),
             ("max_connections_per_ip", self.over_address_max.get()),
@@ -167,12 +167,12 @@ impl Stats {
         self.bytes_out.get()
     }
 
-    pub fn batch_bytes(&self) -> Histogram<u64> {
+    pub(crate) fn batch_bytes(&self) -> Histogram<u64> {
         self.batch_bytes.borrow().clone()
     }
 
     /// (API key, code, how often), in that order.
-    pub fn errors(&self) -> Vec<(i16, i16, u64)> {
+    pub(crate) fn errors(&self) -> Vec<(i16, i16, u64)> {
         let errors = self.errors.borrow();
         errors.iter().map(|((api, code), count)| (*api, *code, *count)).collect()
     }

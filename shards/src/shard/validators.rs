@@ -76,7 +76,7 @@ pub(crate) struct ValidatedTopic {
 
 impl ValidatedTopic {
     /// None in a build without the registry.
-    pub fn validator(&self, broker: &Broker) -> Option<&dyn Validator> {
+    pub(crate) fn validator(&self, broker: &Broker) -> Option<&dyn Validator> {
         let new = || {
             let features = broker.features().all();
             features.iter().find_map(|it| it.validator(&self.name, self.rules))
@@ -99,19 +99,18 @@ impl Default for Validators {
 
 impl Broker {
     /// The name of any topic that validates its records.
-    #[doc(hidden)]
     pub fn validated_topic(&self) -> Option<Arc<str>> {
         self.validators().topics.borrow().values().next().map(|it| it.name.clone())
     }
 }
 
 impl Validators {
-    pub fn of(&self, topic: TopicId) -> Option<Rc<ValidatedTopic>> {
+    pub(crate) fn of(&self, topic: TopicId) -> Option<Rc<ValidatedTopic>> {
         self.topics.borrow().get(&topic).cloned()
     }
 
     /// The topic is new, or its configurations have changed.
-    pub fn configure(&self, topic: &Topic) {
+    pub(crate) fn configure(&self, topic: &Topic) {
         let Some(rules) = SchemaRules::of(&topic.configs) else { return self.remove(topic.id) };
         if self.of(topic.id).is_none_or(|known| known.rules != rules) {
             let (id, name) = (topic.id, topic.name.clone());
@@ -126,7 +125,7 @@ impl Validators {
         }
     }
 
-    pub fn remove(&self, topic: TopicId) {
+    pub(crate) fn remove(&self, topic: TopicId) {
         self.topics.borrow_mut().remove(&topic);
     }
 }

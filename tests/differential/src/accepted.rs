@@ -15,7 +15,7 @@ struct Row {
 
 /// A place where the two brokers differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Difference {
+pub(crate) struct Difference {
     pub step: String,
     pub field: String,
     pub kafka: String,
@@ -23,13 +23,13 @@ pub struct Difference {
 }
 
 #[derive(Debug, Default)]
-pub struct Accepted {
+pub(crate) struct Accepted {
     rows: Vec<Row>,
 }
 
 impl Accepted {
     /// Reads the table: the lines of five cells, but for its head.
-    pub fn read(text: &str) -> Result<Accepted, String> {
+    pub(crate) fn read(text: &str) -> Result<Accepted, String> {
         let mut rows = Vec::new();
         for line in text.lines().filter(|line| line.starts_with("| `")) {
             let cells: Vec<_> = line.trim_matches('|').split(" | ").map(str::trim).collect();
@@ -52,7 +52,7 @@ impl Accepted {
     }
 
     /// Whether a row allows this.
-    pub fn excuses(&mut self, difference: &Difference) -> bool {
+    pub(crate) fn excuses(&mut self, difference: &Difference) -> bool {
         let mut found = false;
         for row in &mut self.rows {
             if matches(&row.step, &difference.step)
@@ -68,7 +68,7 @@ impl Accepted {
     }
 
     /// Rows that nothing needed.
-    pub fn unused(&self) -> impl Iterator<Item = String> + '_ {
+    pub(crate) fn unused(&self) -> impl Iterator<Item = String> + '_ {
         let unused = self.rows.iter().filter(|row| !row.used);
         unused.map(|row| format!("{} | {} | {} | {}", row.step, row.field, row.kafka, row.here))
     }

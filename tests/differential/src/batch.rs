@@ -14,7 +14,7 @@ const CRC_COVERS_FROM: usize = 21;
 
 /// A record batch in the making. What is `None` is computed.
 #[derive(Debug, Clone)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub base_offset: i64,
     pub length: Option<i32>,
     pub leader_epoch: i32,
@@ -33,7 +33,7 @@ pub struct Batch {
 
 /// One record of a batch. What is `None` is computed.
 #[derive(Debug, Clone, Default)]
-pub struct Record {
+pub(crate) struct Record {
     pub offset_delta: Option<i64>,
     pub timestamp_delta: i64,
     pub key: Option<Vec<u8>>,
@@ -44,14 +44,14 @@ pub struct Record {
     pub header_count: Option<i64>,
 }
 
-pub const GZIP: i16 = 1;
-pub const SNAPPY: i16 = 2;
-pub const LZ4: i16 = 3;
-pub const ZSTD: i16 = 4;
+pub(crate) const GZIP: i16 = 1;
+pub(crate) const SNAPPY: i16 = 2;
+pub(crate) const LZ4: i16 = 3;
+pub(crate) const ZSTD: i16 = 4;
 
 impl Batch {
     /// One record without key for each value, at `time`.
-    pub fn of(values: &[&str], time: i64) -> Batch {
+    pub(crate) fn of(values: &[&str], time: i64) -> Batch {
         let record =
             |value: &&str| Record { value: Some(value.as_bytes().to_vec()), ..Record::default() };
         Batch {
@@ -72,7 +72,7 @@ impl Batch {
     }
 
     /// The same with a key in every record.
-    pub fn keyed(pairs: &[(&str, &str)], time: i64) -> Batch {
+    pub(crate) fn keyed(pairs: &[(&str, &str)], time: i64) -> Batch {
         let mut batch = Batch::of(&[], time);
         batch.records = pairs
             .iter()
@@ -85,20 +85,20 @@ impl Batch {
         batch
     }
 
-    pub fn with(mut self, change: impl FnOnce(&mut Batch)) -> Batch {
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut Batch)) -> Batch {
         change(&mut self);
         self
     }
 
-    pub fn compressed(self, codec: i16) -> Batch {
+    pub(crate) fn compressed(self, codec: i16) -> Batch {
         self.with(|batch| batch.attributes = (batch.attributes & !7) | codec)
     }
 
-    pub fn idempotent(self, id: i64, epoch: i16, sequence: i32) -> Batch {
+    pub(crate) fn idempotent(self, id: i64, epoch: i16, sequence: i32) -> Batch {
         self.with(|batch| batch.producer = (id, epoch, sequence))
     }
 
-    pub fn bytes(&self) -> Bytes {
+    pub(crate) fn bytes(&self) -> Bytes {
         let mut records = BytesMut::new();
         for (i, record) in self.records.iter().enumerate() {
             record.write(i as i64, &mut records);
@@ -215,7 +215,7 @@ fn decompress(codec: i16, payload: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The records of a Fetch answer, batch by batch. A cut last batch is legal, and left out.
-pub fn taken_apart(mut bytes: &[u8]) -> Node {
+pub(crate) fn taken_apart(mut bytes: &[u8]) -> Node {
     let mut batches = Vec::new();
     while bytes.len() >= HEADER_BYTES {
         let length = i32::from_be_bytes(bytes[8..12].try_into().expect("4 bytes")) as usize + 12;

@@ -20,7 +20,7 @@ macro_rules! message {
 }
 
 /// What may stand for a field of type `T`.
-pub trait Value<T> {
+pub(crate) trait Value<T> {
     fn value(self) -> T;
 }
 
@@ -30,7 +30,7 @@ impl<T> Value<T> for T {
     }
 }
 
-pub fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

@@ -23,24 +23,24 @@ const IDS: &[(&str, &str, &[&str])] = &[
 ];
 
 #[derive(Clone)]
-pub struct Names {
+pub(crate) struct Names {
     port: u16,
     /// (kind, value), in the order of first sight.
     seen: Vec<(String, String)>,
 }
 
-pub fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
     since.as_millis() as i64
 }
 
 impl Names {
-    pub fn new(port: u16) -> Names {
+    pub(crate) fn new(port: u16) -> Names {
         Names { port, seen: Vec::new() }
     }
 
     /// The tree with its ids, times and ports named. With `free_order`, lists are sorted first.
-    pub fn normal(&mut self, mut node: Node, free_order: bool) -> Node {
+    pub(crate) fn normal(&mut self, mut node: Node, free_order: bool) -> Node {
         if free_order {
             sort(&mut node, &self.seen);
         }

@@ -27,8 +27,8 @@ use crate::tree::Node;
 use crate::wire::{Connection, Outcome, LIMIT};
 
 /// The reference, then the broker under test.
-pub const KAFKA: usize = 0;
-pub const HERE: usize = 1;
+pub(crate) const KAFKA: usize = 0;
+pub(crate) const HERE: usize = 1;
 
 /// How long an answer may take to become equal where one of the brokers shows changes late.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
@@ -63,23 +63,23 @@ const FREE_ORDER: &[ApiKey] = &[
 ];
 
 /// A request whose answer can be shown field by field.
-pub trait Ask: Request<Response: Debug> {}
+pub(crate) trait Ask: Request<Response: Debug> {}
 
 impl<R: Request<Response: Debug>> Ask for R {}
 
-pub type Both<T> = [T; 2];
+pub(crate) type Both<T> = [T; 2];
 
 /// One connection to each broker.
-pub struct Lane(Both<Option<Connection>>);
+pub(crate) struct Lane(Both<Option<Connection>>);
 
 /// A request under way on a lane.
-pub struct Pending {
+pub(crate) struct Pending {
     step: String,
     version: i16,
     ids: Both<i32>,
 }
 
-pub struct Pair {
+pub(crate) struct Pair {
     ports: Both<u16>,
     names: Both<Names>,
     main: Lane,
@@ -93,7 +93,7 @@ pub struct Pair {
 type Seen<T> = (Node, Option<T>);
 
 impl Pair {
-    pub fn new(ports: Both<u16>) -> Pair {
+    pub(crate) fn new(ports: Both<u16>) -> Pair {
         let mut pair = Pair {
             ports,
             names: ports.map(Names::new),
@@ -122,21 +122,21 @@ impl Pair {
     }
 
     /// What follows belongs to this part of the comparison.
-    pub fn section(&mut self, name: &str) {
+    pub(crate) fn section(&mut self, name: &str) {
         self.section = name.to_owned();
     }
 
-    pub fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         self.steps
     }
 
     /// What differed since the last call.
-    pub fn take_differences(&mut self) -> Vec<Difference> {
+    pub(crate) fn take_differences(&mut self) -> Vec<Difference> {
         std::mem::take(&mut self.differences)
     }
 
     /// The versions that both serve and the codec crate knows.
-    pub fn versions<R: Ask>(&self) -> VersionRange {
+    pub(crate) fn versions<R: Ask>(&self) -> VersionRange {
         let key = ApiKey::try_from(R::KEY).expect("a known key");
         match self.ranges.get(&R::KEY) {
             // Advertised for librdkafka's codec check by both, served by neither.
@@ -147,7 +147,7 @@ impl Pair {
     }
 
     /// Asks both, and compares.
-    pub fn ask<R: Ask>(
+    pub(crate) fn ask<R: Ask>(
         &mut self,
         what: &str,
         version: i16,
@@ -160,7 +160,7 @@ impl Pair {
     }
 
     /// As [`Pair::ask`], in every version that both serve.
-    pub fn ask_every<R: Ask>(&mut self, what: &str, request: impl Fn(usize, i16) -> R) {
+    pub(crate) fn ask_every<R: Ask>(&mut self, what: &str, request: impl Fn(usize, i16) -> R) {
         let VersionRange { min, max } = self.versions::<R>();
         for version in min..=max {
             self.ask(what, version, |side| request(side, version));
@@ -169,7 +169,7 @@ impl Pair {
 
     /// As [`Pair::ask`], for a change that one broker shows later than it acknowledged it: asks
     /// again until both answer the same.
-    pub fn settle<R: Ask>(
+    pub(crate) fn settle<R: Ask>(
         &mut self,
         what: &str,
         version: i16,
@@ -190,11 +190,11 @@ impl Pair {
         }
     }
 
-    pub fn lane(&self) -> Lane {
+    pub(crate) fn lane(&self) -> Lane {
         Lane(self.ports.map(open))
     }
 
-    pub fn ask_on<R: Ask>(
+    pub(crate) fn ask_on<R: Ask>(
         &mut self,
         lane: &mut Lane,
         what: &str,
@@ -206,7 +206,7 @@ impl Pair {
     }
 
     /// Sends without waiting: for requests that another one must answer.
-    pub fn send_on<R: Ask>(
+    pub(crate) fn send_on<R: Ask>(
         &mut self,
         lane: &mut Lane,
         what: &str,
@@ -230,7 +230,7 @@ impl Pair {
     }
 
     /// The answers to what was sent, compared.
-    pub fn receive_on<R: Ask>(
+    pub(crate) fn receive_on<R: Ask>(
         &mut self,
         lane: &mut Lane,
         pending: Pending,
@@ -238,7 +238,7 @@ impl Pair {
         self.receive_within::<R>(lane, pending, LIMIT)
     }
 
-    pub fn receive_within<R: Ask>(
+    pub(crate) fn receive_within<R: Ask>(
         &mut self,
         lane: &mut Lane,
         pending: Pending,
@@ -269,7 +269,7 @@ impl Pair {
 
     /// Bytes as they are on a connection of their own; compares what becomes of it. An answer is
     /// compared as raw bytes.
-    pub fn raw(&mut self, what: &str, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, what: &str, bytes: &[u8]) {
         let step = format!("{}: {what}", self.section);
         let seen = self.ports.map(|port| {
             let mut connection = Connection::open(port).expect("the broker takes connections");
@@ -280,7 +280,7 @@ impl Pair {
     }
 
     /// A value that was found otherwise than as a field of an answer.
-    pub fn compare_values(&mut self, what: &str, field: &str, kafka: String, here: String) {
+    pub(crate) fn compare_values(&mut self, what: &str, field: &str, kafka: String, here: String) {
         let step = format!("{}: {what}", self.section);
         self.steps += 1;
         if kafka != here {
@@ -289,21 +289,26 @@ impl Pair {
     }
 
     /// Answers that the caller has fetched itself.
-    pub fn compare_trees(&mut self, what: &str, seen: Both<Node>, free_order: bool) {
+    pub(crate) fn compare_trees(&mut self, what: &str, seen: Both<Node>, free_order: bool) {
         self.compare(&format!("{}: {what}", self.section), seen, free_order);
     }
 
     /// Numbers ids anew, so that one difference does not shift the ids of all later cases.
-    pub fn forget_ids(&mut self) {
+    pub(crate) fn forget_ids(&mut self) {
         self.names = self.ports.map(Names::new);
     }
 
-    pub fn ports(&self) -> Both<u16> {
+    pub(crate) fn ports(&self) -> Both<u16> {
         self.ports
     }
 
     /// Asks each broker until its answer is good; nothing is compared.
-    pub fn wait<R: Ask>(&self, version: i16, request: &R, is_good: impl Fn(R::Response) -> bool) {
+    pub(crate) fn wait<R: Ask>(
+        &self,
+        version: i16,
+        request: &R,
+        is_good: impl Fn(R::Response) -> bool,
+    ) {
         for (side, port) in ["Kafka", "this broker"].into_iter().zip(self.ports) {
             let deadline = Instant::now() + 3 * LIMIT;
             while !is_good(alone(port, version, request)) {
@@ -342,12 +347,12 @@ impl Pair {
     }
 
     /// The id of a topic on each side; nothing is compared.
-    pub fn topic_ids(&mut self, topic: &str) -> Both<Uuid> {
+    pub(crate) fn topic_ids(&mut self, topic: &str) -> Both<Uuid> {
         self.partition_facts(topic).map(|(id, _)| id)
     }
 
     /// The current leader epoch of a topic's first partition on each side; nothing is compared.
-    pub fn leader_epochs(&mut self, topic: &str) -> Both<i32> {
+    pub(crate) fn leader_epochs(&mut self, topic: &str) -> Both<i32> {
         self.partition_facts(topic).map(|(_, epoch)| epoch)
     }
 
@@ -382,7 +387,7 @@ impl Pair {
     }
 
     /// What each broker says that it serves; nothing is compared.
-    pub fn advertised(&self) -> Both<ApiVersionsResponse> {
+    pub(crate) fn advertised(&self) -> Both<ApiVersionsResponse> {
         let request = message!(ApiVersionsRequest {
             client_software_name: "differential",
             client_software_version: "1",
@@ -392,7 +397,7 @@ impl Pair {
 }
 
 /// Asks one broker on a connection of its own.
-pub fn alone<R: Ask>(port: u16, version: i16, request: &R) -> R::Response {
+pub(crate) fn alone<R: Ask>(port: u16, version: i16, request: &R) -> R::Response {
     let key = ApiKey::try_from(R::KEY).expect("a known key");
     let mut connection = Connection::open(port).expect("the broker takes connections");
     let mut body = BytesMut::new();
@@ -408,7 +413,7 @@ fn open(port: u16) -> Option<Connection> {
     Some(Connection::open(port).expect("the broker takes connections"))
 }
 
-pub fn outcome(outcome: &Outcome) -> Node {
+pub(crate) fn outcome(outcome: &Outcome) -> Node {
     let value = match outcome {
         Outcome::Answer(bytes) => Node::Bytes(bytes.to_vec()),
         Outcome::Closed => Node::Token("closed".into()),

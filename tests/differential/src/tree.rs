@@ -8,7 +8,7 @@ use crate::batch;
 
 /// One value of an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Node {
+pub(crate) enum Node {
     /// A number, a boolean, an id; `null` for what is absent.
     Token(String),
     Text(String),
@@ -19,7 +19,7 @@ pub enum Node {
 
 impl Node {
     /// Reads the `Debug` text of a message.
-    pub fn read(text: &str) -> Node {
+    pub(crate) fn read(text: &str) -> Node {
         let mut reader = Reader { text: text.as_bytes(), at: 0 };
         let node = reader.value();
         assert_eq!(reader.at, text.len(), "all of the text is read: {text}");
@@ -27,7 +27,7 @@ impl Node {
     }
 
     /// Every leaf with its path, as `topics[0].name`.
-    pub fn leaves(&self) -> Vec<(String, String)> {
+    pub(crate) fn leaves(&self) -> Vec<(String, String)> {
         let mut found = Vec::new();
         self.collect("", &mut found);
         found

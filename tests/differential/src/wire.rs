@@ -12,11 +12,11 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 /// The longest wait for an answer that must come.
-pub const LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
 /// What a broker did with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The body of an answer, after a header with the right correlation id.
     Answer(Bytes),
     /// The connection ended without an answer.
@@ -25,13 +25,13 @@ pub enum Outcome {
     Silent,
 }
 
-pub struct Connection {
+pub(crate) struct Connection {
     stream: TcpStream,
     next_id: i32,
 }
 
 impl Connection {
-    pub fn open(port: u16) -> io::Result<Connection> {
+    pub(crate) fn open(port: u16) -> io::Result<Connection> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_read_timeout(Some(LIMIT))?;
         stream.set_write_timeout(Some(LIMIT))?;
@@ -40,12 +40,12 @@ impl Connection {
     }
 
     /// Bytes as they are; that the peer has closed shows at the next read.
-    pub fn send_raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn send_raw(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }
 
     /// A frame of header and `body`; gives the correlation id.
-    pub fn send(&mut self, key: ApiKey, version: i16, body: &[u8]) -> i32 {
+    pub(crate) fn send(&mut self, key: ApiKey, version: i16, body: &[u8]) -> i32 {
         let id = self.next_id;
         self.next_id += 1;
         let mut request = BytesMut::new();
@@ -63,7 +63,13 @@ impl Connection {
     }
 
     /// The answer to the request `id`.
-    pub fn receive(&mut self, key: ApiKey, version: i16, id: i32, limit: Duration) -> Outcome {
+    pub(crate) fn receive(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        id: i32,
+        limit: Duration,
+    ) -> Outcome {
         let mut frame = match self.frame(limit) {
             Outcome::Answer(frame) => frame,
             other => return other,
@@ -74,7 +80,7 @@ impl Connection {
     }
 
     /// The next frame, whatever it is.
-    pub fn frame(&mut self, limit: Duration) -> Outcome {
+    pub(crate) fn frame(&mut self, limit: Duration) -> Outcome {
         self.stream.set_read_timeout(Some(limit)).expect("a timeout");
         let mut length = [0; 4];
         if let Err(error) = self.stream.read_exact(&mut length) {

@@ -1,5 +1,7 @@
 //! What the log does, in the simulator, by subject.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 #[path = "../common/mod.rs"]
 mod common;
 mod damage;

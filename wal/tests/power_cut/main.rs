@@ -10,6 +10,8 @@
 //! pointer must lead to its payload. Deliberate faults show that the test finds errors. More seeds:
 //! CHRONIK_WAL_SEEDS; one seed: CHRONIK_SEED.
 
+#![allow(unreachable_pub, reason = "a test program exports nothing")]
+
 mod model;
 mod node;
 mod staging;

@@ -16,7 +16,7 @@ use crate::failure::{Exit, Failure};
 const CLIENT_METRICS: i8 = 16;
 const KEYS: [&str; 3] = ["metrics", "interval.ms", "match"];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let name =
         Arg::new("name").value_name("NAME").required(true).help("The name of the subscription");
     let repeated = |name| Arg::new(name).long(name).action(ArgAction::Append);
@@ -48,7 +48,7 @@ pub fn command() -> Command {
     ])
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (verb, matches) = matches.subcommand().expect("a subcommand is required");
     let (verb, matches) = (verb.to_owned(), matches.clone());
     in_session(move |session| async move {

@@ -20,7 +20,7 @@ use super::output::{format_flag, is_json, note, print, print_json};
 use super::{confirm, Entry};
 use crate::failure::{Exit, Failure};
 
-pub const COMMANDS: &[Entry] = &[
+pub(crate) const COMMANDS: &[Entry] = &[
     (user::command, user::run),
     (acl::command, acl::run),
     (security::command, security::run),

@@ -13,7 +13,7 @@ use crate::cli::confirm;
 use crate::cli::output::{list, note, plain, Table};
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let profile = Command::new("profile")
         .about("Show whether the cluster is strict, or change that")
         .arg(switch("relax", "Let nodes without the strict profile start and join"))
@@ -52,7 +52,7 @@ pub fn command() -> Command {
     ])
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand().expect("a subcommand is required") {
         ("profile", matches) => profile(matches),
         ("groups", matches) => groups(matches),

@@ -22,7 +22,7 @@ use super::output::{format_flag, or_dash, plain, Table};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let status = Command::new("status")
         .about("Show the backup's owner and age, and the deleted topics that can be restored")
         .long_about(
@@ -46,7 +46,7 @@ pub fn command() -> Command {
         .subcommand(verify::command())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("status", matches)) => status(matches),
         Some(("points", matches)) => points(matches),

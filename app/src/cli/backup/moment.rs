@@ -21,12 +21,12 @@ enum Refusal {
 }
 
 /// For a command that only reads. A time without a zone is in UTC.
-pub fn flag(help: &str) -> Arg {
+pub(crate) fn flag(help: &str) -> Arg {
     described(help, "in UTC unless it has a time zone").value_parser(past)
 }
 
 /// For a restore.
-pub fn flag_with_zone(help: &str) -> Arg {
+pub(crate) fn flag_with_zone(help: &str) -> Arg {
     described(help, "with its time zone").value_parser(past_with_zone)
 }
 

@@ -10,7 +10,7 @@ use crate::cli::output::{note, plain};
 use crate::cli::report::Format;
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let switch = |id: &'static str, help: &'static str| {
         Arg::new(id).long(id).action(ArgAction::SetTrue).help(help)
     };
@@ -33,7 +33,7 @@ pub fn command() -> Command {
         ))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let [takes_over, accepts_loss] = ["take-over", "accept-loss"].map(|id| matches.get_flag(id));
     let (bootstrap, path) =
         (bootstrap(), format!("/backup/reclaim?take_over={takes_over}&accept_loss={accepts_loss}"));

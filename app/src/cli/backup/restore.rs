@@ -44,7 +44,7 @@ const SWITCHES: [(&str, &str); 7] = [
     ("dry-run", "Show what would be restored without restoring it"),
 ];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let name = |id: &'static str, help: &'static str| {
         Arg::new(id).long(id).value_name("NAME").value_parser(topic_name).help(help)
     };
@@ -78,7 +78,7 @@ fn topic_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let switches = SWITCHES
         .iter()
         .filter(|(id, _)| matches.get_flag(id))

@@ -16,7 +16,7 @@ use crate::cli::report::Format;
 use crate::cli::{options, progress};
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let deep = Arg::new("deep").long("deep").action(ArgAction::SetTrue);
     let command = Command::new("verify")
         .about("Verify that the backup can be restored, using only the object store")
@@ -35,7 +35,7 @@ pub fn command() -> Command {
     })
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let bucket =
         options::check(&options::sources(matches))?.config.open_bucket()?.ok_or_else(|| {
             Failure::new(Exit::Usage, "no object store is set")

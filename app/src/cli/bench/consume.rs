@@ -20,7 +20,7 @@ use crate::failure::{Exit, Failure};
 /// only when the other replicas have caught up.
 const FIRST_RECORD_LIMIT: Duration = Duration::from_secs(30);
 
-pub async fn measure(
+pub(crate) async fn measure(
     shard: &Shard,
     lanes: &mut [Lane],
     plan: &Plan,

@@ -45,7 +45,7 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(REQUEST_TIMEOUT_MS as u64 +
 
 /// Opens about `connections` lanes. Each leader gets its share by partitions, and each partition is in
 /// at least one lane.
-pub async fn open(
+pub(crate) async fn open(
     session: &mut Session,
     topic: &str,
     layout: &Layout,
@@ -57,14 +57,14 @@ pub async fn open(
 
 /// A lane that is not connected yet. Another thread can connect it.
 #[derive(Clone)]
-pub struct Route {
+pub(crate) struct Route {
     host: String,
     peer: SocketAddr,
     topic: TopicName,
     partitions: Vec<i32>,
 }
 
-pub async fn routes(
+pub(crate) async fn routes(
     session: &mut Session,
     topic: &str,
     layout: &Layout,
@@ -87,7 +87,7 @@ pub async fn routes(
     Ok(routes)
 }
 
-pub async fn connect(
+pub(crate) async fn connect(
     shard: &Shard,
     credentials: &Credentials,
     routes: Vec<Route>,
@@ -119,13 +119,13 @@ fn share(partitions: &[i32], nth: usize, count: usize) -> Vec<i32> {
 }
 
 /// Runs the futures of all lanes until the first one fails.
-pub async fn together(
+pub(crate) async fn together(
     futures: impl Iterator<Item = impl Future<Output = Result<(), Failure>>>,
 ) -> Result<(), Failure> {
     futures.collect::<FuturesUnordered<_>>().try_collect().await
 }
 
-pub struct Lane {
+pub(crate) struct Lane {
     shard: Shard,
     client: Client,
     address: String,
@@ -140,13 +140,13 @@ pub struct Lane {
 
 impl Lane {
     /// Whether the broker seems to run on this machine.
-    pub fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         let (ours, theirs) = (self.client.stream().local_addr(), self.client.stream().peer_addr());
         theirs.ip().is_loopback() || theirs.ip() == ours.ip()
     }
 
     /// Encodes the request that writes one batch.
-    pub fn produce_request(
+    pub(crate) fn produce_request(
         &self,
         partition: i32,
         batch: Bytes,
@@ -164,7 +164,7 @@ impl Lane {
     }
 
     /// Encodes a request with these bytes, which the broker only has to receive.
-    pub fn padded_request(&self, padding: Bytes) -> Result<Bytes, Failure> {
+    pub(crate) fn padded_request(&self, padding: Bytes) -> Result<Bytes, Failure> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("chronik-bench"))
             .with_client_software_version(text(env!("CARGO_PKG_VERSION")))
@@ -172,19 +172,19 @@ impl Lane {
         self.encode(&request, PADDED_VERSION)
     }
 
-    pub async fn skip_response(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn skip_response(&mut self) -> Result<(), Failure> {
         limited(&self.shard, &self.address, ANSWER_LIMIT, self.client.receive_frame())
             .await
             .map(drop)
     }
 
-    pub async fn send(&mut self, request: Bytes) -> Result<(), Failure> {
+    pub(crate) async fn send(&mut self, request: Bytes) -> Result<(), Failure> {
         limited(&self.shard, &self.address, ANSWER_LIMIT, self.client.send_bytes(request)).await
     }
 
     /// Waits for the answer to the oldest request, which wrote to `partition`. Returns the offset of
     /// its batch.
-    pub async fn acknowledged(&mut self, partition: i32) -> Result<i64, Failure> {
+    pub(crate) async fn acknowledged(&mut self, partition: i32) -> Result<i64, Failure> {
         let answer = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
         self.is_throttled |= answer.throttle_time_ms > 0;
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
@@ -195,7 +195,7 @@ impl Lane {
     }
 
     /// Reads partitions, each from an offset.
-    pub async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         places: impl Iterator<Item = (i32, i64)>,
     ) -> Result<Vec<PartitionData>, Failure> {
@@ -279,20 +279,20 @@ async fn limited<T>(
 }
 
 /// The values of a full batch. They are random, so that no compression shortens them.
-pub struct Values {
+pub(crate) struct Values {
     bytes: Vec<u8>,
     record_bytes: usize,
 }
 
 impl Values {
-    pub fn new(plan: &Plan) -> Values {
+    pub(crate) fn new(plan: &Plan) -> Values {
         let mut bytes = vec![0; (plan.batch_records() * plan.record_bytes) as usize];
         fastrand::Rng::new().fill(&mut bytes);
         Values { bytes, record_bytes: plan.record_bytes as usize }
     }
 
     /// A batch of at most [`Plan::batch_records`] records.
-    pub fn batch(&self, records: u64, timestamp_ms: i64) -> Result<Bytes, Failure> {
+    pub(crate) fn batch(&self, records: u64, timestamp_ms: i64) -> Result<Bytes, Failure> {
         let mut builder = BatchBuilder::new();
         for value in self.bytes[..records as usize * self.record_bytes].chunks(self.record_bytes) {
             builder.push(timestamp_ms, None, Some(value), &[]);

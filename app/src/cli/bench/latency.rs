@@ -23,7 +23,7 @@ const SAMPLES_MAX: u64 = 32;
 const SECOND_NS: u128 = 1_000_000_000;
 
 /// The figures of the phase.
-pub struct Latency {
+pub(crate) struct Latency {
     /// Of the acknowledged records after the warm-up, in microseconds. It is not empty.
     pub histogram: Histogram<u64>,
     /// The first records do not count: they pay for new files and cold code.
@@ -39,7 +39,11 @@ pub struct Latency {
     pub client_limit: Option<Limit>,
 }
 
-pub async fn measure(shard: &Shard, lanes: &mut [Lane], plan: &Plan) -> Result<Latency, Failure> {
+pub(crate) async fn measure(
+    shard: &Shard,
+    lanes: &mut [Lane],
+    plan: &Plan,
+) -> Result<Latency, Failure> {
     let (values, (records, _)) = (Values::new(plan), plan.paced_records());
     let clock = Clock::start(shard);
     let schedule = Schedule { start: shard.now(), rate: plan.rate, records };

@@ -37,7 +37,7 @@ use super::output::{is_json, note, print, print_json};
 use super::{progress, Entry};
 use crate::failure::{Exit, Failure};
 
-pub const COMMANDS: &[Entry] = &[(plan::command, run)];
+pub(crate) const COMMANDS: &[Entry] = &[(plan::command, run)];
 
 /// `timeout` and a closing terminal send two signals at once, which count as one.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);

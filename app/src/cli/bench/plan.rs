@@ -33,7 +33,7 @@ const ABOUT: &str = "Benchmark a running Chronik or Apache Kafka cluster: produc
                      acknowledged records are counted. An incomplete run prints the results of \
                      its completed phases and exits with code 1.";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("bench"))
         .about("Benchmark the throughput and latency of a running broker")
         .long_about(ABOUT)
@@ -132,7 +132,7 @@ fn acks(text: &str) -> Result<i16, Unfit> {
 
 /// What a run does.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub duration: Duration,
     /// The limit for all batches together, with their headers.
     pub max_bytes: u64,
@@ -149,7 +149,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn read(matches: &ArgMatches) -> Result<Plan, Failure> {
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Plan, Failure> {
         // `bench report` has no rate.
         let given = |name| matches.try_get_one::<u64>(name).ok().flatten().copied();
         let number = |name| given(name).expect("the flag has a default");
@@ -190,7 +190,7 @@ impl Plan {
 
     /// Lowers the limit to a quarter of the space above the reserve, which is enough even if three
     /// replicas share a disk. Returns whether it has changed.
-    pub fn fit_into(&mut self, free_bytes: Option<u64>) -> Result<bool, Failure> {
+    pub(crate) fn fit_into(&mut self, free_bytes: Option<u64>) -> Result<bool, Failure> {
         let Some(free_bytes) = free_bytes.filter(|free| free / 4 < self.max_bytes) else {
             return Ok(false);
         };
@@ -201,28 +201,28 @@ impl Plan {
         Ok(true)
     }
 
-    pub fn latency_time(&self) -> Duration {
+    pub(crate) fn latency_time(&self) -> Duration {
         self.duration / 2
     }
 
-    pub fn produce_time(&self) -> Duration {
+    pub(crate) fn produce_time(&self) -> Duration {
         self.duration / 3
     }
 
-    pub fn consume_time(&self) -> Duration {
+    pub(crate) fn consume_time(&self) -> Duration {
         self.duration / 6
     }
 
     /// The records of the latency phase, and whether the limit has lowered their number. They take at
     /// most half of it, even if each gets a batch of its own.
-    pub fn paced_records(&self) -> (u64, bool) {
+    pub(crate) fn paced_records(&self) -> (u64, bool) {
         let wanted = (self.rate * self.latency_time().as_millis() as u64).div_ceil(1_000);
         let allowed = self.max_bytes / 2 / self.batch_bytes_of(1);
         (wanted.min(allowed), allowed < wanted)
     }
 
     /// The records of a full batch.
-    pub fn batch_records(&self) -> u64 {
+    pub(crate) fn batch_records(&self) -> u64 {
         let room = self.batch_bytes.saturating_sub(HEADER_BYTES as u64);
         (room / (self.record_bytes + RECORD_OVERHEAD_BYTES)).max(1)
     }

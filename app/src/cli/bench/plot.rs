@@ -14,13 +14,13 @@ const COARSE: &[u64] = &[10, 20, 50];
 
 /// The records that took longer than the bound of the row before, and at most `up_to_us`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Row {
+pub(crate) struct Row {
     pub up_to_us: u64,
     pub records: u64,
 }
 
 /// The rows from the fastest record to the slowest.
-pub fn rows(histogram: &Histogram<u64>) -> Vec<Row> {
+pub(crate) fn rows(histogram: &Histogram<u64>) -> Vec<Row> {
     let fine = rows_at(histogram, FINE);
     if fine.len() <= ROWS_MAX {
         return fine;
@@ -45,7 +45,7 @@ fn rows_at(histogram: &Histogram<u64>, steps: &[u64]) -> Vec<Row> {
 }
 
 /// A row with any record has a mark, and only the last row reaches 100%.
-pub fn draw(rows: &[Row]) -> String {
+pub(crate) fn draw(rows: &[Row]) -> String {
     let all = rows.iter().map(|row| row.records).sum::<u64>().max(1);
     let most = rows.iter().map(|row| row.records).max().unwrap_or_default().max(1);
     let line = |bound: &str, bar: &str, records: &str, share: &str| {
@@ -66,7 +66,7 @@ pub fn draw(rows: &[Row]) -> String {
 }
 
 /// `1,234,567`.
-pub fn grouped(number: u64) -> String {
+pub(crate) fn grouped(number: u64) -> String {
     match number {
         ..1_000 => number.to_string(),
         _ => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
@@ -74,7 +74,7 @@ pub fn grouped(number: u64) -> String {
 }
 
 /// Three significant digits, or a whole number.
-pub fn rounded(number: f64) -> String {
+pub(crate) fn rounded(number: f64) -> String {
     match number {
         100.0.. => grouped(number.round() as u64),
         _ if number > 0.0 => format!("{number:.0$}", (2.0 - number.log10().floor()) as usize),
@@ -83,7 +83,7 @@ pub fn rounded(number: f64) -> String {
 }
 
 /// `1.50 GiB`.
-pub fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
     match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
         Some((shift, unit)) => {

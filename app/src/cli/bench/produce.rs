@@ -23,9 +23,9 @@ pub(super) const IN_FLIGHT_MAX: usize = 5;
 const SLOW: Duration = Duration::from_secs(1);
 
 /// The offsets that the phase has written in each partition.
-pub type Written = BTreeMap<i32, Range<i64>>;
+pub(crate) type Written = BTreeMap<i32, Range<i64>>;
 
-pub async fn measure(
+pub(crate) async fn measure(
     shard: &Shard,
     lanes: &mut [Lane],
     plan: &Plan,

@@ -25,7 +25,7 @@ const PERCENTILES: [(&str, f64, u64); 5] = [
 const SUSTAINED: Duration = Duration::from_secs(10);
 
 /// What was measured.
-pub struct Setup {
+pub(crate) struct Setup {
     pub plan: Plan,
     pub topic: String,
     pub leaders: usize,
@@ -36,7 +36,7 @@ pub struct Setup {
     pub is_short_of_space: bool,
 }
 
-pub struct Report {
+pub(crate) struct Report {
     setup: Setup,
     pub latency: Option<Latency>,
     pub produce: Option<Throughput>,
@@ -44,11 +44,11 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn new(setup: Setup) -> Report {
+    pub(crate) fn new(setup: Setup) -> Report {
         Report { setup, latency: None, produce: None, consume: None }
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let Setup { plan, leaders, replication_factor, connections, .. } = &self.setup;
         let mut parts = vec![format!(
             "Topic:   partitions {}, replication factor {replication_factor}, leading brokers \
@@ -88,7 +88,7 @@ impl Report {
         )
     }
 
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let Setup { plan, topic, leaders, replication_factor, connections, .. } = &self.setup;
         json!({
             "complete": self.consume.is_some(),

@@ -29,7 +29,7 @@ const UNKNOWN: &str = "the free disk space of a broker is unknown";
 const REMEDY: &str = "grant the user Describe on the cluster, add the admin port to -b, or set \
                       --max-bytes to what each disk can spare";
 
-pub struct Room {
+pub(crate) struct Room {
     brokers: Vec<i32>,
     /// Where to ask over HTTP, for a user who may not describe the cluster.
     http: Option<String>,
@@ -38,7 +38,7 @@ pub struct Room {
 }
 
 impl Room {
-    pub async fn measure(session: &Session, layout: &Layout, http: Option<String>) -> Room {
+    pub(crate) async fn measure(session: &Session, layout: &Layout, http: Option<String>) -> Room {
         let mut room = Room { brokers: layout.holders.clone(), http: None, initial_bytes: vec![] };
         room.initial_bytes = room.bytes(session).await;
         if room.initial_bytes.is_empty() && http.is_some() {
@@ -50,7 +50,7 @@ impl Room {
 
     /// Lowers the plan's limit, and returns whether a disk is the reason. If the room is unknown and
     /// the user has named no limit, the run takes `blind_bytes`, or fails without them.
-    pub fn limit(&self, plan: &mut Plan, blind_bytes: Option<u64>) -> Result<bool, Failure> {
+    pub(crate) fn limit(&self, plan: &mut Plan, blind_bytes: Option<u64>) -> Result<bool, Failure> {
         if self.initial_bytes.len() < self.brokers.len() {
             match blind_bytes {
                 _ if plan.is_max_bytes_given => {
@@ -67,7 +67,7 @@ impl Room {
     }
 
     /// Returns when the run must end.
-    pub async fn watch(&self, session: &Session) -> Failure {
+    pub(crate) async fn watch(&self, session: &Session) -> Failure {
         let Some(initial) = self.initial_bytes.iter().min() else {
             return std::future::pending().await;
         };
@@ -92,7 +92,7 @@ impl Room {
     }
 }
 
-pub fn shortage(room_bytes: u64) -> Failure {
+pub(crate) fn shortage(room_bytes: u64) -> Failure {
     let message = format!("the disk of a broker has only {} above its reserve", size(room_bytes));
     Failure::new(Exit::Failed, message).hint("make room on it first")
 }

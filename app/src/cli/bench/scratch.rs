@@ -25,20 +25,20 @@ const PAUSE: Duration = Duration::from_millis(100);
 const KEPT: Duration = Duration::from_secs(3_600);
 const BACKUP: &str = "backup.enable";
 
-pub fn unique_name() -> String {
+pub(crate) fn unique_name() -> String {
     format!("{BENCH_PREFIX}{:016x}", fastrand::u64(..))
 }
 
 /// Call [`Scratch::delete`] after [`Scratch::create`], also if that has failed.
 #[derive(Clone)]
-pub struct Scratch {
+pub(crate) struct Scratch {
     pub name: String,
     /// The broker has created the topic for this run, or has left open whether it did.
     may_exist: bool,
 }
 
 /// Where the partitions of the topic are.
-pub struct Layout {
+pub(crate) struct Layout {
     /// The partitions of each leader.
     pub leaders: BTreeMap<i32, Vec<i32>>,
     /// The advertised hosts of the brokers that have replicas.
@@ -51,12 +51,16 @@ pub struct Layout {
 }
 
 impl Scratch {
-    pub fn new(name: String) -> Scratch {
+    pub(crate) fn new(name: String) -> Scratch {
         Scratch { name, may_exist: false }
     }
 
     /// Adds to the plan what keeps the topic out of the backup, unless the user has asked for the bucket.
-    pub async fn create(&mut self, session: &Session, plan: &mut Plan) -> Result<(), Failure> {
+    pub(crate) async fn create(
+        &mut self,
+        session: &Session,
+        plan: &mut Plan,
+    ) -> Result<(), Failure> {
         self.check_deletable(session).await?;
         let is_chosen = plan.topic_options.iter().any(|(name, value)| {
             name == BACKUP || name == "remote.storage.enable" && value.eq_ignore_ascii_case("true")
@@ -114,7 +118,11 @@ impl Scratch {
     }
 
     /// Waits until the leaders of all partitions answer.
-    pub async fn ready(&self, session: &Session, partitions: usize) -> Result<Layout, Failure> {
+    pub(crate) async fn ready(
+        &self,
+        session: &Session,
+        partitions: usize,
+    ) -> Result<Layout, Failure> {
         let shard = session.shard().clone();
         let deadline = shard.now() + READY_LIMIT;
         loop {
@@ -164,7 +172,7 @@ impl Scratch {
         })
     }
 
-    pub async fn delete(&self, session: &Session) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, session: &Session) -> Result<(), Failure> {
         if !self.may_exist {
             return Ok(());
         }
@@ -209,7 +217,7 @@ fn options(plan: &Plan) -> Vec<(String, String)> {
 }
 
 /// Names what the command needs, if the failure is a missing permission.
-pub fn with_permissions(failure: Failure) -> Failure {
+pub(crate) fn with_permissions(failure: Failure) -> Failure {
     match failure.code == Some(ErrorCode::TopicAuthorizationFailed) {
         true => failure.hint(format!(
             "`bench` needs Create, Write, Read and Delete for topics with the prefix {BENCH_PREFIX}"

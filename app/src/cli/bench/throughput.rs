@@ -15,7 +15,7 @@ const BUSY_SHARE: f64 = 0.85;
 const NEAR: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, Debug)]
-pub struct Throughput {
+pub(crate) struct Throughput {
     /// Acknowledged or received.
     pub records: u64,
     /// The batches of these records, with their headers.
@@ -30,7 +30,7 @@ pub struct Throughput {
 
 /// How the client has limited a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
+pub(crate) enum Limit {
     /// Its thread ran or waited for a processor nearly all the time.
     Processor,
     /// It had too few requests in flight for the distance to the broker.
@@ -41,7 +41,7 @@ pub enum Limit {
 
 impl Limit {
     /// [`Limit::Connections`], if a request took on average less than two round trips.
-    pub fn of_window(lanes: &[Lane], waited: Duration, requests: u64) -> Option<Limit> {
+    pub(crate) fn of_window(lanes: &[Lane], waited: Duration, requests: u64) -> Option<Limit> {
         let round_trip = lanes.iter().map(|lane| lane.round_trip).min()?;
         let is_limit = waited.as_nanos() < 2 * round_trip.as_nanos() * u128::from(requests);
         (round_trip >= NEAR && is_limit).then_some(Limit::Connections)
@@ -49,24 +49,24 @@ impl Limit {
 }
 
 /// Whether a quota has delayed a request since the last call.
-pub fn take_throttled(lanes: &mut [Lane]) -> bool {
+pub(crate) fn take_throttled(lanes: &mut [Lane]) -> bool {
     lanes.iter_mut().fold(false, |any, lane| any | std::mem::take(&mut lane.is_throttled))
 }
 
 /// Times a phase, and the work of the client in it.
-pub struct Clock {
+pub(crate) struct Clock {
     shard: Shard,
     busy: Duration,
     begun: Instant,
 }
 
 impl Clock {
-    pub fn start(shard: &Shard) -> Clock {
+    pub(crate) fn start(shard: &Shard) -> Clock {
         Clock { shard: shard.clone(), busy: busy(shard), begun: shard.now() }
     }
 
     /// The time since the start, and [`Limit::Processor`] if that applies.
-    pub fn stop(self) -> (Duration, Option<Limit>) {
+    pub(crate) fn stop(self) -> (Duration, Option<Limit>) {
         let elapsed = self.shard.now().saturating_since(self.begun).max(Duration::from_micros(1));
         let is_limit = busy(&self.shard).saturating_sub(self.busy) >= elapsed.mul_f64(BUSY_SHARE);
         (elapsed, is_limit.then_some(Limit::Processor))

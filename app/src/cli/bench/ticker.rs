@@ -11,7 +11,7 @@ use crate::cli::progress;
 
 const TICK: Duration = Duration::from_millis(250);
 
-pub struct Ticker {
+pub(crate) struct Ticker {
     all: Duration,
     /// The time of the phases that have begun.
     begun: Duration,
@@ -20,11 +20,11 @@ pub struct Ticker {
 }
 
 impl Ticker {
-    pub fn new(all: Duration) -> Ticker {
+    pub(crate) fn new(all: Duration) -> Ticker {
         Ticker { all, begun: Duration::ZERO, running: None }
     }
 
-    pub fn begin(&mut self, phase: &str, time: Duration) {
+    pub(crate) fn begin(&mut self, phase: &str, time: Duration) {
         self.stop();
         let (before, all, things) = (self.begun, self.all, format!("seconds ({phase})"));
         self.begun += time;

@@ -28,7 +28,7 @@ const LABELS: [&str; 9] = [
 const PART_MIN_BYTES: usize = 6;
 
 /// `names` are those that the nodes know.
-pub fn replace(report: &mut Value, names: &[String]) -> std::io::Result<()> {
+pub(crate) fn replace(report: &mut Value, names: &[String]) -> std::io::Result<()> {
     let mut names = BTreeSet::from_iter(names.iter().flat_map(|it| words(it)).map(str::to_owned));
     let mut unknown = BTreeSet::new();
     each_text(report, "", &mut |key, text| {

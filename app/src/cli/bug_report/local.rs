@@ -19,7 +19,7 @@ const FILES_MAX: usize = 2000;
 /// For each part. A disk may hang.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn command(common: impl IntoIterator<Item = Arg>) -> Command {
+pub(crate) fn command(common: impl IntoIterator<Item = Arg>) -> Command {
     let log = Arg::new("log-file").long("log-file").value_name("FILE").value_parser(path::parser());
     let command = Command::new("local")
         .about("Collect a report from the files of a node that does not start")

@@ -47,7 +47,7 @@ struct Node {
     parts: Value,
 }
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let file = Arg::new("file").long("file").value_name("FILE").value_parser(path::parser());
     let common = [
         file.help("The file to create [default: chronik-report-TIME.json]"),
@@ -63,7 +63,7 @@ pub fn command() -> Command {
         .subcommands([cluster.args(common.clone()), local::command(common)])
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (source, matches) = matches.subcommand().expect("a subcommand is required");
     let now = moment::now_ms() / 1000;
     let report = if source == "cluster" { cluster::collect()? } else { local::collect(matches) };
@@ -98,7 +98,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// The part of a node's report that follows from its settings.
-pub fn of_settings(resolved: &Resolved) -> Value {
+pub(crate) fn of_settings(resolved: &Resolved) -> Value {
     let settings = super::config::settings_json(resolved, true);
     json!({ "version": version(), "settings": settings, "warnings": resolved.warnings })
 }
@@ -108,7 +108,10 @@ fn version() -> Value {
 }
 
 /// `None` if it takes longer. Its thread then stays behind.
-pub fn in_time(timeout: Duration, part: impl FnOnce() -> Value + Send + 'static) -> Option<Value> {
+pub(crate) fn in_time(
+    timeout: Duration,
+    part: impl FnOnce() -> Value + Send + 'static,
+) -> Option<Value> {
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().spawn(move || sender.send(part())).ok()?;
     receiver.recv_timeout(timeout).ok()

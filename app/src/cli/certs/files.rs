@@ -14,15 +14,21 @@ use serde_json::{json, Value};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
-pub const PRIVATE: u32 = 0o600;
-pub const PUBLIC: u32 = 0o644;
+pub(crate) const PRIVATE: u32 = 0o600;
+pub(crate) const PUBLIC: u32 = 0o644;
 
 #[derive(Default)]
-pub struct Files(Vec<File>);
+pub(crate) struct Files(Vec<File>);
 
 impl Files {
     /// Keeps a file that exists.
-    pub fn create(&mut self, path: &Path, mode: u32, text: &str, purpose: &str) -> io::Result<()> {
+    pub(crate) fn create(
+        &mut self,
+        path: &Path,
+        mode: u32,
+        text: &str,
+        purpose: &str,
+    ) -> io::Result<()> {
         if !path.exists() {
             return self.replace(path, mode, text, purpose);
         }
@@ -30,14 +36,20 @@ impl Files {
         Ok(())
     }
 
-    pub fn replace(&mut self, path: &Path, mode: u32, text: &str, purpose: &str) -> io::Result<()> {
+    pub(crate) fn replace(
+        &mut self,
+        path: &Path,
+        mode: u32,
+        text: &str,
+        purpose: &str,
+    ) -> io::Result<()> {
         write(path, mode, text)?;
         self.0.push(File { path: path.to_owned(), is_created: true, purpose: purpose.to_owned() });
         Ok(())
     }
 
     /// Also lists what was created before a failure. `done` has the text that follows the list.
-    pub fn report(
+    pub(crate) fn report(
         self,
         matches: &ArgMatches,
         folder: &Path,
@@ -54,7 +66,7 @@ impl Files {
 }
 
 /// The same without a report.
-pub fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
+pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     let new = path.with_file_name(format!(".new-{}", std::process::id()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
     let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());

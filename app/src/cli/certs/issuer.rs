@@ -17,7 +17,7 @@ use crate::secrets::since_1970;
 const MARK: &str = "Each directory with this key has its own node.name.\n";
 const NAME_FILE: &str = "node.name";
 
-pub struct Issuer {
+pub(crate) struct Issuer {
     authority: Authority,
     cluster_names: Vec<String>,
     days: u32,
@@ -25,7 +25,11 @@ pub struct Issuer {
 
 impl Issuer {
     /// Creates the missing files of the authority. `days` is the validity period of new certificates.
-    pub fn open(folder: &Path, days: u32, files: &mut Files) -> Result<Issuer, Box<dyn Error>> {
+    pub(crate) fn open(
+        folder: &Path,
+        days: u32,
+        files: &mut Files,
+    ) -> Result<Issuer, Box<dyn Error>> {
         std::fs::create_dir_all(folder)?;
         let [key, certificate] = ["ca.key", "ca.pem"].map(|name| folder.join(name));
         let authority = match key.exists() {
@@ -58,12 +62,12 @@ impl Issuer {
         Ok(Issuer { authority, cluster_names, days })
     }
 
-    pub fn issue(&self, role: Role<'_>) -> Result<String, Box<dyn Error>> {
+    pub(crate) fn issue(&self, role: Role<'_>) -> Result<String, Box<dyn Error>> {
         Ok(self.authority.issue(role, self.days)?)
     }
 
     /// With an id, only that node can use it. With hosts, it serves their clients too.
-    pub fn issue_for_node(
+    pub(crate) fn issue_for_node(
         &self,
         id: Option<i32>,
         hosts: &[&str],

@@ -21,7 +21,7 @@ use crate::input::{self, amounts};
 const DAY_MS: i64 = 24 * 60 * amounts::MINUTE_MS;
 const DAYS_MAX: i64 = 3650;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let list = |name| {
         Arg::new(name).long(name).value_name("NAME").action(ArgAction::Append).value_delimiter(',')
     };
@@ -77,7 +77,7 @@ fn days(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let matches = matches.subcommand_matches("init").expect("the only subcommand");
     let folder = matches.get_one::<PathBuf>("dir").expect("it has a default");
     let mut files = Files::default();

@@ -9,18 +9,19 @@ use net::{ErrorCode, LocalFuture, StrBytes};
 use rt::{uring, IoBackend, Shard};
 
 use super::credentials;
-pub use super::target::{bootstrap, host_and_port, with_bootstrap};
+pub(crate) use super::target::{bootstrap, host_and_port, with_bootstrap};
 use crate::failure::{Exit, Failure};
-pub use admin::offsets::{EARLIEST, LATEST};
-pub use client::{text, CONNECT_LIMIT};
+pub(crate) use admin::offsets::{EARLIEST, LATEST};
+pub(crate) use client::text;
+pub(crate) use client::CONNECT_LIMIT;
 
-pub type Session = client::Session<Failure>;
+pub(crate) type Session = client::Session<Failure>;
 
-pub const REQUEST_TIMEOUT_MS: i32 = Session::TIMEOUT_MS;
+pub(crate) const REQUEST_TIMEOUT_MS: i32 = Session::TIMEOUT_MS;
 
 /// Runs a command's body on one shard, on its own thread, and returns its result. The shard uses
 /// epoll, which every host allows and which locks no memory.
-pub fn on_shard<M, F, T>(body: M) -> Result<T, Failure>
+pub(crate) fn on_shard<M, F, T>(body: M) -> Result<T, Failure>
 where
     M: FnOnce(Shard) -> F + Send + 'static,
     F: Future<Output = Result<T, Failure>> + 'static,
@@ -30,7 +31,7 @@ where
 }
 
 /// The same on this backend.
-pub fn on_shard_of<M, F, T>(backend: IoBackend, body: M) -> Result<T, Failure>
+pub(crate) fn on_shard_of<M, F, T>(backend: IoBackend, body: M) -> Result<T, Failure>
 where
     M: FnOnce(Shard) -> F + Send + 'static,
     F: Future<Output = Result<T, Failure>> + 'static,
@@ -66,7 +67,7 @@ fn run_shard(
 }
 
 /// Opens a session and runs a command's body in it.
-pub fn in_session<M, F, T>(body: M) -> Result<T, Failure>
+pub(crate) fn in_session<M, F, T>(body: M) -> Result<T, Failure>
 where
     M: FnOnce(Session) -> F + Send + 'static,
     F: Future<Output = Result<T, Failure>> + 'static,
@@ -77,7 +78,7 @@ where
 }
 
 /// Connects to the first of the bootstrap brokers that can be reached.
-pub async fn open(shard: Shard, bootstrap: &str) -> Result<Session, Failure> {
+pub(crate) async fn open(shard: Shard, bootstrap: &str) -> Result<Session, Failure> {
     open_with(shard, bootstrap, credentials::of_process()).await
 }
 
@@ -168,7 +169,7 @@ fn other_protocol(address: &str, length: i32) -> Option<Failure> {
 }
 
 /// Fails if the broker's answer contains an error.
-pub fn checked(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
+pub(crate) fn checked(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
     Ok(client::checked(what, code, message)?)
 }
 
@@ -177,7 +178,7 @@ const SCHEMA_VIOLATED: &str =
      and the topic's subject, such as TOPIC-value";
 
 /// Describes an error of the broker.
-pub fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
+fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
     let known = ErrorCode::from_code(code);
     let name = known.map_or_else(|| format!("error {code}"), |code| code.name().to_owned());
     let failure = Failure { code: known, ..Failure::new(Exit::Failed, format!("{what}: {name}")) };
@@ -205,7 +206,7 @@ pub fn refused(what: &str, code: i16, message: Option<&StrBytes>) -> Failure {
 }
 
 /// The broker's answer lacks what was asked for.
-pub fn no_answer(what: &str) -> Failure {
+pub(crate) fn no_answer(what: &str) -> Failure {
     Error::Missing(what.to_owned()).into()
 }
 
@@ -271,7 +272,7 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
 }
 
 /// Describes the failure of a connection.
-pub fn broken(address: &str, error: ClientError) -> Failure {
+pub(crate) fn broken(address: &str, error: ClientError) -> Failure {
     Error::Connection { address: address.to_owned(), error }.into()
 }
 

@@ -28,20 +28,20 @@ const WRONG_PORT: &str = "this command needs the admin port: name it with --boot
 /// No port serves this route, and each kind of port says so in its own words.
 const PROBE_PATH: &str = "/health/port";
 /// How a node begins its answer that can do nothing before its cluster has a majority.
-pub const WAITS: &str = "this node does not serve yet";
+pub(crate) const WAITS: &str = "this node does not serve yet";
 
-pub struct Answer {
+pub(crate) struct Answer {
     pub status: u16,
     pub body: String,
 }
 
 impl Answer {
     /// The body as a document of our routes. Any other body is the broker's reason for a refusal.
-    pub fn document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+    pub(crate) fn document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_str(&self.body).map_err(|_| self.refusal())
     }
 
-    pub fn refusal(&self) -> Failure {
+    pub(crate) fn refusal(&self) -> Failure {
         // A broker always gives a reason, and never as HTML.
         if self.body.trim_start().chars().next().is_none_or(|first| first == '<') {
             let message = format!("the response (HTTP {}) is not from a broker", self.status);
@@ -67,13 +67,13 @@ impl Answer {
 }
 
 /// Like [`of_any`], for a command that does not run on a shard.
-pub fn ask(method: &'static str, path: String) -> Result<Answer, Failure> {
+pub(crate) fn ask(method: &'static str, path: String) -> Result<Answer, Failure> {
     let bootstrap = bootstrap();
     on_shard(async move |shard| of_any(&shard, &bootstrap, method, &path).await)
 }
 
 /// An HTTP port of a broker.
-pub struct Port<'a> {
+pub(crate) struct Port<'a> {
     pub shard: &'a Shard,
     pub address: SocketAddr,
     /// With the name that its certificate must have.
@@ -82,7 +82,7 @@ pub struct Port<'a> {
 
 impl Port<'_> {
     /// Sends a request without a body.
-    pub async fn request(
+    pub(crate) async fn request(
         &self,
         method: &str,
         path: &str,
@@ -165,7 +165,7 @@ fn token() -> Result<Option<Secret>, Failure> {
 }
 
 /// The header with the password or the OAuth token of the client properties.
-pub fn user() -> Option<Secret> {
+pub(crate) fn user() -> Option<Secret> {
     Some(Secret::new(match credentials::of_process().sasl.as_ref()? {
         client::Login::Kerberos(_) => return None,
         client::Login::Password { mechanism: Mechanism::OauthBearer, password: token, .. } => {
@@ -189,7 +189,7 @@ fn trust() -> io::Result<Trust> {
 
 /// Sends a request to the first of the bootstrap brokers that answers HTTP. So one list can name the Kafka listener and
 /// the admin port of a secured broker.
-pub async fn of_any(
+pub(crate) async fn of_any(
     shard: &Shard,
     bootstrap: &str,
     method: &str,
@@ -260,7 +260,7 @@ pub async fn of_any(
 }
 
 /// Beside an admin port with TLS, a bare address is a listener, which would log a failed handshake.
-pub fn may_serve_http(place: &str) -> bool {
+pub(crate) fn may_serve_http(place: &str) -> bool {
     let has_tls = credentials::of_process().tls.is_some() && bootstrap().contains("https://");
     !place.is_empty() && (place.contains("://") || !has_tls)
 }
@@ -271,6 +271,10 @@ async fn reach(shard: &Shard, address: SocketAddr) -> io::Result<()> {
 }
 
 /// The document at a path, if a broker returns it.
-pub async fn read<T: DeserializeOwned>(shard: &Shard, bootstrap: &str, path: &str) -> Option<T> {
+pub(crate) async fn read<T: DeserializeOwned>(
+    shard: &Shard,
+    bootstrap: &str,
+    path: &str,
+) -> Option<T> {
     of_any(shard, bootstrap, "GET", path).await.ok()?.document().ok()
 }

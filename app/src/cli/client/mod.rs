@@ -1,7 +1,7 @@
 //! How commands talk to a running broker: connections, credentials and HTTP.
 
-pub mod connect;
-pub mod credentials;
-pub mod http;
-pub mod profiles;
-pub mod target;
+pub(super) mod connect;
+pub(super) mod credentials;
+pub(super) mod http;
+pub(super) mod profiles;
+pub(super) mod target;

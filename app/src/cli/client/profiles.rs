@@ -16,7 +16,7 @@ const NAME_MAX_BYTES: usize = 64;
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Profile {
+pub(crate) struct Profile {
     pub bootstrap_servers: Option<String>,
     pub command_config: Option<PathBuf>,
     /// Where relative paths in the client properties start.
@@ -25,10 +25,10 @@ pub struct Profile {
 }
 
 /// The folder with the profiles. It need not exist.
-pub struct Profiles(PathBuf);
+pub(crate) struct Profiles(PathBuf);
 
 impl Profiles {
-    pub fn of_user() -> Result<Profiles, Failure> {
+    pub(crate) fn of_user() -> Result<Profiles, Failure> {
         let in_home = || path::of_variable("HOME").map(|home| home.join(".config"));
         let base =
             path::of_variable("XDG_CONFIG_HOME").filter(|it| it.is_absolute()).or_else(in_home);
@@ -40,7 +40,7 @@ impl Profiles {
     }
 
     /// In alphabetical order.
-    pub fn names(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) fn names(&self) -> Result<Vec<String>, Failure> {
         let files = match std::fs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             files => files.map_err(|error| failed(&self.0, &error))?,
@@ -53,7 +53,7 @@ impl Profiles {
         Ok(names)
     }
 
-    pub fn read(&self, name: &str) -> Result<Profile, Failure> {
+    pub(crate) fn read(&self, name: &str) -> Result<Profile, Failure> {
         let file = self.file_of(name)?;
         let text = text::read(&file).map_err(|error| match error.kind() {
             ErrorKind::NotFound => unknown(name),
@@ -70,11 +70,11 @@ impl Profiles {
             .ok_or_else(empty)
     }
 
-    pub fn has(&self, name: &str) -> Result<bool, Failure> {
+    pub(crate) fn has(&self, name: &str) -> Result<bool, Failure> {
         Ok(self.file_of(name)?.exists())
     }
 
-    pub fn write(&self, name: &str, profile: &Profile) -> Result<(), Failure> {
+    pub(crate) fn write(&self, name: &str, profile: &Profile) -> Result<(), Failure> {
         let text = toml::to_string(profile).map_err(|error| {
             Failure::new(Exit::Usage, format!("the profile cannot be saved: {error}"))
         })?;
@@ -82,7 +82,7 @@ impl Profiles {
     }
 
     /// If it is the current one, none is afterwards.
-    pub fn delete(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) fn delete(&self, name: &str) -> Result<(), Failure> {
         let file = self.file_of(name)?;
         if self.current()?.as_deref() == Some(name) {
             self.make_current(None)?;
@@ -94,7 +94,7 @@ impl Profiles {
     }
 
     /// A home that is not this user's to read has none, as for a service that runs with the HOME of root.
-    pub fn current(&self) -> Result<Option<String>, Failure> {
+    pub(crate) fn current(&self) -> Result<Option<String>, Failure> {
         let file = self.0.join(CURRENT);
         match text::read(&file) {
             Ok(name) => Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty())),
@@ -103,7 +103,7 @@ impl Profiles {
         }
     }
 
-    pub fn make_current(&self, name: Option<&str>) -> Result<(), Failure> {
+    pub(crate) fn make_current(&self, name: Option<&str>) -> Result<(), Failure> {
         replace(&self.0.join(CURRENT), &format!("{}\n", name.unwrap_or_default()))
     }
 

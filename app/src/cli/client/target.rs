@@ -16,11 +16,11 @@ use crate::failure::{Exit, Failure};
 use crate::input::{path, word};
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
-pub const KAFKA_PORT: u16 = 9092;
+pub(crate) const KAFKA_PORT: u16 = 9092;
 
 /// It is not `CHRONIK_BOOTSTRAP`, which belongs to the broker's own option `bootstrap` for founding a cluster.
 const BROKERS_VARIABLE: &str = "CHRONIK_BOOTSTRAP_SERVER";
-pub const FILE_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
+pub(crate) const FILE_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 const PROFILE_VARIABLE: &str = "CHRONIK_PROFILE";
 const TOKEN_VARIABLE: &str = "CHRONIK_ADMIN_TOKEN_FILE";
 
@@ -32,7 +32,7 @@ struct Target {
 }
 
 /// Adds the flags that name a cluster to a command and the commands below it.
-pub fn with_bootstrap(command: Command) -> Command {
+pub(crate) fn with_bootstrap(command: Command) -> Command {
     let brokers = format!(
         "Comma-separated bootstrap servers [default: {DEFAULT_BOOTSTRAP}] [env: \
          {BROKERS_VARIABLE}]"
@@ -49,12 +49,12 @@ pub fn with_bootstrap(command: Command) -> Command {
     )
 }
 
-pub fn brokers_flag() -> Arg {
+pub(crate) fn brokers_flag() -> Arg {
     let flag = Arg::new("bootstrap").long("bootstrap-server").short('b').value_name("HOST:PORT");
     flag.visible_alias("bootstrap").aliases(["bootstrap-servers", "brokers"])
 }
 
-pub fn file_flag() -> Arg {
+pub(crate) fn file_flag() -> Arg {
     Arg::new("command-config")
         .long("command-config")
         .value_name("FILE")
@@ -62,7 +62,7 @@ pub fn file_flag() -> Arg {
 }
 
 /// Finds the brokers and reads the credentials, if the command has the flags of [`with_bootstrap`].
-pub fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
     let (mut command, mut matches, mut has_flags) = (program, matches, false);
     while let Some((name, below)) = matches.subcommand() {
         (command, matches) = (command.find_subcommand(name).expect("clap has found it"), below);
@@ -117,7 +117,7 @@ pub fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// An empty one is probably a script's mistake, which must not send the command to another cluster.
-pub fn naming_variable(name: &str) -> Result<Option<String>, Failure> {
+pub(crate) fn naming_variable(name: &str) -> Result<Option<String>, Failure> {
     match word::variable(name) {
         None if std::env::var_os(name).is_some() => {
             Err(Failure::new(Exit::Failed, format!("{name} is set, but empty"))
@@ -137,17 +137,17 @@ fn usual_profile() -> Result<Option<Profile>, Failure> {
 }
 
 /// The brokers to ask first, separated by commas.
-pub fn bootstrap() -> String {
+pub(crate) fn bootstrap() -> String {
     TARGET.get().expect("the target is chosen before a command runs").brokers.clone()
 }
 
 /// The file with the token for changes over HTTP.
-pub fn admin_token_file() -> Option<&'static Path> {
+pub(crate) fn admin_token_file() -> Option<&'static Path> {
     TARGET.get()?.admin_token_file.as_deref()
 }
 
 /// A list of brokers as people write it, with only a comma between each two.
-pub fn addresses(list: &str) -> Result<String, Failure> {
+pub(crate) fn addresses(list: &str) -> Result<String, Failure> {
     let entries = Vec::from_iter(word::entries(word::bare(list)).map(word::without_protocol));
     match entries.is_empty() {
         true => Err(Failure::new(Exit::Usage, "the list of brokers is empty")
@@ -157,7 +157,7 @@ pub fn addresses(list: &str) -> Result<String, Failure> {
 }
 
 /// `host`, `host:port`, `[v6]:port` or a bare IPv6 address.
-pub fn host_and_port(place: &str) -> Result<(String, u16), Failure> {
+pub(crate) fn host_and_port(place: &str) -> Result<(String, u16), Failure> {
     let wrong = || {
         Failure::new(Exit::Usage, format!("`{place}` is not an address"))
             .hint("--bootstrap-server takes HOST:PORT, for example localhost:9092 or [::1]:9092")

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 const NAMED_MAX: usize = 50;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let help = "Measure for a few seconds and show the next moves, at most 200, even if the balancer is off";
     Command::new("balancer")
         .about("Show what the automatic balancer is doing, or what it would do")
@@ -25,7 +25,7 @@ pub fn command() -> Command {
         .arg(Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue).help(help))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (method, path, title) = match matches.get_flag("dry-run") {
         true => ("POST", "/cluster/balancer/dry-run", "dry run"),
         false => ("GET", "/cluster/balancer", "balancer"),

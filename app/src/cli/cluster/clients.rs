@@ -14,7 +14,7 @@ use crate::failure::Failure;
 /// The values of `--sort`, in the order of [`rates`].
 const RATES: [&str; 5] = ["in", "out", "requests", "errors", "throttled"];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let sort = Arg::new("sort").long("sort").value_name("RATE").value_parser(RATES);
     let limit =
         Arg::new("limit").long("limit").value_name("N").value_parser(value_parser!(u32).range(1..));
@@ -30,7 +30,7 @@ pub fn command() -> Command {
         .arg(limit.default_value("20").help("The maximum number of clients to list"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let mut loads: ClientLoads = http::ask("GET", "/cluster/clients".to_owned())?.document()?;
     let sort = matches.get_one::<String>("sort");
     if let Some(rate) = RATES.iter().position(|name| sort.is_some_and(|sort| sort == name)) {

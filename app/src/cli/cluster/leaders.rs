@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 20;
 
-pub fn transfer_command() -> Command {
+pub(crate) fn transfer_command() -> Command {
     let number = |name: &'static str, value: &'static str, help: &'static str| {
         let parser = value_parser!(u32).range(..=i32::MAX as i64);
         Arg::new(name).long(name).value_name(value).value_parser(parser).help(help)
@@ -49,7 +49,7 @@ pub fn transfer_command() -> Command {
         .group(ArgGroup::new("what").args(["from", "topic"]).required(true).multiple(true))
 }
 
-pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
     let number = |name| matches.get_one::<u32>(name).map(|number| format!("{name}={number}"));
     let topic = matches.get_one::<String>("topic").map(|topic| format!("topic={topic}"));
     let is_name = |c: char| c.is_ascii_alphanumeric() || "._-=".contains(c);
@@ -66,7 +66,7 @@ pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// What to print, and the failure if a partition has not moved.
-pub fn describe(Transfers { moved, failed, .. }: &Transfers) -> (String, Option<Failure>) {
+pub(crate) fn describe(Transfers { moved, failed, .. }: &Transfers) -> (String, Option<Failure>) {
     let mut out = match (moved.len(), failed.len()) {
         (0, 0) => "nothing to move: the leaders are there already\n".to_owned(),
         (0, _) => String::new(),

@@ -9,7 +9,7 @@ use crate::cli::client::http::{self, Answer};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
-pub fn init_command() -> Command {
+pub(crate) fn init_command() -> Command {
     Command::new("init")
         .about("Bootstrap a cluster from nodes that are waiting for a manual bootstrap")
         .long_about(
@@ -19,7 +19,7 @@ pub fn init_command() -> Command {
         )
 }
 
-pub fn join_command() -> Command {
+pub(crate) fn join_command() -> Command {
     Command::new("join")
         .about("Add a waiting node to an existing cluster")
         .long_about(
@@ -36,11 +36,11 @@ pub fn join_command() -> Command {
         )
 }
 
-pub fn init(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn init(matches: &ArgMatches) -> Result<(), Failure> {
     order(matches, "/cluster/init".to_owned())
 }
 
-pub fn join(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn join(matches: &ArgMatches) -> Result<(), Failure> {
     let address = matches.get_one::<String>("address").expect("required");
     let is_legal = |c: char| c.is_ascii_alphanumeric() || ".-_:[]".contains(c);
     if !address.chars().all(is_legal) {

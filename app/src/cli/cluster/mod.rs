@@ -7,7 +7,7 @@ mod clients;
 mod leaders;
 mod members;
 pub(super) mod progress;
-pub mod rebalance;
+pub(super) mod rebalance;
 mod removal;
 mod status;
 mod stops;
@@ -19,7 +19,7 @@ use super::client::connect::with_bootstrap;
 use super::output::format_flag;
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("cluster"))
         .about("Manage a cluster: status, membership, leadership, rebalancing and upgrades")
         .subcommand_required(true)
@@ -38,7 +38,7 @@ pub fn command() -> Command {
         .subcommand(upgrade::command())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("status", matches)) => status::run(matches),
         Some(("allow-stop", matches)) => stops::allow(matches),

@@ -19,7 +19,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 5;
 
 /// The answer of the first broker that gives one.
-pub async fn ask(
+pub(crate) async fn ask(
     shard: &Shard,
     brokers: &[String],
     query: &str,
@@ -33,7 +33,7 @@ pub async fn ask(
 }
 
 /// The moves that wait, a line for each.
-pub fn waiting(moves: &documents::Moves) -> String {
+pub(crate) fn waiting(moves: &documents::Moves) -> String {
     let lines = moves.moves.iter().filter_map(|it| {
         let (topic, reason) = (plain(&it.plan.topic), plain(it.waits_for.as_ref()?));
         Some(format!("  partition {} of topic {topic} waits for {reason}\n", it.plan.partition))
@@ -41,7 +41,7 @@ pub fn waiting(moves: &documents::Moves) -> String {
     lines.take(NAMED_MAX).collect()
 }
 
-pub fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     let units = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units.into_iter().find(|(_, size)| count >= *size) {
         Some((unit, size)) => format!("{:.1} {unit}", count as f64 / size as f64),
@@ -51,7 +51,7 @@ pub fn bytes(count: u64) -> String {
 
 /// Follows the moves through the answers of [`ask`].
 #[derive(Default)]
-pub struct Moves {
+pub(crate) struct Moves {
     /// The most bytes that were left.
     all_bytes: u64,
     waiting: String,
@@ -59,7 +59,7 @@ pub struct Moves {
 }
 
 impl Moves {
-    pub fn show(&mut self, moves: &documents::Moves, now: Instant) {
+    pub(crate) fn show(&mut self, moves: &documents::Moves, now: Instant) {
         let left = moves.bytes_left;
         self.all_bytes = self.all_bytes.max(left);
         let waiting = waiting(moves);
@@ -73,14 +73,14 @@ impl Moves {
 
 /// The progress of work that may take hours.
 #[derive(Default)]
-pub struct Meter {
+pub(crate) struct Meter {
     /// When the last line was written, or the work began.
     since: Option<Instant>,
 }
 
 impl Meter {
     /// Shows how many bytes of all are copied, and how many partitions are not complete.
-    pub fn copied(&mut self, done: u64, all: u64, partitions: usize, now: Instant) {
+    pub(crate) fn copied(&mut self, done: u64, all: u64, partitions: usize, now: Instant) {
         let remark = format!("{partitions} partitions to go");
         match all {
             0 => progress::waiting(&remark),
@@ -91,7 +91,7 @@ impl Meter {
     }
 
     /// Writes the line that stands for the bar where there is no terminal, if it is due.
-    pub fn log(&mut self, line: &str, now: Instant) {
+    pub(crate) fn log(&mut self, line: &str, now: Instant) {
         if now.saturating_since(*self.since.get_or_insert(now)) >= LINE_INTERVAL {
             self.since = Some(now);
             if !std::io::stderr().is_terminal() {

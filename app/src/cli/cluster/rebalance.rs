@@ -29,7 +29,7 @@ const NAMED_MAX: usize = 20;
 const CANCELLED: &str =
     "another command has cancelled the move, or the controller has for lack of disk space";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
@@ -70,12 +70,12 @@ pub fn command() -> Command {
 }
 
 /// Bytes in a second: `50MiB`, or `50 MiB/s`.
-pub fn rate(text: &str) -> Result<u64, Unreadable> {
+pub(crate) fn rate(text: &str) -> Result<u64, Unreadable> {
     let size = text.trim().strip_suffix("/s").unwrap_or(text);
     u64::try_from(amounts::bytes(size)?).map_err(|_| Unreadable::Size(text.into()))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (is_dry, cancels, waits) =
         (matches.get_flag("dry-run"), matches.get_flag("cancel"), !matches.get_flag("no-wait"));
     let factor = matches.get_one::<u8>("replication-factor").copied();

@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The progress is given up when no broker has shown it for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
@@ -62,7 +62,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (node, bootstrap) = (*matches.get_one::<u32>("node").expect("required"), bootstrap());
     let is = |name| matches.get_flag(name);
     let (action, waits) = match (is("cancel"), is("replace")) {
@@ -197,7 +197,7 @@ fn progress(status: ClusterStatus, node: u32) -> Option<Progress> {
 }
 
 /// What is left of a node that is leaving, and what blocks it.
-pub fn describe(Leaving { partitions, blocked_by, .. }: &Leaving) -> String {
+pub(crate) fn describe(Leaving { partitions, blocked_by, .. }: &Leaving) -> String {
     let reasons: String = blocked_by.iter().map(|it| format!("  blocked: {it}\n")).collect();
     format!("{partitions} partitions still have a replica on it\n{reasons}")
 }

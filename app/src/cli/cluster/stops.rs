@@ -19,7 +19,7 @@ use crate::failure::{Exit, Failure};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub fn allow_command() -> Command {
+pub(crate) fn allow_command() -> Command {
     let switch =
         |name, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     let wait = Arg::new("wait").long("wait").value_name("TIME").value_parser(duration::seconds);
@@ -37,7 +37,7 @@ pub fn allow_command() -> Command {
         .arg(switch("dry-run", "Only check, and reserve nothing").conflicts_with("maintenance"))
 }
 
-pub fn resume_command() -> Command {
+pub(crate) fn resume_command() -> Command {
     with_nodes(Command::new("resume"))
         .about("End the maintenance mode of a node or rack, and its permission to stop")
 }
@@ -54,7 +54,7 @@ fn with_nodes(command: Command) -> Command {
         .group(ArgGroup::new("nodes").args(["node", "rack"]).required(true))
 }
 
-pub fn allow(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn allow(matches: &ArgMatches) -> Result<(), Failure> {
     let method = if matches.get_flag("dry-run") { "GET" } else { "POST" };
     let flags = ["force", "maintenance"].map(|name| format!("{name}={}", matches.get_flag(name)));
     let path = format!("/cluster/allow-stop?{}&{}", selection(matches), flags.join("&"));
@@ -106,7 +106,7 @@ pub fn allow(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn resume(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn resume(matches: &ArgMatches) -> Result<(), Failure> {
     let path = format!("/cluster/resume?{}", selection(matches));
     let response: Verbatim<Resumed> = http::ask("POST", path)?.document()?;
     Format::of(matches).show(&format!("resumed {}\n", named(&response.resumed)), &json!(response));

@@ -15,7 +15,7 @@ use crate::cli::report::Format;
 use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let level = Arg::new("level").long("level").value_name("N").value_parser(value_parser!(u16));
     let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
     Command::new("upgrade")
@@ -37,7 +37,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Upgrade without confirmation"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let level = matches.get_one::<u16>("level").map(|level| format!("&level={level}"));
     let (format, is_dry) = (Format::of(matches), matches.get_flag("dry-run"));
     progress::waiting("asking all nodes for their releases");

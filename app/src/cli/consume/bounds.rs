@@ -17,7 +17,7 @@ use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 
 /// The places of these partitions.
-pub async fn places(
+pub(crate) async fn places(
     fetcher: &mut Fetcher,
     job: &Job,
     start: Start,
@@ -45,7 +45,7 @@ pub async fn places(
 }
 
 /// Lets each place that has no end yet stop at the current end of its partition.
-pub async fn close(fetcher: &mut Fetcher, places: &mut Places) -> Result<(), Failure> {
+pub(crate) async fn close(fetcher: &mut Fetcher, places: &mut Places) -> Result<(), Failure> {
     let latest = fetcher.offsets(&partitions_of(places), LATEST).await?;
     for (partition, place) in places {
         place.end = place.end.or(latest.get(partition).copied());
@@ -55,7 +55,7 @@ pub async fn close(fetcher: &mut Fetcher, places: &mut Places) -> Result<(), Fai
 
 /// Where a group goes on whose offset the log does not have: at the first record, if the records
 /// before it were deleted, and otherwise as if the group had no offset.
-pub async fn reset(
+pub(crate) async fn reset(
     fetcher: &mut Fetcher,
     start: Start,
     partition: &Partition,

@@ -11,7 +11,7 @@ use lines::output::Fetched;
 use super::{named, Offsets, Partition, Places};
 use crate::failure::Failure;
 
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     pub metadata: Rc<Metadata>,
     records: fetch::Fetcher,
     /// Whether a request for offsets waits through an outage. A command that has just started waits only for a change of leader.
@@ -19,19 +19,23 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    pub fn new(metadata: Rc<Metadata>, is_patient: bool, reads_committed: bool) -> Fetcher {
+    pub(crate) fn new(metadata: Rc<Metadata>, is_patient: bool, reads_committed: bool) -> Fetcher {
         let records = fetch::Fetcher::new(metadata.clone(), reads_committed);
         Fetcher { metadata, records, is_patient }
     }
 
-    pub async fn fetch(&mut self, places: &Places) -> Result<Responses, Error> {
+    pub(crate) async fn fetch(&mut self, places: &Places) -> Result<Responses, Error> {
         self.is_patient = true;
         let open = places.iter().filter(|(_, place)| !place.is_done());
         self.records.poll(&open.map(|(it, place)| (it.clone(), place.next)).collect()).await
     }
 
     /// The offset of each partition at a timestamp (-1 where no record is that young), or at one end of its log.
-    pub async fn offsets(&self, partitions: &[Partition], time: i64) -> Result<Offsets, Error> {
+    pub(crate) async fn offsets(
+        &self,
+        partitions: &[Partition],
+        time: i64,
+    ) -> Result<Offsets, Error> {
         let shard = self.metadata.shard();
         let deadline = shard.now()
             + if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
@@ -67,7 +71,7 @@ impl Fetcher {
 }
 
 /// The records in the answer for a partition, or its error.
-pub fn records_of(partition: &Partition, data: PartitionData) -> Result<Fetched, Failure> {
+pub(crate) fn records_of(partition: &Partition, data: PartitionData) -> Result<Fetched, Failure> {
     checked(&named(partition), data.error_code, None)?;
     let aborted = data.aborted_transactions.unwrap_or_default();
     Ok(Fetched { partition: partition.1, records: data.records.unwrap_or_default(), aborted })

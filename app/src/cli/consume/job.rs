@@ -15,7 +15,7 @@ use crate::input::{amounts, moment};
 
 const READ_COMMITTED: &str = "read_committed";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let topics =
         |name| Arg::new(name).value_name("TOPIC").value_delimiter(',').action(ArgAction::Append);
     with_bootstrap(Command::new("consume"))
@@ -189,7 +189,7 @@ fn format(text: &str) -> Result<Style, NoTemplate> {
 
 /// Where a partition is read from, unless a group has an offset for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     Beginning,
     End,
     Offset(i64),
@@ -200,7 +200,7 @@ pub enum Start {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Job {
+pub(crate) struct Job {
     /// Sorted, and each once.
     pub topics: Vec<String>,
     pub partition: Option<i32>,
@@ -215,7 +215,7 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn read(matches: &ArgMatches) -> Result<Job, Failure> {
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Job, Failure> {
         let number = |name| matches.get_one::<i64>(name).copied();
         let names = |name| matches.get_many::<String>(name).into_iter().flatten();
         let mut topics: Vec<String> =

@@ -18,7 +18,7 @@ use client::metadata::{named, Metadata, Offsets, Partition};
 use lines::output::Place;
 use rt::thread_channel::{channel, ThreadReceiver};
 
-pub use self::job::command;
+pub(crate) use self::job::command;
 use self::job::Job;
 use self::reader::Reader;
 use self::sink::Sink;
@@ -28,7 +28,7 @@ use crate::failure::{Exit, Failure};
 
 type Places = BTreeMap<Partition, Place>;
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let stop = stop_at_signals()?;
     let sink = Sink::new(&job, schema::decoder(matches, job.style.prints_keys())?)?;

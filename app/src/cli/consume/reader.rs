@@ -24,7 +24,7 @@ use super::{bounds, named, Partition, Places};
 use crate::cli::{output, progress};
 use crate::failure::{Exit, Failure};
 
-pub struct Reader {
+pub(crate) struct Reader {
     job: Job,
     fetcher: Fetcher,
     member: Option<Member>,
@@ -45,7 +45,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(job: Job, sink: Sink, metadata: Rc<Metadata>) -> Reader {
+    pub(crate) fn new(job: Job, sink: Sink, metadata: Rc<Metadata>) -> Reader {
         let member = job.group.as_ref().map(|group| Member::new(metadata.clone(), group));
         let fetcher = Fetcher::new(metadata, member.is_some(), job.reads_committed);
         let (sink, left) = (Arc::new(sink), job.count);
@@ -65,7 +65,7 @@ impl Reader {
     }
 
     /// Reads to the end of the job or until `stop` gets a value, and leaves the group.
-    pub async fn run(mut self, stop: &ThreadReceiver<()>) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, stop: &ThreadReceiver<()>) -> Result<(), Failure> {
         let read = self.read(stop).await;
         let Some(member) = self.member else { return read };
         let left = member.leave().await.map_err(|error| {

@@ -13,7 +13,7 @@ use super::sink::Sink;
 use super::Places;
 use crate::failure::Failure;
 
-pub async fn run(
+pub(crate) async fn run(
     metadata: Rc<Metadata>,
     group: &str,
     count: Option<u64>,

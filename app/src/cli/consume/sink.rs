@@ -15,14 +15,14 @@ use crate::cli::convert::{with_stack, Decoder};
 use crate::failure::{Exit, Failure};
 
 /// Standard output, and how records are printed to it.
-pub struct Sink {
+pub(crate) struct Sink {
     pub printer: Printer,
     decoder: Option<Mutex<Decoder>>,
     out: File,
 }
 
 impl Sink {
-    pub fn new(job: &Job, decoder: Option<Decoder>) -> Result<Sink, Failure> {
+    pub(crate) fn new(job: &Job, decoder: Option<Decoder>) -> Result<Sink, Failure> {
         // The standard library's handle would search all output for line ends, and ignore EBADF.
         let out = io::stdout().as_fd().try_clone_to_owned();
         let out = File::from(out.map_err(|error| unwritable(&error))?);
@@ -35,7 +35,7 @@ impl Sink {
     }
 
     /// Prints the records of each partition, and notes in `reached` how far they are written.
-    pub fn print(
+    pub(crate) fn print(
         &self,
         work: Vec<(Partition, Place, Result<Fetched, Failure>)>,
         reached: &mut Places,
@@ -82,7 +82,7 @@ impl Sink {
     }
 }
 
-pub fn unwritable(error: &dyn std::fmt::Display) -> Failure {
+pub(crate) fn unwritable(error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, format!("standard output: {error}"))
         .hint("the output is incomplete; make room, or write it elsewhere")
 }

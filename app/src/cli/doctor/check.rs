@@ -10,7 +10,7 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Verdict::Ok => "ok",
             Verdict::Warn => "warn",
@@ -30,11 +30,11 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub fn ok(what: &'static str, found: impl Into<String>) -> Check {
+    pub(crate) fn ok(what: &'static str, found: impl Into<String>) -> Check {
         Check { what, verdict: Verdict::Ok, found: found.into(), change: String::new() }
     }
 
-    pub fn bad(
+    pub(crate) fn bad(
         what: &'static str,
         verdict: Verdict,
         found: impl Into<String>,
@@ -43,7 +43,7 @@ impl Check {
         Check { what, verdict, found: found.into(), change: change.into() }
     }
 
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         // Scripts select checks by their released names.
         let name = match self.what {
             "data directory" => "data folder",

@@ -30,7 +30,7 @@ const REPAIR: &str =
 const SHOWN_MAX: usize = 5;
 
 /// Checks an existing folder.
-pub fn partitions(config: &Config, folder: &Path) -> Check {
+pub(crate) fn partitions(config: &Config, folder: &Path) -> Check {
     if !folder.join(NODE_FILE).exists() {
         return Check::ok(WHAT, "none yet");
     }

@@ -20,13 +20,13 @@ const FAST_CLOCKS: [&str; 5] =
 
 /// The release is only shown. Distributions add features to old kernels and switch them off in new
 /// ones, so the other checks probe what the broker needs.
-pub fn kernel() -> Check {
+pub(crate) fn kernel() -> Check {
     Check::ok("kernel", format!("Linux {}", text_of("/proc/sys/kernel/osrelease")))
 }
 
 /// The limit is only shown: epoll locks no memory, and the check of io_uring tries whether it gets
 /// enough.
-pub fn locked_memory() -> Check {
+pub(crate) fn locked_memory() -> Check {
     let limits = text_of("/proc/self/limits");
     let line = limits.lines().find_map(|line| line.strip_prefix("Max locked memory"));
     let hard = line.and_then(|line| line.split_whitespace().nth(1)).unwrap_or("unknown");
@@ -35,7 +35,7 @@ pub fn locked_memory() -> Check {
 }
 
 /// Settings with which the broker runs, but which could be better.
-pub fn checks() -> Vec<Check> {
+pub(crate) fn checks() -> Vec<Check> {
     let clocks = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
     let governor = "/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor";
     vec![
@@ -47,12 +47,12 @@ pub fn checks() -> Vec<Check> {
 }
 
 /// The file system that a folder is on.
-pub fn file_system(folder: &Path) -> Check {
+pub(crate) fn file_system(folder: &Path) -> Check {
     judge_file_system(&Mount::of(folder).unwrap_or_default())
 }
 
 /// The warning that a broker logs about the file system of its data folder, if there is one.
-pub fn file_system_warning(folder: &Path) -> Option<String> {
+pub(crate) fn file_system_warning(folder: &Path) -> Option<String> {
     let check = file_system(folder);
     let text = format!("data directory on {}; {}", check.found, check.change);
     (check.verdict != Verdict::Ok).then_some(text)

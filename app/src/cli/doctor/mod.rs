@@ -35,7 +35,7 @@ const PREFLIGHT: [&str; 2] = ["open files", "cpus"];
 /// A durable write that takes longer makes every acknowledgement slow.
 const SLOW_WRITE_MICROS: u128 = 10_000;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let command = Command::new("doctor")
         .about("Check the host and the data directory, and recommend fixes")
         .long_about(
@@ -46,7 +46,7 @@ pub fn command() -> Command {
     options::with_options(ready::with_flags(command.arg(format_flag())))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if matches.get_flag("ready") {
         return ready::run(matches);
     }
@@ -76,7 +76,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// For a bug report. A running node does not measure its disks, which would delay its writes.
-pub fn findings(resolved: &Resolved, measures_disks: bool) -> Value {
+pub(crate) fn findings(resolved: &Resolved, measures_disks: bool) -> Value {
     checks(resolved, measures_disks).iter().map(Check::json).collect()
 }
 

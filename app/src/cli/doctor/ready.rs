@@ -23,7 +23,7 @@ use crate::failure::{Exit, Failure};
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const DECISION_LIMIT: Duration = Duration::from_secs(20);
 
-pub fn with_flags(command: Command) -> Command {
+pub(crate) fn with_flags(command: Command) -> Command {
     let ready = Arg::new("ready").long("ready").action(ArgAction::SetTrue).help(
         "Only run a readiness check of the local broker; exit with code 1 if it is not ready",
     );
@@ -41,7 +41,7 @@ pub fn with_flags(command: Command) -> Command {
 }
 
 /// For a `preStop` hook. Only a refusal fails, so that a broker that hangs can be stopped.
-pub fn stoppable(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn stoppable(matches: &ArgMatches) -> Result<(), Failure> {
     let config = options::resolve(&options::sources(matches))?.config;
     let address = http_address(&config).ok_or_else(|| {
         Failure::new(Exit::Usage, "the broker has no HTTP port to ask").hint("set metrics_port")
@@ -58,7 +58,7 @@ pub fn stoppable(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let of_process = matches
         .get_one::<u32>("flags-of")
         .and_then(|process| broker_flags(&std::fs::read(format!("/proc/{process}/cmdline")).ok()?));
@@ -96,12 +96,12 @@ fn ready(config: &Config, address: SocketAddr) -> Result<String, Failure> {
 }
 
 /// The problems in an answer of [`ask`].
-pub fn problems(body: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn problems(body: &str) -> impl Iterator<Item = &str> {
     body.lines().filter_map(|line| line.strip_prefix("degraded: "))
 }
 
 /// Where the broker with this configuration answers HTTP, if it does so on a known port. With TLS, only the metrics port counts.
-pub fn http_address(config: &Config) -> Option<SocketAddr> {
+pub(crate) fn http_address(config: &Config) -> Option<SocketAddr> {
     let admin = config.admin_port.filter(|_| config.security.admin_keystore.is_none());
     let admin = admin.map(|port| local(config.admin_ip(), port));
     let kafka = config.http_on_kafka_port.then(|| local(config.bind_addr, config.kafka_port));
@@ -110,12 +110,12 @@ pub fn http_address(config: &Config) -> Option<SocketAddr> {
 }
 
 /// `GET /health/ready`.
-pub fn ask(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
+pub(crate) fn ask(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
     get(config, address, "/health/ready", ANSWER_LIMIT)
 }
 
 /// `GET /health`, which shows a stranger the kinds of the problems.
-pub fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
+pub(crate) fn ask_kinds(config: &Config, address: SocketAddr) -> Result<Answer, Failure> {
     get(config, address, "/health", ANSWER_LIMIT)
 }
 

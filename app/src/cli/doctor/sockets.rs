@@ -10,7 +10,7 @@ use super::machine::text_of;
 const KEEP: &str = "on every node, and keep the setting in /etc/sysctl.d";
 
 /// There are none for nodes in one datacentre.
-pub fn checks(timings: &Timings) -> Vec<Check> {
+pub(crate) fn checks(timings: &Timings) -> Vec<Check> {
     if timings.round_trip <= NEAR {
         return Vec::new();
     }

@@ -14,7 +14,7 @@ use crate::cli::topic::results::{table, Format};
 use crate::cli::topic::settings::name_and_value;
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("config")
         .about("Show and change the configurations of a group, such as share.auto.offset.reset")
         .arg(one_group())
@@ -35,7 +35,7 @@ pub fn command() -> Command {
         .arg(switch("all", "Also show the configurations that the group has not set"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (group, format, shows_all) =
         (names(matches).remove(0), Format::of(matches), matches.get_flag("all"));
     let set = many::<(String, String)>(matches, "set")

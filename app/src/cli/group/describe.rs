@@ -39,7 +39,11 @@ const WAIT_COLUMNS: [(&str, &str); 3] = [
     ("BLOCKED", "blocked_records"),
 ];
 
-pub async fn describe(session: Session, group: String, format: Format) -> Result<(), Failure> {
+pub(crate) async fn describe(
+    session: Session,
+    group: String,
+    format: Format,
+) -> Result<(), Failure> {
     let node = coordinator(&session, Coordinated::Group, &group).await?;
     let dead = Group {
         kind: "classic",

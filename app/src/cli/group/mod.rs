@@ -22,7 +22,7 @@ use super::topic::flags::many;
 use super::topic::results::{table, Format, Results};
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("group"))
         .about("List, describe, configure and delete groups, and reset their offsets")
         .arg(format_flag())
@@ -49,7 +49,7 @@ pub fn command() -> Command {
         .subcommand(config::command())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
     let format = Format::of(matches);
     match name {

@@ -22,7 +22,7 @@ const COLUMNS: [(&str, &str); 4] = [
     ("NEW OFFSET", "new_offset"),
 ];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let command = Command::new("reset-offsets")
         .about("Reset the offsets of a group that has no active members")
         .arg(one_group())
@@ -53,7 +53,7 @@ pub fn command() -> Command {
         .arg(switch("execute", "Commit the new offsets (the default)").conflicts_with("dry-run"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let reset = Reset {
         group: names(matches).remove(0),
         topics: many(matches, "topic"),

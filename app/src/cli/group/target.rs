@@ -25,7 +25,7 @@ enum NoTarget {
 }
 
 /// Adds the flags, of which exactly one must be given.
-pub fn with_flags(command: Command) -> Command {
+pub(crate) fn with_flags(command: Command) -> Command {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
@@ -67,7 +67,7 @@ pub fn with_flags(command: Command) -> Command {
     command.args(flags).group(group.required(true))
 }
 
-pub fn read(matches: &ArgMatches) -> Target {
+pub(crate) fn read(matches: &ArgMatches) -> Target {
     let end = if matches.get_flag("to-earliest") { Target::Earliest } else { Target::Latest };
     let target = WITH_VALUE.iter().find_map(|flag| matches.get_one(flag).copied()).unwrap_or(end);
     // Scripts may pass any number after `@`, so a date or microseconds there cannot be rejected.

@@ -10,9 +10,9 @@ use crate::cli::client::connect::on_shard;
 use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 
-pub const FLAG: &str = "export-segment";
+pub(crate) const FLAG: &str = "export-segment";
 
-pub fn flag() -> Arg {
+pub(crate) fn flag() -> Arg {
     Arg::new(FLAG)
         .long(FLAG)
         .value_names(["FILE", "COPY"])
@@ -21,7 +21,7 @@ pub fn flag() -> Arg {
         .help("Copy a segment to a new file, including its records in kept WAL files")
 }
 
-pub fn run(source: PathBuf, target: PathBuf) -> Result<(), Failure> {
+pub(crate) fn run(source: PathBuf, target: PathBuf) -> Result<(), Failure> {
     on_shard(move |shard| async move {
         let export = async {
             let source = source.canonicalize()?;

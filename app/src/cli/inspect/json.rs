@@ -15,7 +15,7 @@ use crate::cli::output::{note, print_json};
 const DETAILS_MAX: usize = 200_000;
 
 #[derive(Default)]
-pub struct Json {
+pub(crate) struct Json {
     node: Value,
     metadata: Value,
     kept: Value,

@@ -31,9 +31,9 @@ use crate::folder::DataFolder;
 
 const PARTS: [&str; 4] = ["node", "metadata", "wal", "segments"];
 /// The identity file of a node, which is text.
-pub const NODE_FILE: &str = "node";
+pub(crate) const NODE_FILE: &str = "node";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
@@ -65,7 +65,7 @@ pub fn command() -> Command {
         ))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let paths = Vec::from_iter(matches.get_many::<PathBuf>(export::FLAG).unwrap_or_default());
     if let [source, target] = paths[..] {
         return export::run(source.clone(), target.clone());

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 /// The progress is shown again after so many bytes of batches.
 const PROGRESS_STEP_BYTES: u64 = 1 << 20;
 
-pub async fn read(
+pub(crate) async fn read(
     shard: &Shard,
     all: &Folders,
     layout: Option<&Layout>,

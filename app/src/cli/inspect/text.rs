@@ -12,7 +12,7 @@ use crate::cli::output::{list, print, Table};
 const PENDING_MAX_BYTES: usize = 32 << 10;
 
 #[derive(Default)]
-pub struct Text {
+pub(crate) struct Text {
     pending: String,
 }
 

@@ -24,7 +24,7 @@ use crate::input::path;
 
 pub(super) const ACLS_AT_ONCE: usize = 200;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let file = Arg::new("source").value_name("FILE").required(true).value_parser(path::parser());
     Command::new("copy-access")
         .about("Copy the ACLs and quotas of another cluster, and list the users that are missing here")
@@ -32,7 +32,7 @@ pub fn command() -> Command {
         .arg(switch("dry-run", "Show what would be copied"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (addresses, credentials) =
         sources::read(matches.get_one::<PathBuf>("source").expect("it is required"))?;
     let is_dry = matches.get_flag("dry-run");

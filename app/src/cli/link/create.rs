@@ -16,7 +16,7 @@ use crate::failure::{Exit, Failure};
 /// The text names so many topics or groups, and the JSON all.
 const NAMED_MAX: usize = 20;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let filter =
         |id: &'static str, help: &'static str| Arg::new(id).long(id).value_name("REGEX").help(help);
     Command::new("create")
@@ -42,7 +42,7 @@ pub fn command() -> Command {
         .arg(switch("dry-run", "Check the source and show what would be copied, without creating the link"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (text, is_dry) =
         (|id: &str| matches.get_one::<String>(id).cloned(), matches.get_flag("dry-run"));
     let parameters = [

@@ -25,7 +25,7 @@ use crate::input::path;
 
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let file = Arg::new("source").value_name("FILE").required(true).value_parser(path::parser());
     let principal = Arg::new("principal").long("principal").value_name("USER").required(true);
     Command::new("grant")
@@ -35,7 +35,7 @@ pub fn command() -> Command {
         .arg(switch("dry-run", "Show how many ACLs would be created"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let file = matches.get_one::<PathBuf>("source").expect("it is required");
     let (addresses, credentials) = sources::read(file)?;
     let user = matches.get_one::<String>("principal").expect("it is required");

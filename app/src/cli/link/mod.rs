@@ -6,7 +6,7 @@ mod access;
 mod create;
 mod grant;
 mod promote;
-pub mod sources;
+pub(crate) mod sources;
 mod status;
 
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::failure::Failure;
 const PATIENCE: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let named = |name: &'static str, about: &'static str| {
         Command::new(name).about(about).arg(name_argument())
     };
@@ -54,7 +54,7 @@ pub fn command() -> Command {
         .subcommands(commands.map(with_bootstrap))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("grant", matches)) => grant::run(matches),
         Some(("acknowledge", matches)) => {

@@ -16,7 +16,7 @@ use crate::cli::output::{list, note, or_dash, plain, Table};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let topic = Arg::new("topic")
         .long("topic")
         .value_name("TOPIC")
@@ -41,7 +41,7 @@ pub fn command() -> Command {
         .arg(timeout.default_value("2m").help("How long to wait"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let topics = matches
         .get_many::<String>("topic")
         .map(|all| Vec::from_iter(all.map(|it| it.trim().to_owned())));

@@ -13,7 +13,7 @@ const CLIENT_ID: &str = "chronik-link";
 
 /// The directory of `link_sources_dir`.
 #[derive(Debug)]
-pub struct SourceFiles(pub PathBuf);
+pub(crate) struct SourceFiles(pub PathBuf);
 
 impl LinkSources for SourceFiles {
     fn load(&self, link: &str) -> Result<LinkSource, String> {

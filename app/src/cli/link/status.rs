@@ -26,7 +26,7 @@ const SAMPLES: usize = 15;
 /// The controller measures once a second, so a mirror that keeps up shows this much.
 const CAUGHT_UP_SECONDS: i64 = 3;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("status")
         .about("Show the state and lag of each mirror, and which groups can move")
         .long_about(
@@ -37,7 +37,7 @@ pub fn command() -> Command {
         .arg(switch("watch", "Print the lag and the time left every two seconds, until interrupted"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (path, format) =
         (path("status", &[("name", matches.get_one("name").cloned())]), Format::of(matches));
     if matches.get_flag("watch") {

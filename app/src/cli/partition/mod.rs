@@ -12,7 +12,7 @@ use super::client::connect::with_bootstrap;
 use super::output::format_flag;
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("partition"))
         .about("Reassign partitions, and recover partitions that have lost quorum")
         .arg(format_flag())
@@ -22,7 +22,7 @@ pub fn command() -> Command {
         .subcommand(recover::command())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("move", matches)) => reassign::run(matches),
         Some(("recover", matches)) => recover::run(matches),

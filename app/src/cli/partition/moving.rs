@@ -23,14 +23,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const LAG_MAX: Duration = Duration::from_secs(20);
 
 /// The nodes of each partition.
-pub fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {
+pub(crate) fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {
     let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
     topic.partitions.iter().map(|it| (it.partition_index, nodes(&it.replica_nodes))).collect()
 }
 
 /// Waits until the moves have ended. If they are `exact`, it fails when one ends on other nodes. Otherwise it corrects
 /// their `to`, because brokers do not tell exactly where a cancelled move returns to.
-pub async fn wait(
+pub(crate) async fn wait(
     session: &Session,
     topic: &str,
     moves: &mut Moves,

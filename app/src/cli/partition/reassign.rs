@@ -19,7 +19,7 @@ use crate::failure::{Exit, Failure};
 
 const COLUMNS: [(&str, &str); 3] = [("PARTITION", "partition"), ("FROM", "from"), ("TO", "to")];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("move")
         .about("Reassign partition replicas to other nodes")
         .long_about(
@@ -49,7 +49,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Reduce the replication factor without confirmation"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job {
         topic: matches.get_one::<String>("topic").expect("required").clone(),
         partitions: many(matches, "partition"),

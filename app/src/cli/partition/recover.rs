@@ -16,7 +16,7 @@ use crate::cli::topic::flags::{within, INDEXES};
 use crate::cli::topic::results::Format;
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
     Command::new("recover")
         .about("Recover partitions that have permanently lost quorum (unclean leader election)")
@@ -38,7 +38,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Accept the data loss without confirmation"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let topic = matches.get_one::<String>("topic").expect("required");
     if !topic.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
         return Err(Failure::new(Exit::Usage, format!("{topic:?} is not the name of a topic")));

@@ -16,7 +16,7 @@ use crate::cli::{output, schema};
 use crate::failure::{Exit, Failure};
 use crate::input::amounts;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("produce"))
         .about("Produce each line of standard input as a record to a topic")
         .long_about(
@@ -137,7 +137,7 @@ fn input_flags() -> [Arg; 4] {
 }
 
 /// The parser of a flag that is a whole number, an `i64` from `min` to `max`.
-pub fn number_in(min: i64, max: i64) -> ValueParser {
+pub(crate) fn number_in(min: i64, max: i64) -> ValueParser {
     ValueParser::new(move |text: &str| -> Result<i64, Box<dyn Error + Send + Sync>> {
         match amounts::integer(text)? {
             number if number < min => Err(format!("the least is {min}").into()),
@@ -169,7 +169,7 @@ fn resume(text: &str) -> Result<Resume, NoResume> {
 
 /// Where records go, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub(crate) struct Target {
     pub topic: String,
     pub partition: Option<i32>,
     pub acks: i16,
@@ -177,7 +177,7 @@ pub struct Target {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Job {
+pub(crate) struct Job {
     pub target: Target,
     pub syntax: Syntax,
     pub headers: Vec<Header>,
@@ -186,7 +186,7 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn read(matches: &ArgMatches) -> Result<Job, Failure> {
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Job, Failure> {
         let text = |name| matches.get_one::<String>(name);
         let target = Target {
             topic: text("topic").or(text("named-topic")).cloned().unwrap_or_default(),

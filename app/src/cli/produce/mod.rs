@@ -19,7 +19,7 @@ use lines::schema::Encode;
 use lines::splitter::Block;
 use serde_json::json;
 
-pub use self::job::{command, number_in};
+pub(crate) use self::job::{command, number_in};
 use self::job::{Job, Target};
 use self::source::Source;
 use super::client::connect::{in_session, Session};
@@ -27,7 +27,7 @@ use super::convert::{with_stack, Encoder};
 use super::{output, progress, schema, topic};
 use crate::failure::{Exit, Failure};
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
     let has_keys = !matches!(job.syntax, Syntax::Text { separator: None, .. });

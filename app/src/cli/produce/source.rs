@@ -25,7 +25,7 @@ const LINE_FEED_WAIT: Duration = Duration::from_secs(1);
 /// A buffer, and how much of it is filled.
 type Piece = io::Result<(Vec<u8>, usize)>;
 
-pub struct Source {
+pub(crate) struct Source {
     shard: Shard,
     splitter: Splitter,
     pieces: ThreadReceiver<Piece>,
@@ -38,7 +38,7 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn open(shard: Shard, job: &Job) -> Result<Source, Failure> {
+    pub(crate) fn open(shard: Shard, job: &Job) -> Result<Source, Failure> {
         let mut input = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
         let size_bytes = input.metadata().ok().filter(|it| it.is_file()).map(|it| it.len());
         let read_bytes = input.stream_position().unwrap_or_default();
@@ -72,7 +72,7 @@ impl Source {
     }
 
     /// The available lines: at least one, or none at the end of the input.
-    pub async fn next(&mut self) -> Result<Option<Block>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Block>, Failure> {
         loop {
             let block = self.splitter.take().map_err(refusal)?;
             if let Some(doubt) = self.splitter.take_doubt() {
@@ -88,7 +88,7 @@ impl Source {
         }
     }
 
-    pub fn show_progress(&self, records: u64) {
+    pub(crate) fn show_progress(&self, records: u64) {
         if let Some(size_bytes) = self.size_bytes {
             let done = self.read_bytes.saturating_sub(self.splitter.backlog_bytes());
             progress::bytes(&format!("{records} records written"), done, size_bytes);

@@ -10,7 +10,7 @@ use shards::repair::{AbortedRecords, DamagedPartition, Loss, MendedMetadata, Rem
 use wal::Owner;
 
 #[derive(Default)]
-pub struct Findings<'a> {
+pub(crate) struct Findings<'a> {
     pub metadata: Option<&'a MendedMetadata>,
     pub partitions: &'a [DamagedPartition],
     /// Once the repair is done: the folders that have the damaged files.
@@ -20,19 +20,19 @@ pub struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    pub fn repairable(&self) -> Repairable {
+    pub(crate) fn repairable(&self) -> Repairable {
         let partitions = self.partitions.iter().filter(|it| matches!(it.remedy, Remedy::Repair(_)));
         Repairable { metadata: self.metadata.is_some(), partitions: partitions.count() }
     }
 
     /// The text about what is damaged and lost.
-    pub fn damage(&self) -> String {
+    pub(crate) fn damage(&self) -> String {
         let metadata = self.metadata.map(describe_metadata);
         metadata.into_iter().chain(self.partitions.iter().map(describe)).collect()
     }
 
     /// The text that follows [`Findings::damage`].
-    pub fn outcome(&self) -> String {
+    pub(crate) fn outcome(&self) -> String {
         match &self.repaired {
             Some(places) => {
                 let aborted = self.aborted().map(|(it, records)| describe_aborted(it, records));
@@ -43,7 +43,7 @@ impl Findings<'_> {
         }
     }
 
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let metadata = self.metadata.map(|damaged| {
             json!({ "damage": damaged.fault, "changes_may_be_lost": damaged.are_changes_in_doubt })
         });
@@ -126,7 +126,7 @@ fn fates(loss: &Loss) -> Vec<(Fate, Range<i64>)> {
     fates
 }
 
-pub fn count(partitions: usize) -> String {
+pub(crate) fn count(partitions: usize) -> String {
     match partitions {
         1 => "1 partition".to_owned(),
         many => format!("{many} partitions"),
@@ -146,7 +146,7 @@ fn done(repaired: Repairable, places: &[PathBuf]) -> String {
 
 /// What a repair would bring back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Repairable {
+pub(crate) struct Repairable {
     metadata: bool,
     pub partitions: usize,
 }

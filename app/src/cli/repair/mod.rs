@@ -28,14 +28,14 @@ use crate::folder::DataFolder;
 use findings::{count, Findings, Repairable};
 
 /// What is left to do when not even the metadata can be repaired.
-pub const WITHOUT_METADATA: &str =
+pub(crate) const WITHOUT_METADATA: &str =
     "nobody knows the partitions without it: restore the data directory from a backup. If there is none, start \
      a broker with another --data-dir, create the topics, and copy the records from the old directory: the files \
      topics/TOPIC-ID/PARTITION/*/*.log are segments as Kafka has them, which `kafka-dump-log.sh \
      --print-data-log --files FILE` prints";
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let command = Command::new("repair")
         .about("Repair corrupt partitions of a stopped broker by dropping unreadable records")
         .long_about(
@@ -52,7 +52,7 @@ pub fn command() -> Command {
         .arg(format_flag())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let config = options::of_folder(matches)?;
     let (folder, more) = (config.data_dir, config.more_data_dirs);
     let _claims = DataFolder::claim_all(&folder, &more)?;

@@ -8,20 +8,20 @@ use super::convert::{Decoder, Encoder};
 use super::Entry;
 use crate::failure::Failure;
 
-pub const COMMANDS: &[Entry] = &[];
+pub(crate) const COMMANDS: &[Entry] = &[];
 
-pub fn consume_flags() -> [Arg; 0] {
+pub(crate) fn consume_flags() -> [Arg; 0] {
     []
 }
 
-pub fn produce_flags() -> [Arg; 0] {
+pub(crate) fn produce_flags() -> [Arg; 0] {
     []
 }
 
-pub fn decoder(_: &ArgMatches, _: bool) -> Result<Option<Decoder>, Failure> {
+pub(crate) fn decoder(_: &ArgMatches, _: bool) -> Result<Option<Decoder>, Failure> {
     Ok(None)
 }
 
-pub fn encoder(_: &ArgMatches, _: bool) -> Result<Option<Encoder>, Failure> {
+pub(crate) fn encoder(_: &ArgMatches, _: bool) -> Result<Option<Encoder>, Failure> {
     Ok(None)
 }

@@ -21,7 +21,7 @@ const PORT: u16 = 8081;
 const USER_INFO: [&str; 2] = ["schema.registry.basic.auth.user.info", "basic.auth.user.info"];
 
 #[derive(Clone)]
-pub struct Address {
+pub(crate) struct Address {
     /// Without credentials, and without a slash at its end.
     pub url: String,
     pub trust: Option<Trust>,
@@ -29,7 +29,7 @@ pub struct Address {
     pub authorization: Result<Secret, &'static str>,
 }
 
-pub fn flag() -> Arg {
+pub(crate) fn flag() -> Arg {
     Arg::new("schema-registry").long("schema-registry").value_name("URL").help(format!(
         "Comma-separated URLs of the schema registry [default: schema.registry.url of the client \
          properties, or port {PORT} of the bootstrap servers] [env: {VARIABLE}]"
@@ -37,7 +37,7 @@ pub fn flag() -> Arg {
 }
 
 /// At least one address.
-pub fn all(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
+pub(crate) fn all(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
     let (bootstrap, has_profile) = (bootstrap(), matches.contains_id("profile"));
     let host = |place: &str| host_and_port(place.rsplit("://").next()?.trim_end_matches('/')).ok();
     let mut hosts = Vec::from_iter(bootstrap.split(',').filter_map(host).map(|(host, _)| host));

@@ -26,14 +26,14 @@ const SCHEMAS_MAX: usize = 1000;
 const MISSING_FOR: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 20;
 
-pub fn consume_flags() -> [Arg; 2] {
+pub(crate) fn consume_flags() -> [Arg; 2] {
     let help = "Print keys and values that have a schema (Avro, Protobuf or JSON Schema) as JSON; \
                 with --output json, add them as key_decoded and value_decoded";
     [switch("decode", help), address::flag().requires("decode")]
 }
 
 /// Fails at once if the registry cannot be reached.
-pub fn decoder(matches: &ArgMatches, prints_keys: bool) -> Result<Option<Decoder>, Failure> {
+pub(crate) fn decoder(matches: &ArgMatches, prints_keys: bool) -> Result<Option<Decoder>, Failure> {
     if !matches.get_flag("decode") {
         return Ok(None);
     }

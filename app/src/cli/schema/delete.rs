@@ -14,7 +14,7 @@ use crate::cli::report::Format;
 use crate::cli::topic::flags::switch;
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("delete")
         .about(
             "Delete a subject or one of its versions; records stay readable unless it is permanent",
@@ -28,7 +28,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Delete without confirmation"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let mut named = matches.get_one::<Named>("subject").expect("it is required").clone();
     let (mut registry, is_permanent) = (Registry::of(matches)?, matches.get_flag("permanent"));
     let all = registry.get(&format!("{}/versions?deleted={is_permanent}", named.subject_path()))?;

@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure};
 
 const DESCRIBE: &str = "`chronik-server schema describe` shows the schema";
 
-pub fn produce_flags() -> [Arg; 5] {
+pub(crate) fn produce_flags() -> [Arg; 5] {
     let schema = |name, help| Named::argument(name, help).long(name);
     let message = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("NAME").help(help)
@@ -26,7 +26,7 @@ pub fn produce_flags() -> [Arg; 5] {
     ]
 }
 
-pub fn encoder(matches: &ArgMatches, has_keys: bool) -> Result<Option<Encoder>, Failure> {
+pub(crate) fn encoder(matches: &ArgMatches, has_keys: bool) -> Result<Option<Encoder>, Failure> {
     let wrong = |message: &str, hint: &str| Err(Failure::new(Exit::Usage, message).hint(hint));
     match ["key-schema", "schema", "schema-registry"].map(|name| matches.contains_id(name)) {
         [false, false, false] => return Ok(None),

@@ -16,14 +16,14 @@ use std::fmt;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{utf8_percent_encode, NON_ALPHANUMERIC};
 
-pub use self::decode::{consume_flags, decoder};
-pub use self::encode::{encoder, produce_flags};
+pub(crate) use self::decode::{consume_flags, decoder};
+pub(crate) use self::encode::{encoder, produce_flags};
 use super::client::connect::with_bootstrap;
 use super::output::format_flag;
 use super::Entry;
 use crate::failure::Failure;
 
-pub const COMMANDS: &[Entry] = &[(command, run)];
+pub(crate) const COMMANDS: &[Entry] = &[(command, run)];
 
 fn command() -> Command {
     with_bootstrap(Command::new("schema"))

@@ -23,14 +23,14 @@ struct Verdict {
     messages: Option<Vec<String>>,
 }
 
-pub fn create_command() -> Command {
+pub(crate) fn create_command() -> Command {
     let subject = Named::argument("subject", "The subject, usually TOPIC-value or TOPIC-key");
     with_schema(Command::new("create").arg(subject.value_name("SUBJECT").required(true))).about(
         "Register a schema as the next version of a subject, unless the subject has it already",
     )
 }
 
-pub fn check_command() -> Command {
+pub(crate) fn check_command() -> Command {
     let help = "The subject; by default, its compatibility level chooses the versions to compare";
     with_schema(Command::new("check").arg(Named::argument("subject", help).required(true)))
         .about("Check whether a schema is compatible with a subject; exit with 1 if it is not")
@@ -64,7 +64,7 @@ fn with_schema(command: Command) -> Command {
     ])
 }
 
-pub fn create(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let named = matches.get_one::<Named>("subject").expect("it is required");
     if named.version.is_some() {
         let failure = Failure::new(Exit::Usage, "the registry chooses the number of a new version");
@@ -88,7 +88,7 @@ pub fn create(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn check(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let named = matches.get_one::<Named>("subject").expect("it is required");
     let (mut registry, body, query) = request(matches, named)?;
     let path = match named.version {

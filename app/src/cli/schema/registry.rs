@@ -31,14 +31,14 @@ const NO_REGISTRY: &str =
                            --schema-registry and an http or https URL";
 
 /// The first address is the one that has responded last.
-pub struct Registry(Vec<Address>);
+pub(crate) struct Registry(Vec<Address>);
 
 /// The result of a request. The inner failure says that what it names does not exist.
-pub type Found<T> = Result<Result<T, Failure>, Failure>;
+pub(crate) type Found<T> = Result<Result<T, Failure>, Failure>;
 
 /// A schema in a response. A lookup by id may lack the subject, the version and the id.
 #[derive(Deserialize)]
-pub struct Version {
+pub(crate) struct Version {
     pub subject: Option<String>,
     pub version: Option<i32>,
     pub id: Option<i32>,
@@ -52,7 +52,7 @@ pub struct Version {
 }
 
 #[derive(Deserialize, Serialize)]
-pub struct Reference {
+pub(crate) struct Reference {
     pub name: String,
     pub subject: String,
     pub version: i32,
@@ -65,21 +65,21 @@ struct Refusal {
 }
 
 impl Version {
-    pub fn format(&self) -> &str {
+    pub(crate) fn format(&self) -> &str {
         self.format.as_deref().unwrap_or(Format::Avro.name())
     }
 }
 
 impl Registry {
-    pub fn of(matches: &ArgMatches) -> Result<Registry, Failure> {
+    pub(crate) fn of(matches: &ArgMatches) -> Result<Registry, Failure> {
         address::all(matches).map(Registry)
     }
 
-    pub fn get<T: DeserializeOwned>(&mut self, path: &str) -> Found<T> {
+    pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Found<T> {
         self.ask("GET", path, None)
     }
 
-    pub fn ask<T: DeserializeOwned>(
+    pub(crate) fn ask<T: DeserializeOwned>(
         &mut self,
         method: &str,
         path: &str,
@@ -163,7 +163,7 @@ impl Registry {
     }
 
     /// The id and the parsed schema of a path. A schema that is invalid counts as one that does not exist.
-    pub fn load(&mut self, path: &str) -> Found<(Option<i32>, Schema)> {
+    pub(crate) fn load(&mut self, path: &str) -> Found<(Option<i32>, Schema)> {
         let mut imports = Vec::new();
         let root = match self.with_imports(path, 0, &mut imports)? {
             Ok(root) => root,

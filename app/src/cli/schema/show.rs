@@ -19,13 +19,13 @@ struct Config {
     level: Option<String>,
 }
 
-pub fn list_command() -> Command {
+pub(crate) fn list_command() -> Command {
     Command::new("list")
         .about("List all subjects, one per line")
         .arg(switch("deleted", "Include soft-deleted subjects"))
 }
 
-pub fn describe_command() -> Command {
+pub(crate) fn describe_command() -> Command {
     let id = Arg::new("id").long("id").value_name("N").value_parser(within(1..=i32::MAX));
     Command::new("describe")
         .about("Show a schema, and the versions and the compatibility level of its subject")
@@ -37,7 +37,7 @@ pub fn describe_command() -> Command {
         .arg(switch("print-schema", "Print only the text of the schema"))
 }
 
-pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let path = format!("/subjects?deleted={}", matches.get_flag("deleted"));
     let mut names: Vec<String> = Registry::of(matches)?.get(&path)??;
     names.sort();
@@ -47,7 +47,7 @@ pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn describe(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn describe(matches: &ArgMatches) -> Result<(), Failure> {
     let (mut registry, id) = (Registry::of(matches)?, matches.get_one::<i32>("id").copied());
     let (found, versions, level) = match matches.get_one::<Named>("subject") {
         Some(named) => {

@@ -33,7 +33,7 @@ use crate::secrets;
 const PLAN_FILE: &str = "nodes.toml";
 const PROPERTIES: &str = "certs/admin-java.properties";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let directory =
         Arg::new("directory").value_name("DIRECTORY").required(true).value_parser(path::parser());
     let hosts =
@@ -57,7 +57,7 @@ pub fn command() -> Command {
         .arg(format_flag())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let directory = matches.get_one::<PathBuf>("directory").expect("it is required");
     let plan = plan(directory, matches)?;
     let (profiles, (name, profile)) = (Profiles::of_user()?, profile(directory, &plan)?);

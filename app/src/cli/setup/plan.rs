@@ -14,7 +14,7 @@ const PORTS: u16 = 4;
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub discovery_srv: Option<String>,
     /// None: it follows each node's Kafka port.
     pub raft_port: Option<u16>,
@@ -23,7 +23,7 @@ pub struct Plan {
 
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Node {
+pub(crate) struct Node {
     pub id: u8,
     pub host: String,
     port: u16,
@@ -33,7 +33,7 @@ pub struct Node {
 
 /// One entry of `--hosts`.
 #[derive(Clone)]
-pub struct Entry {
+pub(crate) struct Entry {
     id: Option<u8>,
     host: String,
     /// None: that of the first node.
@@ -41,7 +41,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub fn parse(text: &str) -> Result<Entry, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Entry, &'static str> {
         let (id, place) =
             text.split_once('@').map_or((None, text), |(id, place)| (Some(id), place));
         let id = id
@@ -66,7 +66,7 @@ impl Entry {
 
 impl Plan {
     /// Adds the nodes that are new. Those of the first call bootstrap the cluster.
-    pub fn add(&mut self, entries: &[&Entry]) -> Result<(), String> {
+    pub(crate) fn add(&mut self, entries: &[&Entry]) -> Result<(), String> {
         let bootstraps = self.nodes.is_empty();
         for Entry { id, host, port } in entries {
             let known = self.nodes.iter().find(|it| it.host == *host).or(self.nodes.first());
@@ -98,7 +98,7 @@ impl Plan {
     }
 
     /// The nodes that a list leaves out although it names others again, as after a misspelt host.
-    pub fn left_out(&self, entries: &[&Entry]) -> Vec<&Node> {
+    pub(crate) fn left_out(&self, entries: &[&Entry]) -> Vec<&Node> {
         let (named, others): (Vec<_>, Vec<_>) =
             self.nodes.iter().partition(|node| entries.iter().any(|it| it.host == node.host));
         if named.is_empty() {
@@ -109,7 +109,7 @@ impl Plan {
     }
 
     /// The name of a node's directory: its host, and its id too if an earlier node has that host.
-    pub fn directory(&self, node: &Node) -> String {
+    pub(crate) fn directory(&self, node: &Node) -> String {
         match self.nodes.iter().find(|it| it.host == node.host).is_some_and(|it| it.id == node.id) {
             true => node.host.clone(),
             false => format!("{}-{}", node.host, node.id),
@@ -117,7 +117,7 @@ impl Plan {
     }
 
     /// The listeners and the admin ports.
-    pub fn bootstrap_servers(&self) -> String {
+    pub(crate) fn bootstrap_servers(&self) -> String {
         let admin = |node: &Node| format!("https://{}", node.address(2));
         Vec::from_iter(
             self.nodes.iter().map(|it| it.address(0)).chain(self.nodes.iter().map(admin)),
@@ -126,7 +126,7 @@ impl Plan {
     }
 
     /// The DNS records that the nodes need, as in a zone file.
-    pub fn records(&self) -> String {
+    pub(crate) fn records(&self) -> String {
         let record = |node: &Node| {
             let domain = self.discovery_srv.as_ref()?.trim_end_matches('.');
             Some(format!(
@@ -138,7 +138,7 @@ impl Plan {
         self.nodes.iter().filter_map(record).collect()
     }
 
-    pub fn configuration(&self, node: &Node) -> String {
+    pub(crate) fn configuration(&self, node: &Node) -> String {
         let (Node { id, host, port, .. }, membership) = (node, self.membership(node));
         let (raft, admin) = (self.raft_port_of(node), port + 2);
         let metrics = if *port == KAFKA_PORT { METRICS_PORT } else { port + 3 };

@@ -18,7 +18,7 @@ To enable completion for the current user:
   zsh   echo 'source <(chronik-server completion zsh)' >> ~/.zshrc    # after compinit
   fish  echo 'chronik-server completion fish | source' >> ~/.config/fish/config.fish";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("completion").about("Print a shell completion script").after_help(INSTALLING).arg(
         Arg::new("shell")
             .value_name("SHELL")
@@ -29,7 +29,7 @@ pub fn command() -> Command {
     )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let shell = matches.get_one::<String>("shell").expect("the argument is required");
     let shell = shell.to_ascii_lowercase().parse().expect("clap allows only known shells");
     print(&script(shell));

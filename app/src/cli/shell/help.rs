@@ -12,20 +12,20 @@ use crate::cli;
 use crate::failure::{Exit, Failure};
 
 /// The argument that names a command.
-pub const NAMES: &str = "command";
+pub(crate) const NAMES: &str = "command";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("help").about("Print help for the program or a command").arg(names())
 }
 
-pub fn names() -> Arg {
+pub(crate) fn names() -> Arg {
     Arg::new(NAMES)
         .value_name("COMMAND")
         .num_args(1..)
         .help("A command, such as `topic create` [default: the program]")
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let program = cli::command();
     find(&program, matches)?;
     let line = [program.get_name()].into_iter().chain(words(matches)).chain(["--help"]);
@@ -33,7 +33,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// The command that the argument [`names`] stands for.
-pub fn find<'a>(program: &'a Command, matches: &ArgMatches) -> Result<&'a Command, Failure> {
+pub(crate) fn find<'a>(program: &'a Command, matches: &ArgMatches) -> Result<&'a Command, Failure> {
     let (mut found, mut path) = (program, program.get_name().to_owned());
     for word in words(matches) {
         found = found.find_subcommand(word).ok_or_else(|| unknown(found, &path, word))?;

@@ -15,7 +15,7 @@ use crate::cli;
 use crate::cli::output::{note, print};
 use crate::failure::{Exit, Failure};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("man")
         .about("Print a command's man page, or write all man pages to a directory")
         .after_help("To read a page:\n  chronik-server man topic create | man -l -")
@@ -33,7 +33,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let mut program = cli::command();
     // Gives each command its full name, and the flags that it inherits.
     program.build();

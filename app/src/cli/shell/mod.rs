@@ -10,7 +10,7 @@ mod version;
 
 use super::Entry;
 
-pub const COMMANDS: &[Entry] = &[
+pub(crate) const COMMANDS: &[Entry] = &[
     (completion::command, completion::run),
     (man::command, man::run),
     (version::command, version::run),

@@ -11,13 +11,13 @@ use crate::cli;
 use crate::cli::output::{format_flag, is_json, print, print_json};
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("version")
         .about("Print the version and the supported format levels")
         .arg(format_flag())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let program = cli::command();
     match is_json(matches) {
         true => print_json(&json!({

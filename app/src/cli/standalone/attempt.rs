@@ -20,14 +20,14 @@ use crate::host::backend::Backend;
 const SOCKET_PAUSE: Duration = Duration::from_millis(300);
 
 /// The choices with which the shards are started.
-pub struct Attempt {
+pub(crate) struct Attempt {
     pub config: Config,
     pub sizing: Sizing,
     pub backend: Backend,
 }
 
 /// Why the shards have not started, or have ended.
-pub enum Setback {
+pub(crate) enum Setback {
     /// No shard has run.
     Launch(LaunchError),
     /// The logs could not be moved to another number of shards. The old ones are unchanged.
@@ -39,7 +39,7 @@ pub enum Setback {
 
 impl Setback {
     /// `failure` is what the operator is told about `error`.
-    pub fn of_start(error: &StartError, failure: Failure) -> Setback {
+    pub(crate) fn of_start(error: &StartError, failure: Failure) -> Setback {
         match error {
             StartError::Layout(LayoutError::Lost { .. } | LayoutError::Wal { .. }) => {
                 Setback::Move(failure)
@@ -53,7 +53,7 @@ impl Setback {
 
 impl Attempt {
     /// Changes the choice that has caused the setback, or gives up. Only the id changes more than once.
-    pub fn retreat(&mut self, setback: Setback) -> Result<(), Failure> {
+    pub(crate) fn retreat(&mut self, setback: Setback) -> Result<(), Failure> {
         match setback {
             Setback::Launch(error) if self.backend == Backend::Available => {
                 let obstacle = Finding {

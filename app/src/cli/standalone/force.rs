@@ -24,7 +24,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 const NAMED_MAX: usize = 20;
 
 /// The caller has locked the data folder.
-pub fn run(config: &Config) -> Result<(), Failure> {
+pub(crate) fn run(config: &Config) -> Result<(), Failure> {
     let own = own_peer(config)?;
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();

@@ -17,7 +17,7 @@ use super::output::note;
 use crate::config::data_dir::holds_data;
 use crate::failure::{Failure, EXIT_CODES};
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let command = Command::new("standalone")
         .about("Start a broker in the foreground")
         .long_about(
@@ -34,7 +34,7 @@ pub fn command() -> Command {
     options::with_options(command)
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     crate::logging::outlet::start()
         .map_err(|error| run::machine("the thread for the log cannot be started", &error))?;
     let signals = signals::Signals::start()?;

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// What a port is for, which decides where an operator changes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Use {
+pub(crate) enum Use {
     Kafka,
     Raft,
     Admin,
@@ -46,14 +46,18 @@ impl Use {
 
 /// A reserved port. Dropped when every shard listens.
 #[derive(Debug)]
-pub struct PortClaim {
+pub(crate) struct PortClaim {
     sockets: Vec<Socket>,
     address: SocketAddr,
 }
 
 impl PortClaim {
     /// Reserves a port of this node, on all of its addresses.
-    pub fn of(config: &Config, address: SocketAddr, purpose: Use) -> Result<PortClaim, Failure> {
+    pub(crate) fn of(
+        config: &Config,
+        address: SocketAddr,
+        purpose: Use,
+    ) -> Result<PortClaim, Failure> {
         let mut claim = PortClaim::new(address.ip(), address.port(), purpose)?;
         for &ip in config.more_bind_addrs.iter().filter(|_| address.ip() == config.bind_addr) {
             claim.sockets.extend(PortClaim::new(ip, claim.address.port(), purpose)?.sockets);
@@ -83,7 +87,7 @@ impl PortClaim {
     }
 
     /// The address that the shards must bind: the reserved port, on `[::]` if it is dual-stack.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 }
@@ -138,7 +142,7 @@ pub(super) fn http_ports(config: &Config) -> impl Iterator<Item = (SocketAddr, U
 }
 
 /// The address to bind, so that a wildcard includes IPv6 if this machine supports it.
-pub fn dual_stack(ip: IpAddr) -> IpAddr {
+pub(crate) fn dual_stack(ip: IpAddr) -> IpAddr {
     match ip.is_unspecified() && has_ipv6() {
         true => Ipv6Addr::UNSPECIFIED.into(),
         false => ip,

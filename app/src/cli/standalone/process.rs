@@ -13,7 +13,7 @@ use crate::logging::{outlet, recent, Logging};
 
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub struct Process {
+pub(crate) struct Process {
     pub logging: Logging,
     /// As at the start.
     pub resolved: Arc<Resolved>,

@@ -18,7 +18,7 @@ const TO_SERVE_OTHERS: &str =
 
 /// The facts that are known before the broker starts. [`Ready`] contains the others.
 #[derive(Clone, Debug)]
-pub struct Screen {
+pub(crate) struct Screen {
     pub shards: u16,
     pub cpus: Vec<usize>,
     /// Each shard has one of the CPUs to itself.
@@ -52,7 +52,7 @@ pub struct Screen {
 impl Screen {
     /// Prints the summary, and logs that the ports are open. Scripts wait for that line before they
     /// restore a backup, so a node that serves no clients logs it too, with the reason.
-    pub fn show(&self, ready: &Ready, why_not_ready: Option<&str>) {
+    pub(crate) fn show(&self, ready: &Ready, why_not_ready: Option<&str>) {
         outlet::write_summary(self.text(ready));
         let advertised = self.advertised.as_deref().unwrap_or(
             "the address to which each client \

@@ -34,7 +34,7 @@ struct Delivery {
 
 impl Signals {
     /// A stop now ends the process at once, because it may hang on a file, and has changed nothing.
-    pub fn start() -> Result<Signals, Failure> {
+    pub(crate) fn start() -> Result<Signals, Failure> {
         let signals = Signals::default();
         let shared = signals.0.clone();
         let deliver = move |signal| {
@@ -54,11 +54,11 @@ impl Signals {
     }
 
     /// The data directory is about to be used, so a stop waits for the handler.
-    pub fn defer(&self) {
+    pub(crate) fn defer(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).defers_stops = true;
     }
 
-    pub fn handle(self, handler: impl Fn(Signal) + Send + 'static) {
+    pub(crate) fn handle(self, handler: impl Fn(Signal) + Send + 'static) {
         let mut delivery = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         delivery.pending.drain(..).for_each(&handler);
         delivery.handler = Some(Box::new(handler));
@@ -79,7 +79,7 @@ struct Waiting {
 impl StopSwitch {
     /// The receiver gets one value when the switch is thrown, or at once if that has already
     /// happened.
-    pub fn subscribe(&self) -> ThreadReceiver<()> {
+    pub(crate) fn subscribe(&self) -> ThreadReceiver<()> {
         let (sender, receiver) = channel();
         let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if waiting.thrown.is_some() {
@@ -90,7 +90,7 @@ impl StopSwitch {
     }
 
     /// The receiver gets a value whenever this node is to ask whether it may stop.
-    pub fn requests(&self) -> ThreadReceiver<()> {
+    pub(crate) fn requests(&self) -> ThreadReceiver<()> {
         let (sender, receiver) = channel();
         self.0.lock().unwrap_or_else(PoisonError::into_inner).requests = Some(sender);
         receiver
@@ -102,12 +102,12 @@ impl StopSwitch {
         }
     }
 
-    pub fn is_thrown(&self) -> bool {
+    pub(crate) fn is_thrown(&self) -> bool {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).thrown.is_some()
     }
 
     /// Tells every shard to stop, if this is the first call.
-    pub fn throw(&self, now: Instant) -> Thrown {
+    pub(crate) fn throw(&self, now: Instant) -> Thrown {
         let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if let Some(first) = waiting.thrown {
             let echoes = now.saturating_duration_since(first) < ECHO;

@@ -19,7 +19,7 @@ use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 use crate::input::word::bare;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("alter")
         .about("Add partitions to a topic, or change its configuration")
         .arg(one_topic())
@@ -37,7 +37,7 @@ pub fn command() -> Command {
         ))
 }
 
-pub fn add_partitions_command() -> Command {
+pub(crate) fn add_partitions_command() -> Command {
     Command::new("add-partitions")
         .about("Add partitions to a topic")
         .long_about(
@@ -51,12 +51,12 @@ pub fn add_partitions_command() -> Command {
         .group(ArgGroup::new("how-many").args(["num", "total"]).required(true))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (change, format) = (Change::read(matches)?, Format::of(matches));
     in_session(move |session| alter(session, change, format))
 }
 
-pub fn add_partitions(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn add_partitions(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, format) = (names(matches).remove(0), Format::of(matches));
     let [more, total] = ["num", "total"].map(|flag| matches.get_one::<i32>(flag).copied());
     in_session(move |session| async move {

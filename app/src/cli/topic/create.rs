@@ -20,7 +20,7 @@ const TWO_REPLICAS: &str =
      writes. With 3 or more nodes, the topic therefore gets a third, spare replica, unless \
      spare.replica is false or the broker's spare.replicas is none\n";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("create")
         .about("Create topics")
         .arg(topics().required(true).help("The topics to create"))
@@ -42,7 +42,7 @@ pub fn command() -> Command {
         .arg(switch("if-not-exists", "Succeed if a topic already exists, and leave it unchanged"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, shape) = (names(matches), shape(matches));
     let (lenient, format) = (matches.get_flag("if-not-exists"), Format::of(matches));
     in_session(move |session| create(session, names, shape, lenient, format))

@@ -15,7 +15,7 @@ use crate::failure::{Exit, Failure};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("delete")
         .about("Delete topics and all their records")
         .arg(topics().required(true).help("The topics to delete"))
@@ -23,7 +23,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Delete internal topics without confirmation"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, lenient) = (names(matches), matches.get_flag("if-exists"));
     let (yes, format) = (confirm::is_given(matches), Format::of(matches));
     in_session(move |session| async move {

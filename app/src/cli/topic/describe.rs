@@ -32,14 +32,14 @@ const COLUMNS: [(&str, &str); 9] = [
     ("SPARE-IN-SYNC", "spare_in_sync"),
 ];
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("describe")
         .about("Show a topic's partitions, leaders, replicas, offsets and configuration overrides")
         .arg(topics().help("The topics to show [default: all]"))
         .arg(switch("all", "Show all topic configurations, including defaults"))
 }
 
-pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let mut results = Results::new(Format::of(matches));
     for topic in in_session(|session| async move { sorted(&session, None).await })? {
         results.add(&format!("{}\n", name_of(&topic)), summary(&topic));
@@ -47,7 +47,7 @@ pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
     results.end("topics")
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, all, format) = (names(matches), matches.get_flag("all"), Format::of(matches));
     in_session(move |session| async move {
         let wanted = (!names.is_empty()).then_some(names.as_slice());
@@ -67,7 +67,10 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-pub async fn cleanup_policy(session: &Session, name: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn cleanup_policy(
+    session: &Session,
+    name: &str,
+) -> Result<Option<String>, Failure> {
     let mut settings = configs::describe(session, Scope::Topic(name), false).await?;
     Ok(settings.remove("cleanup.policy").and_then(|it| it.value))
 }

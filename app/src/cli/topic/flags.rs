@@ -10,11 +10,11 @@ use crate::failure::{Exit, Failure};
 use crate::input::amounts::{self, Unreadable};
 
 /// The numbers of partitions and nodes.
-pub const INDEXES: RangeInclusive<i32> = 0..=i32::MAX;
+pub(crate) const INDEXES: RangeInclusive<i32> = 0..=i32::MAX;
 
 /// Why a text is not the number that a flag takes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WrongNumber {
+pub(crate) enum WrongNumber {
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     #[error("write a number from {0} to {1}")]
@@ -22,22 +22,22 @@ pub enum WrongNumber {
 }
 
 /// A flag without a value.
-pub fn switch(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn switch(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
 /// A flag that takes a number of partitions.
-pub fn count(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn count(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name("N").value_parser(within(1..=i32::MAX)).help(help)
 }
 
 /// An argument that takes the numbers of partitions or nodes, separated by commas.
-pub fn indexes(name: &'static str) -> Arg {
+pub(crate) fn indexes(name: &'static str) -> Arg {
     Arg::new(name).value_delimiter(',').action(ArgAction::Append).value_parser(within(INDEXES))
 }
 
 /// Reads a whole number in a range.
-pub fn within<T>(range: RangeInclusive<T>) -> impl Fn(&str) -> Result<T, WrongNumber> + Clone
+pub(crate) fn within<T>(range: RangeInclusive<T>) -> impl Fn(&str) -> Result<T, WrongNumber> + Clone
 where
     T: Copy + PartialOrd + TryFrom<i64> + Into<i64>,
 {
@@ -48,12 +48,15 @@ where
 }
 
 /// All values of an argument.
-pub fn many<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Vec<T> {
+pub(crate) fn many<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Vec<T> {
     matches.get_many(name).unwrap_or_default().cloned().collect()
 }
 
 /// The partitions that were named, or all if none was. Fails if the topic lacks one.
-pub fn chosen(topic: &MetadataResponseTopic, named: &[i32]) -> Result<BTreeSet<i32>, Failure> {
+pub(crate) fn chosen(
+    topic: &MetadataResponseTopic,
+    named: &[i32],
+) -> Result<BTreeSet<i32>, Failure> {
     let all: BTreeSet<i32> = topic.partitions.iter().map(|it| it.partition_index).collect();
     if let Some(number) = named.iter().find(|number| !all.contains(number)) {
         let name = topic.name.clone().unwrap_or_default();

@@ -6,10 +6,10 @@
 mod alter;
 mod create;
 mod delete;
-pub mod describe;
-pub mod flags;
-pub mod results;
-pub mod settings;
+pub(super) mod describe;
+pub(super) mod flags;
+pub(super) mod results;
+pub(super) mod settings;
 mod trim;
 
 use clap::{Arg, ArgMatches, Command};
@@ -18,7 +18,7 @@ use super::client::connect::with_bootstrap;
 use super::output::format_flag;
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("topic"))
         .about("List, describe, create, alter, trim and delete topics")
         .arg(format_flag())
@@ -33,7 +33,7 @@ pub fn command() -> Command {
         .subcommand(delete::command())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("list", matches)) => describe::list(matches),
         Some(("describe", matches)) => describe::run(matches),
@@ -62,11 +62,11 @@ fn names(matches: &ArgMatches) -> Vec<String> {
 mod tests {
     use super::*;
 
-    pub fn parse(arguments: &[&str]) -> Result<ArgMatches, clap::Error> {
+    pub(crate) fn parse(arguments: &[&str]) -> Result<ArgMatches, clap::Error> {
         command().try_get_matches_from(std::iter::once("topic").chain(arguments.iter().copied()))
     }
 
-    pub fn matches(arguments: &[&str]) -> ArgMatches {
+    pub(crate) fn matches(arguments: &[&str]) -> ArgMatches {
         parse(arguments).unwrap().remove_subcommand().unwrap().1
     }
 

@@ -10,7 +10,7 @@ use crate::input::word::bare;
 
 /// Why a text is not a setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoSetting {
+pub(crate) enum NoSetting {
     #[error("expected NAME=VALUE, for example retention.ms=7d")]
     Form,
     #[error("give each setting a flag of its own")]
@@ -20,7 +20,7 @@ pub enum NoSetting {
 }
 
 /// `--config NAME=VALUE`.
-pub fn flag() -> Arg {
+pub(crate) fn flag() -> Arg {
     Arg::new("config")
         .long("config")
         .value_name("NAME=VALUE")
@@ -33,7 +33,7 @@ pub fn flag() -> Arg {
 }
 
 /// The name of a setting, and its value as a broker takes it.
-pub fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
+pub(crate) fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
     let (name, value) = bare(text).split_once('=').ok_or(NoSetting::Form)?;
     match bare(name) {
         "" => Err(NoSetting::Form),
@@ -45,7 +45,7 @@ pub fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
 }
 
 /// Adds which option was meant, if one of them does not exist.
-pub fn with_nearest(failure: Failure, options: &[String]) -> Failure {
+pub(crate) fn with_nearest(failure: Failure, options: &[String]) -> Failure {
     let unknown = options.iter().find(|option| topic::definition(option).is_none());
     let names = || topic::definitions().map(|definition| definition.name);
     match unknown.and_then(|option| nearest_of(option, names())) {

@@ -32,7 +32,7 @@ const COLUMNS: [(&str, &str); 5] = [
 /// How far the clock of whoever has named a time may be ahead.
 const CLOCK_ERROR_MS: i64 = 60_000;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("trim")
         .visible_alias("trim-prefix")
         .about("Delete a topic's records before an offset or timestamp")
@@ -73,7 +73,7 @@ pub fn command() -> Command {
         .arg(confirm::flag("Delete the records without confirmation").alias("no-confirm"))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let before = matches.get_one("before-offset").or(matches.get_one("before-time"));
     let job = Trim {
         topic: names(matches).remove(0),

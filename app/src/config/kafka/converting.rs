@@ -9,13 +9,13 @@ use crate::config::{Kind, Mistake, Resolver, Value, KEYS};
 use crate::input::text;
 
 /// A configuration file, and a sentence for each key that it lacks. The file has those as comments too.
-pub struct Converted {
+pub(crate) struct Converted {
     pub toml: String,
     pub notes: Vec<String>,
 }
 
 /// Converts a `server.properties`, or without one the `KAFKA_` variables. Passwords are written out.
-pub fn convert(
+pub(crate) fn convert(
     file: Option<&Path>,
     environment: &BTreeMap<String, String>,
 ) -> Result<Converted, Vec<Mistake>> {

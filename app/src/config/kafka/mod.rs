@@ -13,12 +13,12 @@ mod table;
 mod tests;
 mod translation;
 mod unmet;
-pub mod upgraded;
+pub(crate) mod upgraded;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub use converting::convert;
+pub(crate) use converting::convert;
 pub(super) use translation::Skipped;
 
 use super::sources::is_service_link;

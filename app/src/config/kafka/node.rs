@@ -7,42 +7,42 @@ use security::tls::NodeMode;
 use super::last;
 use crate::config::{cluster, listeners, registry, Resolver, Value};
 
-pub struct Node<'a>(pub(super) &'a Resolver);
+pub(crate) struct Node<'a>(pub(super) &'a Resolver);
 
 impl Node<'_> {
     /// Whether a source sets this option.
-    pub fn has(&self, option: &str) -> bool {
+    pub(crate) fn has(&self, option: &str) -> bool {
         self.0.chosen.contains_key(option)
     }
 
     /// The same, or for one listener.
-    pub fn has_anywhere(&self, option: &str) -> bool {
+    pub(crate) fn has_anywhere(&self, option: &str) -> bool {
         self.has(option) || self.0.overrides.iter().any(|it| it.key.name == option)
     }
 
     /// Whether a source sets this option under Chronik's name for it.
-    pub fn has_own(&self, option: &str) -> bool {
+    pub(crate) fn has_own(&self, option: &str) -> bool {
         self.has(option) && !self.0.of_kafka.contains(option)
     }
 
     /// The value that is chosen, or else the default.
-    pub fn value(&self, option: &str) -> Option<Value> {
+    pub(crate) fn value(&self, option: &str) -> Option<Value> {
         let chosen = self.0.chosen.get(option).map(|(value, _)| value.clone());
         chosen.or_else(|| registry::find(option)?.default_value())
     }
 
     /// Empty if the option has no value.
-    pub fn text(&self, option: &str) -> String {
+    pub(crate) fn text(&self, option: &str) -> String {
         self.value(option).map(|it| it.text()).unwrap_or_default()
     }
 
     /// Whether the operator has said how this node finds others, or that it stands alone.
-    pub fn knows_its_cluster(&self) -> bool {
+    pub(crate) fn knows_its_cluster(&self) -> bool {
         cluster::SEARCHES.iter().chain(&["peers", "bootstrap"]).any(|it| self.has(it))
             || self.value("enabled") == Some(Value::Bool(false))
     }
 
-    pub fn has_open_raft_port(&self) -> bool {
+    pub(crate) fn has_open_raft_port(&self) -> bool {
         let is_member = cluster::SEARCHES.iter().any(|it| self.has(it))
             || self.has("peers")
             || self.text("bootstrap") != "false";
@@ -55,28 +55,28 @@ impl Node<'_> {
     }
 
     /// Whether Kafka has TLS or SASL on the listener with this name, which may be that of the controllers.
-    pub fn secures(&self, listener: &str) -> bool {
+    pub(crate) fn secures(&self, listener: &str) -> bool {
         let map = last(&self.0.kafka_entries, "listener.security.protocol.map");
         let map = map.map_or("", |it| it.word());
         listeners::protocol(listener, map).is_ok_and(|protocol| protocol != "PLAINTEXT")
     }
 
-    pub fn has_sasl(&self) -> bool {
+    pub(crate) fn has_sasl(&self) -> bool {
         self.protocols().iter().any(|it| it.starts_with("SASL"))
     }
 
-    pub fn has_tls(&self) -> bool {
+    pub(crate) fn has_tls(&self) -> bool {
         self.protocols().iter().any(|it| it.ends_with("SSL"))
     }
 
-    pub fn authenticates(&self) -> bool {
+    pub(crate) fn authenticates(&self) -> bool {
         let mut own = self.0.overrides.iter().filter(|it| it.key.name == "ssl_client_auth");
         let asks =
             self.text("ssl_client_auth") != "none" || own.any(|it| it.value.text() != "none");
         self.has_sasl() || (self.has_tls() && asks)
     }
 
-    pub fn creates_user(&self, user: &str) -> bool {
+    pub(crate) fn creates_user(&self, user: &str) -> bool {
         self.has("initial_password_file") && self.text("initial_user") == user
     }
 

@@ -9,7 +9,7 @@ use super::{last, Entry};
 use crate::config::listeners;
 use crate::input::word;
 
-pub enum Quorum<'a> {
+pub(crate) enum Quorum<'a> {
     /// Nothing points to another node.
     Alone,
     Peers {
@@ -28,7 +28,7 @@ pub enum Quorum<'a> {
     },
 }
 
-pub fn of(entries: &[Entry]) -> Quorum<'_> {
+pub(crate) fn of(entries: &[Entry]) -> Quorum<'_> {
     let find = |name| last(entries, name).filter(|it| !it.word().is_empty());
     let is_controller = find("process.roles").is_none_or(|it| it.word().contains("controller"));
     let (entry, why) = if let Some(voters) = find("controller.quorum.voters") {

@@ -7,7 +7,7 @@ use super::jaas::checks_tokens;
 use super::node::Node;
 use crate::input::word;
 
-pub struct Row {
+pub(crate) struct Row {
     /// Separated by spaces. `*` stands for any text.
     names: &'static str,
     /// Whether ignoring this value on this node would change membership, security or retention.
@@ -226,7 +226,7 @@ const OF_LISTENER: [&str; 7] =
     ["ssl.", "sasl.", "security.", "principal.", "connection", "max.", "num."];
 
 /// None for an unknown name that says nothing about membership, security or retention.
-pub fn row_of(name: &str) -> Option<&'static Row> {
+pub(crate) fn row_of(name: &str) -> Option<&'static Row> {
     let ends = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
     let is_key = |end: &&str| OF_LISTENER.iter().any(|it| end.starts_with(it));
     let keys = Vec::from_iter(ends.filter(is_key).filter(|_| name.starts_with("listener.name.")));

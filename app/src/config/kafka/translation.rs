@@ -51,7 +51,7 @@ const AUTHORIZERS: [&str; 3] = [
 ];
 
 /// One of our options, with its value as text.
-pub struct Setting {
+pub(crate) struct Setting {
     pub key: &'static Key,
     /// None: it applies to the whole node.
     pub listener: Option<String>,
@@ -60,13 +60,13 @@ pub struct Setting {
 }
 
 /// A setting that no option implements.
-pub struct Skipped {
+pub(crate) struct Skipped {
     pub(super) entry: Entry,
     pub(super) row: Option<&'static Row>,
 }
 
 #[derive(Default)]
-pub struct Translation {
+pub(crate) struct Translation {
     pub settings: Vec<Setting>,
     pub skipped: Vec<Skipped>,
     /// A sentence for each other key without effect.
@@ -77,7 +77,7 @@ pub struct Translation {
 }
 
 /// Whether Kafka has a key of this name, as far as we know.
-pub fn knows(name: &str) -> bool {
+pub(crate) fn knows(name: &str) -> bool {
     option_of(name).is_some()
         || overrides::split(name, &overrides::OPTIONS).is_some()
         || table::row_of(name).is_some_and(|row| !row.advice.is_empty())
@@ -88,7 +88,7 @@ pub(super) fn is_about_security(name: &str) -> bool {
         || option_of(name).is_some_and(|(_, key, _)| key.section == registry::Section::Security)
 }
 
-pub fn translate(entries: &[Entry]) -> Translation {
+pub(crate) fn translate(entries: &[Entry]) -> Translation {
     let mut result = Translation::default();
     let controllers = last(entries, "controller.listener.names").map_or("", Entry::word);
     let mut ranked = Vec::from_iter(entries.iter().map(|entry| (option_of(&entry.name), entry)));

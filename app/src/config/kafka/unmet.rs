@@ -207,7 +207,7 @@ impl Skipped {
         format!("{origin}: {name} cannot take effect: {}", self.advice("correct or remove it"))
     }
 
-    pub fn note(&self) -> String {
+    pub(crate) fn note(&self) -> String {
         let Entry { name, origin, .. } = &self.entry;
         let advice = self.advice("`chronik-server config reference` lists all settings");
         format!("{origin}: {name} has no effect: {advice}")

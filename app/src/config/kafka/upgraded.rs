@@ -32,7 +32,7 @@ pub(super) fn was_ignored(name: &str) -> bool {
 }
 
 /// Fails if the node has data, and the operator has not confirmed settings that it may have run without.
-pub fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
+pub(crate) fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
     let directory = &resolved.config.data_dir;
     let mark = directory.join(MARK);
     let is_new = || !holds_data(directory).unwrap_or(true);
@@ -48,7 +48,7 @@ pub fn check_confirmed(resolved: &Resolved) -> Result<(), Failure> {
 }
 
 /// Records that later starts apply all settings too. The data directory must exist.
-pub fn mark(folder: &std::path::Path) -> io::Result<()> {
+pub(crate) fn mark(folder: &std::path::Path) -> io::Result<()> {
     if !folder.join(MARK).exists() {
         std::fs::File::create(folder.join(MARK))?.sync_all()?;
         std::fs::File::open(folder)?.sync_all()?;

@@ -5,7 +5,7 @@ use crate::config::declare::key;
 use crate::config::registry::{Default, Key, Section};
 use crate::config::value::Kind;
 
-pub const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[Key] = &[
     key(
         Section::Limits,
         "partitions_max",

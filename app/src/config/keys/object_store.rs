@@ -14,7 +14,7 @@ const BACKENDS: [(&str, Backend); 4] = [
     ("azure", Backend::Azure),
 ];
 
-pub const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[Key] = &[
     Key {
         environment: &["OBJECT_STORE_BACKEND"],
         ..key(

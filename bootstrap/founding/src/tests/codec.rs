@@ -6,9 +6,9 @@ use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
 use super::{config, folder, set};
+use crate::codec::MESSAGE_BYTES_MAX;
 use crate::{
     Address, Ballot, Body, Cluster, ClusterRef, DecodeError, Member, Message, Sender, Stored,
-    MESSAGE_BYTES_MAX,
 };
 
 fn member(node: i32, host: &str) -> Member {

@@ -10,14 +10,14 @@ use wal::{FieldError, Fields, GroupId, Identity, Index, Owner, ReplicaId, Term};
 
 use super::Format;
 
-pub const BLOCK_BYTES: u64 = 4096;
+pub(crate) const BLOCK_BYTES: u64 = 4096;
 /// Files are read in pieces of this size; a longer frame is read whole.
 const WINDOW_BYTES: u64 = 1 << 20;
 const FRAME_HEADER_BYTES: usize = 64;
 const RECORD_HEADER_BYTES: usize = 48;
 
 /// The format of a log file, or of the file `reached`, whose first block this is.
-pub fn format_of(block: &[u8]) -> Option<Format> {
+pub(crate) fn format_of(block: &[u8]) -> Option<Format> {
     if checked(block, b"CHRONEND", 64) == Some(1) {
         return Some(Format::Old);
     }
@@ -26,7 +26,7 @@ pub fn format_of(block: &[u8]) -> Option<Format> {
 }
 
 /// The frame that an intact file `reached` names.
-pub fn reached(block: &[u8]) -> Option<u64> {
+pub(crate) fn reached(block: &[u8]) -> Option<u64> {
     checked(block, b"CHRONEND", 64).filter(|version| *version == 1)?;
     Fields::new(&block[40..]).u64().ok()
 }
@@ -40,7 +40,7 @@ fn checked(block: &[u8], magic: &[u8; 8], length: usize) -> Option<u32> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct FileHeader {
+pub(crate) struct FileHeader {
     pub identity: Identity,
     pub sequence: u64,
     pub salt: u64,
@@ -52,7 +52,7 @@ pub struct FileHeader {
 }
 
 impl FileHeader {
-    pub fn decode(block: &[u8]) -> Option<FileHeader> {
+    pub(crate) fn decode(block: &[u8]) -> Option<FileHeader> {
         checked(block, b"CHRONWAL", 128).filter(|version| *version == 1)?;
         FileHeader::read(Fields::new(&block[16..])).ok()
     }
@@ -71,7 +71,7 @@ impl FileHeader {
 }
 
 /// A frame whose checksums are right.
-pub struct Frame {
+pub(crate) struct Frame {
     pub number: u64,
     /// The oldest file that the log needed then.
     pub oldest_file: u64,
@@ -80,7 +80,7 @@ pub struct Frame {
     pub records: Vec<Record>,
 }
 
-pub struct Record {
+pub(crate) struct Record {
     pub kind: u8,
     pub is_relocated: bool,
     pub owner: Owner,
@@ -93,7 +93,7 @@ pub struct Record {
 }
 
 /// Finds all frames that were written to a file in its present use.
-pub struct Frames {
+pub(crate) struct Frames {
     file: File,
     header: FileHeader,
     position: u64,
@@ -102,12 +102,12 @@ pub struct Frames {
 }
 
 impl Frames {
-    pub fn new(file: File, header: FileHeader) -> Frames {
+    pub(crate) fn new(file: File, header: FileHeader) -> Frames {
         Frames { file, header, position: BLOCK_BYTES, window: Bytes::new() }
     }
 
     /// The next intact frame, at whichever block it begins.
-    pub async fn next(&mut self) -> io::Result<Option<Frame>> {
+    pub(crate) async fn next(&mut self) -> io::Result<Option<Frame>> {
         while self.has(BLOCK_BYTES).await? {
             let length = self.stated_length();
             let frame = match length {

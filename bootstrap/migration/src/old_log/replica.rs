@@ -22,7 +22,7 @@ const POINTER: u8 = 8;
 const FOUND_BEFORE: u8 = 6;
 
 #[derive(Clone, Debug, Default)]
-pub struct OldReplica {
+pub(crate) struct OldReplica {
     pub hard_state: Option<HardState>,
     pub checkpoint: Option<Mark>,
     /// Above the checkpoint.
@@ -35,14 +35,14 @@ pub struct OldReplica {
 
 /// A checkpoint record.
 #[derive(Clone, Debug)]
-pub struct Mark {
+pub(crate) struct Mark {
     pub index: Index,
     pub term: Term,
     pub body: Bytes,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub term: Term,
     /// The body points to a batch in a segment.
     pub is_pointer: bool,
@@ -113,7 +113,7 @@ impl OldReplica {
     }
 
     /// The highest term that it has reached.
-    pub fn term(&self) -> Term {
+    pub(crate) fn term(&self) -> Term {
         let entry = self.entries.values().next_back().map(|entry| entry.term);
         let checkpoint = self.checkpoint.as_ref().map(|mark| mark.term);
         entry.max(checkpoint).max(self.hard_state.map(|state| state.term)).unwrap_or_default()

@@ -4,7 +4,7 @@
 
 mod problems;
 mod progress;
-pub mod stops;
+pub(super) mod stops;
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use problems::Problem;
 const SHARED_FOR: Duration = Duration::from_secs(2);
 const CLIENTS_MAX: usize = 10;
 
-pub async fn describe(call: Call) -> Result<Reply> {
+pub(crate) async fn describe(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     let (console, survey) = (&call.console, Survey::of(&call.console).await);
     let shared = survey.overview.or_else(console.shard(), SHARED_FOR, overview(console, &survey));
@@ -117,7 +117,7 @@ struct Traffic {
     notes: Vec<String>,
 }
 
-pub async fn traffic(call: Call) -> Result<Reply> {
+pub(crate) async fn traffic(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     let chart = call.console.observed.chart.or_else(call.console.shard(), SHARED_FOR, async {
         let (points, notes) = traffic::of_cluster(&call.console).await;
@@ -126,12 +126,12 @@ pub async fn traffic(call: Call) -> Result<Reply> {
     Ok(Reply::clone(&*chart.await))
 }
 
-pub async fn client_metrics(call: Call) -> Result<Reply> {
+pub(crate) async fn client_metrics(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     Ok(Reply::json(&shards::metrics::telemetry::of_cluster(&call.console.broker).await))
 }
 
-pub async fn clients(call: Call) -> Result<Reply> {
+pub(crate) async fn clients(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     let heaviest = call.console.observed.clients.or_else(call.console.shard(), SHARED_FOR, async {
         let mut loads = shards::metrics::clients::of_cluster(&call.console.broker).await;

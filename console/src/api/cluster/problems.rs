@@ -24,7 +24,7 @@ const PRODUCE_MAX_MS: f64 = 1000.0;
 const BACKUP_AGE_MAX_MS: u64 = 60_000;
 
 #[derive(Serialize)]
-pub struct Problem {
+pub(crate) struct Problem {
     pub severity: &'static str,
     pub text: String,
     remedy: String,
@@ -34,7 +34,7 @@ pub struct Problem {
 struct Problems(Vec<Problem>);
 
 /// The critical ones come first, and causes before their effects.
-pub async fn find(
+pub(crate) async fn find(
     broker: &Broker,
     survey: &Survey,
     moves: &Moves,

@@ -7,7 +7,7 @@ use serde_json::{json, Value};
 use shards::http::documents::{Move, Moves};
 use shards::Broker;
 
-pub fn moves(all: &Moves) -> Value {
+pub(crate) fn moves(all: &Moves) -> Value {
     let item = |it: &Move| {
         let mut item = json!(it);
         item["kind"] = if it.plan.from == it.plan.to { "refill" } else { "move" }.into();
@@ -22,7 +22,7 @@ pub fn moves(all: &Moves) -> Value {
 }
 
 #[derive(Serialize)]
-pub struct Backup {
+pub(crate) struct Backup {
     url: String,
     bytes: u64,
     serves_clients: bool,
@@ -35,7 +35,7 @@ pub struct Backup {
 }
 
 /// None without an object store.
-pub async fn backup(broker: &Broker) -> Option<Backup> {
+pub(crate) async fn backup(broker: &Broker) -> Option<Backup> {
     let (status, progress) = shards::backup::overview(broker).await?;
     let newest = status.newest.unwrap_or_default();
     Some(Backup {

@@ -12,12 +12,12 @@ use crate::api::Call;
 use crate::error::{Error, Result};
 use crate::http::reply::Reply;
 
-pub async fn check(call: Call) -> Result<Reply> {
+pub(crate) async fn check(call: Call) -> Result<Reply> {
     let nodes = vec![node(&call, ApiKey::DescribeLogDirs)?.0];
     Ok(Reply::json(&ask(&call, StopRequest { nodes, dry_run: true, ..Default::default() }).await?))
 }
 
-pub async fn begin_maintenance(call: Call) -> Result<Reply> {
+pub(crate) async fn begin_maintenance(call: Call) -> Result<Reply> {
     let nodes = vec![changed_node(&call, "begin")?.0];
     let decision =
         ask(&call, StopRequest { nodes, maintenance: true, ..Default::default() }).await?;
@@ -31,7 +31,7 @@ pub async fn begin_maintenance(call: Call) -> Result<Reply> {
     }
 }
 
-pub async fn end_maintenance(call: Call) -> Result<Reply> {
+pub(crate) async fn end_maintenance(call: Call) -> Result<Reply> {
     let resumed = stops::resume(&call.console.broker, vec![changed_node(&call, "end")?]).await;
     resumed.map(|()| Reply::done()).map_err(|error| Error::unavailable(error.to_string()))
 }

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::http::reply::Reply;
 
 #[derive(Serialize)]
-pub struct Member {
+pub(crate) struct Member {
     member_id: String,
     instance_id: Option<String>,
     pub client_id: String,
@@ -20,18 +20,18 @@ pub struct Member {
 }
 
 #[derive(Serialize)]
-pub struct Assigned {
+pub(crate) struct Assigned {
     pub topic: String,
     pub partitions: Vec<i32>,
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, members) = (Paging::of(&call.query)?, of(&call).await?);
     let rows = Vec::from_iter(members.iter().map(|it| ((&it.client_id, &it.member_id), it)));
     Ok(page(rows.len(), paging.sorted(rows).map(|member| json!(member)), Vec::new()))
 }
 
-pub async fn of(call: &Call) -> Result<Vec<Member>> {
+pub(crate) async fn of(call: &Call) -> Result<Vec<Member>> {
     let node = super::coordinator(call, ApiKey::DescribeGroups, &call.name)?;
     let group =
         groups::describe(&call.client, node.0, &call.name).await?.map_err(|why| match why {

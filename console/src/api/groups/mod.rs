@@ -2,9 +2,9 @@
 //!
 //! As in OffsetFetch, the lag counts only the topics that the caller may describe.
 
-pub mod members;
-pub mod offsets;
-pub mod reset;
+pub(super) mod members;
+pub(super) mod offsets;
+pub(super) mod reset;
 
 use std::cmp::Reverse;
 
@@ -25,7 +25,7 @@ use crate::pace::Pace;
 
 const TOPICS_SHOWN_MAX: usize = 10;
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, topic) = (Paging::of(&call.query)?, call.query.text("topic"));
     let order = call.query.choice("sort", &["name", "lag_records", "lag_seconds", "members"])?;
     let (survey, mut pace) = (Survey::of(&call.console).await, Pace::on(call.console.shard()));
@@ -78,7 +78,7 @@ fn summary(call: &Call, coordinator: NodeId, group: &Summary) -> Value {
     })
 }
 
-pub async fn describe(call: Call) -> Result<Reply> {
+pub(crate) async fn describe(call: Call) -> Result<Reply> {
     let node = coordinator(&call, ApiKey::DescribeGroups, &call.name)?;
     let mut found = nodes::ask(&call.console, node, AboutGroup { id: call.name.clone() }).await?;
     let mut notes = Vec::new();
@@ -101,7 +101,7 @@ pub async fn describe(call: Call) -> Result<Reply> {
     Ok(Reply::json(&group))
 }
 
-pub async fn delete(call: Call) -> Result<Reply> {
+pub(crate) async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
     let node = coordinator(&call, ApiKey::DeleteGroups, &call.name)?;
     admin::groups::delete(&call.client, node.0, &call.name).await?;

@@ -19,7 +19,7 @@ use crate::observe::groups::about;
 use crate::observe::positions::{self, Asked, PAGE_PATIENCE};
 use crate::observe::survey::missing;
 
-pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
+pub(crate) async fn committed(call: &Call, group: &str) -> Result<Committed> {
     let node = super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, group).map(Some))?;
     let Some(node) = node else { return Ok(Committed::new()) };
     admin::groups::committed(&call.client, node.0, group).await
@@ -33,7 +33,7 @@ async fn share_lags(call: &Call) -> Result<Details> {
     share_groups::details(&call.client, node.0, &call.name).await
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, console) = (Paging::of(&call.query)?, &call.console);
     let members = match members::of(&call).await {
         // ConsumerGroupDescribe shows no member if one of them has a hidden topic.

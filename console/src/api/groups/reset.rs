@@ -56,7 +56,7 @@ struct NewOffset {
     offset: i64,
 }
 
-pub async fn preview(call: Call) -> Result<Reply> {
+pub(crate) async fn preview(call: Call) -> Result<Reply> {
     let reset: Reset = call.json().await?;
     let target = match (reset.to, &reset.value) {
         (Target::Earliest, None) => reset::Target::Earliest,
@@ -133,7 +133,7 @@ fn chosen<'a>(
     }
 }
 
-pub async fn commit(call: Call) -> Result<Reply> {
+pub(crate) async fn commit(call: Call) -> Result<Reply> {
     call.require(ApiKey::OffsetCommit, Resource::Group, &call.name)?;
     let offsets = checked_offsets(&call, call.json().await?)?;
     let node = match call.coordinator(OFFSETS_TOPIC, &call.name)? {

@@ -15,7 +15,7 @@ const ALL: i32 = -1;
 const CHOSEN: i32 = -2;
 const ID_BITS: u32 = 48;
 
-pub struct Cursor {
+pub(crate) struct Cursor {
     pub offsets: BTreeMap<i32, i64>,
     /// `None` if a user or an earlier release has written the cursor.
     pub scope: Option<Scope>,
@@ -23,17 +23,17 @@ pub struct Cursor {
 
 /// What a cursor reads.
 #[derive(Clone, Copy)]
-pub struct Scope {
+pub(crate) struct Scope {
     fingerprint: i64,
     pub has_all_partitions: bool,
 }
 
 impl Scope {
-    pub fn new(topic: TopicId, has_all_partitions: bool) -> Scope {
+    pub(crate) fn new(topic: TopicId, has_all_partitions: bool) -> Scope {
         Scope { fingerprint: fingerprint(topic), has_all_partitions }
     }
 
-    pub fn is_of(self, topic: TopicId) -> bool {
+    pub(crate) fn is_of(self, topic: TopicId) -> bool {
         self.fingerprint == fingerprint(topic)
     }
 }
@@ -44,13 +44,13 @@ fn fingerprint(topic: TopicId) -> i64 {
     -((2 << ID_BITS) + (random_half % (1 << ID_BITS)) as i64)
 }
 
-pub fn write(offsets: &BTreeMap<i32, i64>, scope: Option<Scope>) -> String {
+pub(crate) fn write(offsets: &BTreeMap<i32, i64>, scope: Option<Scope>) -> String {
     let scope = scope.map(|it| (if it.has_all_partitions { ALL } else { CHOSEN }, it.fingerprint));
     let pairs = offsets.iter().map(|(number, offset)| (*number, *offset)).chain(scope);
     Vec::from_iter(pairs.map(|(number, offset)| format!("{number}:{offset}"))).join(",")
 }
 
-pub fn parse(text: &str) -> Result<Cursor> {
+pub(crate) fn parse(text: &str) -> Result<Cursor> {
     let mistake = || {
         Error::invalid("A cursor has PARTITION:OFFSET once for each partition, such as 0:15,1:7.")
     };

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::api::schemas::{self, Decoder};
 use crate::api::Call;
 
-pub struct Decoding {
+pub(crate) struct Decoding {
     decoder: Decoder,
     /// Of the key and of the value.
     subjects: [String; 2],
@@ -22,7 +22,7 @@ pub struct Decoding {
 
 /// A key or value that names a schema. It has either `json` or `error`.
 #[derive(Serialize)]
-pub struct Decoded {
+pub(crate) struct Decoded {
     schema_id: Option<i32>,
     pub json: Option<String>,
     truncated: bool,
@@ -31,14 +31,14 @@ pub struct Decoded {
 
 impl Decoding {
     /// None on a node without the registry.
-    pub async fn of(call: &Call) -> Option<Decoding> {
+    pub(crate) async fn of(call: &Call) -> Option<Decoding> {
         let decoder = schemas::decoder(call).await?;
         let subjects = ["key", "value"].map(|field| format!("{}-{field}", call.name));
         Some(Decoding { decoder, subjects, is_exhausted: Arc::default() })
     }
 
     /// The timer runs until its task is dropped.
-    pub fn end_at(&self, shard: &rt::Shard, deadline: rt::Instant) -> rt::Task<()> {
+    pub(crate) fn end_at(&self, shard: &rt::Shard, deadline: rt::Instant) -> rt::Task<()> {
         let (sleep, is_exhausted) = (shard.sleep_until(deadline), self.is_exhausted.clone());
         shard.spawn(async move {
             sleep.await;
@@ -46,12 +46,12 @@ impl Decoding {
         })
     }
 
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.is_exhausted.load(Ordering::Relaxed)
     }
 
     /// The key and the value.
-    pub fn decode(&mut self, record: &Record<'_>) -> [Option<Decoded>; 2] {
+    pub(crate) fn decode(&mut self, record: &Record<'_>) -> [Option<Decoded>; 2] {
         let fields = lines::schema::fields(record);
         [0, 1].map(|at| {
             let (data, header) = fields[at]?;
@@ -64,7 +64,7 @@ impl Decoding {
 }
 
 impl Decoded {
-    pub fn cut(mut self, max_bytes: usize) -> Decoded {
+    pub(crate) fn cut(mut self, max_bytes: usize) -> Decoded {
         if let Some(json) = self.json.as_mut().filter(|json| json.len() > max_bytes) {
             json.truncate((0..=max_bytes).rfind(|at| json.is_char_boundary(*at)).unwrap_or(0));
             self.truncated = true;

@@ -12,14 +12,14 @@ use lines::output::Place;
 
 /// Of the records of an answer, unless it has only one. With its other fields, an answer then fits
 /// into the body of a request, so it can be written to a topic as it is.
-pub const ANSWER_MAX_BYTES: usize = (4 << 20) - (64 << 10);
+pub(crate) const ANSWER_MAX_BYTES: usize = (4 << 20) - (64 << 10);
 const FIRST_WIDTH: i64 = 1;
 const WIDTH_FACTOR: i64 = 4;
 /// After a window that had records, and no match among them.
 const SEARCH_WIDTH_FACTOR: i64 = 16;
 
 /// A record that may go into the answer.
-pub struct Found {
+pub(crate) struct Found {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub json: Vec<u8>,
@@ -27,7 +27,7 @@ pub struct Found {
 
 /// The result of scanning some offsets of a lane.
 #[derive(Default)]
-pub struct Scanned {
+pub(crate) struct Scanned {
     pub found: Vec<Found>,
     /// Of all records, whether they match or not.
     pub bytes: usize,
@@ -37,7 +37,7 @@ pub struct Scanned {
 
 /// How much a lane should find next.
 #[derive(Clone, Copy)]
-pub struct Demand {
+pub(crate) struct Demand {
     /// The answer has room for so many more records.
     pub wanted: usize,
     /// Forwards: the lane's share of those.
@@ -46,7 +46,7 @@ pub struct Demand {
     pub window_bytes: usize,
 }
 
-pub struct Lane {
+pub(crate) struct Lane {
     pub partition: i32,
     /// What is left to scan: of the partition, or of the present window.
     pub place: Place,
@@ -69,7 +69,7 @@ struct Window {
 }
 
 impl Lane {
-    pub fn forwards(partition: i32, offsets: Range<i64>) -> Lane {
+    pub(crate) fn forwards(partition: i32, offsets: Range<i64>) -> Lane {
         let (place, ready) =
             (Place { next: offsets.start, end: Some(offsets.end) }, VecDeque::new());
         Lane {
@@ -83,7 +83,7 @@ impl Lane {
         }
     }
 
-    pub fn backwards(partition: i32, offsets: Range<i64>) -> Lane {
+    pub(crate) fn backwards(partition: i32, offsets: Range<i64>) -> Lane {
         let next = (offsets.end - FIRST_WIDTH).max(offsets.start);
         let window = Window {
             earlier: offsets.start..next,
@@ -94,28 +94,28 @@ impl Lane {
         Lane { window: Some(window), ..Lane::forwards(partition, next..offsets.end) }
     }
 
-    pub fn is_backwards(&self) -> bool {
+    pub(crate) fn is_backwards(&self) -> bool {
         self.window.is_some()
     }
 
     /// Whether the merge must wait for a Fetch of this lane.
-    pub fn is_hungry(&self) -> bool {
+    pub(crate) fn is_hungry(&self) -> bool {
         self.ready.is_empty() && !self.place.is_done() && !self.has_failed
     }
 
     /// Forwards: where the next request continues.
-    pub fn next_offset(&self) -> i64 {
+    pub(crate) fn next_offset(&self) -> i64 {
         self.ready.front().map_or(self.place.next, |found| found.offset)
     }
 
     /// Backwards: the next request continues before this offset.
-    pub fn before_offset(&self) -> i64 {
+    pub(crate) fn before_offset(&self) -> i64 {
         let unscanned_end = self.place.end.unwrap_or(self.place.next);
         self.ready.front().map_or(unscanned_end, |found| found.offset + 1)
     }
 
     /// Takes what a scan has found up to `place`.
-    pub fn add(&mut self, scanned: Scanned, demand: Demand) {
+    pub(crate) fn add(&mut self, scanned: Scanned, demand: Demand) {
         let Some(window) = &mut self.window else { return self.ready.extend(scanned.found) };
         window.scanned.found.extend(scanned.found);
         window.scanned.bytes += scanned.bytes;
@@ -147,7 +147,7 @@ impl Lane {
 
 /// How many offsets each partition may keep so that their lags add up to at most `total_max`, or to
 /// one each. None if they already do.
-pub fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
+pub(crate) fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
     lags.sort_unstable();
     let mut room = total_max;
     for (index, lag) in lags.iter().enumerate() {
@@ -161,19 +161,19 @@ pub fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
 }
 
 /// The records of an answer.
-pub struct Merge {
+pub(crate) struct Merge {
     pub records: Vec<Vec<u8>>,
     limit: usize,
     bytes: usize,
 }
 
 impl Merge {
-    pub fn of(limit: usize) -> Merge {
+    pub(crate) fn of(limit: usize) -> Merge {
         Merge { records: Vec::new(), limit, bytes: 0 }
     }
 
     /// For how many more records it has room.
-    pub fn wanted(&self) -> usize {
+    pub(crate) fn wanted(&self) -> usize {
         if self.bytes < ANSWER_MAX_BYTES {
             self.limit - self.records.len()
         } else {
@@ -182,7 +182,7 @@ impl Merge {
     }
 
     /// Takes records in the order of their times. If `is_final`, it waits for no lane.
-    pub fn take(&mut self, lanes: &mut [Lane], is_final: bool) {
+    pub(crate) fn take(&mut self, lanes: &mut [Lane], is_final: bool) {
         while self.wanted() > 0 {
             let fronts =
                 lanes.iter().enumerate().filter_map(|(at, lane)| Some((at, lane.ready.front()?)));

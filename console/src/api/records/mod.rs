@@ -18,11 +18,11 @@ use shards::metadata::{GroupId, NodeId, Topic};
 use super::Call;
 use crate::error::{Error, Result};
 use crate::nodes;
-pub use admin::offsets::{EARLIEST, LATEST};
-pub use read::read;
-pub use write::write;
+pub(super) use admin::offsets::{EARLIEST, LATEST};
+pub(crate) use read::read;
+pub(crate) use write::write;
 
-pub fn check_partition(topic: &Topic, number: i32) -> Result<GroupId> {
+pub(crate) fn check_partition(topic: &Topic, number: i32) -> Result<GroupId> {
     topic.partition(number).map(|partition| partition.group).ok_or_else(|| {
         let (name, last) = (&topic.name, topic.partitions.len() - 1);
         let text = format!("Topic {name} has the partitions 0 to {last}, and not {number}.");

@@ -58,7 +58,7 @@ struct Reading {
     failure: Option<Error>,
 }
 
-pub async fn read(call: Call) -> Result<Reply> {
+pub(crate) async fn read(call: Call) -> Result<Reply> {
     let (query, console, shard) = (&call.query, &call.console, call.console.shard());
     let (topic, scan) = (call.topic(ApiKey::Fetch, &call.name)?, Scan::of(query)?);
     let wait_ms = query.number("wait_ms", 0..=WAIT_MAX_MS)?.unwrap_or(0);

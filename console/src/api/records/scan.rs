@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 16;
 const HEADERS_MAX: usize = 1000;
 const HEADER_NAME_MAX_BYTES: usize = 4096;
 
-pub struct Scan {
+pub(crate) struct Scan {
     search: Option<Search>,
     pub decoding: Option<Decoding>,
     field_max_bytes: usize,
@@ -69,7 +69,7 @@ struct Data<'a> {
 }
 
 impl Scan {
-    pub fn of(query: &Query) -> Result<Scan> {
+    pub(crate) fn of(query: &Query) -> Result<Scan> {
         Ok(Scan {
             search: Search::of(query)?,
             decoding: None,
@@ -82,17 +82,17 @@ impl Scan {
         })
     }
 
-    pub fn searches(&self) -> bool {
+    pub(crate) fn searches(&self) -> bool {
         self.search.is_some()
     }
 
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.bytes.max(self.kept_bytes) >= SCANNED_MAX_BYTES
             || self.decoding.as_ref().is_some_and(|it| it.is_exhausted() && self.records > 0)
     }
 
     /// Gives a lane its next records.
-    pub fn feed(
+    pub(crate) fn feed(
         &mut self,
         lane: &mut Lane,
         fetched: Fetched,
@@ -168,7 +168,7 @@ impl Scan {
 }
 
 /// Says why the scan of a lane has stopped in these batches, and how to get past that place.
-pub fn unreadable(problem: &Problem, batches: Bytes, lane: &Lane) -> Error {
+pub(crate) fn unreadable(problem: &Problem, batches: Bytes, lane: &Lane) -> Error {
     let (partition, offset) = (lane.partition, lane.place.next);
     let mut headers = Batches::new(batches).map_while(|it| Some(it.ok()?.header));
     let next = match (headers.find(|it| it.next_offset() > offset), lane.is_backwards()) {

@@ -15,7 +15,7 @@ const SEARCH_MAX_BYTES: usize = 1024;
 const PIECE_BYTES: usize = 64 << 10;
 const DOT_ABOVE: char = '\u{307}';
 
-pub struct Search {
+pub(crate) struct Search {
     /// Folded, and not empty.
     needle: Finder<'static>,
     in_keys: bool,
@@ -26,7 +26,7 @@ pub struct Search {
 
 impl Search {
     /// None if the request searches for nothing.
-    pub fn of(query: &Query) -> Result<Option<Search>> {
+    pub(crate) fn of(query: &Query) -> Result<Option<Search>> {
         let within = query.choice("search_in", &["both", "key", "value", "headers", "all"])?;
         match query.text("search").unwrap_or_default() {
             "" => Ok(None),
@@ -48,7 +48,7 @@ impl Search {
     }
 
     /// `decoded` is the JSON of the key and of the value, which is searched as well as their bytes.
-    pub fn matches(&mut self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
+    pub(crate) fn matches(&mut self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
         let pairs = [[record.key, record.value], decoded]
             .map(|[key, value]| [key.filter(|_| self.in_keys), value.filter(|_| self.in_values)]);
         let headers = self.in_headers.then(|| record.headers()).into_iter().flatten();

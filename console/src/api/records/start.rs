@@ -27,7 +27,7 @@ use crate::error::{Error, Result};
 const PARTITIONS_MAX: usize = 500;
 const METADATA_PATIENCE: Duration = Duration::from_secs(5);
 
-pub struct Start {
+pub(crate) struct Start {
     pub topic: Arc<Topic>,
     pub offsets: BTreeMap<i32, i64>,
     pub direction: Direction,
@@ -41,7 +41,7 @@ pub struct Start {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
+pub(crate) enum Direction {
     Forwards,
     /// Backwards from the ends.
     Newest,
@@ -50,7 +50,7 @@ pub enum Direction {
 }
 
 impl Start {
-    pub async fn of(call: &Call, topic: Arc<Topic>, searches: bool) -> Result<Start> {
+    pub(crate) async fn of(call: &Call, topic: Arc<Topic>, searches: bool) -> Result<Start> {
         let query = &call.query;
         let starts = ["from", "offset", "time", "time_ms", "group", "partitions"];
         for (name, direction, excluded) in [
@@ -142,7 +142,7 @@ impl Start {
     }
 
     /// Whether the topic has gained partitions or was created again since this start has seen it.
-    pub fn is_outdated(&self, call: &Call) -> bool {
+    pub(crate) fn is_outdated(&self, call: &Call) -> bool {
         let image = call.console.broker.image();
         image.topic(&self.topic.name).is_some_and(|it| {
             it.id != self.topic.id || it.partitions.len() != self.topic.partitions.len()
@@ -150,7 +150,7 @@ impl Start {
     }
 
     /// Fits the offsets to the present topic of their name.
-    pub fn follow(&mut self, topic: Arc<Topic>) -> Result<()> {
+    pub(crate) fn follow(&mut self, topic: Arc<Topic>) -> Result<()> {
         if !self.scope.is_of(topic.id) {
             if self.direction == Direction::Before {
                 let text = "The topic was deleted and created again. Begin again with from=newest.";
@@ -182,7 +182,7 @@ impl Start {
     }
 
     /// The text of a cursor with these offsets.
-    pub fn cursor(&self, offsets: &BTreeMap<i32, i64>) -> String {
+    pub(crate) fn cursor(&self, offsets: &BTreeMap<i32, i64>) -> String {
         cursor::write(offsets, self.writes_scope.then_some(self.scope))
     }
 }

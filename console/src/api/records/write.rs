@@ -36,7 +36,7 @@ struct Packed {
 /// The first offset of each batch.
 type Outcomes = BTreeMap<Slot, Result<i64>>;
 
-pub async fn write(call: Call) -> Result<Reply> {
+pub(crate) async fn write(call: Call) -> Result<Reply> {
     let (topic, shard) = (call.topic(ApiKey::Produce, &call.name)?, call.console.shard());
     let ignores_partitions = call.query.choice("ignore_partitions", &["false", "true"])? == "true";
     let (count, first) = (topic.partitions.len(), shard.random() as u32 as usize);

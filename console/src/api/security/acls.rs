@@ -34,7 +34,7 @@ struct Written {
     permission: String,
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
     let mut all = acls::list(&call.client).await?;
     all.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.name));
@@ -52,7 +52,7 @@ pub async fn list(call: Call) -> Result<Reply> {
     Ok(page(all.len(), items, Vec::new()))
 }
 
-pub async fn create(call: Call) -> Result<Reply> {
+pub(crate) async fn create(call: Call) -> Result<Reply> {
     let acl = meant(read(&call).await?)?;
     let matches_groups = call.console.broker.image().policy().matches_groups;
     if !(acl.principal.starts_with(USER_PREFIX)
@@ -82,7 +82,7 @@ pub async fn create(call: Call) -> Result<Reply> {
     Ok(Reply::done())
 }
 
-pub async fn delete(call: Call) -> Result<Reply> {
+pub(crate) async fn delete(call: Call) -> Result<Reply> {
     let written = read(&call).await?;
     let corrected = meant(written.clone()).ok().filter(|it| *it != written);
     for acl in [written].into_iter().chain(corrected) {
@@ -93,7 +93,7 @@ pub async fn delete(call: Call) -> Result<Reply> {
     Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such ACL."))
 }
 
-pub async fn explain(call: Call) -> Result<Reply> {
+pub(crate) async fn explain(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeAcls, Resource::Cluster, CLUSTER_NAME)?;
     let [user, operation, resource_type, resource_name, host, groups] =
         ["user", "operation", "resource_type", "resource_name", "host", "groups"]

@@ -2,9 +2,9 @@
 //!
 //! Kafka's requests do all the work, and any node answers them.
 
-pub mod acls;
-pub mod quotas;
-pub mod users;
+pub(super) mod acls;
+pub(super) mod quotas;
+pub(super) mod users;
 
 use crate::error::{Error, Result};
 

@@ -29,7 +29,7 @@ struct Part {
     name: Option<String>,
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
     let mut entries = quotas::list(&call.client).await?;
     entries.retain(|it| {
@@ -42,7 +42,7 @@ pub async fn list(call: Call) -> Result<Reply> {
     Ok(page(entries.len(), items, Vec::new()))
 }
 
-pub async fn change(call: Call) -> Result<Reply> {
+pub(crate) async fn change(call: Call) -> Result<Reply> {
     let Change { entity, values } = call.json().await?;
     let entity = Vec::from_iter(entity.into_iter().map(|Object(it)| (it.r#type, it.name)));
     let limits = values

@@ -26,7 +26,7 @@ struct Password {
     password: String,
 }
 
-pub async fn list(call: Call) -> Result<Reply> {
+pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
     let mut all = users::describe(&call.client, &[]).await?;
     all.retain(|name, _| paging.matches(name));
@@ -41,7 +41,7 @@ pub async fn list(call: Call) -> Result<Reply> {
     Ok(page(all.len(), items, Vec::new()))
 }
 
-pub async fn set_password(call: Call) -> Result<Reply> {
+pub(crate) async fn set_password(call: Call) -> Result<Reply> {
     let Password { password } = call.json().await?;
     let fits = |it: &str| (1..=TEXT_MAX_BYTES).contains(&it.len()) && !it.contains('\0');
     if !fits(&password) || !fits(&call.name) {
@@ -75,7 +75,7 @@ pub async fn set_password(call: Call) -> Result<Reply> {
     Ok(Reply::done())
 }
 
-pub async fn delete(call: Call) -> Result<Reply> {
+pub(crate) async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
     let present = present(&call).await?;
     if present.is_empty() {

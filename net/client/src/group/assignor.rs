@@ -10,17 +10,17 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::metadata::{grouped, Partition};
 
-pub const PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 const RANGE: &str = "range";
 /// The strategies that this member offers, the preferred one first. Java's consumer and librdkafka
 /// offer `range` by default.
-pub const STRATEGIES: [&str; 2] = [RANGE, "roundrobin"];
+pub(crate) const STRATEGIES: [&str; 2] = [RANGE, "roundrobin"];
 
 /// The number of partitions of each topic.
-pub type Counts = BTreeMap<String, i32>;
+pub(crate) type Counts = BTreeMap<String, i32>;
 
 /// The partitions of each member, in the order of `subscriptions`.
-pub fn assign(
+pub(crate) fn assign(
     strategy: &str,
     subscriptions: &[BTreeSet<String>],
     counts: &Counts,
@@ -48,11 +48,11 @@ pub fn assign(
     shares
 }
 
-pub fn write_subscription(topics: &[String]) -> Bytes {
+pub(crate) fn write_subscription(topics: &[String]) -> Bytes {
     message(topics.len(), |out| topics.iter().for_each(|topic| put_string(out, topic)))
 }
 
-pub fn write_assignment(partitions: &[Partition]) -> Bytes {
+pub(crate) fn write_assignment(partitions: &[Partition]) -> Bytes {
     let topics = grouped(partitions.iter().cloned());
     message(topics.len(), |out| {
         for (topic, numbers) in &topics {
@@ -64,13 +64,13 @@ pub fn write_assignment(partitions: &[Partition]) -> Bytes {
 }
 
 /// The topics of a member; none if the bytes are malformed.
-pub fn read_subscription(mut bytes: &[u8]) -> Option<BTreeSet<String>> {
+pub(crate) fn read_subscription(mut bytes: &[u8]) -> Option<BTreeSet<String>> {
     bytes.try_get_i16().ok()?;
     (0..bytes.try_get_i32().ok()?).map(|_| string(&mut bytes)).collect()
 }
 
 /// The partitions of a member; none if the bytes are malformed.
-pub fn read_assignment(mut bytes: &[u8]) -> Option<BTreeSet<Partition>> {
+pub(crate) fn read_assignment(mut bytes: &[u8]) -> Option<BTreeSet<Partition>> {
     let mut partitions = BTreeSet::new();
     // The coordinator gives no bytes to a member that the leader has left out.
     if bytes.is_empty() {

@@ -61,7 +61,7 @@ struct Watch {
 }
 
 impl Membership {
-    pub fn new(metadata: Rc<Metadata>, group: &str) -> Membership {
+    pub(crate) fn new(metadata: Rc<Metadata>, group: &str) -> Membership {
         Membership {
             coordinator: Coordinator::new(&metadata, group).into(),
             metadata,
@@ -73,7 +73,7 @@ impl Membership {
         }
     }
 
-    pub async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Error> {
+    pub(crate) async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Error> {
         self.hand_over(OUTAGE_LIMIT).await?;
         loop {
             let Some(partitions) = self.insist(OUTAGE_LIMIT, Membership::rebalance).await? else {
@@ -91,7 +91,7 @@ impl Membership {
         }
     }
 
-    pub async fn leave(mut self) -> Result<(), Error> {
+    pub(crate) async fn leave(mut self) -> Result<(), Error> {
         self.hand_over(LAST_RETRY_LIMIT).await?;
         if !self.id.is_empty() {
             let member = MemberIdentity::default().with_member_id(self.id.clone());
@@ -105,7 +105,7 @@ impl Membership {
     }
 
     /// Commits, and sends a heartbeat.
-    pub async fn beat(mut self) -> Result<Self, Error> {
+    pub(crate) async fn beat(mut self) -> Result<Self, Error> {
         match self.commit_and_confirm().await {
             Err(error) if must_rejoin(&error) => self.settled_until = Instant::ZERO,
             Err(error) if !error.is_transient() => return Err(error),

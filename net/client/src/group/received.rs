@@ -18,12 +18,12 @@ pub(super) struct Received {
 }
 
 impl Received {
-    pub fn new(records: Bytes) -> Received {
+    pub(crate) fn new(records: Bytes) -> Received {
         Received { rest: records, unpacked: None }
     }
 
     /// Batches with the records of this range, and perhaps others. Ranges must ascend.
-    pub fn batches_for(&mut self, offsets: Range<i64>) -> Bytes {
+    pub(crate) fn batches_for(&mut self, offsets: Range<i64>) -> Bytes {
         let (mut rest, mut batches) = (self.rest.clone(), Vec::new());
         while !rest.is_empty() {
             let Ok(batch) = Batch::split_from(&mut rest) else {

@@ -12,7 +12,7 @@ use super::NoRecord;
 use crate::splitter::UTF8_MARK;
 
 /// Skips white space and byte order marks.
-pub fn skip_blanks(mut text: &[u8]) -> &[u8] {
+pub(crate) fn skip_blanks(mut text: &[u8]) -> &[u8] {
     while let Some(rest) = text.trim_ascii_start().strip_prefix(UTF8_MARK) {
         text = rest;
     }
@@ -21,7 +21,10 @@ pub fn skip_blanks(mut text: &[u8]) -> &[u8] {
 
 /// The first value of `rest`, and what follows it. `rest` is the end of `whole`, and a syntax error
 /// counts the bytes of `whole`.
-pub fn next_value<'a>(whole: &[u8], rest: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), NoRecord> {
+pub(crate) fn next_value<'a>(
+    whole: &[u8],
+    rest: &'a [u8],
+) -> Result<(&'a [u8], &'a [u8]), NoRecord> {
     let text = skip_blanks(rest);
     let mut values = Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     match values.next() {
@@ -37,7 +40,7 @@ pub fn next_value<'a>(whole: &[u8], rest: &'a [u8]) -> Result<(&'a [u8], &'a [u8
 }
 
 /// The elements of a valid array, or the names and values of a valid object in turn.
-pub fn items(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn items(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     // One of `[`, `{`, `,` and `:` precedes each item.
     std::iter::from_fn(move || {
         let item;
@@ -47,13 +50,13 @@ pub fn items(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The name, with its quotes, and the value of each field of a valid object.
-pub fn members(object: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(crate) fn members(object: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     let mut items = items(object);
     std::iter::from_fn(move || items.next().zip(items.next()))
 }
 
 /// The bytes of a string. None for another value, and for half a surrogate pair.
-pub fn string(text: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn string(text: &[u8]) -> Option<Vec<u8>> {
     let inner = text.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     if !inner.contains(&b'\\') {
         return Some(inner.into());
@@ -79,7 +82,7 @@ impl Visitor<'_> for AnyBytes {
 }
 
 /// Whether a string, with its quotes, is this name.
-pub fn is_named(text: &[u8], name: &str) -> bool {
+pub(crate) fn is_named(text: &[u8], name: &str) -> bool {
     match text.contains(&b'\\') {
         true => string(text).is_some_and(|text| text == name.as_bytes()),
         false => text.len() == name.len() + 2 && text[1..].starts_with(name.as_bytes()),
@@ -87,6 +90,6 @@ pub fn is_named(text: &[u8], name: &str) -> bool {
 }
 
 /// The error for a field with this name, which has its quotes.
-pub fn unknown(name: &[u8]) -> NoRecord {
+pub(crate) fn unknown(name: &[u8]) -> NoRecord {
     NoRecord::Unknown(String::from_utf8_lossy(&name[1..name.len() - 1]).chars().take(100).collect())
 }

@@ -55,7 +55,7 @@ struct Side {
     modified: SystemTime,
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), PerfError> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), PerfError> {
     let row = row(matches)?;
     let mut sides = [
         Side::new("A", Subject::Chronik, matches)?,
@@ -100,7 +100,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), PerfError> {
 }
 
 /// The row that the command line names, if two binaries can be compared on it.
-pub fn row(matches: &ArgMatches) -> Result<&'static Row, PerfError> {
+pub(crate) fn row(matches: &ArgMatches) -> Result<&'static Row, PerfError> {
     let row = rows::row(matches.get_one::<String>("row").expect("it is required"))?;
     if row.subjects.contains(&Subject::ChronikRelaxed) {
         return Err(PerfError::Unfit(format!(
@@ -111,7 +111,7 @@ pub fn row(matches: &ArgMatches) -> Result<&'static Row, PerfError> {
     Ok(row)
 }
 
-pub fn uses_kafka(row: &Row) -> bool {
+pub(crate) fn uses_kafka(row: &Row) -> bool {
     KAFKA_ROWS.contains(&row.name)
 }
 

@@ -19,7 +19,7 @@ use clap::ArgMatches;
 const FALLING: f64 = 0.95;
 
 /// What all runs of one call have in common.
-pub struct Session<'a> {
+pub(crate) struct Session<'a> {
     pub tools: &'a Tools,
     pub stage: Stage,
     pub scale: f64,
@@ -29,7 +29,7 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub fn new(tools: &'a Tools, matches: &ArgMatches) -> Result<Session<'a>, PerfError> {
+    pub(crate) fn new(tools: &'a Tools, matches: &ArgMatches) -> Result<Session<'a>, PerfError> {
         let scale = crate::scale(matches);
         let warm_up = matches.get_one("warm-up").copied().unwrap_or((60.0 * scale) as u64);
         Ok(Session {
@@ -44,7 +44,7 @@ impl<'a> Session<'a> {
 
     /// Gives the brokers that stay running a turn that does not count, and Kafka as many as it
     /// needs.
-    pub fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
+    pub(crate) fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
         self.stage.begin(row);
         if row.setup == Setup::Fresh {
             return Ok(());
@@ -69,7 +69,12 @@ impl<'a> Session<'a> {
     }
 
     /// Runs a row on a subject once, and prints the result with a label.
-    pub fn ask(&mut self, row: &Row, subject: Subject, label: &str) -> Result<Record, PerfError> {
+    pub(crate) fn ask(
+        &mut self,
+        row: &Row,
+        subject: Subject,
+        label: &str,
+    ) -> Result<Record, PerfError> {
         let Session { tools, scale, .. } = *self;
         let started_ms = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
         let begin = Instant::now();

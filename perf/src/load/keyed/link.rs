@@ -12,7 +12,7 @@ use crate::connection::connect;
 use crate::error::PerfError;
 use crate::frames::Frames;
 
-pub struct Link {
+pub(crate) struct Link {
     stream: TcpStream,
     frames: Frames,
     unsent: Vec<u8>,
@@ -21,31 +21,31 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn open(broker: &str) -> Result<Link, PerfError> {
+    pub(crate) fn open(broker: &str) -> Result<Link, PerfError> {
         let stream = connect(broker)?;
         stream.set_nonblocking(true).map_err(PerfError::io(broker))?;
         let frames = Frames::new(stream.try_clone().map_err(PerfError::io(broker))?);
         Ok(Link { stream, frames, unsent: Vec::new(), due_ns: VecDeque::new() })
     }
 
-    pub fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.due_ns.len()
     }
 
-    pub fn interest(&self) -> PollFd<'_> {
+    pub(crate) fn interest(&self) -> PollFd<'_> {
         let out = if self.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
         PollFd::new(&self.stream, PollFlags::IN | out)
     }
 
     /// Returns the buffer for a new request.
-    pub fn begin(&mut self, due_ns: u64) -> &mut Vec<u8> {
+    pub(crate) fn begin(&mut self, due_ns: u64) -> &mut Vec<u8> {
         assert!(self.unsent.is_empty(), "the previous request must be flushed");
         self.due_ns.push_back(due_ns);
         &mut self.unsent
     }
 
     /// Sends until the socket is full. Returns whether the whole request is sent.
-    pub fn flush(&mut self) -> Result<bool, PerfError> {
+    pub(crate) fn flush(&mut self) -> Result<bool, PerfError> {
         while !self.unsent.is_empty() {
             match self.stream.write(&self.unsent) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
@@ -56,7 +56,7 @@ impl Link {
     }
 
     /// Passes on the responses that have arrived, without their correlation ids.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         mut take: impl FnMut(&[u8], u64) -> Result<(), PerfError>,
     ) -> Result<(), PerfError> {

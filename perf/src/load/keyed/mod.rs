@@ -23,7 +23,7 @@ use link::Link;
 use session::Session;
 
 /// The key and the value together.
-pub const RECORD_BYTES: usize = 256;
+pub(crate) const RECORD_BYTES: usize = 256;
 const PRODUCERS: usize = 4;
 /// The limit of each producer for each leader.
 const IN_FLIGHT_MAX: usize = 5;
@@ -32,7 +32,7 @@ const WAIT_MAX_NS: u64 = 10_000_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub partitions: usize,
     /// In each request, for as many random partitions of its leader.
     pub batches: usize,
@@ -42,17 +42,17 @@ pub struct Shape {
 
 impl Shape {
     /// The keys and values of a request.
-    pub fn payload_bytes(&self) -> usize {
+    pub(crate) fn payload_bytes(&self) -> usize {
         self.batches * self.records * RECORD_BYTES
     }
 
     /// The batches of a request, with the headers of batches and records.
-    pub fn stored_bytes(&self) -> usize {
+    pub(crate) fn stored_bytes(&self) -> usize {
         self.batches * encoder().batch_size(self.records)
     }
 }
 
-pub struct Load {
+pub(crate) struct Load {
     topic: [String; 1],
     shape: Shape,
     clock: Clock,
@@ -64,7 +64,7 @@ pub struct Load {
 
 impl Load {
     /// The topic must be empty. The load begins at full speed.
-    pub fn open(leaders: &Leaders, topic: &str, shape: Shape) -> Result<Load, PerfError> {
+    pub(crate) fn open(leaders: &Leaders, topic: &str, shape: Shape) -> Result<Load, PerfError> {
         let leaders = leaders.by_address();
         let mut connection = Connection::open(leaders[0].0)?;
         let topic_id = topics::topic_id(&mut connection, topic)?;
@@ -90,12 +90,12 @@ impl Load {
     }
 
     /// From now on, requests are due at this total rate, and their latency counts from then.
-    pub fn pace(&mut self, requests_per_s: f64) {
+    pub(crate) fn pace(&mut self, requests_per_s: f64) {
         self.schedule(requests_per_s, None);
     }
 
     /// Runs the load for this long. The requests in flight count in the next period.
-    pub fn run_for(&mut self, time: Duration) -> Result<Period, PerfError> {
+    pub(crate) fn run_for(&mut self, time: Duration) -> Result<Period, PerfError> {
         let (began_ns, cpu, consumed) = (self.clock.now_ns(), thread_cpu(), self.consumed_records);
         let (mut took, mut latency_us) = (Duration::ZERO, histogram());
         while took < time || latency_us.is_empty() {
@@ -110,7 +110,7 @@ impl Load {
     }
 
     /// Stops the producers, and fails unless all their records are acknowledged and consumed.
-    pub fn finish(mut self) -> Result<(), PerfError> {
+    pub(crate) fn finish(mut self) -> Result<(), PerfError> {
         self.schedule(0.0, Some(0));
         let (began_ns, mut ignored) = (self.clock.now_ns(), histogram());
         loop {

@@ -21,7 +21,7 @@ const FETCH_VERSION: i16 = 13;
 const PARTITION_MAX_BYTES: i32 = 1 << 20;
 const RESPONSE_MAX_BYTES: i32 = 8 << 20;
 
-pub struct Session {
+pub(crate) struct Session {
     topic_id: Uuid,
     producer_ids: [i64; PRODUCERS],
     id: i32,
@@ -32,13 +32,17 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(topic_id: Uuid, partitions: &[usize], producer_ids: [i64; PRODUCERS]) -> Session {
+    pub(crate) fn new(
+        topic_id: Uuid,
+        partitions: &[usize],
+        producer_ids: [i64; PRODUCERS],
+    ) -> Session {
         let changed = Vec::from_iter(partitions.iter().map(|index| (*index as i32, 0)));
         let positions = changed.iter().map(|(index, _)| (*index, Position::default())).collect();
         Session { topic_id, producer_ids, id: 0, epoch: 0, positions, changed }
     }
 
-    pub fn request(&mut self) -> Result<Bytes, PerfError> {
+    pub(crate) fn request(&mut self) -> Result<Bytes, PerfError> {
         let topic = (!self.changed.is_empty()).then(|| {
             requests::fetch_topic("", self.changed.drain(..), PARTITION_MAX_BYTES)
                 .with_topic_id(self.topic_id)
@@ -55,7 +59,7 @@ impl Session {
     }
 
     /// Takes a response without its correlation id, and returns the number of its records.
-    pub fn check(&mut self, response: &[u8]) -> Result<u64, PerfError> {
+    pub(crate) fn check(&mut self, response: &[u8]) -> Result<u64, PerfError> {
         let (reader, mut records) = (&mut Reader::new(response), 0);
         let (code, id) = code_and_session(reader).map_err(|_| MALFORMED)?;
         accepted("Fetch", code)?;

@@ -22,7 +22,7 @@ use crate::runs::store::{Access, Behaviour, Folder, StandIn};
 use crate::runs::subject::{Brokers, Running};
 use crate::single::{now_ms, produce_until_acknowledged};
 
-pub const AGE_FIGURES: &[Figure] = &[
+pub(crate) const AGE_FIGURES: &[Figure] = &[
     figure("partitions", "partitions", 0),
     figure("per_s", "records/s", 0),
     figure("cores", "cores of the brokers", 2),
@@ -35,7 +35,7 @@ pub const AGE_FIGURES: &[Figure] = &[
     figure("pause_ms", "pause for each point, ms", 1),
 ];
 
-pub const PRODUCE_FIGURES: &[Figure] = &[
+pub(crate) const PRODUCE_FIGURES: &[Figure] = &[
     figure("off_mb_s", "off: MB/s", 0),
     figure("folder_mb_s", "folder", 0),
     figure("s3_mb_s", "S3", 0),
@@ -52,10 +52,10 @@ pub const PRODUCE_FIGURES: &[Figure] = &[
     figure("s3_age_s", "S3", 1),
 ];
 
-pub const UPLOAD_FIGURES: &[Figure] =
+pub(crate) const UPLOAD_FIGURES: &[Figure] =
     &[figure("busy_ratio", "1.2 MB/s a partition", 2), figure("slow_ratio", "0.2 MB/s", 2)];
 
-pub const RESTORE_FIGURES: &[Figure] = &[
+pub(crate) const RESTORE_FIGURES: &[Figure] = &[
     figure("gb", "GB", 2),
     figure("folder_s", "from a folder: serves after, s", 1),
     figure("folder_cpu_s", "CPU-s", 1),
@@ -71,7 +71,7 @@ const SAMPLE_MS: i64 = 100;
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// A minute of steady load. Then each node is killed once, so the one that writes the points is among them.
-pub fn age(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn age(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let bucket = Folder::new(turn.tools)?;
     let mut cluster = Cluster::settled(turn, &bucket.access(turn.tools).flags())?;
     let (addresses, partitions) = (cluster.addresses(), turn.scaled(1_000) as usize);
@@ -227,7 +227,7 @@ pub(super) fn wait_until(
 }
 
 /// A new broker for each kind of bucket. The loads last whole intervals of the backup.
-pub fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut figures = Figures::new();
     for kind in ["off", "folder", "s3", "outage"] {
         let forgetful = Behaviour { forgets_records: true, ..Behaviour::default() };
@@ -258,7 +258,7 @@ pub fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The slow partitions go through packs, and reach the size of a remote segment about every 20 seconds.
-pub fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let bucket = Folder::new(turn.tools)?;
     let broker = Running::settled(turn.subject, turn.tools, &bucket.access(turn.tools).flags())?;
     let (address, mut figures) = (broker.address(), Figures::new());
@@ -276,7 +276,7 @@ pub fn uploads(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn restore(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn restore(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (folder, store) = (Folder::new(turn.tools)?, StandIn::start(DISTANT)?);
     let mut figures = Figures::new();
     for (kind, access) in [("folder", folder.access(turn.tools)), ("s3", store.access(turn.tools))]

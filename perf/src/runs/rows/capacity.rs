@@ -20,7 +20,7 @@ use crate::runs::stage::Setup;
 use crate::runs::subject::{Brokers, Running, Subject};
 
 /// The names of these rows begin with this.
-pub const PREFIX: &str = "core-";
+pub(crate) const PREFIX: &str = "core-";
 const TOPIC: &str = "capacity";
 const MB: f64 = (1u64 << 20) as f64;
 /// The load is sustained after this number of consecutive steps without a new maximum of unflushed bytes.
@@ -96,13 +96,13 @@ const fn row(
     }
 }
 
-pub const SMALL_REQUESTS: Row = row(
+pub(crate) const SMALL_REQUESTS: Row = row(
     ("core-small-requests", "one core, one small record in each request"),
     "64 producers, 16 partitions, 100 B",
     ">= 3 x release 0.2.0",
     |turn| measure(turn, Shape { producers: 64, records: 1, record_bytes: 100, ..MANY }, &[]),
 );
-pub const ONE_PRODUCER: Row = row(
+pub(crate) const ONE_PRODUCER: Row = row(
     ("core-one-producer", "one core, one producer"),
     "batches of 16 KB, 5 in flight",
     ">= Kafka",
@@ -114,13 +114,13 @@ pub const ONE_PRODUCER: Row = row(
         )
     },
 );
-pub const MANY_PRODUCERS: Row = row(
+pub(crate) const MANY_PRODUCERS: Row = row(
     ("core-16-producers", "one core, 16 producers"),
     "16 partitions, batches of 16 KB, 5 in flight for each",
     ">= 1.6 x release 0.2.0 at half its CPU-s/GB; written/payload <= 1.2; p99 <= 4 x p50",
     |turn| measure(turn, MANY, &limits("600k", 76, Pattern::StagedRuns("76k", 16))),
 );
-pub const WIDE: Row = row(
+pub(crate) const WIDE: Row = row(
     ("core-500-producers", "one core, 500 producers"),
     "500 partitions, batches of 16 KB, 1 in flight for each",
     "as core-16-producers",
@@ -132,7 +132,7 @@ pub const WIDE: Row = row(
         )
     },
 );
-pub const LARGE_BATCHES: Row = row(
+pub(crate) const LARGE_BATCHES: Row = row(
     ("core-large-batches", "one core, batches of 1 MB"),
     "4 producers and partitions, 5 in flight for each",
     ">= 0.9 of fio",
@@ -144,16 +144,17 @@ pub const LARGE_BATCHES: Row = row(
         )
     },
 );
-pub const LZ4: Row = row(
+pub(crate) const LZ4: Row = row(
     ("core-lz4", "one core, lz4"),
     "as core-16-producers, with 45 KB of JSON in each batch; MB/s before compression",
     ">= 2 x Kafka",
     |turn| measure(turn, Shape { codec: Codec::Lz4, records: 45, ..MANY }, &[]),
 );
-pub const ZSTD: Row = row(("core-zstd", "one core, zstd"), "as core-lz4", ">= 2 x Kafka", |turn| {
-    measure(turn, Shape { codec: Codec::Zstd, records: 45, ..MANY }, &[])
-});
-pub const TAIL: Row = row(
+pub(crate) const ZSTD: Row =
+    row(("core-zstd", "one core, zstd"), "as core-lz4", ">= 2 x Kafka", |turn| {
+        measure(turn, Shape { codec: Codec::Zstd, records: 45, ..MANY }, &[])
+    });
+pub(crate) const TAIL: Row = row(
     ("core-tail", "one core, consumers at the tail"),
     "as core-16-producers, with a consumer for each partition",
     "the consumers keep up",

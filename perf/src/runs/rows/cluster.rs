@@ -17,7 +17,7 @@ use crate::runs::lab::{number, Turn};
 use crate::runs::record::{Figures, Spread};
 use crate::runs::subject::{Brokers, REST_AFTER_LOAD};
 
-pub const THROUGHPUT_FIGURES: &[Figure] = &[
+pub(crate) const THROUGHPUT_FIGURES: &[Figure] = &[
     figure("big_mb_s", "1 MB batches, MB/s", 0),
     figure("big_one_mb_s", "one replica", 0),
     figure("big_cpu_s_per_gb", "brokers CPU-s/GB", 2),
@@ -26,7 +26,7 @@ pub const THROUGHPUT_FIGURES: &[Figure] = &[
     figure("default_cpu_s_per_gb", "brokers CPU-s/GB", 2),
 ];
 
-pub const LATENCY_FIGURES: &[Figure] = &[
+pub(crate) const LATENCY_FIGURES: &[Figure] = &[
     figure("2k_p50_us", "2k/s p50 us", 0),
     figure("2k_p99_us", "p99", 0),
     figure("floor_p50_us", "the disk alone, p50", 0),
@@ -36,13 +36,13 @@ pub const LATENCY_FIGURES: &[Figure] = &[
     figure("25_p99_us", "p99", 0),
 ];
 
-pub const PARTITION_FIGURES: &[Figure] = &[
+pub(crate) const PARTITION_FIGURES: &[Figure] = &[
     figure("create_1000_s", "1,000 partitions, s", 2),
     figure("idle_cpu_percent", "idle, % of a core", 1),
     figure("rss_mb", "RSS MB", 0),
 ];
 
-pub const FAILOVER_FIGURES: &[Figure] = &[
+pub(crate) const FAILOVER_FIGURES: &[Figure] = &[
     figure("kills", "kills", 0),
     figure("gap_p50_ms", "gap p50 ms", 0),
     figure("gap_p99_ms", "p99", 0),
@@ -56,7 +56,7 @@ const REPLICAS: i16 = NODES as i16;
 const LARGE: Load = Load { records: 1_000_000, replicas: REPLICAS, ..peak::BIG };
 
 /// Each load with three replicas and with one, on the same cluster.
-pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = turn.cluster()?;
     let mut figures = Figures::new();
     for (name, topic, replicas, load) in [
@@ -74,7 +74,7 @@ pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = turn.cluster()?;
     peak::measure_on(
         turn,
@@ -83,13 +83,13 @@ pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     )
 }
 
-pub fn large_batches(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn large_batches(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = turn.cluster()?;
     peak::measure_on(turn, &LARGE, &*cluster)
 }
 
 /// A fixed rate, then a quarter of what the load generator reaches.
-pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (records, interval) = (turn.scaled(20_000) as u32, Duration::from_micros(500));
     let floor = disk_floor::latencies(&turn.tools.work, records, interval);
     let floor = floor.map_err(PerfError::io("writing to the disk without a broker"))?;
@@ -111,7 +111,7 @@ pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = Cluster::settled(turn, &[])?;
     let begin = Instant::now();
     topics::create(&cluster.address(), &["thousand".to_owned()], 1_000, REPLICAS, &[])?;
@@ -127,7 +127,7 @@ pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Kills the node that leads most partitions, again and again, under 1,000 records a second.
-pub fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     const TOPIC: &str = "numbers";
     const PARTITIONS: usize = 12;
     let mut cluster = Cluster::settled(turn, &[])?;

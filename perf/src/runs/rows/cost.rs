@@ -12,7 +12,7 @@ use crate::runs::lab::{number, Tools, Turn};
 use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running};
 
-pub const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Figure] = &[
     figure("instructions", "instructions", 0),
     figure("allocations", "allocations", 0),
     figure("system_calls", "system calls", 2),
@@ -38,16 +38,16 @@ struct Watched {
     pid: u32,
 }
 
-pub fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn produce(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &Load { partitions: 6, flags: "", start: alone })
 }
 
-pub fn produce_and_fetch(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn produce_and_fetch(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &Load { partitions: 1, flags: "--in-flight 1 --consumers 1", start: alone })
 }
 
 /// Node 1 leads the first partition of a cluster, and waits for node 3 before it answers.
-pub fn follower(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn follower(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let flags = "--in-flight 1 --replicas 3 --config min.insync.replicas=3";
     measure(turn, &Load { partitions: 1, flags, start: last_of_three })
 }

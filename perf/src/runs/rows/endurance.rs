@@ -18,14 +18,14 @@ use crate::runs::metrics;
 use crate::runs::record::{Figures, Spread};
 use crate::runs::subject::Brokers;
 
-pub const LOAD_FIGURES: &[Figure] = &[
+pub(crate) const LOAD_FIGURES: &[Figure] = &[
     figure("seconds", "seconds", 0),
     figure("mb_s", "MB/s", 0),
     figure("max_ms", "slowest request, ms", 0),
     figure("elections", "elections", 0),
 ];
 
-pub const RETURN_FIGURES: &[Figure] = &[
+pub(crate) const RETURN_FIGURES: &[Figure] = &[
     figure("missed_gb", "missed GB", 1),
     figure("before_mb_s", "MB/s before", 0),
     figure("during_mb_s", "while it catches up", 0),
@@ -34,7 +34,7 @@ pub const RETURN_FIGURES: &[Figure] = &[
     figure("caught_up_s", "in sync after, s", 0),
 ];
 
-pub const MANY_FIGURES: &[Figure] = &[
+pub(crate) const MANY_FIGURES: &[Figure] = &[
     figure("partitions", "partitions", 0),
     figure("caught_up_s", "in sync after, s", 1),
     figure("during_p99_ms", "2k/s p99 ms meanwhile", 1),
@@ -46,7 +46,7 @@ const SAMPLES: usize = 4;
 const LOADS_MAX: usize = 40;
 
 /// Four producers send all that the cluster takes, for ten minutes.
-pub fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let cluster = Cluster::settled(turn, &["--log-retention-check-interval-ms", "1000"])?;
     let configs = [("segment.bytes", "134217728"), ("retention.bytes", "268435456")];
     let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -69,7 +69,7 @@ pub fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Node 3 misses 10 GB, and returns while a producer writes.
-pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     topics::create(&cluster.address(), &["load".to_owned()], PARTITIONS, 3, &[])?;
     let mut figures = sample(turn, &cluster, "before")?;
@@ -87,7 +87,7 @@ pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 /// Node 3 misses 15 KB in each of 10,000 partitions, and returns while clients write to another topic. The time
 /// includes its startup.
-pub fn returning_to_many(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn returning_to_many(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(10_000) as usize;
     for (topic, count) in [("numbers", PARTITIONS), ("many", partitions)] {

@@ -17,7 +17,7 @@ use crate::runs::record::{Figures, Spread};
 use crate::runs::subject::{Brokers, Running};
 use crate::single::now_ms;
 
-pub const TRANSACTION_FIGURES: &[Figure] = &[
+pub(crate) const TRANSACTION_FIGURES: &[Figure] = &[
     figure("plain_mb_s", "plain MB/s", 0),
     figure("long_mb_s", "100 ms transactions", 0),
     figure("short_mb_s", "10 ms", 0),
@@ -26,7 +26,7 @@ pub const TRANSACTION_FIGURES: &[Figure] = &[
     figure("whole_p99_us", "whole transaction p99 us", 0),
 ];
 
-pub const COMPACTION_FIGURES: &[Figure] = &[
+pub(crate) const COMPACTION_FIGURES: &[Figure] = &[
     figure("log_mb_s", "alone: MB/s of log", 0),
     figure("read_mb_s", "read", 0),
     figure("written_mb_s", "written", 0),
@@ -38,7 +38,7 @@ pub const COMPACTION_FIGURES: &[Figure] = &[
 const MB: f64 = (1 << 20) as f64;
 const COMPACTION_LIMIT: Duration = Duration::from_secs(300);
 
-pub fn transactions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn transactions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::settled(turn.subject, turn.tools, &[])?;
     let mut figures = Figures::new();
     for (topic, transaction_ms) in [("plain", None), ("long", Some(100)), ("short", Some(10))] {
@@ -99,7 +99,7 @@ fn commit(broker: &str, count: u64) -> Result<(Vec<Duration>, Vec<Duration>), Pe
 }
 
 /// Two topics are filled, and then compacted: one alone, and one beside a producer.
-pub fn compaction(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn compaction(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::settled(turn.subject, turn.tools, &["--log-cleaner-backoff-ms", "20"])?;
     let (address, records) = (broker.address(), turn.scaled(2 << 20));
     let segments = [("segment.bytes".to_owned(), (records * 32).max(1 << 20).to_string())];

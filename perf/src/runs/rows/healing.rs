@@ -19,7 +19,7 @@ use crate::runs::metrics;
 use crate::runs::record::{Figures, Spread};
 use crate::runs::subject::Brokers;
 
-pub const COPY_FIGURES: &[Figure] = &[
+pub(crate) const COPY_FIGURES: &[Figure] = &[
     figure("stored_gb", "GB", 1),
     figure("copied_s", "copied in, s", 0),
     figure("before_mb_s", "MB/s before", 0),
@@ -28,14 +28,14 @@ pub const COPY_FIGURES: &[Figure] = &[
     figure("silence_ms", "longest silence, ms", 0),
 ];
 
-pub const EMPTY_FIGURES: &[Figure] = &[figure("whole_s", "whole after, s", 1)];
+pub(crate) const EMPTY_FIGURES: &[Figure] = &[figure("whole_s", "whole after, s", 1)];
 
 /// Loads at full speed before the copy, and again after it.
 const SAMPLES: usize = 3;
 const COPY_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Node 3 gets its replicas again.
-pub fn refill(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn refill(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     copy(turn, 3, |turn, cluster| {
         cluster.end(3, Signal::KILL)?;
         cluster.node(3).lose_disk()?;
@@ -46,14 +46,14 @@ pub fn refill(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Partitions with two replicas get a third.
-pub fn moves(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn moves(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     copy(turn, 2, |turn, cluster| {
         order(turn, cluster, &["rebalance", "--replication-factor", "3", "--no-wait"])
     })
 }
 
 /// Node 3 starts with an empty folder as soon as it is killed, and nobody gives an order.
-pub fn refill_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn refill_empty(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut cluster = Cluster::settled(turn, &[])?;
     let partitions = turn.scaled(2_000) as usize;
     topics::create(&cluster.address(), &["empty".to_owned()], partitions, 3, &[])?;

@@ -20,7 +20,7 @@ use crate::runs::stage::Setup;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 use crate::runs::{disk_floor, fio, metrics};
 
-pub const ROW: Row = Row {
+pub(crate) const ROW: Row = Row {
     name: "housekeeping",
     alias: None,
     title: "produce p99 beside background work",

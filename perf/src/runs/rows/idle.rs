@@ -10,7 +10,7 @@ use crate::runs::lab::Turn;
 use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_LOAD};
 
-pub const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Figure] = &[
     figure("empty_cpu_percent", "empty, % of a core", 2),
     figure("empty_rss_mb", "RSS MB", 1),
     figure("create_1000_s", "1,000 partitions, s", 2),
@@ -18,12 +18,12 @@ pub const FIGURES: &[Figure] = &[
     figure("kib_per_partition", "KiB each", 1),
 ];
 
-pub const TOPIC_FIGURES: &[Figure] =
+pub(crate) const TOPIC_FIGURES: &[Figure] =
     &[figure("topics", "topics", 0), figure("create_cpu_ms", "CPU for one more, ms", 1)];
 
 const MB: f64 = (1u64 << 20) as f64;
 
-pub fn idle(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn idle(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::settled(turn.subject, turn.tools, &[])?;
     let watched = Duration::from_secs_f64((20.0 * turn.scale).max(1.0));
     let empty = cpu_percent(&broker, watched)?;
@@ -47,7 +47,7 @@ pub fn idle(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// What a change of the metadata costs if there is much of it.
-pub fn many_topics(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn many_topics(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     const MORE: u32 = 20;
     let broker = Running::settled(turn.subject, turn.tools, &[])?;
     let names: Vec<String> = (0..turn.scaled(100_000)).map(|nth| format!("topic-{nth}")).collect();
@@ -67,7 +67,7 @@ pub fn many_topics(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The share of one core over some time.
-pub fn cpu_percent(broker: &dyn Brokers, time: Duration) -> Result<f64, PerfError> {
+pub(crate) fn cpu_percent(broker: &dyn Brokers, time: Duration) -> Result<f64, PerfError> {
     let before = broker.usage()?.cpu;
     thread::sleep(time);
     let used = broker.usage()?.cpu.saturating_sub(before);

@@ -9,7 +9,7 @@ use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
 use crate::runs::subject::Brokers;
 
-pub const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Figure] = &[
     figure("2k_p50_us", "2k/s p50 us", 0),
     figure("2k_p99_us", "p99", 0),
     figure("2k_p999_us", "p99.9", 0),
@@ -18,7 +18,7 @@ pub const FIGURES: &[Figure] = &[
     figure("20k_p999_us", "p99.9", 0),
 ];
 
-pub const PART_FIGURES: &[Figure] = &[
+pub(crate) const PART_FIGURES: &[Figure] = &[
     figure("peak_per_s", "peak records/s", 0),
     figure("25_p50_us", "25% p50 us", 0),
     figure("25_p99_us", "p99", 0),
@@ -28,7 +28,7 @@ pub const PART_FIGURES: &[Figure] = &[
     figure("75_p99_us", "p99", 0),
 ];
 
-pub const END_TO_END_FIGURES: &[Figure] = &[
+pub(crate) const END_TO_END_FIGURES: &[Figure] = &[
     figure("tool_average_ms", "tool average ms", 2),
     figure("tool_p99_ms", "tool p99 ms", 0),
     figure("p50_us", "p50 us", 0),
@@ -38,7 +38,7 @@ pub const END_TO_END_FIGURES: &[Figure] = &[
 
 /// Percentiles of one direction of a report, under names that start with `prefix`. What was due
 /// and never sent makes the percentiles meaningless, and a refused record is a failed run.
-pub fn percentiles(
+pub(crate) fn percentiles(
     figures: &mut Figures,
     report: &Value,
     direction: &str,
@@ -55,7 +55,7 @@ pub fn percentiles(
     Ok(())
 }
 
-pub fn fixed_rates(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn fixed_rates(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let (warm_up, duration) = (turn.scaled_seconds(3.0), turn.scaled_seconds(6.0));
     let mut figures = Figures::new();
@@ -67,7 +67,7 @@ pub fn fixed_rates(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn parts_of_peak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn parts_of_peak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let (warm_up, duration) = (turn.scaled_seconds(2.0), turn.scaled_seconds(5.0));
     let common = ["--warm-up", &*warm_up, "--duration", &*duration];
@@ -83,7 +83,7 @@ pub fn parts_of_peak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn end_to_end(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn end_to_end(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let records = turn.scaled(10_000);
     turn.note("kafka-e2e-latency", &["e2e", &records.to_string(), "all", "1024"]);

@@ -16,9 +16,9 @@ use crate::runs::record::Figures;
 use crate::runs::stage::Setup;
 use crate::runs::subject::Brokers;
 
-pub const PERCENTS: [u32; 3] = [25, 50, 75];
+pub(crate) const PERCENTS: [u32; 3] = [25, 50, 75];
 
-pub const ROW: Row = Row {
+pub(crate) const ROW: Row = Row {
     name: "load-curve",
     alias: None,
     title: "latency from producer to consumer at rising load",

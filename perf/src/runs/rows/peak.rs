@@ -19,7 +19,7 @@ const PARTITIONS: usize = 6;
 const MB: f64 = (1u64 << 20) as f64;
 const GB: f64 = (1u64 << 30) as f64;
 
-pub const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Figure] = &[
     figure("mb_s", "MB/s", 0),
     figure("p50_ms", "p50 ms", 0),
     figure("p99_ms", "p99 ms", 0),
@@ -28,10 +28,10 @@ pub const FIGURES: &[Figure] = &[
     figure("rss_max_mb", "RSS max MB", 0),
 ];
 
-pub const NATIVE_FIGURES: &[Figure] =
+pub(crate) const NATIVE_FIGURES: &[Figure] =
     &[figure("mb_s", "MB/s", 0), figure("cpu_s_per_gb", "broker CPU-s/GB", 2)];
 
-pub const DURABILITY_FIGURES: &[Figure] = &[
+pub(crate) const DURABILITY_FIGURES: &[Figure] = &[
     figure("mb_s", "large batches, MB/s", 0),
     figure("cpu_s_per_gb", "broker CPU-s/GB", 2),
     figure("rate_p50_us", "10k/s p50 us", 0),
@@ -40,7 +40,7 @@ pub const DURABILITY_FIGURES: &[Figure] = &[
 
 /// A load of `kafka-producer-perf-test`, into a topic of its own.
 #[derive(Clone, Copy)]
-pub struct Load {
+pub(crate) struct Load {
     pub topic: &'static str,
     pub partitions: usize,
     pub replicas: i16,
@@ -55,7 +55,7 @@ pub struct Load {
     pub config_file: Option<&'static str>,
 }
 
-pub const BIG: Load = Load {
+pub(crate) const BIG: Load = Load {
     topic: "perf",
     partitions: PARTITIONS,
     replicas: 1,
@@ -68,28 +68,28 @@ pub const BIG: Load = Load {
     config_file: None,
 };
 
-pub const DEFAULTS: Load =
+pub(crate) const DEFAULTS: Load =
     Load { records: 1_500_000, from_file: false, properties: &["acks=all"], ..BIG };
 
-pub const SHORT: Load = Load { records: 500_000, ..DEFAULTS };
+pub(crate) const SHORT: Load = Load { records: 500_000, ..DEFAULTS };
 
-pub fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let properties = &["acks=1", "batch.size=8196"];
     let load = Load { records: 6_000_000, record_bytes: 100, from_file: false, properties, ..BIG };
     measure(turn, &load)
 }
 
-pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &DEFAULTS)
 }
 
-pub fn hundred_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn hundred_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let properties = &["partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"];
     measure(turn, &Load { partitions: 100, properties, ..DEFAULTS })
 }
 
 /// What a newcomer sees: neither the broker nor the tool's JVM has run before.
-pub fn first_run(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn first_run(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::start(turn.subject, turn.tools, &[])?;
     topics::create(&broker.address(), &[DEFAULTS.topic.to_owned()], PARTITIONS, 1, &[])?;
     let mut new = Turn { stage: &mut Stage::default(), commands: Vec::new(), ..*turn };
@@ -98,12 +98,12 @@ pub fn first_run(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     figures
 }
 
-pub fn defaults_on_eight_shards(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn defaults_on_eight_shards(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::settled(turn.subject, turn.tools, &["--shards", "8"])?;
     measure_on(turn, &DEFAULTS, &broker)
 }
 
-pub fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     thread::scope(|scope| {
         let load = scope.spawn(|| measure_on(turn, &DEFAULTS, &*broker));
@@ -115,11 +115,11 @@ pub fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError
     })
 }
 
-pub fn big(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn big(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &BIG)
 }
 
-pub fn big_by_three(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn big_by_three(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &Load { processes: 3, ..BIG })
 }
 
@@ -130,7 +130,7 @@ fn measure(turn: &mut Turn<'_>, load: &Load) -> Result<Figures, PerfError> {
 
 /// Sends a fifth of the load into the same topic, again and again if the client is not warm yet.
 /// Then it measures the load itself.
-pub fn measure_on(
+pub(crate) fn measure_on(
     turn: &mut Turn<'_>,
     load: &Load,
     broker: &dyn Brokers,
@@ -232,7 +232,7 @@ fn payload_file(turn: &Turn<'_>) -> Result<PathBuf, PerfError> {
     Ok(path)
 }
 
-pub fn native(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn native(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     topics::create(&broker.address(), &["perf".to_owned()], PARTITIONS, 1, &[])?;
     let records = turn.scaled(3_000_000);
@@ -253,7 +253,7 @@ pub fn native(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     ]))
 }
 
-pub fn durability(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn durability(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let mut figures = measure_on(turn, &BIG, &*broker)?;
     let duration = turn.scaled_seconds(5.0);

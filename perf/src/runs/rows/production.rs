@@ -17,7 +17,7 @@ use crate::runs::stage::Setup;
 use crate::runs::subject::Brokers;
 
 /// The names of these rows begin with this.
-pub const PREFIX: &str = "production";
+pub(crate) const PREFIX: &str = "production";
 const TOPIC: &str = "production";
 const MB: f64 = (1u64 << 20) as f64;
 
@@ -47,7 +47,7 @@ const FIGURES: &[Figure] = &[
     figure("paced_written_per_byte", "paced written/byte", 2),
 ];
 
-pub const THREE_NODES: Row = Row {
+pub(crate) const THREE_NODES: Row = Row {
     name: "production",
     alias: None,
     title: "keyed records with three replicas",
@@ -59,7 +59,7 @@ pub const THREE_NODES: Row = Row {
     figures: FIGURES,
     run: |turn| on_cluster(turn, SMALL, 10.0),
 };
-pub const LARGER_BATCHES: Row = Row {
+pub(crate) const LARGER_BATCHES: Row = Row {
     name: "production-16k",
     title: "keyed records with three replicas, in batches of 16 KB",
     how: "as production, with 48 partitions and 4 batches in a request; then at 30 MB/s",
@@ -67,7 +67,7 @@ pub const LARGER_BATCHES: Row = Row {
     run: |turn| on_cluster(turn, LARGE, 30.0),
     ..THREE_NODES
 };
-pub const ONE_NODE: Row = Row {
+pub(crate) const ONE_NODE: Row = Row {
     name: "production-one-node",
     title: "keyed records on one node",
     how: "as production, with one replica",

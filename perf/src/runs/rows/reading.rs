@@ -14,7 +14,7 @@ use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 
-pub const FAN_OUT_FIGURES: &[Figure] = &[
+pub(crate) const FAN_OUT_FIGURES: &[Figure] = &[
     figure("1_gb_per_cpu_s", "1 reader, GB/CPU-s", 1),
     figure("4_gb_per_cpu_s", "4 readers, GB/CPU-s", 1),
     figure("4_mb_s", "4 readers, MB/s", 0),
@@ -25,17 +25,17 @@ pub const FAN_OUT_FIGURES: &[Figure] = &[
 /// Less than the tail caches of all shards hold.
 const IN_MEMORY_RECORDS: u64 = 96 << 10;
 
-pub const COLD_FIGURES: &[Figure] = &[
+pub(crate) const COLD_FIGURES: &[Figure] = &[
     figure("disk_mb_s", "files alone, MB/s", 0),
     figure("read_mb_s", "through the broker, MB/s", 0),
     figure("quiet_p99_us", "producer p99 us", 0),
     figure("beside_p99_us", "beside the reader", 0),
 ];
 
-pub const CONSUMER_FIGURES: &[Figure] =
+pub(crate) const CONSUMER_FIGURES: &[Figure] =
     &[figure("mb_s", "MB/s", 0), figure("cpu_s_per_gb", "broker CPU-s/GB", 2)];
 
-pub const BACKLOG_FIGURES: &[Figure] = &[
+pub(crate) const BACKLOG_FIGURES: &[Figure] = &[
     figure("backlog_mb", "backlog MB", 0),
     figure("drained_mb_s", "drained, MB/s", 0),
     figure("slowest_second_mb", "slowest second, MB", 0),
@@ -53,7 +53,7 @@ fn wanted(report: &serde_json::Value, path: &str) -> Result<f64, PerfError> {
 }
 
 /// What readers add to the broker's CPU time at the same rate of produce.
-pub fn fan_out(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn fan_out(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let (pid, duration) = (broker.pid().to_string(), turn.scaled_seconds(6.0));
     let common = "--rate 40000 --linger-ms 5 --batch-size 65536 --warm-up 2 --duration";
@@ -111,7 +111,7 @@ fn ratio(figures: &mut Figures, name: &str, gb: f64, cpu_s: f64) {
 }
 
 /// Apache's consumer reads what has just been written. Kafka still has that in the page cache.
-pub fn consumer(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn consumer(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (broker, records) = (turn.node()?, turn.scaled(2 << 20));
     let fill = format!("--topic read --records {records} --linger-ms 5 --warm-up 0 --duration 600");
     turn.loadgen(&broker.address(), &fill.split(' ').collect::<Vec<_>>())?;
@@ -127,7 +127,7 @@ pub fn consumer(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(Figures::from([("mb_s".to_owned(), mb_s), ("cpu_s_per_gb".to_owned(), cpu_s_per_gb)]))
 }
 
-pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     // Chronik's own cache cannot be dropped.
     let broker = match turn.subject.is_kafka() {
         true => turn.node()?,
@@ -161,7 +161,7 @@ pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// A reader comes back to a backlog of five minutes and reads it while the load goes on.
-pub fn backlog(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn backlog(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = turn.node()?;
     let address = broker.address();
     let partitions = BACKLOG_PARTITIONS.to_string();

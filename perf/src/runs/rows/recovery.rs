@@ -11,13 +11,13 @@ use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running};
 use crate::single;
 
-pub const FIGURES: &[Figure] =
+pub(crate) const FIGURES: &[Figure] =
     &[figure("data_gb", "GB of data", 1), figure("first_produce_ms", "first produce after ms", 0)];
 
 /// The longest that it may take before the run fails.
 const LIMIT: Duration = Duration::from_secs(120);
 
-pub fn restart(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn restart(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut broker = Running::start(turn.subject, turn.tools, &[])?;
     let records = turn.scaled(10 << 20).to_string();
     let fill = "--topic filled --producers 2 --batch-size 1000000 --warm-up 0 --duration 600";

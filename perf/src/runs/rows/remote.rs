@@ -16,7 +16,7 @@ use crate::runs::record::{Figures, Spread};
 use crate::runs::store::StandIn;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 
-pub const FIGURES: &[Figure] = &[
+pub(crate) const FIGURES: &[Figure] = &[
     figure("first_ms", "first record after a start, ms", 0),
     figure("seek_ms", "elsewhere: median", 0),
     figure("one_mb_s", "one reader, MB/s", 0),
@@ -33,7 +33,7 @@ const MB: f64 = (1 << 20) as f64;
 const READERS: i64 = 1_000;
 
 /// One partition with 2 GB. The broker starts again before the reads, so its caches are empty.
-pub fn read(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn read(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let store = StandIn::start(DISTANT)?;
     let access = store.access(turn.tools);
     let extra = [&access.flags()[..], &["--log-retention-check-interval-ms", "500"]].concat();

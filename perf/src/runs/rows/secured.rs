@@ -27,14 +27,14 @@ use crate::runs::record::{Figures, Spread};
 use crate::runs::seat::Seat;
 use crate::runs::subject::{Brokers, Running};
 
-pub const TLS_FIGURES: &[Figure] = &[
+pub(crate) const TLS_FIGURES: &[Figure] = &[
     figure("plain_mb_s", "plain MB/s", 0),
     figure("tls_mb_s", "with TLS", 0),
     figure("plain_cpu_s_per_gb", "plain CPU-s/GB", 2),
     figure("tls_cpu_s_per_gb", "with TLS", 2),
 ];
 
-pub const LOGIN_FIGURES: &[Figure] = &[
+pub(crate) const LOGIN_FIGURES: &[Figure] = &[
     figure("quiet_p99_us", "2k/s p99 us", 0),
     figure("storm_p99_us", "beside logins", 0),
     figure("bursts_p99_us", "beside bursts", 0),
@@ -48,7 +48,7 @@ const LOGINS_AT_ONCE: u32 = 50;
 /// The loads take turns this often, because the disk of a shared host has slow seconds.
 const TURNS: usize = 9;
 
-pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (broker, secured, authority) = start(turn)?;
     let more = [
         format!("bootstrap.servers=localhost:{}", secured.port()),
@@ -74,7 +74,7 @@ pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
-pub fn logins(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn logins(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (broker, secured, authority) = start(turn)?;
     let pem = fs::read(&authority).map_err(PerfError::io(authority))?;
     // A kernel without the setting has no such groups.

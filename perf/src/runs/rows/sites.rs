@@ -18,21 +18,21 @@ use crate::runs::record::Figures;
 use crate::runs::sites::{Sites, FRA, LON, NEAREST_MS};
 use crate::runs::subject::Brokers;
 
-pub const LATENCY_FIGURES: &[Figure] = &[
+pub(crate) const LATENCY_FIGURES: &[Figure] = &[
     figure("many_p50_ms", "100 producers, p50 ms above 30", 1),
     figure("many_p99_ms", "p99", 1),
     figure("one_p50_ms", "one producer, p50 ms above 30", 1),
     figure("one_p99_ms", "p99", 1),
 ];
 
-pub const LOSS_FIGURES: &[Figure] = &[
+pub(crate) const LOSS_FIGURES: &[Figure] = &[
     figure("killed_ms", "killed: gap ms", 0),
     figure("cut_ms", "cut off: gap ms", 0),
     figure("return_ms", "it returns: gap ms", 0),
     figure("records", "records, all there once", 0),
 ];
 
-pub const CATCH_UP_FIGURES: &[Figure] = &[
+pub(crate) const CATCH_UP_FIGURES: &[Figure] = &[
     figure("missed_gb", "missed GB", 2),
     figure("far_in_sync_s", "80 ms: in sync after, s", 1),
     figure("far_copy_s", "of that copying", 1),
@@ -57,7 +57,7 @@ const REST: Duration = Duration::from_millis(700);
 
 /// Each of the many producers has its answer before its next record is due, so no record waits in a
 /// client. The one producer always has five requests in flight, and its records wait for a free place.
-pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let sites = warm_sites(turn)?;
     sites.create_in_fra("load")?;
     let (warm_up, duration) = (turn.scaled_seconds(2.0), turn.scaled_seconds(10.0));
@@ -76,7 +76,7 @@ pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The site of the leaders is cut off, returns, and is killed. In this order no broker is cold.
-pub fn loss(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn loss(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut sites = warm_sites(turn)?;
     sites.create_in_fra(NUMBERS)?;
     turn.note("links", &["fra is cut off, healed and killed under 1,000 records/s"]);
@@ -101,7 +101,7 @@ pub fn loss(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The same cluster catches up twice, first without delays and then with them.
-pub fn catch_up(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn catch_up(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut sites = warm_sites(turn)?;
     let records = turn.scaled(GAP_RECORDS);
     let mut figures =

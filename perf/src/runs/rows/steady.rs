@@ -7,7 +7,7 @@ use crate::runs::metrics;
 use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_LOAD};
 
-pub const PRODUCER_FIGURES: &[Figure] = &[
+pub(crate) const PRODUCER_FIGURES: &[Figure] = &[
     figure("4_per_s", "4: records/s", 0),
     figure("50_per_s", "50: records/s", 0),
     figure("4_p50_us", "4: p50 us", 0),
@@ -16,7 +16,7 @@ pub const PRODUCER_FIGURES: &[Figure] = &[
     figure("50_p99_us", "50: p99 us", 0),
 ];
 
-pub const PARTITION_FIGURES: &[Figure] = &[
+pub(crate) const PARTITION_FIGURES: &[Figure] = &[
     figure("1_p99_us", "1: p99 us", 0),
     figure("100_p99_us", "100: p99 us", 0),
     figure("1000_p99_us", "1,000: p99 us", 0),
@@ -25,7 +25,7 @@ pub const PARTITION_FIGURES: &[Figure] = &[
     figure("5000_per_s", "5,000: records/s", 0),
 ];
 
-pub const SLOW_FIGURES: &[Figure] = &[
+pub(crate) const SLOW_FIGURES: &[Figure] = &[
     figure("few_p99_us", "6: p99 us", 0),
     figure("first_p99_us", "50,000, new: p99 us", 0),
     figure("last_p99_us", "later: p99 us", 0),
@@ -34,14 +34,14 @@ pub const SLOW_FIGURES: &[Figure] = &[
     figure("last_dirty_mb", "last", 0),
 ];
 
-pub const SOAK_FIGURES: &[Figure] = &[
+pub(crate) const SOAK_FIGURES: &[Figure] = &[
     figure("first_p99_us", "first p99 us", 0),
     figure("last_p99_us", "last p99 us", 0),
     figure("first_rss_mb", "first RSS MB", 0),
     figure("last_rss_mb", "last RSS MB", 0),
 ];
 
-pub const AMPLIFICATION_FIGURES: &[Figure] = &[
+pub(crate) const AMPLIFICATION_FIGURES: &[Figure] = &[
     figure("large_ratio", "256 KiB batches", 2),
     figure("large_mb_s", "MB/s", 0),
     figure("small_ratio", "1 KB batches at 25% of peak", 2),
@@ -80,16 +80,16 @@ fn over(
     Ok(figures)
 }
 
-pub fn producers(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn producers(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     over(turn, "--producers", &["4", "50"], "--partitions 100")
 }
 
-pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     over(turn, "--partitions", &["1", "100", "1000", "5000"], "--producers 4")
 }
 
 /// One rate over 6 partitions, and then three times over 50,000. The first of these loads creates their files.
-pub fn slow_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn slow_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let broker = Running::settled(turn.subject, turn.tools, &[])?;
     let many = format!("--topic many --topics {} --partitions 1000", turn.scaled(50));
     let loads = [
@@ -114,7 +114,7 @@ pub fn slow_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// Three loads on the same topic; retention is reached in the first.
-pub fn soak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn soak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let extra = ["--log-retention-check-interval-ms", "1000"];
     let broker = Running::settled(turn.subject, turn.tools, &extra)?;
     let (pid, duration) = (broker.pid().to_string(), turn.scaled_seconds(20.0));
@@ -133,7 +133,7 @@ pub fn soak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// What reaches the disk late belongs to the load too, so it is counted until the broker is quiet.
-pub fn amplification(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+pub(crate) fn amplification(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let mut figures = Figures::new();
     let broker = Running::settled(turn.subject, turn.tools, &[])?;
     let (ratio, report) = written(turn, &broker, "--batch-size 262144 --linger-ms 5", 6.0)?;

@@ -36,7 +36,7 @@ impl Links {
     }
 
     /// Makes sites with these addresses, joined by links without delay.
-    pub fn start(hosts: &[&str]) -> Result<Links, PerfError> {
+    pub(crate) fn start(hosts: &[&str]) -> Result<Links, PerfError> {
         Links::check_machine()?;
         let home = open("/proc/thread-self/ns/net")?;
         let mut command = Command::new("unshare");
@@ -51,25 +51,30 @@ impl Links {
     }
 
     /// The paths of the sites' namespaces, for `nsenter`.
-    pub fn namespaces(&self) -> &[String] {
+    pub(crate) fn namespaces(&self) -> &[String] {
         &self.namespaces
     }
 
-    pub fn set_round_trip(&mut self, a: i32, b: i32, round_trip_ms: u32) -> Result<(), PerfError> {
+    pub(crate) fn set_round_trip(
+        &mut self,
+        a: i32,
+        b: i32,
+        round_trip_ms: u32,
+    ) -> Result<(), PerfError> {
         self.order(&format!("delay {a} {b} {round_trip_ms}")).map(drop)
     }
 
     /// Drops all packets between two sites, without telling the sender.
-    pub fn cut(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
+    pub(crate) fn cut(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
         self.order(&format!("cut {a} {b}")).map(drop)
     }
 
-    pub fn heal(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
+    pub(crate) fn heal(&mut self, a: i32, b: i32) -> Result<(), PerfError> {
         self.order(&format!("heal {a} {b}")).map(drop)
     }
 
     /// The bytes of all packets that one site has passed to another.
-    pub fn passed_bytes(&mut self, from: i32, to: i32) -> Result<u64, PerfError> {
+    pub(crate) fn passed_bytes(&mut self, from: i32, to: i32) -> Result<u64, PerfError> {
         let answer = self.order(&format!("bytes {from} {to}"))?;
         answer.trim().parse().map_err(|_| PerfError::Malformed("a command to the links"))
     }

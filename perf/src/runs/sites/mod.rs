@@ -23,16 +23,16 @@ use crate::load::leaders::Leaders;
 use crate::load::topics;
 use links::Links;
 
-pub const FRA: i32 = 1;
-pub const AMS: i32 = 2;
-pub const LON: i32 = 3;
+pub(crate) const FRA: i32 = 1;
+pub(crate) const AMS: i32 = 2;
+pub(crate) const LON: i32 = 3;
 /// From fra to the nearest other site.
-pub const NEAREST_MS: u32 = 30;
-pub const FARTHEST_MS: u32 = 80;
-pub const ROUND_TRIPS_MS: [(i32, i32, u32); 3] =
+pub(crate) const NEAREST_MS: u32 = 30;
+pub(crate) const FARTHEST_MS: u32 = 80;
+pub(crate) const ROUND_TRIPS_MS: [(i32, i32, u32); 3] =
     [(FRA, AMS, NEAREST_MS), (AMS, LON, 50), (FRA, LON, FARTHEST_MS)];
 /// Of every topic.
-pub const PARTITIONS: usize = 6;
+pub(crate) const PARTITIONS: usize = 6;
 
 const ALTER_CONFIGS_VERSION: i16 = 1;
 const CREATE_TOPICS_VERSION: i16 = 5;
@@ -42,7 +42,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 const LIMIT: Duration = Duration::from_secs(300);
 const FILLS_MAX: usize = 10;
 
-pub struct Sites {
+pub(crate) struct Sites {
     pub cluster: Cluster,
     /// Dropped after the brokers.
     pub links: Links,
@@ -52,7 +52,7 @@ pub struct Sites {
 impl Sites {
     /// Starts the links and three brokers, and waits until they are one cluster at rest. Ours gets
     /// the flags.
-    pub fn settled(turn: &Turn<'_>, flags: &[&str]) -> Result<Sites, PerfError> {
+    pub(crate) fn settled(turn: &Turn<'_>, flags: &[&str]) -> Result<Sites, PerfError> {
         let mut links = Links::start(&SITES.map(|site| site.host))?;
         set_delays(&mut links, true)?;
         let round_trip_ms = FARTHEST_MS.to_string();
@@ -67,31 +67,31 @@ impl Sites {
     }
 
     /// Where clients reach a node.
-    pub fn address(&self, node: i32) -> String {
+    pub(crate) fn address(&self, node: i32) -> String {
         self.cluster.addresses().swap_remove(node as usize - 1)
     }
 
     /// Gives the links their round trips, or none at all.
-    pub fn set_delays(&mut self, are_on: bool) -> Result<(), PerfError> {
+    pub(crate) fn set_delays(&mut self, are_on: bool) -> Result<(), PerfError> {
         set_delays(&mut self.links, are_on)
     }
 
     /// Cuts the links of a site to the others. Clients still reach it.
-    pub fn cut_off(&mut self, site: i32) -> Result<(), PerfError> {
+    pub(crate) fn cut_off(&mut self, site: i32) -> Result<(), PerfError> {
         others(site).try_for_each(|other| self.links.cut(site, other))
     }
 
-    pub fn heal(&mut self, site: i32) -> Result<(), PerfError> {
+    pub(crate) fn heal(&mut self, site: i32) -> Result<(), PerfError> {
         others(site).try_for_each(|other| self.links.heal(site, other))
     }
 
     /// The bytes that a site has got from the others.
-    pub fn received_bytes(&mut self, site: i32) -> Result<u64, PerfError> {
+    pub(crate) fn received_bytes(&mut self, site: i32) -> Result<u64, PerfError> {
         others(site).map(|other| self.links.passed_bytes(other, site)).sum()
     }
 
     /// Creates a topic whose first replicas are in fra, and waits until they lead.
-    pub fn create_in_fra(&self, name: &str) -> Result<(), PerfError> {
+    pub(crate) fn create_in_fra(&self, name: &str) -> Result<(), PerfError> {
         let topic = requests::placed_topic(name, PARTITIONS as i32, &[FRA, AMS, LON]);
         let request = requests::create_topics([topic], 60_000);
         let answer = Connection::open(&self.address(FRA))?.call(&request, CREATE_TOPICS_VERSION)?;
@@ -103,7 +103,7 @@ impl Sites {
 
     /// Waits until all replicas of a topic are in sync, and those in fra lead. Kafka is asked for
     /// that, because by itself it looks at its leaders only every five minutes.
-    pub fn wait_until_fra_leads(&self, topic: &str) -> Result<(), PerfError> {
+    pub(crate) fn wait_until_fra_leads(&self, topic: &str) -> Result<(), PerfError> {
         self.cluster.wait_until_whole(topic, PARTITIONS)?;
         self.wait_until(&format!("fra leads {topic}"), || {
             let leads = self.shown_by(FRA, topic)?.are_led_by(FRA);
@@ -117,7 +117,7 @@ impl Sites {
 
     /// Starts a stream of numbered records. It never asks for leaders in the site that will be lost,
     /// where the answer could be stale.
-    pub fn stream(&self, topic: &str, rate: f64, lost: i32) -> Result<Stream, PerfError> {
+    pub(crate) fn stream(&self, topic: &str, rate: f64, lost: i32) -> Result<Stream, PerfError> {
         let asked = others(lost).map(|node| self.address(node)).collect();
         let stream = Stream::start(asked, topic, PARTITIONS, rate)?;
         stream.wait_for_all()?;
@@ -125,7 +125,7 @@ impl Sites {
     }
 
     /// Writes records of 1 KiB to the leaders that a node names, until `records` are acknowledged.
-    pub fn fill(
+    pub(crate) fn fill(
         &self,
         turn: &mut Turn<'_>,
         node: i32,
@@ -152,13 +152,13 @@ impl Sites {
     }
 
     /// What a node says of a topic.
-    pub fn shown_by(&self, node: i32, topic: &str) -> Result<Leaders, PerfError> {
+    pub(crate) fn shown_by(&self, node: i32, topic: &str) -> Result<Leaders, PerfError> {
         let mut connection = Connection::open_for(&self.address(node), LIMIT)?;
         Leaders::ask(&mut connection, &[topic.to_owned()], PARTITIONS)
     }
 
     /// Waits until a condition holds. One that fails does not hold yet.
-    pub fn wait_until(
+    pub(crate) fn wait_until(
         &self,
         what: &str,
         mut holds: impl FnMut() -> Result<bool, PerfError>,
@@ -195,7 +195,7 @@ impl Drop for Sites {
 }
 
 /// The two sites beside this one.
-pub fn others(site: i32) -> impl Iterator<Item = i32> {
+pub(crate) fn others(site: i32) -> impl Iterator<Item = i32> {
     [FRA, AMS, LON].into_iter().filter(move |other| *other != site)
 }
 

@@ -52,7 +52,7 @@ pub(super) struct Fetches {
 impl Fetches {
     /// Payload bytes of the entries after `after` up to `last`, as far as they were read from the
     /// archive.
-    pub fn bytes_between(&self, after: Index, last: Index) -> u64 {
+    pub(crate) fn bytes_between(&self, after: Index, last: Index) -> u64 {
         if self.read.is_empty() || after >= last {
             return 0;
         }
@@ -60,7 +60,7 @@ impl Fetches {
     }
 
     /// Forgets reads up to `index`, because every follower has those entries.
-    pub fn forget_read(&mut self, index: Index) {
+    pub(crate) fn forget_read(&mut self, index: Index) {
         while self.read.first_key_value().is_some_and(|(last, _)| *last <= index) {
             self.read.pop_first();
         }
@@ -69,16 +69,16 @@ impl Fetches {
 
 impl Group {
     /// Sets where entries below the checkpoint can be read.
-    pub fn set_archive(&mut self, archive: ArchiveRef) {
+    pub(crate) fn set_archive(&mut self, archive: ArchiveRef) {
         self.raw.mut_store().set_archive(archive);
     }
 
-    pub fn archive(&self) -> Option<&ArchiveRef> {
+    pub(crate) fn archive(&self) -> Option<&ArchiveRef> {
         self.log().archive()
     }
 
     /// Whether followers that were away are being sent entries from the archive.
-    pub fn feeds_followers(&self) -> bool {
+    pub(crate) fn feeds_followers(&self) -> bool {
         self.load.archived_bytes > 0 || !self.fetches.under_way.is_empty()
     }
 
@@ -105,14 +105,14 @@ impl Group {
     }
 
     /// Starts reading entries from the archive.
-    pub fn read_archived(&self, from: Index, max_bytes: u64) -> Option<EntriesRead> {
+    pub(crate) fn read_archived(&self, from: Index, max_bytes: u64) -> Option<EntriesRead> {
         let last = self.log().checkpoint();
         let wanted = Wanted { from, last, max_bytes: max_bytes.min(self.message_max_bytes) };
         Some(self.log().archive()?.read(wanted))
     }
 
     /// The archive has read the entries from `from` on, or has failed to.
-    pub fn fetched(&mut self, from: Index, answer: Result<Vec<ArchivedEntry>, String>) {
+    pub(crate) fn fetched(&mut self, from: Index, answer: Result<Vec<ArchivedEntry>, String>) {
         let Some(waiting) = self.fetches.under_way.remove(&from) else { return };
         match answer.and_then(|entries| self.checked(from, entries)) {
             Ok(entries) => {
@@ -158,7 +158,7 @@ impl Group {
     }
 
     /// The archive has read the terms of its entries, or has failed to.
-    pub fn terms_read(&mut self, answer: Result<Vec<(Term, Index)>, String>) {
+    pub(crate) fn terms_read(&mut self, answer: Result<Vec<(Term, Index)>, String>) {
         self.fetches.reads_terms = false;
         let completed = answer.and_then(|terms| match self.raw.mut_store().complete_terms(terms) {
             true => Ok(()),

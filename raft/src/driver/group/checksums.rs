@@ -20,7 +20,7 @@ const REFUSAL: &[u8] = &[2];
 impl Group {
     /// Cuts an append before its first corrupt entry, and returns whether there was one.
     /// `payloads_crc` is the CRC-32C of all its payloads in a row, if the transport knows it.
-    pub fn refuse_corrupt(
+    pub(crate) fn refuse_corrupt(
         &mut self,
         append: &mut Message,
         payloads: &mut Vec<Bytes>,
@@ -62,13 +62,13 @@ impl Group {
     }
 
     /// Whether this replica still lacks the entry that it has refused last.
-    pub fn lacks_refused(&self) -> bool {
+    pub(crate) fn lacks_refused(&self) -> bool {
         let is_lacking = |(index, term)| !self.has_entry(index, term);
         !self.is_leader() && self.refused.is_some_and(is_lacking)
     }
 
     /// The entry of a refusal, if its payload is corrupt in this replica's memory.
-    pub fn corrupt_refused(&self, message: &Message) -> Option<(Index, Term)> {
+    pub(crate) fn corrupt_refused(&self, message: &Message) -> Option<(Index, Term)> {
         let is_refusal =
             message.context == REFUSAL && message.msg_type() == MessageType::MsgAppendResponse;
         let index = Index(message.reject_hint);
@@ -77,7 +77,7 @@ impl Group {
     }
 
     /// Puts a verified payload in the place of a corrupt one. False if that is gone.
-    pub fn replace_corrupt(&mut self, index: Index, payload: Bytes) -> bool {
+    pub(crate) fn replace_corrupt(&mut self, index: Index, payload: Bytes) -> bool {
         let is_corrupt = self.holds_corrupt(index);
         if is_corrupt {
             self.raw.mut_store().replace_payload(index, payload);
@@ -86,14 +86,14 @@ impl Group {
     }
 
     /// The first corrupt entry among those that this frame has made durable.
-    pub fn first_corrupt_in(&mut self, frame: FrameNumber, bytes: &Bytes) -> Option<Index> {
+    pub(crate) fn first_corrupt_in(&mut self, frame: FrameNumber, bytes: &Bytes) -> Option<Index> {
         let before = self.log().last_durable();
         self.raw.mut_store().frame_durable(frame, bytes);
         (before.0 + 1..=self.log().last_durable().0).map(Index).find(|it| self.holds_corrupt(*it))
     }
 
     /// Whether these bytes contradict the descriptor of an entry above the checkpoint.
-    pub fn is_corrupt(&self, index: Index, payload: &[u8]) -> bool {
+    pub(crate) fn is_corrupt(&self, index: Index, payload: &[u8]) -> bool {
         let slot = self.log().slot(index).filter(|slot| slot.kind == EntryKind::Data);
         slot.is_some_and(|slot| {
             !(self.describes(slot.term, &slot.descriptor, payload)
@@ -102,7 +102,7 @@ impl Group {
     }
 
     /// For the simulator: changes the durable payloads that are in memory.
-    pub fn edit_payloads(&mut self, edit: &dyn Fn(&mut [u8])) {
+    pub(crate) fn edit_payloads(&mut self, edit: &dyn Fn(&mut [u8])) {
         for index in (self.log().checkpoint().0 + 1..=self.log().last().0).map(Index) {
             let Some(mut payload) = self.held_records(index).map(|it| it.to_vec()) else {
                 continue;

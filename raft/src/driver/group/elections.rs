@@ -13,7 +13,7 @@ const HEARTBEATS_MIN: usize = 5;
 impl Group {
     /// Called before a tick while messages may be late. It multiplies the timeouts that would depose
     /// a leader whose node is up, and those that would abandon an election, by these factors.
-    pub fn be_patient(&mut self, with_leader: u8, with_election: u8) {
+    pub(crate) fn be_patient(&mut self, with_leader: u8, with_election: u8) {
         self.rest_soon();
         let raft = &self.raw.raft;
         let has_leader = raft.leader_id != INVALID_ID;
@@ -32,7 +32,7 @@ impl Group {
         }
     }
 
-    pub fn tick(&mut self, random: &mut dyn FnMut() -> u64) -> bool {
+    pub(crate) fn tick(&mut self, random: &mut dyn FnMut() -> u64) -> bool {
         if !self.may_campaign() {
             return false;
         }
@@ -80,7 +80,7 @@ impl Group {
     }
 
     /// Ends the leadership of a replica that does not hear from a majority.
-    pub fn give_way(&mut self) {
+    pub(crate) fn give_way(&mut self) {
         let Some(heir) = self.most_advanced().filter(|_| self.is_leader()) else { return };
         let term = self.raw.raft.term;
         self.raw.raft.become_follower(term, INVALID_ID);
@@ -103,7 +103,7 @@ impl Group {
     }
 
     /// Campaigns in the next turn, without waiting for an election timeout.
-    pub fn campaign(&mut self) {
+    pub(crate) fn campaign(&mut self) {
         self.campaign = true;
         self.is_active = true;
     }
@@ -111,7 +111,7 @@ impl Group {
     /// Treats the election timeout as expired: this replica gives its vote to others at once, and
     /// campaigns itself after this number of ticks. It repeats its campaign in the following ticks,
     /// because other replicas may still believe that there is a leader.
-    pub fn campaign_after(&mut self, ticks: usize) {
+    pub(crate) fn campaign_after(&mut self, ticks: usize) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Follower {
             let base = raft.election_timeout();
@@ -133,17 +133,13 @@ impl Group {
     }
 
     /// Whether followers learn at once what is committed, not with the next entry or heartbeat.
-    pub fn set_tells_commits(&mut self, tells: bool) {
+    pub(crate) fn set_tells_commits(&mut self, tells: bool) {
         self.raw.raft.skip_bcast_commit(!tells);
-    }
-
-    pub fn set_priority(&mut self, priority: i64) {
-        self.raw.set_priority(priority);
     }
 
     /// Draws an election timeout from the shard's generator, in place of the one that raft-rs has
     /// drawn.
-    pub fn draw(&mut self, random: &mut dyn FnMut() -> u64) {
+    pub(crate) fn draw(&mut self, random: &mut dyn FnMut() -> u64) {
         let raft = &mut self.raw.raft;
         let base = raft.election_timeout();
         self.election_ticks = base + (random() % base as u64) as usize;

@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// Whether the switch is written and not durable yet. Meanwhile raft-rs must not campaign.
-    pub fn is_switching(&self) -> bool {
+    pub(crate) fn is_switching(&self) -> bool {
         matches!(self.install.as_deref(), Some(Install { state: State::Switching(..), .. }))
     }
 
@@ -99,7 +99,7 @@ impl Group {
     }
 
     /// The archive has the data of the snapshot at `index`, or cannot get it.
-    pub fn taken_over(&mut self, index: Index, answer: Result<Bytes, String>) {
+    pub(crate) fn taken_over(&mut self, index: Index, answer: Result<Bytes, String>) {
         let Some(install) = &mut self.install else { return };
         if install.metadata.index != index.0 || !matches!(install.state, State::Fetching) {
             return;

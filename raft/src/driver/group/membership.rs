@@ -31,7 +31,7 @@ impl Group {
         self.is_sole_voter() && self.membership().learners.is_empty()
     }
 
-    pub fn membership(&self) -> &ConfState {
+    pub(crate) fn membership(&self) -> &ConfState {
         &self.log().membership().1
     }
 
@@ -63,7 +63,7 @@ impl Group {
 
     /// Proposes a change. The change is complete when the membership shows it and is no longer
     /// joint.
-    pub fn propose_membership(
+    pub(crate) fn propose_membership(
         &mut self,
         steps: &[MembershipStep],
     ) -> Result<(Index, Term), MembershipError> {
@@ -130,7 +130,7 @@ impl Group {
 
     /// Whether a replica can acknowledge new entries soon after it becomes a voter. After a lost message
     /// raft-rs probes it until it acknowledges another entry, which in an idle group is this change.
-    pub fn has_caught_up(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state != ProgressState::Snapshot

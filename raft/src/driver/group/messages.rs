@@ -41,7 +41,7 @@ pub(super) struct Acknowledgement {
 }
 
 impl Held {
-    pub fn release_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         self.acknowledgements.shrink_to_fit();
         self.votes.shrink_to_fit();
         self.with_vote.shrink_to_fit();

@@ -35,7 +35,7 @@ pub(crate) struct Load {
 
 impl Load {
     /// Replaces the share of one group in this sum.
-    pub fn replace(&mut self, old: Load, new: Load) {
+    pub(crate) fn replace(&mut self, old: Load, new: Load) {
         let exchange = |sum: &mut u64, old: u64, new: u64| *sum = *sum + new - old;
         exchange(&mut self.uncommitted_bytes, old.uncommitted_bytes, new.uncommitted_bytes);
         exchange(&mut self.spilled_bytes, old.spilled_bytes, new.spilled_bytes);
@@ -47,7 +47,7 @@ impl Load {
 }
 
 impl Group {
-    pub fn load(&self) -> Load {
+    pub(crate) fn load(&self) -> Load {
         self.load
     }
 

@@ -14,7 +14,7 @@ use crate::{Descriptor, EntryKind};
 impl Group {
     /// What this replica has forgotten, if the message proves it. A leader never names a commit index that this
     /// replica has not acknowledged, and committed entries are never cut.
-    pub fn proof_of_loss(&self, message: &Message) -> Option<Damage> {
+    pub(crate) fn proof_of_loss(&self, message: &Message) -> Option<Damage> {
         let log = &self.raw.raft.raft_log;
         let judge = |acknowledged: u64, last: u64| {
             let (acknowledged, last) = (Index(acknowledged), Index(last));

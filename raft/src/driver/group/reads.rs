@@ -37,7 +37,7 @@ struct Round {
 impl Group {
     /// Asks for the index that a read must reflect. The machine has received all entries up to that
     /// index when the answer comes.
-    pub fn read_index(&mut self) -> Receiver<Result<Index, ReadError>> {
+    pub(crate) fn read_index(&mut self) -> Receiver<Result<Index, ReadError>> {
         let (asker, answer) = rt::oneshot();
         let raft = &self.raw.raft;
         if !self.leads() {
@@ -52,7 +52,7 @@ impl Group {
         answer
     }
 
-    pub fn is_read(&self) -> bool {
+    pub(crate) fn is_read(&self) -> bool {
         !self.reads.waiting.is_empty() || self.reads.round.is_some()
     }
 

@@ -33,13 +33,13 @@ struct Receipt {
 }
 
 impl Group {
-    pub fn set_asks_for_receipts(&mut self, is_asking: bool) {
+    pub(crate) fn set_asks_for_receipts(&mut self, is_asking: bool) {
         self.receipts.is_asking = is_asking;
     }
 
     /// The last entry that a majority has received while this replica leads in `term`. `None`
     /// before it has committed an entry of that term, and during a membership change.
-    pub fn received(&self, term: Term) -> Option<Index> {
+    pub(crate) fn received(&self, term: Term) -> Option<Index> {
         let raft = &self.raw.raft;
         let leads = self.is_leader() && raft.term == term.0 && raft.commit_to_current_term();
         if !leads || raft.has_pending_conf() || !self.membership().voters_outgoing.is_empty() {
@@ -59,26 +59,26 @@ impl Group {
     }
 
     /// The commit index of a leader whose followers have reached it without its own disk.
-    pub fn overtaken_at(&self) -> Option<Index> {
+    pub(crate) fn overtaken_at(&self) -> Option<Index> {
         let log = &self.raw.raft.raft_log;
         (self.is_leader() && log.committed > log.persisted).then_some(Index(log.committed))
     }
 
     /// Returns the machine to tell if the disk still lacks this entry, or another overdue one.
-    pub fn note_overdue(&mut self, index: Index) -> Option<MachineRef> {
+    pub(crate) fn note_overdue(&mut self, index: Index) -> Option<MachineRef> {
         self.receipts.overdue = self.receipts.overdue.max(index);
         self.committed_elsewhere(Term(self.raw.raft.term)).map(|_| self.machine.clone())
     }
 
     /// The commit index while this replica leads in `term`, and its disk is overdue.
-    pub fn committed_elsewhere(&self, term: Term) -> Option<Index> {
+    pub(crate) fn committed_elsewhere(&self, term: Term) -> Option<Index> {
         let raft = &self.raw.raft;
         let is_overdue = raft.term == term.0 && raft.raft_log.persisted < self.receipts.overdue.0;
         self.overtaken_at().filter(|_| is_overdue)
     }
 
     /// Looks at each incoming message. For a receipt, returns the machine to tell.
-    pub fn take_receipt(&mut self, message: &Message) -> Option<MachineRef> {
+    pub(crate) fn take_receipt(&mut self, message: &Message) -> Option<MachineRef> {
         let Message { from, term, reject_hint: index, .. } = *message;
         let is_marked = message.context == RECEIPT;
         match message.msg_type() {

@@ -14,18 +14,18 @@ pub(super) struct Recent {
 
 impl Recent {
     /// Forgets the past. A group that had no ticks knows none.
-    pub fn since(committed: u64) -> Recent {
+    pub(crate) fn since(committed: u64) -> Recent {
         Recent { older: committed, newer: committed, ticks: 0 }
     }
 
-    pub fn tick(&mut self, committed: u64) {
+    pub(crate) fn tick(&mut self, committed: u64) {
         self.ticks += 1;
         if self.ticks == MOMENT_TICKS {
             *self = Recent { older: self.newer, newer: committed, ticks: 0 };
         }
     }
 
-    pub fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         self.older
     }
 }

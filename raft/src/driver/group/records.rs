@@ -64,13 +64,13 @@ struct PointerTo {
 }
 
 impl Records {
-    pub fn release_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         self.frames.shrink_to_fit();
         self.queued.shrink_to_fit();
     }
 
     /// The newest record.
-    pub fn last(&self) -> RecordNumber {
+    pub(crate) fn last(&self) -> RecordNumber {
         self.last
     }
 
@@ -87,7 +87,7 @@ impl Records {
     }
 
     /// A frame is durable. Returns the last record up to which all are durable.
-    pub fn durable_with(&mut self, frame: FrameNumber) -> RecordNumber {
+    pub(crate) fn durable_with(&mut self, frame: FrameNumber) -> RecordNumber {
         while let Some((_, number)) = self.frames.first().filter(|(carrier, _)| *carrier <= frame) {
             self.durable = *number;
             self.frames.remove(0);
@@ -161,7 +161,7 @@ impl Group {
     }
 
     /// The payload of an entry is written, or writing it has failed.
-    pub fn payload_arrived(&mut self, index: Index) {
+    pub(crate) fn payload_arrived(&mut self, index: Index) {
         for queued in &mut self.records.queued {
             match &mut queued.what {
                 What::Entry(of, Some(pointer)) if *of == index => pointer.arrived = true,
@@ -183,7 +183,7 @@ impl Group {
     }
 
     /// Gives the log all records; it waits for their payloads.
-    pub fn place_all(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+    pub(crate) fn place_all(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         while let Some(queued) = self.records.queued.pop_front() {
             self.place(queued, turn)?;
         }
@@ -285,7 +285,7 @@ impl Group {
     }
 
     /// Log bytes needed by the waiting records.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.records.queued.iter().map(|queued| queued.log_bytes).sum()
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Rest {
 }
 
 impl Rest {
-    pub fn new(absences: &Absences) -> Rest {
+    pub(crate) fn new(absences: &Absences) -> Rest {
         Rest { absences: absences.clone(), quiet_ticks: 0, offer: 0, accepted: Vec::new() }
     }
 }
@@ -49,7 +49,7 @@ pub(super) struct Received {
 }
 
 impl Received {
-    pub fn new(message: &Message) -> Received {
+    pub(crate) fn new(message: &Message) -> Received {
         let (kind, offer) = (message.msg_type(), message.reject_hint);
         Received { kind, from: message.from, term: message.term, offer }
     }
@@ -57,12 +57,12 @@ impl Received {
 
 impl Group {
     /// Whether the replica rests.
-    pub fn rests(&self) -> bool {
+    pub(crate) fn rests(&self) -> bool {
         self.rests
     }
 
     /// Whether every replica that is not absent has all entries and knows that they are committed.
-    pub fn is_settled(&self) -> bool {
+    fn is_settled(&self) -> bool {
         let raft = &self.raw.raft;
         let last = raft.raft_log.last_index();
         self.announced.is_leader
@@ -94,7 +94,7 @@ impl Group {
 
     /// Releases memory that only a busy group needs. A replica that is absent is sent what it lacks from
     /// the log.
-    pub fn release_memory(&mut self) {
+    pub(crate) fn release_memory(&mut self) {
         let applied = Index(self.raw.raft.raft_log.applied);
         self.raw.mut_store().release_up_to(applied);
         self.in_flight.shrink_to_fit();
@@ -109,7 +109,7 @@ impl Group {
 
     /// Something has happened: the replica ticks again. Returns a message for its leader if that may rest
     /// still.
-    pub fn wake(&mut self) -> Option<Outgoing> {
+    pub(crate) fn wake(&mut self) -> Option<Outgoing> {
         let rested = std::mem::replace(&mut self.rests, false);
         self.disturb();
         let raft = &self.raw.raft;
@@ -119,7 +119,7 @@ impl Group {
 
     /// Wakes the replica because other nodes may have failed. A resting leader asks at once who is there; one
     /// that does not rest yet forgets who has accepted its offer.
-    pub fn look_around(&mut self) -> Option<Outgoing> {
+    pub(crate) fn look_around(&mut self) -> Option<Outgoing> {
         if self.rests {
             self.raw.raft.ping();
         }
@@ -128,7 +128,7 @@ impl Group {
 
     /// The last messages of a replica that is about to end. The followers of a leader, which may rest although
     /// it does not, elect another one. The leader of a resting follower sees that it does not answer.
-    pub fn farewell(&self) -> Vec<Outgoing> {
+    pub(crate) fn farewell(&self) -> Vec<Outgoing> {
         let (is_leader, leader) = (self.is_leader(), self.raw.raft.leader_id);
         let others = self.others().map(|(id, _)| id);
         let told = others.filter(|id| is_leader || (self.rests && *id == leader));

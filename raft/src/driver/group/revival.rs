@@ -18,7 +18,7 @@ use crate::EntryKind;
 
 impl Group {
     /// Returns whether there is something to do. The next turn tries it once.
-    pub fn rule_alone(&mut self, term: Term) -> bool {
+    pub(crate) fn rule_alone(&mut self, term: Term) -> bool {
         self.rules_from = (self.raw.raft.raft_log.last_term() <= term.0).then_some(term);
         self.rules_from.is_some()
     }

@@ -14,14 +14,14 @@ use crate::{Appending, PayloadRead, Staged, StagingRef};
 
 impl Group {
     /// Sets the staging area for long payloads.
-    pub fn set_staging(&mut self, staging: StagingRef) {
+    pub(crate) fn set_staging(&mut self, staging: StagingRef) {
         self.staged_min_bytes = staging.min_bytes();
         self.is_rationed = staging.is_rationed();
         self.staging = Some(staging);
     }
 
     /// Whether the group's disk keeps up well enough to take records of this size.
-    pub fn disk_has_room(&self, bytes: u64) -> bool {
+    pub(crate) fn disk_has_room(&self, bytes: u64) -> bool {
         self.rationed().is_none_or(|staging| staging.has_room(bytes))
     }
 
@@ -29,12 +29,12 @@ impl Group {
         self.staging.as_ref().filter(|_| self.is_rationed)
     }
 
-    pub fn is_long(&self, payload_bytes: usize) -> bool {
+    pub(crate) fn is_long(&self, payload_bytes: usize) -> bool {
         self.staging.is_some() && payload_bytes >= self.staged_min_bytes as usize
     }
 
     /// Whether an entry that is proposed now, after a turn, would be staged.
-    pub fn would_stage(&self, kind: EntryKind, descriptor: Descriptor) -> bool {
+    pub(crate) fn would_stage(&self, kind: EntryKind, descriptor: Descriptor) -> bool {
         let index = Index(self.raw.raft.raft_log.last_index() + 1);
         self.pending.is_empty()
             && self.staging_for(kind, &descriptor).is_some_and(|staging| {
@@ -50,7 +50,7 @@ impl Group {
     }
 
     /// Begins to read the payload of an entry, if it is staged.
-    pub fn read_staged(&self, index: Index) -> Option<PayloadRead> {
+    pub(crate) fn read_staged(&self, index: Index) -> Option<PayloadRead> {
         let slot = self.log().slot(index)?;
         let staging = self.staging.as_ref()?;
         Some(staging.read(index, slot.placed?.location, **slot.pointer.as_ref()?))

@@ -12,13 +12,13 @@ use super::Group;
 use crate::driver::ProposeError;
 
 impl Group {
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
     /// Refuses proposals that another replica could accept. A sole voter's proposals wait for its
     /// disk.
-    pub fn check_disk(&self, is_stalled: bool) -> Result<(), ProposeError> {
+    pub(crate) fn check_disk(&self, is_stalled: bool) -> Result<(), ProposeError> {
         match is_stalled && !self.is_sole_voter() {
             true => Err(ProposeError::Stalled),
             false => Ok(()),
@@ -26,7 +26,7 @@ impl Group {
     }
 
     /// Asks the most advanced of the other voters to take over. Returns `false` if there is none.
-    pub fn hand_over(&mut self) -> bool {
+    pub(crate) fn hand_over(&mut self) -> bool {
         let own = self.owner.replica.0;
         let raft = &self.raw.raft;
         let reached = |voter: &u64| {

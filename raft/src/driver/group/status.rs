@@ -7,7 +7,7 @@ use super::Group;
 use crate::driver::{logger, Follower, Status};
 
 impl Group {
-    pub fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         let raft = &self.raw.raft;
         Status {
             replica: self.owner.replica,
@@ -28,12 +28,12 @@ impl Group {
     }
 
     /// The term of the last entry, and why entries from a leader are refused.
-    pub fn standing(&self) -> (Term, Option<&'static str>) {
+    pub(crate) fn standing(&self) -> (Term, Option<&'static str>) {
         let corrupt = self.lacks_refused().then_some("the leader sends a corrupt record batch");
         (Term(self.raw.raft.raft_log.last_term()), self.refusal.or(corrupt))
     }
 
-    pub fn followers(&self) -> Vec<Follower> {
+    pub(crate) fn followers(&self) -> Vec<Follower> {
         if !self.announced.is_leader {
             return Vec::new();
         }

@@ -20,7 +20,7 @@ pub(super) struct Transfer {
 
 impl Group {
     /// Starts a transfer.
-    pub fn transfer_leader(
+    pub(crate) fn transfer_leader(
         &mut self,
         to: ReplicaId,
     ) -> Result<Receiver<Result<(), TransferError>>, TransferError> {

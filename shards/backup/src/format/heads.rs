@@ -192,7 +192,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.pages.iter().chain(&self.segments)
     }
 

@@ -12,9 +12,8 @@ use bytes::{BufMut, Bytes};
 use wal::{FieldError, Fields};
 
 pub use heads::{Block, Entry, Manifest, MetadataHead, PackHead, Run, SegmentHead};
-pub use point::{
-    Changes, Deleted, PartitionState, Quality, Span, Summary, TopicChanges, SUMMARY_MAX_BYTES,
-};
+pub(crate) use point::SUMMARY_MAX_BYTES;
+pub use point::{Changes, Deleted, PartitionState, Quality, Span, Summary, TopicChanges};
 
 pub const HEADER_BYTES: usize = 16;
 const VERSION: u16 = 1;
@@ -46,7 +45,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn folder(self) -> &'static str {
+    pub(crate) fn folder(self) -> &'static str {
         ["segments", "packs", "manifests", "metadata", "points"][self as usize]
     }
 
@@ -106,16 +105,16 @@ pub struct Reference {
 
 impl Reference {
     /// Its name in the folder of its kind.
-    pub fn name(&self) -> String {
+    fn name(&self) -> String {
         format!("{:020}-{:032x}", self.born, u128::from_be_bytes(self.id))
     }
 
-    pub fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         format!("{}/{}", self.kind.folder(), self.name())
     }
 
     /// The birth and the id in a name; `None` for a name that is not ours.
-    pub fn parse_name(name: &str) -> Option<(u64, [u8; 16])> {
+    pub(crate) fn parse_name(name: &str) -> Option<(u64, [u8; 16])> {
         let (born, id) =
             name.split_once('-').filter(|(born, id)| born.len() == 20 && id.len() == 32)?;
         Some((born.parse().ok()?, u128::from_str_radix(id, 16).ok()?.to_be_bytes()))
@@ -128,7 +127,7 @@ impl Reference {
     }
 
     /// The head, if the bytes begin with the one that is meant.
-    pub fn open<'a>(&self, object: &'a [u8]) -> Result<&'a [u8], FormatError> {
+    pub(crate) fn open<'a>(&self, object: &'a [u8]) -> Result<&'a [u8], FormatError> {
         let (head, crc) = self.kind.open(object)?;
         (crc == self.crc)
             .then_some(head)

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// A read of this length has the header and the summary of any point.
-pub const SUMMARY_MAX_BYTES: u64 = 1024;
+pub(crate) const SUMMARY_MAX_BYTES: u64 = 1024;
 const REASON_MAX_BYTES: usize = 600;
 /// The flags of a [`PartitionState`].
 const HAS_MANIFEST: u8 = 1;
@@ -63,7 +63,7 @@ impl Summary {
         format!("{}/{number:020}", Kind::Point.folder())
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.full == self.number
     }
 

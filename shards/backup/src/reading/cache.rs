@@ -66,26 +66,31 @@ struct Part<T> {
 }
 
 impl<T: Clone + 'static> Cache<T> {
-    pub fn new(shard: &Shard, budget_bytes: u64) -> Cache<T> {
+    pub(crate) fn new(shard: &Shard, budget_bytes: u64) -> Cache<T> {
         let (parts, used_bytes, loads, queue, wishes) = Default::default();
         let shard = shard.clone();
         Cache(Rc::new(Inner { shard, budget_bytes, parts, used_bytes, loads, queue, wishes }))
     }
 
-    pub fn budget_bytes(&self) -> u64 {
+    pub(crate) fn budget_bytes(&self) -> u64 {
         self.0.budget_bytes
     }
 
-    pub fn used_bytes(&self) -> u64 {
+    pub(crate) fn used_bytes(&self) -> u64 {
         self.0.used_bytes.get()
     }
 
-    pub fn loads(&self) -> u64 {
+    pub(crate) fn loads(&self) -> u64 {
         self.0.loads.get()
     }
 
     /// Waits for room and for the load. May be cancelled.
-    pub async fn get<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> Result<T, Error>
+    pub(crate) async fn get<F>(
+        &self,
+        key: Key,
+        bytes: u64,
+        load: impl Fn() -> F,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>> + 'static,
     {
@@ -108,7 +113,7 @@ impl<T: Clone + 'static> Cache<T> {
     }
 
     /// Begins a load unless the part is there. False if there is no room, or if others wait for some.
-    pub fn start<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> bool
+    pub(crate) fn start<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> bool
     where
         F: Future<Output = Result<T, Error>> + 'static,
     {
@@ -182,7 +187,7 @@ impl<T: Clone + 'static> Cache<T> {
     }
 
     /// A reader has got something of a part. If that was its end, the part may go.
-    pub fn touch(&self, key: Key, is_used: bool) {
+    pub(crate) fn touch(&self, key: Key, is_used: bool) {
         if let Some(part) = self.0.parts.borrow_mut().get_mut(&key) {
             (part.is_used, part.touched) = (is_used, self.0.shard.now());
         }

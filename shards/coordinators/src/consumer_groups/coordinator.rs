@@ -97,9 +97,9 @@ const LEAVING_MAX: usize = 10_000;
 const SHOWN_NAME_MAX_BYTES: usize = 512;
 
 /// Sixteen random bytes for a member id.
-pub type UuidSource = Box<dyn FnMut() -> [u8; 16]>;
+pub(crate) type UuidSource = Box<dyn FnMut() -> [u8; 16]>;
 
-pub struct Coordinator {
+pub(crate) struct Coordinator {
     pub(super) config: GroupsConfig,
     pub(super) groups: BTreeMap<Rc<str>, Group>,
     pub(super) alarms: Alarms,
@@ -138,7 +138,7 @@ pub(super) struct Turn<'a> {
 }
 
 impl Coordinator {
-    pub fn new(
+    pub(crate) fn new(
         config: GroupsConfig,
         new_uuid: UuidSource,
         catalog: Rc<dyn Catalog>,
@@ -165,18 +165,18 @@ impl Coordinator {
 
     /// Sets the longest batch that may be written from now on. A group that does not fit cannot be
     /// stored, so requests that would make it too large are refused.
-    pub fn set_batch_max_bytes(&mut self, max_bytes: usize) {
+    pub(crate) fn set_batch_max_bytes(&mut self, max_bytes: usize) {
         self.batch_max_bytes = max_bytes;
     }
 
     /// Takes effect with the next event.
-    pub fn set_config(&mut self, config: GroupsConfig) {
+    pub(crate) fn set_config(&mut self, config: GroupsConfig) {
         self.config = config;
     }
 
     /// Applies a record of the log. To be called in the order of the log, before
     /// [`loaded`](Self::loaded).
-    pub fn replay(&mut self, record: Record) {
+    pub(crate) fn replay(&mut self, record: Record) {
         match record {
             Record::Offset(OffsetKey { group, topic, partition }, Some(mut value)) => {
                 if value.topic_id.is_nil() {
@@ -223,7 +223,7 @@ impl Coordinator {
 
     /// All records of the log were replayed: sessions begin, and groups with more members than
     /// `group.max.size` rebalance.
-    pub fn loaded(&mut self, now: Now) {
+    pub(crate) fn loaded(&mut self, now: Now) {
         let ids: Vec<Rc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
             let mut turn = self.turn(&id, now).expect("listed");
@@ -246,12 +246,12 @@ impl Coordinator {
     }
 
     /// When the owner has to call [`tick`](Self::tick), if no other event comes before.
-    pub fn next_alarm(&self) -> Option<Instant> {
+    pub(crate) fn next_alarm(&self) -> Option<Instant> {
         self.alarms.next()
     }
 
     /// Handles all alarms that are due.
-    pub fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now) {
         while let Some(key) = self.alarms.pop(now.mono) {
             let group = match &key {
                 AlarmKey::Session(group, _)
@@ -267,12 +267,12 @@ impl Coordinator {
     }
 
     /// Notes the reason that the client of the next event has given (KIP-800).
-    pub fn explain(&mut self, reason: &str) {
+    pub(crate) fn explain(&mut self, reason: &str) {
         self.history.set_client_reason(Some(reason));
     }
 
     /// Returns the records to append and the answers to send since the last call.
-    pub fn take_output(&mut self) -> Output {
+    pub(crate) fn take_output(&mut self) -> Output {
         self.history.set_client_reason(None);
         self.count();
         std::mem::take(&mut self.out)
@@ -285,11 +285,12 @@ impl Coordinator {
 
     /// The records that represent this state, without share and streams groups, ordered by group id: compaction must keep them. State
     /// that exists only in memory is not part of it.
-    pub fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
+    #[cfg(test)]
+    pub(crate) fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
         self.groups.values().flat_map(Group::live_records)
     }
 
-    pub fn join(&mut self, now: Now, token: Token, request: Join) {
+    pub(crate) fn join(&mut self, now: Now, token: Token, request: Join) {
         if let Err(error) = self.check_join(&request) {
             let answer = JoinAnswer::error(&request.member_id, error);
             return self.out.answers.push(Answer::Join(token, answer));
@@ -321,7 +322,7 @@ impl Coordinator {
         self.check_room_for_join(request)
     }
 
-    pub fn sync(&mut self, now: Now, token: Token, request: Sync) {
+    pub(crate) fn sync(&mut self, now: Now, token: Token, request: Sync) {
         let error = match check_group_id(&request.group)
             .and_then(|()| self.check_room_for_sync(&request))
         {
@@ -337,7 +338,7 @@ impl Coordinator {
         self.out.answers.push(Answer::Sync(token, SyncAnswer::error(error)));
     }
 
-    pub fn heartbeat(&mut self, now: Now, request: &Heartbeat) -> Result<(), GroupError> {
+    pub(crate) fn heartbeat(&mut self, now: Now, request: &Heartbeat) -> Result<(), GroupError> {
         check_group_id(&request.group)?;
         let mut turn = self.turn(&request.group, now).ok_or(GroupError::UnknownMemberId)?;
         let outcome = match turn.group.consumers {
@@ -349,7 +350,7 @@ impl Coordinator {
     }
 
     /// The outcome for each member, in order.
-    pub fn leave(
+    pub(crate) fn leave(
         &mut self,
         now: Now,
         group: &str,
@@ -371,7 +372,7 @@ impl Coordinator {
     }
 
     /// A group as DescribeGroups shows it; None: there is no such classic group.
-    pub fn describe(&self, group: &str) -> Option<Description> {
+    pub(crate) fn describe(&self, group: &str) -> Option<Description> {
         let is_classic = |it: &&Group| {
             it.consumers.is_none() && it.share_group.is_none() && it.streams.is_none()
         };
@@ -393,18 +394,18 @@ impl Coordinator {
     }
 
     /// All groups by id; those that only keep offsets too.
-    pub fn list(&self) -> Vec<Listing> {
+    pub(crate) fn list(&self) -> Vec<Listing> {
         self.groups.values().map(Group::listing).collect()
     }
 
     /// How many groups and how many members there are, for metrics.
-    pub fn sizes(&self) -> (usize, usize) {
+    pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.groups.len(), self.groups.values().map(Group::size).sum())
     }
 
     /// The first `at_most` committed offsets in order of group, topic and partition, and how many
     /// there are in all; for metrics.
-    pub fn committed(&self, at_most: usize) -> (Vec<Committed>, usize) {
+    pub(crate) fn committed(&self, at_most: usize) -> (Vec<Committed>, usize) {
         let shown = self.groups.iter().filter(|(group, _)| group.len() <= SHOWN_NAME_MAX_BYTES);
         let all = shown.flat_map(|(group, state)| {
             state.offsets.iter().flat_map(move |(topic, known)| {

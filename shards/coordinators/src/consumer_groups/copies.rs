@@ -20,7 +20,7 @@ pub struct CopiedOffset {
 
 impl Coordinator {
     /// Returns false if the group is in use here: it has members, or has committed one of these offsets itself.
-    pub fn copy_offsets(
+    pub(crate) fn copy_offsets(
         &mut self,
         now: Now,
         topics: &TopicIds,

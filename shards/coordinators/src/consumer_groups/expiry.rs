@@ -48,7 +48,7 @@ impl EmptyTime {
 impl Coordinator {
     /// Removes expired offsets, and groups without members and offsets. To be called every
     /// `retention_check_interval`.
-    pub fn expire_offsets(&mut self, now: Now) {
+    pub(crate) fn expire_offsets(&mut self, now: Now) {
         for id in Vec::from_iter(self.groups.keys().cloned()) {
             let mut turn = self.turn(&id, now).expect("listed");
             turn.record_missing_empty_time();

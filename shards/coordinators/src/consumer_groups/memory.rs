@@ -78,7 +78,7 @@ impl Group {
 
 impl Coordinator {
     /// Counts the groups in this allowance. To be called before the first event.
-    pub fn count_in(&mut self, allowance: Allowance) {
+    pub(crate) fn count_in(&mut self, allowance: Allowance) {
         self.allowance = allowance;
     }
 

@@ -9,7 +9,6 @@
 //! state, also if it takes over from another node ([`crate::journal::CoordinatorLog::topics_are_known`]). An offset
 //! was committed for a topic that existed then; so if the topic does not exist now, it was deleted.
 
-use std::ops::Bound;
 use std::rc::Rc;
 
 use super::coordinator::{
@@ -23,7 +22,7 @@ use uuid::Uuid;
 
 impl Coordinator {
     /// The outcome for each offset, in order; or why the whole request was refused.
-    pub fn commit(
+    pub(crate) fn commit(
         &mut self,
         now: Now,
         topics: &TopicIds,
@@ -51,7 +50,7 @@ impl Coordinator {
 
     /// The offsets of the requested partitions, or of all that have one. Unknown groups and topics
     /// that do not exist have none.
-    pub fn fetch(
+    pub(crate) fn fetch(
         &self,
         topics: &TopicIds,
         group: &str,
@@ -94,7 +93,7 @@ impl Coordinator {
     }
 
     /// OffsetDelete: one topic's outcome each, in order; or why nothing was done.
-    pub fn delete_offsets(
+    pub(crate) fn delete_offsets(
         &mut self,
         now: Now,
         group: &str,
@@ -122,7 +121,7 @@ impl Coordinator {
     }
 
     /// DeleteGroups: only a group without members can be deleted; its offsets go with it.
-    pub fn delete_group(&mut self, now: Now, group: &str) -> Result<(), GroupError> {
+    pub(crate) fn delete_group(&mut self, now: Now, group: &str) -> Result<(), GroupError> {
         check_offsets_group_id(group)?;
         self.check_dead_letters(group, |_| true)?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
@@ -137,7 +136,8 @@ impl Coordinator {
 
     /// Removes the offsets of topics that do not exist any more, in at most `at_most` groups after
     /// `group`. Returns the last of these groups, unless there are no more.
-    pub fn forget_deleted_topics(
+    #[cfg(test)]
+    pub(crate) fn forget_deleted_topics(
         &mut self,
         now: Now,
         topics: &TopicIds,
@@ -335,6 +335,7 @@ impl Group {
     }
 
     /// The group's own record, then its offsets.
+    #[cfg(test)]
     pub(super) fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
         let own = self.stored.clone().map(|value| Record::Group(self.id.to_string(), Some(value)));
         let offsets = self.offsets.iter().flat_map(move |(topic, known)| {

@@ -33,7 +33,7 @@ pub struct Portrait {
 
 impl Coordinator {
     /// The first `count` groups whose ids follow `after`.
-    pub fn overviews(
+    pub(crate) fn overviews(
         &self,
         after: Option<&str>,
         count: usize,
@@ -44,7 +44,7 @@ impl Coordinator {
         groups.map(|(_, group)| self.overview(group, with_offsets)).collect()
     }
 
-    pub fn portrait(&self, id: &str) -> Option<Portrait> {
+    pub(crate) fn portrait(&self, id: &str) -> Option<Portrait> {
         let group = self.groups.get(id)?;
         let assignor = match &group.consumers {
             Some(it) => Some(it.assignor(&self.config.consumer.assignors).name().to_owned()),

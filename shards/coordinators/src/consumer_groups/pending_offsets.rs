@@ -13,7 +13,7 @@ use super::types::*;
 
 impl Coordinator {
     /// Checks a TxnOffsetCommit without changing anything. Returns the record or the error of each offset.
-    pub fn check_pending(
+    pub(crate) fn check_pending(
         &self,
         now: Now,
         topics: &TopicIds,
@@ -44,7 +44,7 @@ impl Coordinator {
     }
 
     /// The log has this record in a transactional batch.
-    pub fn add_pending(&mut self, producer_id: i64, record: Record) {
+    pub(crate) fn add_pending(&mut self, producer_id: i64, record: Record) {
         let Record::Offset(key, Some(value)) = record else { return };
         let pending = self
             .group_or_new(&key.group)
@@ -58,7 +58,7 @@ impl Coordinator {
     }
 
     /// The log has a marker of this producer.
-    pub fn end_transaction(&mut self, producer_id: i64, marker: Marker) {
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, marker: Marker) {
         for OffsetKey { group: id, topic, partition } in
             self.open_transactions.remove(&producer_id).unwrap_or_default()
         {

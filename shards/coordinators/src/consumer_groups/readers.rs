@@ -16,7 +16,7 @@ type Reader = (u64, Rc<str>);
 pub(super) struct Readers(Rc<RefCell<BTreeSet<Reader>>>);
 
 impl Readers {
-    pub fn set(&self, topic: &str, group: &Rc<str>, has_offsets: bool) {
+    pub(crate) fn set(&self, topic: &str, group: &Rc<str>, has_offsets: bool) {
         let reader = (hash(topic), group.clone());
         match has_offsets {
             true => self.0.borrow_mut().insert(reader),
@@ -24,7 +24,7 @@ impl Readers {
         };
     }
 
-    pub fn of(&self, topic: &str) -> Vec<Rc<str>> {
+    pub(crate) fn of(&self, topic: &str) -> Vec<Rc<str>> {
         let wanted = hash(topic);
         let all = self.0.borrow();
         let found = all.range((wanted, Rc::default())..).take_while(|(hash, _)| *hash == wanted);

@@ -82,7 +82,7 @@ pub struct MemberValue {
 
 impl GroupValue {
     /// The length of the encoded value, without encoding it.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let text = |text: &str| 2 + text.len();
         let nullable = |value: &Option<String>| value.as_deref().map_or(2, text);
         let member = |member: &MemberValue| {

@@ -162,7 +162,6 @@ impl Coordinators {
     }
 
     /// Runs a request to a group of this partition. The memory that it needs counts for this user.
-    #[doc(hidden)]
     pub async fn for_user<T>(
         &self,
         partition: i32,
@@ -369,12 +368,12 @@ impl Coordinators {
 
     /// Topics were deleted from the metadata. Clients do not see their offsets any more; the groups
     /// of this shard remove them in the background, or after they have been loaded.
-    pub fn topics_deleted(&self) {
+    #[cfg(test)]
+    pub(crate) fn topics_deleted(&self) {
         self.ready().iter().for_each(|groups| groups.topics_deleted());
     }
 
     /// The same if these topics were deleted. Only the groups that have their offsets are searched.
-    #[doc(hidden)]
     pub fn named_topics_deleted(&self, names: &[&str]) {
         self.ready().iter().for_each(|groups| groups.named_topics_deleted(names));
     }

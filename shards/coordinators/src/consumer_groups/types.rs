@@ -7,10 +7,10 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::records::{OffsetValue, Record};
-pub use crate::Now;
+pub(crate) use crate::Now;
 
 /// The ids of the topics that exist now, by name.
-pub type TopicIds = dyn Fn(&str) -> Option<Uuid>;
+pub(crate) type TopicIds = dyn Fn(&str) -> Option<Uuid>;
 
 /// Identifies a request that waits in the coordinator. The caller chooses it and uses each one
 /// once.

@@ -23,7 +23,7 @@ impl Pattern {
     }
 
     /// The same for the names of topics. They are ASCII, so classes such as `\pL` are far smaller.
-    pub fn of_topics(expression: &str) -> Option<Pattern> {
+    pub(crate) fn of_topics(expression: &str) -> Option<Pattern> {
         Pattern::compile(expression, true)
     }
 
@@ -42,11 +42,6 @@ impl Pattern {
 
     pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
-    }
-
-    /// Its memory, and as much again for the state of a search.
-    pub fn memory_bytes(&self) -> usize {
-        4096 + 2 * self.0.memory_usage()
     }
 }
 

@@ -44,7 +44,10 @@ pub(super) struct Coordinator {
 
 impl Coordinator {
     /// Continues from the last record of each id.
-    pub fn restore(now: Now, transactions: BTreeMap<String, (Transaction, Origin)>) -> Coordinator {
+    pub(crate) fn restore(
+        now: Now,
+        transactions: BTreeMap<String, (Transaction, Origin)>,
+    ) -> Coordinator {
         let mut coordinator = Coordinator::default();
         for (id, (found, origin)) in transactions {
             coordinator.idle.set_origin(&id, origin);
@@ -54,19 +57,19 @@ impl Coordinator {
     }
 
     /// Counts its memory in this allowance from now on.
-    pub fn count_in(&mut self, allowance: &Allowance) {
+    pub(crate) fn count_in(&mut self, allowance: &Allowance) {
         self.kept = allowance.share(self.kept.amount());
     }
 
     /// Lets its idle ids give way with those of the node's other coordinators from now on.
-    pub fn give_way_in(&mut self, node: NodeIds) {
+    pub(crate) fn give_way_in(&mut self, node: NodeIds) {
         let idle = self.transactions.iter().filter(|(_, known)| known.state.is_idle());
         self.idle.join(node, idle.map(|(id, known)| (id.as_str(), known.updated_ms)));
     }
 
     /// Stops counting on this node. Tasks keep a coordinator for a while after it has ended, and ids
     /// that its successor counts a second time would make others expire.
-    pub fn retire(&mut self) {
+    pub(crate) fn retire(&mut self) {
         self.count_in(&Allowance::default());
         self.idle.leave();
     }
@@ -105,13 +108,13 @@ impl Coordinator {
         self.check_room(id_bytes(id), Claimant::New)
     }
 
-    pub fn transactions(&self) -> &BTreeMap<String, Transaction> {
+    pub(crate) fn transactions(&self) -> &BTreeMap<String, Transaction> {
         &self.transactions
     }
 
     /// InitProducerId: fences earlier producers of this id. `expected` is what a producer has that
     /// wants to recover (KIP-360).
-    pub fn init(
+    pub(crate) fn init(
         &mut self,
         now: Now,
         (id, user): (&str, User),
@@ -173,7 +176,7 @@ impl Coordinator {
     }
 
     /// Adds partitions to the transaction; the first one begins it.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         now: Now,
         (id, producer): (&str, Producer),
@@ -205,7 +208,7 @@ impl Coordinator {
     }
 
     /// Checks that these partitions belong to the ongoing transaction of this producer.
-    pub fn verify(
+    pub(crate) fn verify(
         &self,
         id: &str,
         producer: Producer,
@@ -219,7 +222,7 @@ impl Coordinator {
 
     /// EndTxn. With `bumps` (version 5, KIP-890) each transaction has an epoch of its own. Returns the
     /// producer of the next transaction.
-    pub fn end(
+    pub(crate) fn end(
         &mut self,
         now: Now,
         (id, producer): (&str, Producer),
@@ -260,7 +263,7 @@ impl Coordinator {
     }
 
     /// Aborts the transactions whose time is over, and fences their producers.
-    pub fn time_out(&mut self, now: Now) -> Result<(), TransactionError> {
+    pub(crate) fn time_out(&mut self, now: Now) -> Result<(), TransactionError> {
         let late = self.deadlines.iter().filter(|(_, deadline)| **deadline <= now.mono);
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             let timeout_ms = self.transactions[&id].timeout_ms;
@@ -274,7 +277,7 @@ impl Coordinator {
 
     /// Aborts the open transaction without its producer, who may recover afterwards (KIP-360).
     /// With `started_ms` it aborts no other one: an older producer keeps its epoch across them.
-    pub fn abort(
+    pub(crate) fn abort(
         &mut self,
         now: Now,
         id: &str,
@@ -290,7 +293,12 @@ impl Coordinator {
 
     /// A partition has its marker, and may have reported where the transaction began there. This is stored
     /// only by `complete`: before that, the next coordinator writes all markers again.
-    pub fn marked(&mut self, id: &str, partition: &TopicPartition, start: Option<LogPosition>) {
+    pub(crate) fn marked(
+        &mut self,
+        id: &str,
+        partition: &TopicPartition,
+        start: Option<LogPosition>,
+    ) {
         let known = self.transactions.get_mut(id).expect("it is ending");
         if !known.partitions.remove(partition) {
             return;
@@ -303,7 +311,7 @@ impl Coordinator {
     }
 
     /// All partitions have their markers.
-    pub fn complete(&mut self, now: Now, id: &str) {
+    pub(crate) fn complete(&mut self, now: Now, id: &str) {
         let mut next = self.transactions[id].clone();
         assert!(next.state.is_ending() && next.partitions.is_empty(), "all markers are written");
         next.state = if next.state == State::PrepareCommit {
@@ -319,7 +327,7 @@ impl Coordinator {
     }
 
     /// Forgets the ids that have had no transaction for this long.
-    pub fn expire(&mut self, now: Now, expiration_ms: i64) {
+    pub(crate) fn expire(&mut self, now: Now, expiration_ms: i64) {
         let expired = self.transactions.iter().filter(|(_, known)| {
             known.state.is_idle() && now.wall_ms.saturating_sub(known.updated_ms) >= expiration_ms
         });
@@ -329,7 +337,7 @@ impl Coordinator {
     }
 
     /// Forgets some idle ids if the node is near its limit. Returns whether more are waiting.
-    pub fn give_way(&mut self, now: Now) -> bool {
+    pub(crate) fn give_way(&mut self, now: Now) -> bool {
         let (due, has_more) = self.idle.choose();
         for id in due {
             let used_ms = self.forget(&id).updated_ms;

@@ -45,9 +45,9 @@ pub(super) struct User(pub u64);
 
 impl User {
     /// Also the user of ids from older releases. It stands for many, so it never gives way as a whole.
-    pub const ANONYMOUS: User = User(0);
+    pub(crate) const ANONYMOUS: User = User(0);
 
-    pub fn named(principal: &str) -> User {
+    pub(crate) fn named(principal: &str) -> User {
         match principal {
             "User:ANONYMOUS" => User::ANONYMOUS,
             _ => User(fnv(principal.bytes())),
@@ -85,7 +85,7 @@ pub(super) struct IdleIds {
 
 impl IdleIds {
     /// Takes part in the node's choice, with these idle ids and the times of their last use.
-    pub fn join<'a>(&mut self, node: NodeIds, idle: impl Iterator<Item = (&'a str, i64)>) {
+    pub(crate) fn join<'a>(&mut self, node: NodeIds, idle: impl Iterator<Item = (&'a str, i64)>) {
         let number = {
             let mut index = node.lock();
             self.all.iter().for_each(|(id, (origin, _))| index.count(origin.user, id, true));
@@ -96,7 +96,7 @@ impl IdleIds {
         idle.for_each(|(id, used_ms)| self.enter(id, used_ms, |index| index.stamp_at(used_ms)));
     }
 
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         let Some((node, _)) = self.node.take() else { return };
         for (id, (origin, stamp)) in &mut self.all {
             let mut index = node.lock();
@@ -105,31 +105,31 @@ impl IdleIds {
         }
     }
 
-    pub fn origin(&self, id: &str) -> Origin {
+    pub(crate) fn origin(&self, id: &str) -> Origin {
         self.all.get(id).map(|(origin, _)| *origin).unwrap_or_default()
     }
 
     /// To be called before any other event of this id. The id then takes no part until it is [`Self::used`].
-    pub fn set_origin(&mut self, id: &str, origin: Origin) {
+    pub(crate) fn set_origin(&mut self, id: &str, origin: Origin) {
         self.remove(id);
         self.node.iter().for_each(|(node, _)| node.lock().count(origin.user, id, true));
         self.all.insert(id.into(), (origin, None));
     }
 
-    pub fn note_repetition(&mut self, id: &str) {
+    pub(crate) fn note_repetition(&mut self, id: &str) {
         self.withdraw(id);
         self.all.get_mut(id).expect("it has an origin").0.usage = Usage::Repeated;
     }
 
     /// Whether a user has so few ids on this node that it may take one from the reserve.
-    pub fn holds_little(&self, user: User) -> bool {
+    pub(crate) fn holds_little(&self, user: User) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let bytes = node.lock().user_bytes.get(&user).copied().unwrap_or(0);
             user != User::ANONYMOUS && node.allowance.is_little(bytes as u64)
         })
     }
 
-    pub fn used(&mut self, id: &str, wall_ms: i64, is_idle: bool) {
+    pub(crate) fn used(&mut self, id: &str, wall_ms: i64, is_idle: bool) {
         self.withdraw(id);
         if is_idle {
             // A clock that was set back must not make the newest ids the oldest.
@@ -138,7 +138,7 @@ impl IdleIds {
     }
 
     /// To be called after its memory was given back. Otherwise another shard would choose an id in its place.
-    pub fn remove(&mut self, id: &str) {
+    pub(crate) fn remove(&mut self, id: &str) {
         self.withdraw(id);
         if let (Some((origin, _)), Some((node, _))) = (self.all.remove(id), &self.node) {
             node.lock().count(origin.user, id, false);
@@ -147,7 +147,7 @@ impl IdleIds {
 
     /// Chooses ids for the excess of the node. Returns those that this coordinator must expire, and
     /// whether it should ask again at once.
-    pub fn choose(&self) -> (Vec<Arc<str>>, bool) {
+    pub(crate) fn choose(&self) -> (Vec<Arc<str>>, bool) {
         let Some((node, number)) = &self.node else { return (Vec::new(), false) };
         if !node.allowance.is_crowded() {
             return (Vec::new(), false);
@@ -165,7 +165,7 @@ impl IdleIds {
     }
 
     /// Whether ids of this node are about to expire.
-    pub fn make_room(&self) -> bool {
+    pub(crate) fn make_room(&self) -> bool {
         self.node.as_ref().is_some_and(|(node, _)| {
             let index = node.lock();
             node.allowance.is_crowded() && !index.due.is_empty()
@@ -174,7 +174,7 @@ impl IdleIds {
     }
 
     /// Counts an id that has expired early, and logs the young ones more and more rarely.
-    pub fn count_expiry(&self, id: &str, idle_ms: i64) {
+    pub(crate) fn count_expiry(&self, id: &str, idle_ms: i64) {
         let Some((node, _)) = &self.node else { return };
         let young = {
             let expired = &mut node.lock().expired;
@@ -222,7 +222,6 @@ impl Drop for IdleIds {
 }
 
 /// How many transactional ids of a node have expired because of `transactions_max_bytes`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Expired {
     pub early: u64,
@@ -238,12 +237,12 @@ pub(super) struct NodeIds {
 }
 
 impl NodeIds {
-    pub fn of(shard: &Shard) -> NodeIds {
+    pub(crate) fn of(shard: &Shard) -> NodeIds {
         let allowance = net::allowances::Allowances::of(shard).transactions;
         shard.common(|| NodeIds::new(allowance))
     }
 
-    pub fn new(allowance: Allowance) -> NodeIds {
+    pub(crate) fn new(allowance: Allowance) -> NodeIds {
         let affordable = (allowance.max() / LIMIT_BYTES_PER_KEPT_ID).min(FAMILY_KEEPS as u64);
         let family_keeps = SERIES_KEEPS.max(affordable as usize);
         NodeIds {
@@ -252,7 +251,7 @@ impl NodeIds {
         }
     }
 
-    pub fn expired(&self) -> Expired {
+    pub(crate) fn expired(&self) -> Expired {
         self.lock().expired
     }
 

@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 
 use thiserror::Error;
 
-#[doc(hidden)]
 pub use idle::Expired;
 
 /// The topic that keeps transactional ids.
@@ -66,7 +65,7 @@ impl State {
     }
 
     /// Whether the transaction is decided and some markers are missing.
-    pub fn is_ending(self) -> bool {
+    pub(crate) fn is_ending(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
 }

@@ -14,21 +14,21 @@ pub(super) struct Pause {
 }
 
 impl Pause {
-    pub fn new(shard: &Shard) -> Pause {
+    pub(crate) fn new(shard: &Shard) -> Pause {
         Pause { shard: shard.clone(), until: Cell::new(None), ended: Notify::new() }
     }
 
-    pub fn begin(&self, until: Instant) {
+    pub(crate) fn begin(&self, until: Instant) {
         self.until.set(Some(until));
     }
 
     /// Returns whether it has lasted until now.
-    pub fn end(&self) -> bool {
+    pub(crate) fn end(&self) -> bool {
         self.ended.notify_all();
         self.until.take().is_some_and(|until| self.shard.now() < until)
     }
 
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         while let Some(until) = self.until.get().filter(|until| self.shard.now() < *until) {
             rt::either(self.ended.notified(), self.shard.sleep_until(until)).await;
         }

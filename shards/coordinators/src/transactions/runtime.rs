@@ -206,7 +206,6 @@ impl Transactions {
 
     /// InitProducerId. `expected` is the producer that the client has, if any.
     /// The id comes with the principal for which it counts.
-    #[doc(hidden)]
     pub async fn init(
         &self,
         partition: i32,
@@ -221,7 +220,6 @@ impl Transactions {
     }
 
     /// Of the whole node.
-    #[doc(hidden)]
     pub fn expired(&self) -> Expired {
         NodeIds::of(&self.shard).expired()
     }

@@ -186,7 +186,7 @@ pub(super) fn write_restrictions(broker: &Broker, topics: &[String]) -> BTreeMap
 }
 
 impl Difference {
-    pub fn deletions(&self) -> usize {
+    pub(crate) fn deletions(&self) -> usize {
         self.changes.iter().filter(|it| matches!(it, Change::RemoveAcl(_))).count()
     }
 }

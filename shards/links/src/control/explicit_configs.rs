@@ -29,7 +29,7 @@ pub(super) struct ExplicitConfigs(pub Configs);
 
 impl ExplicitConfigs {
     /// An invalid value is kept, so that [`ExplicitConfigs::apply`] reports it.
-    pub fn insert(&mut self, name: &str, value: &str) {
+    pub(crate) fn insert(&mut self, name: &str, value: &str) {
         let checked = topic::definition(name).and_then(|it| it.check(value).ok());
         let value = checked.unwrap_or_else(|| shortened(value));
         // On a mirror, this value stands for an operator's decision.
@@ -40,7 +40,7 @@ impl ExplicitConfigs {
 
     /// Applies them to the configurations of a mirror, and removes those that were `copied_before`
     /// and are no longer set. After an error, it has still applied what is possible in this cluster.
-    pub fn apply(
+    pub(crate) fn apply(
         &self,
         configs: &mut Configs,
         copied_before: &Configs,

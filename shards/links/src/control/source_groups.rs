@@ -185,13 +185,17 @@ impl SourceGroup {
     }
 
     /// Whether it may read a copied topic. A share group without start offsets does not say which.
-    pub fn is_affected(&self, is_copied: impl Fn(&str) -> bool, lacks_configs: bool) -> bool {
+    pub(crate) fn is_affected(
+        &self,
+        is_copied: impl Fn(&str) -> bool,
+        lacks_configs: bool,
+    ) -> bool {
         let Ok(offsets) = &self.offsets else { return true };
         let is_unknown = self.is_pending || self.is_share && lacks_configs;
         offsets.iter().any(|it| is_copied(&it.topic)) || offsets.is_empty() && is_unknown
     }
 
-    pub fn missing_topic(
+    pub(crate) fn missing_topic(
         &self,
         described: &Described,
         is_copied: impl Fn(&str) -> bool,
@@ -202,7 +206,7 @@ impl SourceGroup {
     }
 
     /// The configurations that are valid here, and why any other is missing.
-    pub fn checked_configs(&self, broker: &Broker) -> (Configs, Option<String>) {
+    pub(crate) fn checked_configs(&self, broker: &Broker) -> (Configs, Option<String>) {
         let image = broker.image();
         let view = BrokerView::new(broker.settings(), &image);
         let mut valid = Configs::new();

@@ -56,7 +56,7 @@ pub(super) struct Survey<'a> {
 
 impl Survey<'_> {
     /// Adds the groups, sizes, defaults and warnings. `configs` are those of the new mirrors.
-    pub async fn complete(&self, plan: &mut Plan, configs: &AllConfigs) {
+    pub(crate) async fn complete(&self, plan: &mut Plan, configs: &AllConfigs) {
         let Survey { broker, name, link, .. } = *self;
         let request = (name, &link.source_cluster);
         for (node, failure) in calls::ask_all(broker, calls::PROBE, &request, PROBE_PATIENCE).await
@@ -85,7 +85,7 @@ impl Survey<'_> {
     }
 
     /// Warnings for the topics that no filter mentions, and for those that get fewer replicas.
-    pub fn left_behind(&self) -> Vec<String> {
+    pub(crate) fn left_behind(&self) -> Vec<String> {
         let image = self.broker.image();
         let known = BTreeSet::from_iter(image.links().mirrors.values().map(|it| &*it.name));
         let matching = topics::unmirrored(&image, (self.name, self.link), self.described);

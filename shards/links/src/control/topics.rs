@@ -44,7 +44,7 @@ pub(super) struct SourceConfigs {
 
 impl SourceConfigs {
     /// The configurations of a new mirror, and why it lacks some of the explicit ones.
-    pub fn of_new_mirror(&self, broker: &Broker) -> (Configs, Option<ConfigError>) {
+    pub(crate) fn of_new_mirror(&self, broker: &Broker) -> (Configs, Option<ConfigError>) {
         let image = broker.image();
         let brokers = BrokerView::new(broker.settings(), &image);
         let mut configs = self.copied.clone();

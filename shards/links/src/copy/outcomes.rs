@@ -30,7 +30,7 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    pub fn marker(self) -> Marker {
+    pub(crate) fn marker(self) -> Marker {
         match self {
             Outcome::Committed => Marker::Commit,
             Outcome::Aborted | Outcome::Unknown => Marker::Abort,

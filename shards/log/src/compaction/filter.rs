@@ -89,7 +89,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    pub fn new(
+    pub(crate) fn new(
         keys: KeyMap,
         transactions: Transactions,
         clean: Offset,
@@ -112,22 +112,22 @@ impl Filter {
     }
 
     /// The end of the key map.
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         Offset(self.end)
     }
 
     /// The earliest time at which a tombstone or marker that was kept can be removed.
-    pub fn first_horizon_ms(&self) -> i64 {
+    pub(crate) fn first_horizon_ms(&self) -> i64 {
         self.first_horizon_ms
     }
 
     /// The last offset of the first batch that has to wait for its horizon.
-    pub fn without_horizon(&self) -> Offset {
+    pub(crate) fn without_horizon(&self) -> Offset {
         Offset(self.without_horizon)
     }
 
     /// Adds the keys of a batch to the map. False if the map is full.
-    pub async fn map(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> bool {
+    pub(crate) async fn map(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> bool {
         let header = &batch.header;
         let counts =
             header.next_offset() > self.end && !header.is_control() && !self.is_aborted(header);
@@ -145,7 +145,7 @@ impl Filter {
     }
 
     /// What is left of a batch.
-    pub async fn apply(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> Option<Batch> {
+    pub(crate) async fn apply(&mut self, batch: &Batch, steps: &mut Steps<'_>) -> Option<Batch> {
         let header = &batch.header;
         if header.base_offset >= self.end {
             return Some(batch.clone());
@@ -166,11 +166,11 @@ impl Filter {
 
     /// The producers whose next marker must stay. With [`Filter::rewind`], the batches that follow
     /// can be passed to [`Filter::apply`] once more.
-    pub fn unfinished(&self) -> BTreeSet<i64> {
+    pub(crate) fn unfinished(&self) -> BTreeSet<i64> {
         self.unfinished.clone()
     }
 
-    pub fn rewind(&mut self, unfinished: BTreeSet<i64>) {
+    pub(crate) fn rewind(&mut self, unfinished: BTreeSet<i64>) {
         self.unfinished = unfinished;
     }
 

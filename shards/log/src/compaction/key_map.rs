@@ -22,7 +22,7 @@ pub(super) struct KeyMap {
 
 impl KeyMap {
     /// A map for `keys` keys, or for as many as fit into `max_bytes`.
-    pub async fn new(shard: &Shard, keys: u64, max_bytes: u64) -> KeyMap {
+    pub(crate) async fn new(shard: &Shard, keys: u64, max_bytes: u64) -> KeyMap {
         let count = (2 * keys).min(max_bytes / size_of::<Slot>() as u64).max(SLOTS_MIN) as usize;
         let hasher = SipHasher13::new_with_key(&shard.entropy());
         // Untouched memory would cost a page fault for each key of a batch, while requests wait.
@@ -35,7 +35,7 @@ impl KeyMap {
     }
 
     /// False if the key is new and the map is full.
-    pub fn insert(&mut self, key: &[u8], offset: i64) -> bool {
+    pub(crate) fn insert(&mut self, key: &[u8], offset: i64) -> bool {
         let (at, (high, low)) = self.find(key);
         if self.slots[at][2] == 0 {
             let Some(room) = self.room.checked_sub(1) else { return false };
@@ -46,7 +46,7 @@ impl KeyMap {
     }
 
     /// -1 for a key that is not in the map.
-    pub fn last_offset(&self, key: &[u8]) -> i64 {
+    pub(crate) fn last_offset(&self, key: &[u8]) -> i64 {
         self.slots[self.find(key).0][2] as i64 - 1
     }
 

@@ -96,7 +96,6 @@ impl PartitionLog {
 
     /// The bytes of the dirty segments that make a pass due, and those that would if the last stable
     /// offset or a move to another disk did not block them. It reads nothing, so it is an estimate.
-    #[doc(hidden)]
     pub fn compaction_backlog(&self, config: &CompactionConfig, stable: Offset) -> [u64; 2] {
         let (state, now_ms) = (self.inner.state.borrow(), self.inner.context.shard.wall_ms());
         let is_moving = self.inner.compacting.available() == 0;

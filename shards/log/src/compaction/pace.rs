@@ -26,18 +26,18 @@ pub(crate) struct Pace<'a> {
 }
 
 impl Pace<'_> {
-    pub fn new(context: &LogContext, bytes_per_s: u64) -> Pace<'_> {
+    pub(crate) fn new(context: &LogContext, bytes_per_s: u64) -> Pace<'_> {
         context.copies.set(context.copies.get() + 1);
         let (now, steps) = (context.shard.now(), Steps::new(&context.shard));
         Pace { context, steps, bytes_per_s, began: now, since: now, bytes: 0 }
     }
 
-    pub fn lateness(&self) -> f64 {
+    pub(crate) fn lateness(&self) -> f64 {
         (self.context.shard.now() - self.began).div_duration_f64(LATE_AFTER)
     }
 
     /// Counts bytes that were read or written.
-    pub async fn after(&mut self, bytes: u64) {
+    pub(crate) async fn after(&mut self, bytes: u64) {
         self.bytes += bytes;
         if self.bytes >= STEP_BYTES {
             let shard = &self.context.shard;

@@ -16,18 +16,18 @@ pub(crate) struct Space<'a> {
 }
 
 impl Space<'_> {
-    pub fn new(log: &PartitionInner, free_bytes_min: u64) -> Space<'_> {
+    pub(crate) fn new(log: &PartitionInner, free_bytes_min: u64) -> Space<'_> {
         Space { log, free_bytes_min, allowance: 0 }
     }
 
     /// How many bytes may be written now.
-    pub async fn usable_bytes(&self) -> u64 {
+    pub(crate) async fn usable_bytes(&self) -> u64 {
         let PartitionInner { context, identity, .. } = self.log;
         context.files.available_bytes_for(identity).await.saturating_sub(self.free_bytes_min)
     }
 
     /// Counts bytes that are to be written. False if the disk has no room for them.
-    pub async fn take(&mut self, bytes: u64) -> bool {
+    pub(crate) async fn take(&mut self, bytes: u64) -> bool {
         if self.allowance < bytes {
             self.allowance = self.usable_bytes().await.min(bytes + STEP_BYTES);
         }

@@ -26,13 +26,13 @@ pub(super) struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    pub fn new(shard: &Shard) -> Steps<'_> {
+    pub(crate) fn new(shard: &Shard) -> Steps<'_> {
         Steps { shard, debt: 0.0, began: shard.now(), bytes: 0, checked_bytes: 0 }
     }
 
     /// Counts work that is about to be done, and lets requests run first if the step is over.
     #[inline]
-    pub async fn before(&mut self, bytes: usize) {
+    pub(crate) async fn before(&mut self, bytes: usize) {
         self.bytes += bytes;
         if self.bytes >= self.checked_bytes + CHECK_BYTES && self.is_over() {
             self.end().await;
@@ -40,11 +40,11 @@ impl Steps<'_> {
     }
 
     /// The same for a call of a codec, which can be slow even for a few bytes.
-    pub async fn before_codec(&mut self) {
+    pub(crate) async fn before_codec(&mut self) {
         self.before(CHECK_BYTES).await;
     }
 
-    pub async fn end(&mut self) {
+    pub(crate) async fn end(&mut self) {
         give_way(self.shard).await;
         (self.began, self.bytes, self.checked_bytes) = (self.shard.now(), 0, 0);
     }

@@ -54,7 +54,7 @@ impl PartitionInner {
 }
 
 impl SegmentWriter<'_> {
-    pub fn new(log: &PartitionInner, debt: f64) -> SegmentWriter<'_> {
+    pub(crate) fn new(log: &PartitionInner, debt: f64) -> SegmentWriter<'_> {
         let (buffer, cursor) =
             (log.context.shard.buffer(BLOCK as usize), IndexCursor::new(Offset(0)));
         SegmentWriter {
@@ -71,20 +71,20 @@ impl SegmentWriter<'_> {
     }
 
     /// Whether the segment has room for this batch. It always has for the first one.
-    pub fn fits(&self, next: &BatchHeader) -> bool {
+    pub(crate) fn fits(&self, next: &BatchHeader) -> bool {
         self.ends.is_none_or(|(first, ..)| {
             let offsets = Offset(first.base_offset)..Offset(next.next_offset());
             self.log.fits_segment(offsets, self.length() + next.size_bytes() as u64)
         })
     }
 
-    pub async fn append(&mut self, batch: &Batch) -> io::Result<()> {
+    pub(crate) async fn append(&mut self, batch: &Batch) -> io::Result<()> {
         self.fill_gap().await?;
         self.put(batch).await
     }
 
     /// Leaves a batch out. A filler ends with its epoch, or consumers would see a truncation.
-    pub async fn skip(&mut self, header: &BatchHeader) -> io::Result<()> {
+    pub(crate) async fn skip(&mut self, header: &BatchHeader) -> io::Result<()> {
         let epoch = header.partition_leader_epoch;
         if self.gap.as_ref().is_some_and(|(_, before)| *before != epoch) {
             self.fill_gap().await?;
@@ -95,7 +95,7 @@ impl SegmentWriter<'_> {
     }
 
     /// Makes the files durable. If that fails, or if `copied` is an error, it removes them.
-    pub async fn finish(
+    pub(crate) async fn finish(
         mut self,
         copied: Result<(), ReadError>,
         closed_ms: i64,

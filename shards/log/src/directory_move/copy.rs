@@ -41,7 +41,7 @@ pub(super) struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    pub fn new(
+    pub(crate) fn new(
         log: &'a PartitionLog,
         disk: usize,
         (source, target): (Dir, Dir),
@@ -54,7 +54,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Copies what will not change any more, and returns its bytes.
-    pub async fn copy_sealed(&mut self) -> io::Result<u64> {
+    pub(crate) async fn copy_sealed(&mut self) -> io::Result<u64> {
         let (log, mut new_bytes, mut copied_bytes) = (self.log, 0, 0);
         let (parts, settled) = (log.inner.state.borrow().parts(), log.inner.settled.get());
         for part in parts {
@@ -93,7 +93,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Makes the copy equal to the source, and durable. Nothing may write to the source meanwhile.
-    pub async fn copy_rest(&mut self) -> io::Result<()> {
+    pub(crate) async fn copy_rest(&mut self) -> io::Result<()> {
         self.is_throttled = false;
         let files = self.source_files().await?;
         for DirEntry { name, len, .. } in &files {

@@ -28,22 +28,22 @@ pub(crate) struct Crowding {
 }
 
 impl Crowding {
-    pub fn new(budget_bytes: u64) -> Rc<Crowding> {
+    pub(crate) fn new(budget_bytes: u64) -> Rc<Crowding> {
         let limit = (budget_bytes / ENTRY_BYTES).max(LIMIT_MIN);
         Rc::new(Crowding { entries: Cell::new(0), limit, changed: Notify::new() })
     }
 
-    pub fn needs_round(&self) -> bool {
+    pub(crate) fn needs_round(&self) -> bool {
         self.entries.get() >= self.round_entries()
     }
 
     /// The number that starts a round.
-    pub fn round_entries(&self) -> u64 {
+    pub(crate) fn round_entries(&self) -> u64 {
         self.limit / 4
     }
 
     /// Whether the round must not take its time.
-    pub fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.entries.get() >= self.limit / 2
     }
 
@@ -63,16 +63,16 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    pub fn of(all: &Rc<Crowding>) -> Crowd {
+    pub(crate) fn of(all: &Rc<Crowding>) -> Crowd {
         Crowd { all: Rc::clone(all), entries: Cell::new(0) }
     }
 
     /// Those that count.
-    pub fn entries(&self) -> u64 {
+    pub(crate) fn entries(&self) -> u64 {
         self.entries.get()
     }
 
-    pub fn set(&self, entries: u64) {
+    pub(crate) fn set(&self, entries: u64) {
         let entries = entries.saturating_sub(FREE_ENTRIES);
         let (all, before) = (&self.all, self.all.held_back());
         all.entries.set(all.entries.get() - self.entries.replace(entries) + entries);

@@ -39,7 +39,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 impl LogContext {
     /// Fills the holes that these logs have in their oldest kept files. Returns whether it has
     /// filled any. With a debt up to 0.5, it ends when keeping resumes.
-    #[doc(hidden)]
     pub async fn fill_holes(&self, logs: &[PartitionLog], debt: f64) -> bool {
         let mut due = Vec::new();
         for log in logs.iter().map(|it| &it.inner).filter(|it| it.compacting.available() > 0) {

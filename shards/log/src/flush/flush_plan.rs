@@ -54,7 +54,7 @@ pub(super) struct Piece {
 
 impl Run {
     /// Its part within these positions.
-    pub fn slice(&self, Range { start: position, end }: Range<u64>) -> Run {
+    pub(crate) fn slice(&self, Range { start: position, end }: Range<u64>) -> Run {
         let mut pieces = Vec::new();
         let mut start = self.position;
         for Piece { batch, bytes } in &self.pieces {
@@ -70,7 +70,7 @@ impl Run {
 impl SegmentWrite {
     /// The parts to write: everything from `from` to `to`, except for the whole blocks of staged
     /// batches.
-    pub fn runs(&self) -> Vec<Run> {
+    pub(crate) fn runs(&self) -> Vec<Run> {
         let (mut runs, mut start): (Vec<Run>, u64) = (Vec::new(), self.from.0 - self.skip);
         for (number, batch) in self.batches.iter().enumerate() {
             let end = start + u64::from(batch.length);
@@ -117,7 +117,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// The progress before the first step. The index of the active segment must have been read.
-    pub fn new(state: &LogState) -> Progress {
+    pub(crate) fn new(state: &LogState) -> Progress {
         Progress {
             until: state.last_index,
             flushed: state.flushed,
@@ -130,7 +130,7 @@ impl Progress {
 
     /// The last batch of a step of `most` batches, or of more if they do not fill a block; `None`
     /// at the end of the round.
-    pub fn next_step(&self, state: &LogState, most: usize) -> Option<Index> {
+    pub(crate) fn next_step(&self, state: &LogState, most: usize) -> Option<Index> {
         let active = self.active.as_ref();
         let (mut end, written) = active.map_or((0, 0), |open| (open.sealed.0, open.written.0));
         let mut last = None;
@@ -147,7 +147,7 @@ impl Progress {
 
     /// Plans a step up to the batch `to`. Returns nothing if no whole block can be written, which
     /// is the end of the round. Every batch of the step must have a position.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         state: &LogState,
         to: Index,
@@ -164,7 +164,7 @@ impl Progress {
     }
 
     /// The `.map`s to write, and what is to be applied when they and all writes are durable.
-    pub fn end(self) -> (BTreeMap<Offset, SegmentMap>, Applied) {
+    pub(crate) fn end(self) -> (BTreeMap<Offset, SegmentMap>, Applied) {
         let Progress { flushed, closed, active, index, maps, .. } = self;
         (maps, Applied { closed, active, index, flushed })
     }

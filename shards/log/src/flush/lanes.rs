@@ -172,7 +172,6 @@ impl LogContext {
 impl PartitionLog {
     /// Resolves when its disk has completed nothing for seconds. It always takes a moment, in which a disk that
     /// only takes no writes can complete a read.
-    #[doc(hidden)]
     pub async fn disk_hangs(&self) {
         let PartitionInner { context, identity, .. } = &*self.inner;
         loop {

@@ -38,7 +38,7 @@ pub(crate) struct RoundDebt {
 
 impl RoundDebt {
     /// A batch was committed.
-    pub fn arrived(&self, length: u32, is_staged: bool) {
+    pub(crate) fn arrived(&self, length: u32, is_staged: bool) {
         if is_staged {
             self.staged_bytes.update(|bytes| bytes + u64::from(length));
         } else if self.plan.get().is_some() {
@@ -46,12 +46,12 @@ impl RoundDebt {
         }
     }
 
-    pub fn written(&self, length: u64) {
+    pub(crate) fn written(&self, length: u64) {
         self.behind_bytes.update(|bytes| bytes.saturating_sub(length));
     }
 
     /// The round ends, or clients would soon wait for it.
-    pub fn hurry(&self) {
+    pub(crate) fn hurry(&self) {
         self.plan.set(None);
     }
 }

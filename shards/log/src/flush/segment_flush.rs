@@ -206,7 +206,8 @@ impl Flusher {
     }
 
     /// One more round, then `run` returns.
-    pub fn stop(&self) {
+    #[cfg(test)]
+    pub(crate) fn stop(&self) {
         self.control.stopping.set(true);
         self.context.round_debt.hurry();
         self.context.bell.notify_one();

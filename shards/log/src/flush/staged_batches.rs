@@ -62,12 +62,12 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub fn new(position: Position, length: u32) -> Layout {
+    pub(crate) fn new(position: Position, length: u32) -> Layout {
         Layout { start: position.0, end: position.0 + u64::from(length) }
     }
 
     /// The blocks that contain only this batch.
-    pub fn blocks(&self) -> Range<u64> {
+    pub(crate) fn blocks(&self) -> Range<u64> {
         let first = self.start.next_multiple_of(BLOCK);
         first..(self.end / BLOCK * BLOCK).max(first)
     }
@@ -88,12 +88,12 @@ impl Layout {
     }
 
     /// The CRC-32C of the edges of this whole batch.
-    pub fn edges_crc(&self, batch: &[u8]) -> u32 {
+    pub(crate) fn edges_crc(&self, batch: &[u8]) -> u32 {
         rt::crc32c_append(rt::crc32c_append(0, &batch[self.head()]), &batch[self.tail()])
     }
 
     /// Returns a part of the batch from its edges; `None` if the edges do not match the batch.
-    pub fn edge(&self, edges: &Bytes, part: &Range<usize>) -> Option<Bytes> {
+    pub(crate) fn edge(&self, edges: &Bytes, part: &Range<usize>) -> Option<Bytes> {
         let (head, tail) = (self.head(), self.tail());
         let within = match part.end <= head.end {
             true => part.clone(),
@@ -258,7 +258,7 @@ impl PartitionInner {
     }
 
     /// To be called when the state may have given up its room.
-    pub fn close_lost_room(&self) {
+    pub(crate) fn close_lost_room(&self) {
         if self.state.borrow().room.is_none() {
             self.room_file.take();
         }
@@ -352,7 +352,7 @@ impl PartitionInner {
     }
 
     /// Reads a staged batch: its blocks from the segment, its edges from the WAL.
-    pub async fn read_staged(
+    pub(crate) async fn read_staged(
         &self,
         index: Index,
         location: Location,

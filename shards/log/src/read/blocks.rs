@@ -26,7 +26,7 @@ pub(crate) struct VerifiedBytes<'a> {
 }
 
 impl<'a> VerifiedBytes<'a> {
-    pub async fn from(
+    pub(crate) async fn from(
         log: &'a PartitionInner,
         base: Offset,
         position: u64,
@@ -42,7 +42,7 @@ impl<'a> VerifiedBytes<'a> {
     }
 
     /// The next `length` bytes, which rounds must have written.
-    pub async fn take(&mut self, length: usize) -> Result<Vec<u8>, ReadError> {
+    pub(crate) async fn take(&mut self, length: usize) -> Result<Vec<u8>, ReadError> {
         let mut bytes = Vec::with_capacity(length);
         while bytes.len() < length {
             let missing = length - bytes.len();

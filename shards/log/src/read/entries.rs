@@ -66,7 +66,6 @@ impl PartitionLog {
     }
 
     /// The batch of an entry, if the tail has an intact copy in memory.
-    #[doc(hidden)]
     pub fn cached_batch(&self, index: Index, term: Term) -> Option<Bytes> {
         let batch = self.inner.state.borrow().pending_after(index.previous()).next()?.clone();
         let Payload::Memory { bytes, .. } = &batch.payload else { return None };

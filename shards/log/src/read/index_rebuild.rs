@@ -90,7 +90,7 @@ async fn scan_entries(
 
 impl PartitionInner {
     /// Reads the index file of the active segment, once after a restart. It reads no batch.
-    pub async fn load_active_index(&self) {
+    pub(crate) async fn load_active_index(&self) {
         let is_loaded = || self.state.borrow().active_index.is_some();
         if is_loaded() {
             return;
@@ -126,7 +126,7 @@ impl PartitionInner {
     }
 
     /// Has the gap in the index of the active segment filled in the background, if there is one.
-    pub fn fill_index_gap_later(self: &Rc<Self>) {
+    pub(crate) fn fill_index_gap_later(self: &Rc<Self>) {
         let gap = self.state.borrow().active_index.as_ref().and_then(ActiveIndex::gap);
         if gap.is_none() || self.fills_gap.replace(true) {
             return;
@@ -144,7 +144,7 @@ impl PartitionInner {
     }
 
     /// Scans the gap in the index of the active segment, or waits for the task that does.
-    pub async fn fill_index_gap(&self) -> Result<(), ReadError> {
+    pub(crate) async fn fill_index_gap(&self) -> Result<(), ReadError> {
         let _turn = self.index_scan.acquire(1).await;
         let found = {
             let state = self.state.borrow();
@@ -161,7 +161,7 @@ impl PartitionInner {
     }
 
     /// Reads the `.map` of a closed segment once.
-    pub async fn closed_facts(&self, base_offset: Offset) -> Result<ClosedFacts, ReadError> {
+    pub(crate) async fn closed_facts(&self, base_offset: Offset) -> Result<ClosedFacts, ReadError> {
         let part = {
             let mut state = self.state.borrow_mut();
             let Some(segment) = state.closed_segment(base_offset) else {
@@ -190,7 +190,7 @@ impl PartitionInner {
 
     /// To be asked right before segments are given up: which closed one is the first that is left, and
     /// the Raft index with which it begins. `None` if no closed one is, or if its map does not say.
-    pub async fn first_left(&self) -> Option<(Offset, Index)> {
+    pub(crate) async fn first_left(&self) -> Option<(Offset, Index)> {
         let mut found = None;
         loop {
             let base = self.state.borrow().first_left()?;

@@ -136,12 +136,6 @@ impl PartitionLog {
         Ok(start.map(|start| start.min(self.log_end())))
     }
 
-    /// The segments that end above the log start, with the times in the headers of their batches.
-    pub async fn segment_views(&self) -> Result<Vec<SegmentView>, ReadError> {
-        let segments = self.segment_times(Offset(i64::MAX)).await?;
-        Ok(segments.into_iter().map(|(view, _)| view).collect())
-    }
-
     /// The same, but no segment is expired at `now_ms` only because a header says so.
     pub async fn checked_segment_views(
         &self,

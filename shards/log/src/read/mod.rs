@@ -201,7 +201,6 @@ impl PartitionLog {
     }
 
     /// Whether a read has failed only because its records were deleted meanwhile.
-    #[doc(hidden)]
     pub fn is_deleted(&self, error: &ReadError) -> bool {
         let state = self.inner.state.borrow();
         match *error {
@@ -224,7 +223,7 @@ impl PartitionLog {
 
 impl PartitionInner {
     /// Like `PartitionLog::read`, also below the log start.
-    pub async fn read_from(
+    pub(crate) async fn read_from(
         &self,
         request: ReadRequest,
         slices: Slices,
@@ -351,7 +350,7 @@ impl PartitionInner {
 
     /// Asked when an index has led to damage, to `start`: another place to begin, by an index made
     /// anew. That is done once for each segment; after that it is the segment that is damaged.
-    pub async fn relocate(
+    pub(crate) async fn relocate(
         &self,
         part: SegmentPart,
         seek: Seek,
@@ -370,7 +369,7 @@ impl PartitionInner {
 
     /// A batch boundary at or before the requested offset, and whether it comes from an index.
     /// Every read of a segment begins here; the first one checks whether it is the right segment.
-    pub async fn locate(
+    pub(crate) async fn locate(
         &self,
         mut part: SegmentPart,
         seek: impl Sought,
@@ -445,7 +444,7 @@ impl PartitionInner {
         Ok(entry.map(|entry| (start_of(part, entry), entry.is_some())))
     }
 
-    pub fn damaged(
+    pub(crate) fn damaged(
         &self,
         part: SegmentPart,
         at: BatchStart,
@@ -460,7 +459,12 @@ impl PartitionInner {
     }
 
     /// What an error of opening or reading a segment means.
-    pub fn failed_read(&self, part: SegmentPart, at: BatchStart, error: io::Error) -> ReadError {
+    pub(crate) fn failed_read(
+        &self,
+        part: SegmentPart,
+        at: BatchStart,
+        error: io::Error,
+    ) -> ReadError {
         if error.kind() == io::ErrorKind::NotFound {
             return self.damaged(part, at, Damage::Missing);
         }
@@ -508,7 +512,7 @@ pub(super) struct BatchStart {
 
 impl BatchStart {
     /// The beginning of the segment with this base offset.
-    pub fn first(base_offset: Offset) -> BatchStart {
+    pub(crate) fn first(base_offset: Offset) -> BatchStart {
         BatchStart { position: Position(0), offset: base_offset, ordinal: 0 }
     }
 }

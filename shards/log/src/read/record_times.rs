@@ -60,7 +60,7 @@ struct Span {
 
 impl SegmentTimes {
     /// The time from which the segment's age counts, according to its headers.
-    pub fn newest_ms(&self) -> i64 {
+    pub(crate) fn newest_ms(&self) -> i64 {
         if self.max_timestamp < 0 {
             self.written_ms
         } else {
@@ -69,7 +69,7 @@ impl SegmentTimes {
     }
 
     /// The same, if neither witness may be ignored.
-    pub fn latest_ms(&self) -> i64 {
+    pub(crate) fn latest_ms(&self) -> i64 {
         self.max_timestamp.max(self.written_ms)
     }
 }

@@ -58,7 +58,7 @@ pub(crate) enum MapFault {
 }
 
 impl MapFault {
-    pub fn damage(self) -> Damage {
+    pub(crate) fn damage(self) -> Damage {
         let (MapFault::Unreadable(what) | MapFault::ForeignSegment(what)) = self;
         Damage::Map(what)
     }
@@ -100,7 +100,7 @@ pub(crate) async fn check_active(
 impl PartitionInner {
     /// Must be called before a closed segment is read. A segment that contradicts its `.map` is
     /// always refused. If the `.map` or the last batch is unreadable, only the batches themselves are checked.
-    pub async fn check_origin(&self, part: SegmentPart) -> Result<(), ReadError> {
+    pub(crate) async fn check_origin(&self, part: SegmentPart) -> Result<(), ReadError> {
         let facts = match self.state.borrow_mut().closed_segment(part.base_offset) {
             Some(segment) if segment.known => return Ok(()),
             segment => segment.and_then(|segment| segment.facts),
@@ -136,12 +136,12 @@ impl PartitionInner {
     }
 
     /// A whole file of the segment with this base offset.
-    pub async fn read_file(&self, base: Offset, kind: FileKind) -> io::Result<Bytes> {
+    pub(crate) async fn read_file(&self, base: Offset, kind: FileKind) -> io::Result<Bytes> {
         self.context.files.dir(&self.identity).await?.read(&file_name(base, kind)).await
     }
 
     /// The `.map` of a closed segment, from the disk.
-    pub async fn read_map(
+    pub(crate) async fn read_map(
         &self,
         base: Offset,
     ) -> io::Result<Result<(SegmentMap, ClosedFacts), MapFault>> {

@@ -39,7 +39,7 @@ pub(crate) struct SegmentWalk<'a> {
 
 impl<'a> SegmentWalk<'a> {
     /// Reads the disk, and leaves the cache alone.
-    pub fn new(inner: &'a PartitionInner, part: SegmentPart, at: BatchStart) -> Self {
+    pub(crate) fn new(inner: &'a PartitionInner, part: SegmentPart, at: BatchStart) -> Self {
         let (bytes, origin) = Default::default();
         SegmentWalk {
             inner,
@@ -54,7 +54,7 @@ impl<'a> SegmentWalk<'a> {
     }
 
     /// The same for maintenance with this debt.
-    pub fn maintaining(
+    pub(crate) fn maintaining(
         inner: &'a PartitionInner,
         part: SegmentPart,
         at: BatchStart,
@@ -64,12 +64,12 @@ impl<'a> SegmentWalk<'a> {
     }
 
     /// Reads through the cache. The caller must hold a permit of `PartitionInner::readers`.
-    pub fn cached(inner: &'a PartitionInner, part: SegmentPart, at: BatchStart) -> Self {
+    pub(crate) fn cached(inner: &'a PartitionInner, part: SegmentPart, at: BatchStart) -> Self {
         SegmentWalk { is_cached: true, ..SegmentWalk::new(inner, part, at) }
     }
 
     /// Where the next batch begins.
-    pub fn at(&self) -> BatchStart {
+    pub(crate) fn at(&self) -> BatchStart {
         self.at
     }
 
@@ -80,7 +80,7 @@ impl<'a> SegmentWalk<'a> {
     }
 
     /// Starts the disk reads for this request of `bytes` bytes, and for one more of that size.
-    pub async fn read_ahead(&self, bytes: u64) {
+    pub(crate) async fn read_ahead(&self, bytes: u64) {
         if let Some(segment) = self.cached_part() {
             let files = &self.inner.context.files;
             files.read_ahead(segment, self.at.position.0, bytes.min(READ_MAX_BYTES)).await;
@@ -153,7 +153,7 @@ impl<'a> SegmentWalk<'a> {
 
     /// Returns the header of the next batch, after checking its base offset and epoch; `None` at
     /// the end of the sealed part. Reads about `want` bytes ahead.
-    pub async fn head(&mut self, want: u64) -> Result<Option<BatchHead>, ReadError> {
+    pub(crate) async fn head(&mut self, want: u64) -> Result<Option<BatchHead>, ReadError> {
         if self.at.position >= self.part.end {
             // A closed segment must end where the next one begins, and the active one where the
             // checkpoint says. Otherwise bytes or a whole segment are missing.
@@ -185,12 +185,12 @@ impl<'a> SegmentWalk<'a> {
 
     /// Returns the whole batch of the last header, after verifying its checksum, and continues
     /// after it.
-    pub async fn batch(&mut self, head: &BatchHead) -> Result<Bytes, ReadError> {
+    pub(crate) async fn batch(&mut self, head: &BatchHead) -> Result<Bytes, ReadError> {
         self.batch_and_more(head, 0).await
     }
 
     /// The same; if the disk is needed, it reads about `want` bytes.
-    pub async fn batch_and_more(
+    pub(crate) async fn batch_and_more(
         &mut self,
         head: &BatchHead,
         want: u64,
@@ -206,7 +206,7 @@ impl<'a> SegmentWalk<'a> {
     }
 
     /// Skips the batch of the last header.
-    pub fn pass(&mut self, head: &BatchHead) {
+    pub(crate) fn pass(&mut self, head: &BatchHead) {
         self.bytes.advance(self.bytes.len().min(head.length as usize));
         let position = Position(self.at.position.0 + u64::from(head.length));
         self.at = BatchStart { position, offset: head.next_offset(), ordinal: self.at.ordinal + 1 };

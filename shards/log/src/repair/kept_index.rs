@@ -27,7 +27,7 @@ pub(crate) struct KeptIndex {
 }
 
 impl KeptIndex {
-    pub async fn of(context: &LogContext) -> io::Result<&KeptIndex> {
+    pub(crate) async fn of(context: &LogContext) -> io::Result<&KeptIndex> {
         if let Some(index) = context.kept_index.get() {
             return Ok(index);
         }
@@ -46,7 +46,10 @@ impl KeptIndex {
     }
 
     /// The files with batches of this replica, and the range of their offsets.
-    pub fn files(&self, owner: Owner) -> impl Iterator<Item = (&(Dir, String), &Range<Offset>)> {
+    pub(crate) fn files(
+        &self,
+        owner: Owner,
+    ) -> impl Iterator<Item = (&(Dir, String), &Range<Offset>)> {
         let own = self.offsets.range((owner, 0)..(owner, usize::MAX));
         own.map(|((_, place), offsets)| (&self.links[*place], offsets))
     }

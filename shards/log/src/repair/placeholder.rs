@@ -17,9 +17,9 @@ use crate::types::{Offset, PartitionIdentity};
 const KIND: i16 = i16::from_be_bytes(*b"CH");
 
 /// The length of every placeholder.
-pub const PLACEHOLDER_BYTES: u32 = 92;
+pub(crate) const PLACEHOLDER_BYTES: u32 = 92;
 /// A placeholder takes no more offsets than its header can say.
-pub const PLACEHOLDER_OFFSETS_MAX: i64 = i32::MAX as i64;
+pub(crate) const PLACEHOLDER_OFFSETS_MAX: i64 = i32::MAX as i64;
 /// The offsets of the placeholder behind an end that is in doubt: more than any log can have lost there.
 pub const RESERVED_OFFSETS: i64 = 10_000_000;
 

@@ -57,7 +57,7 @@ pub(super) struct Workshop<'a> {
 
 impl FoundSegment {
     /// The offsets whose records cannot be read.
-    pub fn lost(&self) -> Vec<Range<Offset>> {
+    pub(crate) fn lost(&self) -> Vec<Range<Offset>> {
         let mut lost = Vec::new();
         let mut next = self.offsets.start;
         let end = self.offsets.end..self.offsets.end;
@@ -71,7 +71,7 @@ impl FoundSegment {
     }
 
     /// The index of the first entry, if nothing else tells it.
-    pub fn first_index(&self) -> Index {
+    pub(crate) fn first_index(&self) -> Index {
         let kept: u32 = self.stretches.iter().map(|stretch| stretch.batches).sum();
         let batches = self.batches.unwrap_or(kept + self.lost().len() as u32);
         let counted = Index(self.last_index.0.saturating_sub(u64::from(batches)) + 1);
@@ -79,12 +79,12 @@ impl FoundSegment {
     }
 
     /// Every batch is there, from the first byte on.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         matches!(&self.stretches[..], [all] if all.offsets == self.offsets && all.bytes.start == 0)
     }
 
     /// Writes the segment anew, or only closes it, and then its `.map`.
-    pub async fn mend(&self, workshop: &Workshop<'_>) -> io::Result<()> {
+    pub(crate) async fn mend(&self, workshop: &Workshop<'_>) -> io::Result<()> {
         let Workshop { context, identity, aside, .. } = workshop;
         let (dir, base) = (context.files.make_dir(identity).await?, self.offsets.start);
         let kinds = [FileKind::Segment, FileKind::Map];

@@ -126,7 +126,7 @@ impl Expected<'_> {
 }
 
 impl Stretch {
-    pub fn begin(at: u64, head: &BatchHead, placeholder: bool) -> Stretch {
+    pub(crate) fn begin(at: u64, head: &BatchHead, placeholder: bool) -> Stretch {
         let mut stretch = Stretch {
             bytes: at..at,
             offsets: head.base_offset..head.base_offset,
@@ -156,7 +156,7 @@ impl Stretch {
     }
 
     /// Appends the next stretch if it follows without a gap. Returns whether it does.
-    pub fn join(&mut self, next: &Stretch) -> bool {
+    pub(crate) fn join(&mut self, next: &Stretch) -> bool {
         if (self.bytes.end, self.offsets.end) != (next.bytes.start, next.offsets.start) {
             return false;
         }
@@ -173,7 +173,7 @@ impl Stretch {
         true
     }
 
-    pub fn last_epoch(&self) -> Option<i32> {
+    pub(crate) fn last_epoch(&self) -> Option<i32> {
         self.epochs.last().map(|last| last.epoch)
     }
 }

@@ -63,7 +63,7 @@ impl ActiveIndex {
     /// The index that a start finds in `file`. `last` is the position of the last sealed batch, and
     /// `end` the entry that the next one would have. A round without a checkpoint may have stored
     /// later entries, which are ignored.
-    pub fn load(
+    pub(crate) fn load(
         file: &[u8],
         base: Offset,
         (last, end): (Position, IndexEntry),
@@ -85,22 +85,22 @@ impl ActiveIndex {
     }
 
     /// An index that a scan of the whole segment has made. Its file is written again.
-    pub fn rebuilt(mut entries: Vec<IndexEntry>, end: &IndexEntry) -> ActiveIndex {
+    pub(crate) fn rebuilt(mut entries: Vec<IndexEntry>, end: &IndexEntry) -> ActiveIndex {
         entries.truncate(count_in_order(None, &entries, end));
         ActiveIndex { entries, stored: 0, gap: None }
     }
 
-    pub fn entry_count(&self) -> u64 {
+    pub(crate) fn entry_count(&self) -> u64 {
         self.entries.len() as u64
     }
 
-    pub fn gap(&self) -> Option<Gap> {
+    pub(crate) fn gap(&self) -> Option<Gap> {
         self.gap
     }
 
     /// The last entry that `seek` accepts; `None` means the start of the segment. An error if that
     /// entry may be in the gap.
-    pub fn find(&self, seek: impl Sought) -> Result<Option<IndexEntry>, Gap> {
+    pub(crate) fn find(&self, seek: impl Sought) -> Result<Option<IndexEntry>, Gap> {
         let after = self.entries.partition_point(|entry| seek.accepts(entry));
         match self.gap.filter(|gap| gap.at == after) {
             Some(gap) if seek.accepts(&gap.end) => Ok(Some(gap.end)),
@@ -110,7 +110,7 @@ impl ActiveIndex {
     }
 
     /// Takes the entries that a scan has found in a gap, unless this index has no such gap any more.
-    pub fn fill(&mut self, gap: Gap, mut found: Vec<IndexEntry>) {
+    pub(crate) fn fill(&mut self, gap: Gap, mut found: Vec<IndexEntry>) {
         if self.gap.take_if(|own| *own == gap).is_some() {
             found.truncate(count_in_order(gap.start.as_ref(), &found, &gap.end));
             let later = self.entries.split_off(gap.at);
@@ -119,7 +119,7 @@ impl ActiveIndex {
     }
 
     /// The plan of a round before its first step.
-    pub fn plan(&self) -> IndexPlan {
+    pub(crate) fn plan(&self) -> IndexPlan {
         let bytes = |gap: Gap| gap.end.position.0 - position_of(gap.start.as_ref());
         IndexPlan {
             continues: true,
@@ -132,7 +132,7 @@ impl ActiveIndex {
     }
 
     /// The round has made all of its writes.
-    pub fn apply(&mut self, plan: IndexPlan) {
+    pub(crate) fn apply(&mut self, plan: IndexPlan) {
         if !plan.continues {
             *self = ActiveIndex::default();
         }
@@ -144,7 +144,7 @@ impl ActiveIndex {
 
 impl IndexPlan {
     /// Adds the entries of a step, after which the segment may be `closed`.
-    pub fn extend(
+    pub(crate) fn extend(
         &mut self,
         base: Offset,
         fresh: Vec<IndexEntry>,

@@ -127,7 +127,13 @@ pub(crate) mod testing {
 
     /// A batch of `records` records that all have the time `timestamp`, with `payload` bytes of
     /// opaque content.
-    pub fn batch(base: i64, records: u32, epoch: i32, timestamp: i64, payload: &[u8]) -> Bytes {
+    pub(crate) fn batch(
+        base: i64,
+        records: u32,
+        epoch: i32,
+        timestamp: i64,
+        payload: &[u8],
+    ) -> Bytes {
         let length = HEADER_BYTES + payload.len();
         let mut out = Vec::with_capacity(length);
         out.extend_from_slice(&base.to_be_bytes());

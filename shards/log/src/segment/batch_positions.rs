@@ -80,11 +80,11 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    pub fn new(index: Index, open: Option<SegmentFill>, begun: bool) -> Cursor {
+    pub(crate) fn new(index: Index, open: Option<SegmentFill>, begun: bool) -> Cursor {
         Cursor { index, open, begun }
     }
 
-    pub fn index(&self) -> Index {
+    pub(crate) fn index(&self) -> Index {
         self.index
     }
 }
@@ -101,7 +101,7 @@ pub(crate) struct BatchPositions {
 }
 
 impl BatchPositions {
-    pub fn new(flushed: Index) -> BatchPositions {
+    pub(crate) fn new(flushed: Index) -> BatchPositions {
         BatchPositions {
             decided: flushed,
             begins: VecDeque::new(),
@@ -113,7 +113,7 @@ impl BatchPositions {
     // Events.
 
     /// Assigns a position to the next batch and returns it.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         cursor: &mut Cursor,
         batch: &Upcoming,
@@ -145,7 +145,12 @@ impl BatchPositions {
 
     /// The position that the next batch would get. If it would begin a segment, the batch with its
     /// base offset will do so, whichever batch that is.
-    pub fn peek(&mut self, cursor: &Cursor, batch: &Upcoming, input: &PlanInput<'_>) -> StagedAt {
+    pub(crate) fn peek(
+        &mut self,
+        cursor: &Cursor,
+        batch: &Upcoming,
+        input: &PlanInput<'_>,
+    ) -> StagedAt {
         if self.begins_segment(cursor, batch, input) {
             let timestamp = batch.next(input.now_ms).timestamp;
             self.begin(batch.base_offset, timestamp, input);
@@ -156,7 +161,7 @@ impl BatchPositions {
     }
 
     /// A batch was staged at its position.
-    pub fn pin(&mut self, pin: Pin) {
+    pub(crate) fn pin(&mut self, pin: Pin) {
         assert!(self.pins.back().is_none_or(|last| last.index < pin.index), "pins rise");
         self.pins.push_back(pin);
     }
@@ -164,7 +169,12 @@ impl BatchPositions {
     /// Batches from `from` on are truncated. Committed ones, up to `committed` and below `offset`,
     /// keep their positions, because a round may be writing them. Returns the segments that contain
     /// truncated staged batches.
-    pub fn truncated(&mut self, from: Index, committed: Index, offset: Offset) -> Vec<Offset> {
+    pub(crate) fn truncated(
+        &mut self,
+        from: Index,
+        committed: Index,
+        offset: Offset,
+    ) -> Vec<Offset> {
         let mut segments = Vec::new();
         while let Some(pin) = self.pins.back().filter(|pin| pin.index >= from) {
             segments.push(pin.at.segment);
@@ -177,7 +187,7 @@ impl BatchPositions {
     }
 
     /// Batches up to `index` are flushed, and the newest segment with a file begins at `begun`.
-    pub fn flushed(&mut self, index: Index, begun: Option<Offset>) {
+    pub(crate) fn flushed(&mut self, index: Index, begun: Option<Offset>) {
         self.pins.retain(|pin| pin.index > index);
         self.begins.retain(|begin| Some(begin.base_offset) > begun);
     }
@@ -185,7 +195,7 @@ impl BatchPositions {
     /// Batches up to `index` were deleted by retention before they were flushed; the next one has
     /// `offset` and begins a segment. Returns the segments that may exist: batches were staged in
     /// them, or a round began them and found the disk full.
-    pub fn retired(&mut self, index: Index, offset: Offset) -> Vec<Offset> {
+    pub(crate) fn retired(&mut self, index: Index, offset: Offset) -> Vec<Offset> {
         let staged = self.pins.iter().filter(|pin| pin.index <= index).map(|pin| pin.at.segment);
         let begun = self.begins.iter().map(|begin| begin.base_offset);
         let mut segments: Vec<Offset> = staged.chain(begun.filter(|base| *base < offset)).collect();
@@ -199,31 +209,31 @@ impl BatchPositions {
 
     // Getters.
 
-    pub fn edges_crc(&self, index: Index) -> Option<u32> {
+    pub(crate) fn edges_crc(&self, index: Index) -> Option<u32> {
         self.pins[self.pins.binary_search_by_key(&index, |pin| pin.index).ok()?].edges_crc
     }
 
     /// The segment that begins at this offset, if there is one.
-    pub fn begin_at(&self, offset: Offset) -> Option<Begin> {
+    pub(crate) fn begin_at(&self, offset: Offset) -> Option<Begin> {
         let at = self.begins.partition_point(|begin| begin.base_offset < offset);
         self.begins.get(at).filter(|begin| begin.base_offset == offset).copied()
     }
 
     /// The last segment.
-    pub fn latest(&self) -> Option<Offset> {
+    pub(crate) fn latest(&self) -> Option<Offset> {
         let open = self.cursor.and_then(|cursor| cursor.open).map(|open| open.base_offset);
         self.begins.back().map(|begin| begin.base_offset).max(open)
     }
 
     /// Whether a segment that begins below `offset` contains a staged batch above `index`: then all
     /// batches before it must be written to that segment.
-    pub fn holds(&self, index: Index, offset: Offset) -> bool {
+    pub(crate) fn holds(&self, index: Index, offset: Offset) -> bool {
         let first = self.pins.iter().find(|pin| pin.index > index);
         first.is_some_and(|pin| pin.at.segment < offset)
     }
 
     /// Whether this segment contains a staged batch.
-    pub fn names(&self, segment: Offset) -> bool {
+    pub(crate) fn names(&self, segment: Offset) -> bool {
         self.pins.iter().any(|pin| pin.at.segment == segment)
     }
 

@@ -11,15 +11,15 @@ use crate::codec::FormatError;
 use crate::types::{Offset, Position};
 
 /// "CKIX", little endian.
-pub const INDEX_MAGIC: u32 = u32::from_le_bytes(*b"CKIX");
+const INDEX_MAGIC: u32 = u32::from_le_bytes(*b"CKIX");
 /// The only version so far.
-pub const INDEX_VERSION: u16 = 1;
+const INDEX_VERSION: u16 = 1;
 /// Bytes of a block in the file.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 32;
 const ENTRY_BYTES: usize = 24;
 /// Entries of a full block; only the last block of a file has fewer.
-pub const BLOCK_ENTRIES: usize = (INDEX_BLOCK_BYTES - HEADER_BYTES) / ENTRY_BYTES;
+pub(crate) const BLOCK_ENTRIES: usize = (INDEX_BLOCK_BYTES - HEADER_BYTES) / ENTRY_BYTES;
 
 const _: () = assert!(HEADER_BYTES + BLOCK_ENTRIES * ENTRY_BYTES <= INDEX_BLOCK_BYTES);
 
@@ -122,7 +122,7 @@ impl<'a> IndexBlock<'a> {
     }
 
     /// The entry with this number; `at < entry_count()`.
-    pub fn entry(&self, at: usize) -> IndexEntry {
+    fn entry(&self, at: usize) -> IndexEntry {
         let bytes = &self.entries[at * ENTRY_BYTES..(at + 1) * ENTRY_BYTES];
         let int = |at: usize| {
             u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
@@ -226,7 +226,7 @@ pub(crate) fn search_stored(
 
 /// Decides which batches get an index entry while batches are sealed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IndexCursor {
+pub(crate) struct IndexCursor {
     /// Where the last entry stands.
     pub last_position: Position,
     /// Batches seen.
@@ -239,7 +239,7 @@ pub struct IndexCursor {
 
 impl IndexCursor {
     /// Before the first batch of a segment.
-    pub fn new(base: Offset) -> Self {
+    pub(crate) fn new(base: Offset) -> Self {
         IndexCursor {
             last_position: Position(0),
             batches: 0,
@@ -265,7 +265,7 @@ impl IndexCursor {
     }
 
     /// The next batch was sealed at `position`; the entry that it gets, if any.
-    pub fn batch(
+    pub(crate) fn batch(
         &mut self,
         offset: Offset,
         position: Position,

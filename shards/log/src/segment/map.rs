@@ -13,9 +13,9 @@ use crate::read::record_times::SegmentTimes;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position, BARE_BODY_MAX_BYTES};
 
 /// "CKMP", little endian.
-pub const MAP_MAGIC: u32 = u32::from_le_bytes(*b"CKMP");
+const MAP_MAGIC: u32 = u32::from_le_bytes(*b"CKMP");
 /// The only version that is read here. A start migrates the maps of earlier releases.
-pub const MAP_VERSION: u16 = 4;
+const MAP_VERSION: u16 = 4;
 const FLAG_CLOSED: u16 = 1;
 /// An entry without records, but for its body.
 const BARE_FIXED_BYTES: usize = 26;
@@ -83,7 +83,7 @@ pub struct SegmentMap {
 
 impl SegmentMap {
     /// The Raft index of the batch with this ordinal (from 0) and base offset.
-    pub fn index_of(&self, ordinal: u64, base_offset: Offset) -> Index {
+    pub(crate) fn index_of(&self, ordinal: u64, base_offset: Offset) -> Index {
         let before = self.bare.iter().filter(|entry| entry.offset <= base_offset).count();
         Index(self.first_index.0 + ordinal + before as u64)
     }

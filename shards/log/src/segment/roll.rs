@@ -11,7 +11,7 @@ const HISTORY_AGE_MS: i64 = 600_000;
 
 /// The facts about the active segment that the decision needs.
 #[derive(Debug, Clone, Copy)]
-pub struct SegmentFill {
+pub(crate) struct SegmentFill {
     /// First offset.
     pub base_offset: Offset,
     /// Bytes assigned to it so far.
@@ -26,7 +26,7 @@ pub struct SegmentFill {
 
 /// The next batch.
 #[derive(Debug, Clone, Copy)]
-pub struct NextBatch {
+pub(crate) struct NextBatch {
     /// Offset after its last record.
     pub next_offset: Offset,
     /// Its length.
@@ -36,7 +36,7 @@ pub struct NextBatch {
 }
 
 /// Whether `batch` begins a new segment. Never if the active one is empty.
-pub fn must_roll(config: &SegmentConfig, fill: &SegmentFill, batch: &NextBatch) -> bool {
+pub(crate) fn must_roll(config: &SegmentConfig, fill: &SegmentFill, batch: &NextBatch) -> bool {
     if fill.bytes == 0 {
         return false;
     }
@@ -54,7 +54,7 @@ pub(crate) fn is_sparse_history(fill: &SegmentFill, batch: &NextBatch, now_ms: i
 }
 
 /// The jitter of a new segment, from a random number.
-pub fn draw_jitter(config: &SegmentConfig, random: u64) -> i64 {
+pub(crate) fn draw_jitter(config: &SegmentConfig, random: u64) -> i64 {
     let most = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
     if most == 0 {
         0

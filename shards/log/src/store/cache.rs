@@ -65,7 +65,7 @@ pub(crate) struct Sealed<'a> {
 impl Files {
     /// At least `need` bytes from a position on. What the cache lacks is read in chunks of about
     /// `want` bytes. `None` if a read fails, or ends early; the caller then asks the disk itself.
-    pub async fn read_cached(
+    pub(crate) async fn read_cached(
         &self,
         segment: Sealed<'_>,
         position: u64,
@@ -103,7 +103,7 @@ impl Files {
 
     /// Starts the reads for this request of `bytes` and for the next one. It does so only if the
     /// cache has their beginning, which shows that the caller continues an earlier read.
-    pub async fn read_ahead(&self, segment: Sealed<'_>, position: u64, bytes: u64) {
+    pub(crate) async fn read_ahead(&self, segment: Sealed<'_>, position: u64, bytes: u64) {
         let key = self.cache_key(segment.identity, segment.base);
         let most = self.cache.budget.limit_bytes() / u64::from(self.cache.shard.count());
         let mut at = position;
@@ -119,7 +119,7 @@ impl Files {
     }
 
     /// Whether a read of these positions would not wait for the disk.
-    pub fn has_cached(
+    pub(crate) fn has_cached(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -135,7 +135,13 @@ impl Files {
     }
 
     /// Keeps what was written from a [`Cache::buffer`], once these bytes can no longer change.
-    pub fn keep_written(&self, identity: &PartitionIdentity, base: Offset, at: u64, bytes: Bytes) {
+    pub(crate) fn keep_written(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+        at: u64,
+        bytes: Bytes,
+    ) {
         let Some(slab) = self.cache.slabs.borrow().holding(&bytes) else { return };
         let key = self.cache_key(identity, base);
         let chunk = self.cache.insert(key, at..at + bytes.len() as u64, slab);
@@ -144,7 +150,7 @@ impl Files {
     }
 
     /// See [`crate::PartitionLog::edit_cached`].
-    pub fn edit_chunks(
+    pub(crate) fn edit_chunks(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -192,27 +198,27 @@ impl Cache {
     }
 
     /// The memory that this shard has.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.slabs.borrow().bytes()
     }
 
     /// All that it has read from the disks.
-    pub fn loaded_bytes(&self) -> u64 {
+    pub(crate) fn loaded_bytes(&self) -> u64 {
         self.loaded_bytes.get()
     }
 
     /// An empty buffer for a write to a segment; see [`Files::keep_written`].
-    pub fn buffer(&self, capacity: usize) -> Buf {
+    pub(crate) fn buffer(&self, capacity: usize) -> Buf {
         self.allocate(Queue::Main, capacity).0
     }
 
     /// The same for bytes that nobody is expected to read, if they displace no others.
-    pub fn spare_buffer(&self, capacity: usize) -> Option<Buf> {
+    pub(crate) fn spare_buffer(&self, capacity: usize) -> Option<Buf> {
         self.slabs.borrow_mut().allocate_spare(&self.shard, capacity, |slab| self.evict(slab))
     }
 
     /// Frees what other shards or the host need, and memory that has long been unused.
-    pub async fn trim(&self) {
+    pub(crate) async fn trim(&self) {
         self.slabs.borrow_mut().collect_empty();
         for _ in 0..FREED_AT_ONCE {
             if !self.slabs.borrow_mut().free_unused() {
@@ -332,12 +338,12 @@ impl Chunk {
 
 impl Origin {
     #[cfg(test)]
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.0.iter().any(|chunk| Rc::strong_count(chunk) > 1)
     }
 
     /// Whether this process has written these bytes, or a reader has found them intact.
-    pub fn is_verified(&self, positions: &Range<u64>) -> bool {
+    pub(crate) fn is_verified(&self, positions: &Range<u64>) -> bool {
         let covers = |chunk: &Rc<Chunk>| {
             let verified = chunk.verified.borrow();
             verified.start <= positions.start && positions.end <= verified.end
@@ -346,7 +352,7 @@ impl Origin {
     }
 
     /// These bytes are intact, and go to a reader.
-    pub fn serve(&self, &Range { start, end }: &Range<u64>) {
+    pub(crate) fn serve(&self, &Range { start, end }: &Range<u64>) {
         for chunk in &self.0 {
             let own = end.min(chunk.positions.end).saturating_sub(start.max(chunk.positions.start));
             chunk.slab.served_bytes.update(|bytes| bytes + own);

@@ -19,7 +19,6 @@ const LATE: f64 = 0.5;
 pub(super) const FREEING_SPEEDUP: u64 = 4;
 
 /// What a [`Ledger`] counts, in bytes unless stated.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub enum Account {
     /// Segments that are due for compaction, and that nothing blocks.
@@ -34,7 +33,6 @@ pub enum Account {
     Freeing,
 }
 
-#[doc(hidden)]
 pub struct Ledger {
     accounts: [AtomicU64; 5],
     /// The free space above the reserve; unlimited until it has been measured.
@@ -43,7 +41,6 @@ pub struct Ledger {
 }
 
 /// One party's part of an account. Dropping it takes that part out.
-#[doc(hidden)]
 pub struct Owed {
     ledger: Arc<Ledger>,
     account: Account,

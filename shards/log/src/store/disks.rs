@@ -38,7 +38,7 @@ pub(crate) struct Home {
 }
 
 impl Disks {
-    pub fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
+    pub(crate) fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
         assert!(!roots.is_empty(), "a node has a data directory");
         Disks {
             shard: shard.clone(),
@@ -52,7 +52,7 @@ impl Disks {
     }
 
     /// The free space of the fullest disk; none if it is unknown.
-    pub async fn available_bytes(&self) -> u64 {
+    pub(crate) async fn available_bytes(&self) -> u64 {
         self.available().await.into_iter().min().unwrap_or(0)
     }
 
@@ -64,22 +64,22 @@ impl Disks {
         all
     }
 
-    pub async fn available_on(&self, disk: usize) -> u64 {
+    pub(crate) async fn available_on(&self, disk: usize) -> u64 {
         self.roots[disk].space().await.map_or(0, |space| space.available_bytes)
     }
 
     /// Whether an operation of this shard has been waiting for seconds, while the disk made no progress.
-    pub fn hangs(&self, disk: usize) -> bool {
+    pub(crate) fn hangs(&self, disk: usize) -> bool {
         self.shard.pending_io().hangs_below(self.roots[disk].path())
     }
 
     /// Whether it hangs, and completes no reads either.
-    pub fn is_silent(&self, disk: usize) -> bool {
+    pub(crate) fn is_silent(&self, disk: usize) -> bool {
         self.shard.pending_io().is_silent_below(self.roots[disk].path())
     }
 
     /// The partition's folder, if it has one. An error if two disks have folders of this replica.
-    pub async fn find(&self, identity: &PartitionIdentity) -> io::Result<Option<Home>> {
+    pub(crate) async fn find(&self, identity: &PartitionIdentity) -> io::Result<Option<Home>> {
         if self.count() > 1 {
             self.promote(identity, false).await?;
         }
@@ -113,16 +113,16 @@ impl Disks {
         Ok(Some(found.swap_remove(own.pop().unwrap_or(0))))
     }
 
-    pub fn holding(&self, dir: &Dir) -> Option<usize> {
+    pub(crate) fn holding(&self, dir: &Dir) -> Option<usize> {
         self.holding_path(dir.path())
     }
 
-    pub fn holding_path(&self, path: &Path) -> Option<usize> {
+    pub(crate) fn holding_path(&self, path: &Path) -> Option<usize> {
         self.roots.iter().position(|root| path.starts_with(root.path()))
     }
 
     /// New partitions prefer the disk of this directory.
-    pub fn set_home(&self, wal: &Dir) {
+    pub(crate) fn set_home(&self, wal: &Dir) {
         let data = |disk: &usize| {
             self.roots[*disk].path().parent().filter(|it| wal.path().starts_with(it))
         };
@@ -131,11 +131,11 @@ impl Disks {
         self.placement.home.set(home.unwrap_or(0));
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.roots.len()
     }
 
-    pub async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+    pub(crate) async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
         if let Some(folder) = self.topics.borrow().get(&(identity.topic, disk)) {
             return Ok(folder.dir.clone());
         }
@@ -146,7 +146,7 @@ impl Disks {
     }
 
     /// The partition's folder, made if there is none. The name of its topic's folder is durable, but not its own.
-    pub async fn make(&self, identity: &PartitionIdentity) -> io::Result<Home> {
+    pub(crate) async fn make(&self, identity: &PartitionIdentity) -> io::Result<Home> {
         let disk = match self.roots.len() {
             1 => 0,
             _ => match self.find(identity).await? {
@@ -175,7 +175,11 @@ impl Disks {
         self.placement.choose((identity.topic, identity.partition), &roomy)
     }
 
-    pub async fn make_topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+    pub(crate) async fn make_topic(
+        &self,
+        identity: &PartitionIdentity,
+        disk: usize,
+    ) -> io::Result<Dir> {
         let known = self.topics.borrow().get(&(identity.topic, disk)).cloned();
         if let Some(folder) = known.filter(|folder| folder.named) {
             return Ok(folder.dir);
@@ -187,7 +191,7 @@ impl Disks {
         Ok(dir)
     }
 
-    pub fn forget_topic(&self, topic: [u8; 16]) {
+    pub(crate) fn forget_topic(&self, topic: [u8; 16]) {
         for disk in 0..self.roots.len() {
             self.topics.borrow_mut().remove(&(topic, disk));
         }

@@ -30,7 +30,7 @@ const SYNCS_AT_ONCE: usize = 4;
 
 /// The kinds of files in a partition's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FileKind {
+pub(crate) enum FileKind {
     /// `.log`: the batches.
     Segment,
     /// `.map`: their Raft indexes.
@@ -41,7 +41,7 @@ pub enum FileKind {
 
 impl FileKind {
     /// All kinds, in the order in which the files of a segment are removed: the batches last.
-    pub const ALL: [FileKind; 3] = [FileKind::Index, FileKind::Map, FileKind::Segment];
+    pub(crate) const ALL: [FileKind; 3] = [FileKind::Index, FileKind::Map, FileKind::Segment];
 
     pub(crate) fn suffix(self) -> &'static str {
         match self {
@@ -53,12 +53,12 @@ impl FileKind {
 }
 
 /// `<base offset in 20 digits>.<suffix>`.
-pub fn file_name(base: Offset, kind: FileKind) -> String {
+pub(crate) fn file_name(base: Offset, kind: FileKind) -> String {
     format!("{:020}{}", base.0, kind.suffix())
 }
 
 /// The segment and kind of a file name; `None` for other names.
-pub fn parse_name(name: &str) -> Option<(Offset, FileKind)> {
+pub(crate) fn parse_name(name: &str) -> Option<(Offset, FileKind)> {
     let kind = FileKind::ALL.into_iter().find(|kind| name.ends_with(kind.suffix()))?;
     let digits = name.strip_suffix(kind.suffix())?;
     let plain = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -67,12 +67,12 @@ pub fn parse_name(name: &str) -> Option<(Offset, FileKind)> {
 }
 
 /// The name of a state file.
-pub fn state_name(number: u64) -> String {
+pub(crate) fn state_name(number: u64) -> String {
     format!("{number:020}.state")
 }
 
 /// The number in the name of a state file; `None` for other names.
-pub fn parse_state_name(name: &str) -> Option<u64> {
+pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
     let number = name.strip_suffix(".state")?.parse().ok()?;
     (state_name(number) == name).then_some(number)
 }
@@ -87,7 +87,7 @@ pub(super) struct FolderKey {
 }
 
 impl FolderKey {
-    pub fn new(identity: &PartitionIdentity) -> Self {
+    pub(crate) fn new(identity: &PartitionIdentity) -> Self {
         let PartitionIdentity { topic, partition, owner, generation } = *identity;
         FolderKey { topic, partition, replica: owner.replica, generation }
     }
@@ -114,12 +114,12 @@ pub(super) struct FileKey {
 }
 
 impl FileKey {
-    pub fn new(identity: &PartitionIdentity, base: Offset) -> Self {
+    pub(crate) fn new(identity: &PartitionIdentity, base: Offset) -> Self {
         FileKey { folder: FolderKey::new(identity), base: base.0 }
     }
 
     /// All files in these folders.
-    pub fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
+    pub(crate) fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
         FileKey { folder: *folders.start(), base: i64::MIN }..=FileKey {
             folder: *folders.end(),
             base: i64::MAX,
@@ -219,7 +219,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    pub fn new(
+    pub(crate) fn new(
         shard: &Shard,
         roots: Vec<Dir>,
         open_files_max: usize,
@@ -248,32 +248,32 @@ impl Files {
     }
 
     /// How many segment files were opened so far.
-    pub fn opened(&self) -> u64 {
+    pub(crate) fn opened(&self) -> u64 {
         self.opened.get()
     }
 
     /// How many segment files are kept open.
-    pub fn open(&self) -> usize {
+    pub(crate) fn open(&self) -> usize {
         self.files.borrow().entries.len()
     }
 
     /// Closes the segment files that are in nobody's hands.
-    pub fn close_segments(&self) {
+    pub(crate) fn close_segments(&self) {
         self.files.replace_with(|open| Recent::new(open.size_max));
     }
 
     /// The memory that indexes take.
-    pub fn index_bytes(&self) -> u64 {
+    pub(crate) fn index_bytes(&self) -> u64 {
         self.indexes.borrow().size
     }
 
     /// The free space of the fullest disk; none if it is unknown.
-    pub async fn available_bytes(&self) -> u64 {
+    pub(crate) async fn available_bytes(&self) -> u64 {
         self.disks.available_bytes().await
     }
 
     /// The free space of the replica's disk, or of the fullest if it has none yet.
-    pub async fn available_bytes_for(&self, identity: &PartitionIdentity) -> u64 {
+    pub(crate) async fn available_bytes_for(&self, identity: &PartitionIdentity) -> u64 {
         match self.disk(identity) {
             Some(disk) => self.disks.available_on(disk).await,
             None => self.available_bytes().await,
@@ -281,12 +281,12 @@ impl Files {
     }
 
     /// The ledger of the replica's disk, or of the first if it has none yet.
-    pub fn ledger(&self, identity: &PartitionIdentity) -> &Arc<Ledger> {
+    pub(crate) fn ledger(&self, identity: &PartitionIdentity) -> &Arc<Ledger> {
         &self.ledgers[self.disk(identity).unwrap_or(0)]
     }
 
     /// The replica's folder; `NotFound` if it has none yet.
-    pub async fn dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
+    pub(crate) async fn dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
         let key = FolderKey::new(identity);
         if let Some(folder) = self.folders.borrow().get(&key) {
             return Ok(folder.dir.clone());
@@ -305,13 +305,13 @@ impl Files {
     }
 
     /// The disk of the replica's folder, without any I/O. `None` if no folder is known.
-    pub fn disk(&self, identity: &PartitionIdentity) -> Option<usize> {
+    pub(crate) fn disk(&self, identity: &PartitionIdentity) -> Option<usize> {
         let folders = self.folders.borrow();
         self.disks.holding(&folders.get(&FolderKey::new(identity))?.dir)
     }
 
     /// The replica's folder, made if there is none, its name durable.
-    pub async fn make_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
+    pub(crate) async fn make_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
         self.make_dirs(&[*identity]).await?;
         self.dir(identity).await
     }
@@ -319,7 +319,7 @@ impl Files {
     /// Makes the folders that are missing. The names of all are durable then; a folder that is found
     /// may be that of a process which was killed before it had synced it. All are made before the
     /// first is synced: most file systems name all of them with that one, and the others are quick.
-    pub async fn make_dirs(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
+    pub(crate) async fn make_dirs(&self, identities: &[PartitionIdentity]) -> io::Result<()> {
         if self.disks.count() > 1 {
             self.sync_found(identities).await?;
         }
@@ -370,7 +370,7 @@ impl Files {
     }
 
     /// The replica's files; none if it has no folder.
-    pub async fn list(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
+    pub(crate) async fn list(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(Vec::new()) };
         let entries = dir.list().await?;
         self.find_holes(identity, &dir, &entries).await?;
@@ -378,7 +378,7 @@ impl Files {
     }
 
     /// The files in all folders of the replica, whatever their generation.
-    pub async fn list_all(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
+    pub(crate) async fn list_all(&self, identity: &PartitionIdentity) -> io::Result<Vec<DirEntry>> {
         let Some((partition, folders)) = self.replica_folders(identity).await? else {
             return Ok(Vec::new());
         };
@@ -407,13 +407,16 @@ impl Files {
     }
 
     /// The highest generation of which the replica has a folder.
-    pub async fn newest_generation(&self, identity: &PartitionIdentity) -> io::Result<Option<u32>> {
+    pub(crate) async fn newest_generation(
+        &self,
+        identity: &PartitionIdentity,
+    ) -> io::Result<Option<u32>> {
         let Some((_, folders)) = self.replica_folders(identity).await? else { return Ok(None) };
         Ok(folders.iter().filter_map(|folder| identity.generation_of(&folder.name)).max())
     }
 
     /// Removes the replica's folders of earlier generations.
-    pub async fn remove_older(&self, identity: &PartitionIdentity) -> io::Result<()> {
+    pub(crate) async fn remove_older(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&FolderKey::older(identity));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
@@ -427,7 +430,7 @@ impl Files {
         partition.sync().await
     }
 
-    pub async fn reader(
+    pub(crate) async fn reader(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -438,13 +441,17 @@ impl Files {
     }
 
     /// For bytes that are in no hole.
-    pub fn reader_of(&self, file: File) -> SegmentReader {
+    pub(crate) fn reader_of(&self, file: File) -> SegmentReader {
         let disk = self.disks.holding_path(file.path()).unwrap_or(0);
         SegmentReader::new(&self.limits[disk], file)
     }
 
     /// A segment file, opened for direct writes.
-    pub async fn segment(&self, identity: &PartitionIdentity, base: Offset) -> io::Result<File> {
+    pub(crate) async fn segment(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+    ) -> io::Result<File> {
         let key = FileKey::new(identity, base);
         if let Some(file) = self.files.borrow_mut().find(key) {
             return Ok(file);
@@ -459,14 +466,14 @@ impl Files {
     }
 
     /// The replica's files are now in this folder, whose name is durable.
-    pub fn relocate(&self, identity: &PartitionIdentity, dir: Dir) {
+    pub(crate) fn relocate(&self, identity: &PartitionIdentity, dir: Dir) {
         self.forget(&FolderKey::range(identity));
         self.folders.borrow_mut().insert(FolderKey::new(identity), Folder { dir, named: true });
     }
 
     /// Creates a segment file. A file of that name that remains after a crash is reused, since
     /// nothing in it was ever sealed.
-    pub async fn create_segment(
+    pub(crate) async fn create_segment(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -489,12 +496,12 @@ impl Files {
     }
 
     /// The index of a closed segment, if it is in memory.
-    pub fn index(&self, identity: &PartitionIdentity, base: Offset) -> Option<Rc<Mapped>> {
+    pub(crate) fn index(&self, identity: &PartitionIdentity, base: Offset) -> Option<Rc<Mapped>> {
         self.indexes.borrow_mut().find(FileKey::new(identity, base))
     }
 
     /// Reads the index of a closed segment into memory; `None` if it has no index file.
-    pub async fn load_index(
+    pub(crate) async fn load_index(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -505,7 +512,7 @@ impl Files {
     }
 
     /// Keeps an index in memory; its file is not read.
-    pub fn keep_index(
+    pub(crate) fn keep_index(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -517,7 +524,7 @@ impl Files {
     }
 
     /// Drops the handle, the index and the chunks of a segment whose files are replaced or removed.
-    pub fn forget_segment(&self, identity: &PartitionIdentity, base: Offset) {
+    pub(crate) fn forget_segment(&self, identity: &PartitionIdentity, base: Offset) {
         let key = FileKey::new(identity, base);
         self.files.borrow_mut().remove(key);
         self.indexes.borrow_mut().remove(key);
@@ -526,7 +533,7 @@ impl Files {
         }
     }
 
-    pub fn forget_chunks(&self, identity: &PartitionIdentity, base: Offset) {
+    pub(crate) fn forget_chunks(&self, identity: &PartitionIdentity, base: Offset) {
         let key = self.cache_key(identity, base);
         self.cache.forget(key..=key);
     }
@@ -543,7 +550,7 @@ impl Files {
     }
 
     /// Removes the folder of a generation that no checkpoint names.
-    pub async fn remove_generation(&self, identity: &PartitionIdentity) -> io::Result<()> {
+    pub(crate) async fn remove_generation(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&(FolderKey::new(identity)..=FolderKey::new(identity)));
         let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
@@ -551,7 +558,7 @@ impl Files {
     }
 
     /// Removes the files of a segment. Missing files are no error.
-    pub async fn remove_segment(
+    pub(crate) async fn remove_segment(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -567,13 +574,17 @@ impl Files {
     }
 
     /// Removes a state file. A missing file is no error.
-    pub async fn remove_state(&self, identity: &PartitionIdentity, number: u64) -> io::Result<()> {
+    pub(crate) async fn remove_state(
+        &self,
+        identity: &PartitionIdentity,
+        number: u64,
+    ) -> io::Result<()> {
         existing(self.dir(identity).await?.unlink(&state_name(number)).await).map(|_| ())
     }
 
     /// Removes all folders of the replica, and the partition's if no other replica has one in it:
     /// one that returns to this node may be there before its predecessor is gone.
-    pub async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
+    pub(crate) async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let _turn = self.folder_locks.acquire(&[*identity]).await;
         self.forget(&FolderKey::range(identity));
         self.moves.borrow_mut().remove(&identity.owner);

@@ -26,7 +26,7 @@ pub(crate) struct Held<'a> {
 
 impl FolderLocks {
     /// Takes all the locks at once, and holds none while it waits.
-    pub async fn acquire(&self, identities: &[PartitionIdentity]) -> Held<'_> {
+    pub(crate) async fn acquire(&self, identities: &[PartitionIdentity]) -> Held<'_> {
         let keys = BTreeSet::from_iter(identities.iter().map(|it| (it.topic, it.partition)));
         while !self.held.borrow().is_disjoint(&keys) {
             self.released.notified().await;

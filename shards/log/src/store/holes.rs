@@ -43,7 +43,7 @@ pub(crate) struct Holes {
 
 impl Holes {
     /// `None` if the segment has no holes.
-    pub async fn load(
+    pub(crate) async fn load(
         replica: &Dir,
         base: Offset,
         usage: &Rc<Usage>,
@@ -62,12 +62,12 @@ impl Holes {
     }
 
     /// The spans that end after a position, for as long as they are wanted.
-    pub fn spans(&self, after: u64, is_wanted: impl Fn(&Span) -> bool) -> Vec<Span> {
+    pub(crate) fn spans(&self, after: u64, is_wanted: impl Fn(&Span) -> bool) -> Vec<Span> {
         let spans = self.spans.borrow();
         spans.range(after + 1..).map(|it| it.1.span.clone()).take_while(is_wanted).collect()
     }
 
-    pub fn first(&self) -> Option<Span> {
+    pub(crate) fn first(&self) -> Option<Span> {
         self.spans.borrow().values().next().map(|it| it.span.clone())
     }
 
@@ -75,7 +75,7 @@ impl Holes {
         self.spans(positions.start, |it| it.positions.start < positions.end)
     }
 
-    pub fn covers(&self, positions: Range<u64>) -> bool {
+    pub(crate) fn covers(&self, positions: Range<u64>) -> bool {
         let spans = self.within(&positions).into_iter().map(|it| it.positions);
         let shared = spans.map(|it| it.end.min(positions.end) - it.start.max(positions.start));
         shared.sum::<u64>() == positions.end - positions.start
@@ -83,7 +83,7 @@ impl Holes {
 
     /// Adds consecutive spans from a position on, and returns the table. They are durable when
     /// that and the directory have been synced.
-    pub async fn add(
+    pub(crate) async fn add(
         &self,
         shard: &Shard,
         usage: &Rc<Usage>,
@@ -160,7 +160,7 @@ impl Files {
         self.listed.borrow().contains(&FolderKey::new(identity))
     }
 
-    pub async fn holes(
+    pub(crate) async fn holes(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -172,7 +172,7 @@ impl Files {
     }
 
     /// Those of all segments of an open log.
-    pub fn all_holes(&self, identity: &PartitionIdentity) -> Vec<Rc<Holes>> {
+    pub(crate) fn all_holes(&self, identity: &PartitionIdentity) -> Vec<Rc<Holes>> {
         let folder = FolderKey::new(identity);
         self.holes
             .borrow()
@@ -182,12 +182,12 @@ impl Files {
     }
 
     /// False once their segment is being deleted, replaced or moved.
-    pub fn are_current(&self, identity: &PartitionIdentity, holes: &Rc<Holes>) -> bool {
+    pub(crate) fn are_current(&self, identity: &PartitionIdentity, holes: &Rc<Holes>) -> bool {
         let known = self.holes.borrow();
         known.get(&FileKey::new(identity, holes.base)).is_some_and(|it| Rc::ptr_eq(it, holes))
     }
 
-    pub async fn make_holes(
+    pub(crate) async fn make_holes(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
@@ -203,7 +203,7 @@ impl Files {
     }
 
     /// Durably deletes spans whose bytes the segment has, or on which no checkpoint relies.
-    pub async fn release(
+    pub(crate) async fn release(
         &self,
         identity: &PartitionIdentity,
         holes: &Holes,
@@ -223,7 +223,11 @@ impl Files {
     }
 
     /// Durably deletes all spans of a segment. This must precede its deletion or replacement.
-    pub async fn remove_holes(&self, identity: &PartitionIdentity, base: Offset) -> io::Result<()> {
+    pub(crate) async fn remove_holes(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+    ) -> io::Result<()> {
         if let Some(holes) = self.holes(identity, base).await? {
             let has_commits = self.has_commits();
             for span in holes.spans(0, |_| has_commits) {

@@ -45,24 +45,24 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    pub fn new(shard: &Shard) -> Placement {
+    pub(crate) fn new(shard: &Shard) -> Placement {
         Placement { shared: shard.common(Shared::default), home: Cell::new(0) }
     }
 
     /// A partition without a disk has got records.
-    pub fn expect(&self, partition: Partition) {
+    pub(crate) fn expect(&self, partition: Partition) {
         let mut node = self.lock();
         if !node.places.contains_key(&partition) {
             node.set(partition, Some(Place { disk: self.home.get(), is_chosen: false }));
         }
     }
 
-    pub fn forget(&self, partition: Partition) {
+    pub(crate) fn forget(&self, partition: Partition) {
         self.lock().set(partition, None);
     }
 
     /// One of `usable`, which is not empty.
-    pub fn choose(&self, partition: Partition, usable: &[usize]) -> usize {
+    pub(crate) fn choose(&self, partition: Partition, usable: &[usize]) -> usize {
         let (mut node, home) = (self.lock(), self.home.get());
         node.set(partition, Some(Place { disk: home, is_chosen: false }));
         let (all, topic) = (&node.all, &node.topics[&partition.0]);

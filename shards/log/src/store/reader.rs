@@ -27,7 +27,7 @@ pub(super) struct ReadLimits {
 }
 
 impl ReadLimits {
-    pub fn new(shard: &Shard) -> ReadLimits {
+    pub(crate) fn new(shard: &Shard) -> ReadLimits {
         ReadLimits { shard: shard.clone(), open: Semaphore::new(OPEN_MAX) }
     }
 }
@@ -46,17 +46,17 @@ impl SegmentReader {
         SegmentReader { file, holes: None, limits: Some(limits.clone()), work: Work::READ }
     }
 
-    pub fn with_holes(self, holes: Option<Rc<Holes>>) -> SegmentReader {
+    pub(crate) fn with_holes(self, holes: Option<Rc<Holes>>) -> SegmentReader {
         SegmentReader { holes, ..self }
     }
 
     /// For reads that no client waits for.
-    pub fn for_work(self, work: Work) -> SegmentReader {
+    pub(crate) fn for_work(self, work: Work) -> SegmentReader {
         SegmentReader { work, ..self }
     }
 
     /// Opens a segment of a stopped broker.
-    pub async fn open(dir: &Dir, base: Offset) -> io::Result<SegmentReader> {
+    pub(crate) async fn open(dir: &Dir, base: Offset) -> io::Result<SegmentReader> {
         let file = dir.open_file(&file_name(base, FileKind::Segment), FileOptions::READ).await?;
         Ok(SegmentReader {
             file,
@@ -66,19 +66,19 @@ impl SegmentReader {
         })
     }
 
-    pub async fn size(&self) -> io::Result<u64> {
+    pub(crate) async fn size(&self) -> io::Result<u64> {
         self.file.size().await
     }
 
     /// Returns fewer bytes only at the end of the file. The caller must verify the batches: a
     /// damaged span reads as the segment file's own bytes, like any other corruption.
-    pub async fn read(&self, position: u64, length: usize) -> io::Result<Bytes> {
+    pub(crate) async fn read(&self, position: u64, length: usize) -> io::Result<Bytes> {
         self.read_into(None, position, length).await
     }
 
     /// The same for a caller that verifies nothing, so a damaged span is an error. No span may be
     /// released meanwhile.
-    pub async fn read_whole(&self, position: u64, length: usize) -> io::Result<Bytes> {
+    pub(crate) async fn read_whole(&self, position: u64, length: usize) -> io::Result<Bytes> {
         let (bytes, is_whole) = self.assemble(None, position, length).await?;
         is_whole.then_some(bytes).ok_or_else(|| {
             let path = self.file.path().display();
@@ -207,7 +207,7 @@ impl SegmentReader {
         Some(self.limits.as_ref()?.open.acquire(1).await)
     }
 
-    pub async fn read_file(
+    pub(crate) async fn read_file(
         &self,
         file: &File,
         buf: Option<Buf>,

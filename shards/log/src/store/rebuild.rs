@@ -42,7 +42,7 @@ impl Default for Rebuilt {
 
 impl Rebuilt {
     /// A new span takes the place of one that a crash has left.
-    pub fn forget(&self, span: &Span) {
+    pub(crate) fn forget(&self, span: &Span) {
         self.records.borrow_mut().remove(&span.positions.end);
     }
 }
@@ -86,7 +86,7 @@ impl SegmentReader {
     }
 
     /// The batches of one replica or of all in a kept file, and whether it has a damaged frame.
-    pub async fn kept_batches(
+    pub(crate) async fn kept_batches(
         &self,
         replica: Option<ReplicaId>,
         kept: &File,
@@ -97,7 +97,7 @@ impl SegmentReader {
     }
 
     /// Reads whole blocks of a kept file. Those with a bad sector read as zeros, like other damage.
-    pub async fn read_readable(&self, kept: &File, range: Range<u64>) -> io::Result<Bytes> {
+    pub(crate) async fn read_readable(&self, kept: &File, range: Range<u64>) -> io::Result<Bytes> {
         let is_bad_sector = |error: &io::Error| rt::os_code(error) == Some(EIO);
         match self.read_file(kept, None, range.clone()).await {
             Err(error) if is_bad_sector(&error) => {}

@@ -27,7 +27,7 @@ pub(crate) struct Reclaim {
 }
 
 impl Reclaim {
-    pub fn new(disks: usize) -> Reclaim {
+    pub(crate) fn new(disks: usize) -> Reclaim {
         let open = (0..disks).map(|_| Semaphore::new(FILES_MAX)).collect();
         Reclaim { open, wal_dir: RefCell::default() }
     }
@@ -35,7 +35,7 @@ impl Reclaim {
 
 impl Files {
     /// Whether commits could suffer from work on any disk.
-    pub fn has_commits(&self) -> bool {
+    pub(crate) fn has_commits(&self) -> bool {
         Disk::all(&self.shard).iter().any(Disk::has_commits)
     }
 
@@ -47,7 +47,7 @@ impl Files {
     }
 
     /// Removes the large files of a replica that is gone for good, as fast as they can be freed.
-    pub async fn free_large_files(&self, identity: &PartitionIdentity) -> io::Result<()> {
+    pub(crate) async fn free_large_files(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let Some(disk) = self.disk(identity).filter(|_| self.has_commits()) else { return Ok(()) };
         let (mut dirs, mut large) = (vec![self.dir(identity).await?], Vec::new());
         self.forget_replica(identity);

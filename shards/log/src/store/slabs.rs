@@ -56,7 +56,7 @@ impl CacheBudget {
         self.0.limit_bytes.store(limit_bytes, Relaxed);
     }
 
-    pub fn limit_bytes(&self) -> u64 {
+    pub(crate) fn limit_bytes(&self) -> u64 {
         self.0.limit_bytes.load(Relaxed)
     }
 
@@ -125,17 +125,17 @@ pub(super) struct Slabs {
 }
 
 impl Slabs {
-    pub fn new(shard: &Shard, budget: CacheBudget) -> Slabs {
+    pub(crate) fn new(shard: &Shard, budget: CacheBudget) -> Slabs {
         let (queues, open, empty) = Default::default();
         Slabs { stock: Stock::new(shard, budget.clone()), budget, queues, open, empty, bytes: 0 }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes + self.stock.bytes()
     }
 
     /// An empty buffer and its slab. `evict` must drop the chunks of the slabs that make room.
-    pub fn allocate(
+    pub(crate) fn allocate(
         &mut self,
         shard: &Shard,
         queue: Queue,
@@ -152,7 +152,7 @@ impl Slabs {
     }
 
     /// An empty buffer in the spare queue, if there is memory for that.
-    pub fn allocate_spare(
+    pub(crate) fn allocate_spare(
         &mut self,
         shard: &Shard,
         capacity: usize,
@@ -283,7 +283,7 @@ impl Slabs {
     }
 
     /// The slab with a buffer that was allocated for writing, unless it has been evicted.
-    pub fn holding(&self, bytes: &[u8]) -> Option<Rc<Slab>> {
+    pub(crate) fn holding(&self, bytes: &[u8]) -> Option<Rc<Slab>> {
         let address = bytes.as_ptr().addr();
         let of = |queue: Queue| self.queues[queue as usize].iter().rev().take(SEARCHED_SLABS);
         let mut newest = of(Queue::Main).chain(of(Queue::Spare));
@@ -291,7 +291,7 @@ impl Slabs {
     }
 
     /// Keeps the memory of slabs whose segments were deleted.
-    pub fn collect_empty(&mut self) {
+    pub(crate) fn collect_empty(&mut self) {
         let mut empty = Vec::new();
         for queue in &mut self.queues {
             queue.retain(|slab| {
@@ -309,7 +309,7 @@ impl Slabs {
     }
 
     /// Returns one slab that is not needed to the kernel. False if there is none.
-    pub fn free_unused(&mut self) -> bool {
+    pub(crate) fn free_unused(&mut self) -> bool {
         self.free_one_empty() || self.stock.take_expired().is_some()
     }
 
@@ -318,7 +318,7 @@ impl Slabs {
     }
 
     /// Frees one slab, if the node has too many and this shard has unused ones or some of the oldest.
-    pub fn free_excess(&mut self, evict: impl Fn(&Rc<Slab>)) -> bool {
+    pub(crate) fn free_excess(&mut self, evict: impl Fn(&Rc<Slab>)) -> bool {
         let is_over = self.budget.used_bytes() > self.budget.target_bytes();
         if is_over && (self.free_one_empty() || self.stock.take(0).is_some()) {
             return true;

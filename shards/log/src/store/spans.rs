@@ -28,12 +28,12 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let Span { positions: Range { start, end }, file_id, record_position, extents } = self;
         format!("{start}-{end}-{file_id}-{record_position}-{extents}.kept")
     }
 
-    pub fn parse(name: &str) -> Option<Span> {
+    pub(crate) fn parse(name: &str) -> Option<Span> {
         let mut fields = name.strip_suffix(".kept")?.split('-');
         let span = Span {
             positions: fields.next()?.parse().ok()?..fields.next()?.parse().ok()?,
@@ -45,15 +45,15 @@ impl Span {
         (is_valid && span.name() == name).then_some(span)
     }
 
-    pub fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
         self.positions.end - self.positions.start
     }
 
-    pub fn record_bytes(&self) -> usize {
+    pub(crate) fn record_bytes(&self) -> usize {
         usize::from(self.extents) * EXTENT_BYTES + CRC_BYTES
     }
 
-    pub fn encode(&self, extents: &[Extent]) -> Vec<u8> {
+    pub(crate) fn encode(&self, extents: &[Extent]) -> Vec<u8> {
         let bytes: u64 = extents.iter().map(|extent| u64::from(extent.length)).sum();
         assert_eq!(
             (extents.len(), bytes),
@@ -67,7 +67,7 @@ impl Span {
     }
 
     /// `None` if the record is corrupt, or belongs to another span.
-    pub fn decode(&self, record: &[u8]) -> Option<Vec<Extent>> {
+    pub(crate) fn decode(&self, record: &[u8]) -> Option<Vec<Extent>> {
         let (body, crc) = record.split_last_chunk()?;
         let mut fields = wal::Fields::new(body);
         let extent = |_| Some(Extent { position: fields.u32().ok()?, length: fields.u32().ok()? });
@@ -115,13 +115,13 @@ pub(super) struct Counted {
 }
 
 impl Usage {
-    pub fn stats(&self) -> KeptStats {
+    pub(crate) fn stats(&self) -> KeptStats {
         let oldest_ms = self.files.borrow().keys().next().map(|id| (id / 1000) as i64);
         KeptStats { oldest_ms, ..self.stats.get() }
     }
 
     /// The id of the file that is `count` files newer than this one, or of the newest.
-    pub fn id_after(&self, id: u64, count: usize) -> u64 {
+    pub(crate) fn id_after(&self, id: u64, count: usize) -> u64 {
         self.files.borrow().range(id..).take(count + 1).last().map_or(id, |it| *it.0)
     }
 

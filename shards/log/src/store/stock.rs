@@ -28,28 +28,28 @@ pub(super) struct Stock {
 }
 
 impl Stock {
-    pub fn new(shard: &Shard, budget: CacheBudget) -> Rc<Stock> {
+    pub(crate) fn new(shard: &Shard, budget: CacheBudget) -> Rc<Stock> {
         let (buffers, bytes, is_preparing) = Default::default();
         Rc::new(Stock { shard: shard.clone(), budget, buffers, bytes, is_preparing })
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes.get()
     }
 
-    pub fn add(&self, buf: Buf) {
+    pub(crate) fn add(&self, buf: Buf) {
         self.bytes.update(|bytes| bytes + buf.capacity() as u64);
         self.budget.add_used(buf.capacity() as u64);
         self.buffers.borrow_mut().push_back((buf, self.shard.now()));
     }
 
     /// Takes the newest buffer, so that a surplus expires.
-    pub fn take(&self, capacity_min: usize) -> Option<Buf> {
+    pub(crate) fn take(&self, capacity_min: usize) -> Option<Buf> {
         let at = self.buffers.borrow().iter().rposition(|(buf, _)| buf.capacity() >= capacity_min);
         self.remove(at?)
     }
 
-    pub fn take_expired(&self) -> Option<Buf> {
+    pub(crate) fn take_expired(&self) -> Option<Buf> {
         let added = self.buffers.borrow().front()?.1;
         (self.shard.now() >= added + LIFETIME).then(|| self.remove(0))?
     }
@@ -65,7 +65,12 @@ impl Stock {
     ///
     /// They use only idle CPUs, unless `is_needed`. Then they have the usual priority,
     /// because the shard would otherwise stand still while it clears the pages itself.
-    pub fn replenish(self: &Rc<Self>, slab_bytes: usize, wanted_bytes: u64, is_needed: bool) {
+    pub(crate) fn replenish(
+        self: &Rc<Self>,
+        slab_bytes: usize,
+        wanted_bytes: u64,
+        is_needed: bool,
+    ) {
         if self.is_preparing[usize::from(is_needed)].replace(true) {
             return;
         }

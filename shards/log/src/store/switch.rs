@@ -24,7 +24,11 @@ const OLD: &str = ".old";
 
 impl Disks {
     /// Makes an empty future folder with a durable name, and returns the replica's folder in it.
-    pub async fn make_future(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+    pub(crate) async fn make_future(
+        &self,
+        identity: &PartitionIdentity,
+        disk: usize,
+    ) -> io::Result<Dir> {
         self.remove_move_leftovers(identity).await?;
         self.moved.borrow_mut().insert((identity.topic, identity.partition));
         let topic = self.make_topic(identity, disk).await?;
@@ -40,14 +44,17 @@ impl Disks {
     }
 
     /// The target of a move that is not committed.
-    pub async fn future_disk(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
+    pub(crate) async fn future_disk(
+        &self,
+        identity: &PartitionIdentity,
+    ) -> io::Result<Option<usize>> {
         self.find(identity).await?;
         Ok(self.having(identity, FUTURE).await?.first().map(|(disk, _)| *disk))
     }
 
     /// Makes the complete future folder the partition's, and returns the replica's folder in it. After
     /// the outer error nothing has changed. After the inner one, it is unknown where the partition is.
-    pub async fn switch(
+    pub(crate) async fn switch(
         &self,
         identity: &PartitionIdentity,
         from: &Home,
@@ -67,7 +74,11 @@ impl Disks {
 
     /// Completes a committed move, if there is one. Only the mover completes one of this process:
     /// another task might have seen the source of one move and the unfinished copy of the next.
-    pub async fn promote(&self, identity: &PartitionIdentity, is_mover: bool) -> io::Result<()> {
+    pub(crate) async fn promote(
+        &self,
+        identity: &PartitionIdentity,
+        is_mover: bool,
+    ) -> io::Result<()> {
         let Some((_, source)) = self.having(identity, OLD).await?.pop() else { return Ok(()) };
         let Some((_, target)) = self.having(identity, FUTURE).await?.pop() else { return Ok(()) };
         source.sync().await?;
@@ -80,7 +91,10 @@ impl Disks {
     }
 
     /// Removes an unfinished copy, and the source of a finished one.
-    pub async fn remove_move_leftovers(&self, identity: &PartitionIdentity) -> io::Result<()> {
+    pub(crate) async fn remove_move_leftovers(
+        &self,
+        identity: &PartitionIdentity,
+    ) -> io::Result<()> {
         if self.count() == 1 {
             return Ok(());
         }

@@ -14,7 +14,7 @@ const PARTITIONS: i32 = 3;
 pub(super) struct Dice(pub u64);
 
 impl Dice {
-    pub fn below(&mut self, most: u64) -> u64 {
+    pub(crate) fn below(&mut self, most: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (self.0 >> 33) % most
     }

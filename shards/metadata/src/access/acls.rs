@@ -17,7 +17,6 @@ use crate::sizes;
 /// The name of the only resource of the type [`Resource::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// How the principal of a group of users begins.
-#[doc(hidden)]
 pub const GROUP_PREFIX: &str = "Group:";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,7 +173,6 @@ pub struct Client<'a> {
 }
 
 /// A client with the groups whose ACLs apply to it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     pub client: Client<'a>,
@@ -215,7 +213,6 @@ pub struct Acls {
 
 impl Acls {
     /// Whether the operation is allowed. None if the resource has no ACL for anybody.
-    #[doc(hidden)]
     pub fn decide(
         &self,
         client: Subject<'_>,
@@ -235,7 +232,6 @@ impl Acls {
     }
 
     /// The ACLs that allow or deny the operation.
-    #[doc(hidden)]
     pub fn matching<'a>(
         &'a self,
         client: Subject<'a>,
@@ -261,7 +257,6 @@ impl Acls {
     }
 
     /// Whether the operation is allowed on some resource of this type, which need not exist (KIP-679).
-    #[doc(hidden)]
     pub fn allows_any(
         &self,
         client: Subject<'_>,
@@ -294,7 +289,6 @@ impl Acls {
     }
 
     /// Those of them that have one of these names or prefixes.
-    #[doc(hidden)]
     pub fn named<'a>(&'a self, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = Acl> + 'a {
         self.by_kind.iter().flat_map(|(kind, all)| {
             names

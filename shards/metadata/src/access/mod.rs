@@ -11,7 +11,6 @@ use std::sync::Arc;
 use security::sasl::{Credential, Hash};
 
 pub use acls::{Acl, Acls, Client, Grant, Host, Operation, Resource, CLUSTER_NAME};
-#[doc(hidden)]
 pub use acls::{Subject, GROUP_PREFIX};
 
 use crate::{Outcome, State};

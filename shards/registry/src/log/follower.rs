@@ -42,12 +42,12 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// It rises after the state has changed.
-    pub fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes.load(SeqCst)
     }
 
     /// It rises before the state is emptied to read the topic again.
-    pub fn copy(&self) -> u64 {
+    pub(crate) fn copy(&self) -> u64 {
         self.copy.load(SeqCst)
     }
 }
@@ -81,14 +81,14 @@ pub(crate) enum Appended {
 
 impl Follower {
     /// A node has one.
-    pub fn new(shard: &rt::Shard) -> Follower {
+    pub(crate) fn new(shard: &rt::Shard) -> Follower {
         let (state, progress) = (shard.common(Shared::default), shard.common(Progress::default));
         let (counts, place, synced, attempts) = Default::default();
         Follower { state, progress, counts, place, synced, attempts, turn: Semaphore::new(1) }
     }
 
     /// Reads all that was acknowledged before this call. None if the topic does not exist. It must run to its end.
-    pub async fn catch_up(&self, broker: &Broker) -> Result<Option<Place>> {
+    pub(crate) async fn catch_up(&self, broker: &Broker) -> Result<Option<Place>> {
         let (shard, (earlier, _)) = (broker.shard(), self.attempts.get());
         let mut until = shard.now() + PATIENCE;
         let _turn = self.turn.acquire(1).await;
@@ -185,7 +185,7 @@ impl Follower {
 
 impl Place {
     /// Names this log. A restore, a link and a new topic of the same name each make another one.
-    pub fn origin(self, broker: &Broker) -> String {
+    pub(crate) fn origin(self, broker: &Broker) -> String {
         if broker.shard().is_mutated(rt::Mutation::LostIdsReused) {
             return String::new();
         }
@@ -193,7 +193,12 @@ impl Place {
     }
 
     /// Appends the records as one batch, if the log still ends here. If not, the leader keeps the next `turn` for this node.
-    pub async fn append(self, broker: &Broker, records: &[Record], turn: Duration) -> Appended {
+    pub(crate) async fn append(
+        self,
+        broker: &Broker,
+        records: &[Record],
+        turn: Duration,
+    ) -> Appended {
         let (mut batch, now_ms) = (BatchBuilder::new(), broker.shard().wall_ms());
         for (key, value) in records {
             batch = batch.record(now_ms, Some(key), value.as_deref());

@@ -46,7 +46,7 @@ fn is_descriptor(text: &str) -> bool {
 }
 
 impl<'a> Candidate<'a> {
-    pub fn of(call: &'a Call, mut fields: Fields) -> Result<Candidate<'a>> {
+    pub(crate) fn of(call: &'a Call, mut fields: Fields) -> Result<Candidate<'a>> {
         pin_references(call, fields.references.as_deref_mut().unwrap_or_default())?;
         let no_schema = || Code::InvalidSchema.because("The field `schema` is missing or empty.");
         let sent = Arc::new(Stored::of(fields).ok_or_else(no_schema)?);
@@ -70,12 +70,12 @@ impl<'a> Candidate<'a> {
     }
 
     /// The checks for a schema that the registry does not have yet.
-    pub fn validate(&self) -> Result<()> {
+    pub(crate) fn validate(&self) -> Result<()> {
         Ok(self.parsed.as_ref().map_err(Clone::clone)?.validate()?)
     }
 
     /// Its own metadata and rules, or else those of the subject's latest version.
-    pub fn inherited_contract(&self) -> Contract {
+    pub(crate) fn inherited_contract(&self) -> Contract {
         match self.call.state().latest(self.call.subject()) {
             Some((_, latest)) => self.sent.contract.inheriting(&latest.schema.contract),
             None => self.sent.contract.clone(),
@@ -83,7 +83,10 @@ impl<'a> Candidate<'a> {
     }
 
     /// The eligible version of the subject that the request means.
-    pub fn find(&self, is_eligible: impl Fn(i32, &Version) -> bool) -> Option<(i32, Version)> {
+    pub(crate) fn find(
+        &self,
+        is_eligible: impl Fn(i32, &Version) -> bool,
+    ) -> Option<(i32, Version)> {
         let subject = self.call.subject();
         let own = &self.sent.contract;
         let inherited = self.inherited_contract();
@@ -102,7 +105,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// A version in the request's context whose id the result of [`Self::to_stored`] shares.
-    pub fn twin(&self, new: &Stored) -> Option<Version> {
+    pub(crate) fn twin(&self, new: &Stored) -> Option<Version> {
         let state = self.call.state();
         let imports = self.bundle.iter().flat_map(|it| &it.imports);
         let imports_bytes: usize = imports.map(|(_, it)| it.text.len()).sum();
@@ -133,7 +136,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Normalization makes a descriptor equal to text with other message indexes.
-    pub fn counts_unlike(&self, other: &Arc<Stored>) -> bool {
+    pub(crate) fn counts_unlike(&self, other: &Arc<Stored>) -> bool {
         let bundle = || self.call.state().bundle(self.call.subject(), other).ok();
         let differs =
             |it: &Schema| other.fingerprint_by(true, bundle) != Some(it.stored_fingerprint(true));
@@ -141,7 +144,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// A reference grants access, so it must not name a future version, even under a repeated name.
-    pub fn check_references(&self) -> Result<()> {
+    pub(crate) fn check_references(&self) -> Result<()> {
         let state = self.call.state();
         self.sent.references.iter().try_for_each(|Reference { subject, version, .. }| {
             let subject = names::qualified(names::split(self.call.subject()).0, subject);
@@ -155,7 +158,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Compares it with a schema of the same context, apart from metadata and rules.
-    pub fn equals(&self, other: &Arc<Stored>) -> bool {
+    pub(crate) fn equals(&self, other: &Arc<Stored>) -> bool {
         let bundle = || self.call.state().bundle(self.call.subject(), other);
         // Of two imports with one name the first counts, so the order of references can matter.
         other.is_comparable(&self.sent)
@@ -195,7 +198,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// What a new id would stand for.
-    pub fn to_stored(&self, contract: Contract) -> Stored {
+    pub(crate) fn to_stored(&self, contract: Contract) -> Stored {
         let fingerprint = match &self.parsed {
             Ok(it) if is_descriptor(&self.sent.text) => {
                 Some(it.stored_fingerprint(self.normalizes))

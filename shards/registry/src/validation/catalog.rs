@@ -28,25 +28,25 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub fn of(shard: &rt::Shard) -> Catalog {
+    pub(crate) fn of(shard: &rt::Shard) -> Catalog {
         let (state, progress) = (shard.common(Shared::default), shard.common(Progress::default));
         Catalog { state, progress, parsed: shard.common(Arc::default) }
     }
 
-    pub fn state(&self, may_wait: bool) -> Option<RwLockReadGuard<'_, State>> {
+    pub(crate) fn state(&self, may_wait: bool) -> Option<RwLockReadGuard<'_, State>> {
         match may_wait {
             true => Some(self.state.read().unwrap_or_else(PoisonError::into_inner)),
             false => self.state.try_read().ok(),
         }
     }
 
-    pub fn cached(&self, bundle: &Bundle, may_wait: bool) -> Option<Parsed> {
+    pub(crate) fn cached(&self, bundle: &Bundle, may_wait: bool) -> Option<Parsed> {
         let cache = if may_wait { self.parsed.lock().ok() } else { self.parsed.try_lock().ok() }?;
         cache.entries.get(&key(bundle)).map(|it| it.parsed.clone())
     }
 
     /// Can take a second.
-    pub fn parse(&self, bundle: &Bundle) -> Parsed {
+    pub(crate) fn parse(&self, bundle: &Bundle) -> Parsed {
         let parsed = bundle.parse().map(|it| Arc::new(Checker::new(it))).map_err(|it| it.message);
         let size_bytes = ENTRY_BYTES + parsed.as_ref().map_or(0, |it| it.size_bytes());
         let mut cache = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);

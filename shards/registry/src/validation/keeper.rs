@@ -36,7 +36,7 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub fn new(follower: Rc<Follower>) -> Keeper {
+    pub(crate) fn new(follower: Rc<Follower>) -> Keeper {
         let (begun, succeeded, is_running, is_failing) = Default::default();
         let (wanted, finished) = (Notify::new(), Notify::new());
         Keeper { follower, begun, succeeded, is_running, is_failing, wanted, finished }

@@ -43,7 +43,7 @@ pub(crate) struct Validation {
 }
 
 impl Validation {
-    pub fn new(shard: &rt::Shard) -> Validation {
+    pub(crate) fn new(shard: &rt::Shard) -> Validation {
         let [threads, node_thread] = [(8, 2), (3, 1)].map(|(begun, running)| Threads {
             begun: Semaphore::new(begun),
             running: Semaphore::new(running),
@@ -96,7 +96,11 @@ pub(crate) struct TopicValidator {
 type Scanned = Result<Findings, Stop>;
 
 impl TopicValidator {
-    pub fn new(shared: Rc<Validation>, topic: Arc<str>, rules: SchemaRules) -> TopicValidator {
+    pub(crate) fn new(
+        shared: Rc<Validation>,
+        topic: Arc<str>,
+        rules: SchemaRules,
+    ) -> TopicValidator {
         TopicValidator { shared, topic, rules, memo: RefCell::default(), turn: Semaphore::new(1) }
     }
 

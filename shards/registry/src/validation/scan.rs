@@ -77,7 +77,7 @@ pub(super) struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     /// For a shard. Also returns the steps that it has taken.
-    pub fn at_once(self, batch: &Batch, memo: &'a mut Memo) -> (Option<Findings>, usize) {
+    pub(crate) fn at_once(self, batch: &Batch, memo: &'a mut Memo) -> (Option<Findings>, usize) {
         const DECOMPRESSED_MAX_BYTES: usize = 256 << 10;
         let is_compressed = batch.header.codec() != Some(Codec::None);
         if is_compressed && batch.bytes.len() > DECOMPRESSED_MAX_BYTES {
@@ -97,7 +97,7 @@ impl<'a> Scan<'a> {
     }
 
     /// For a thread.
-    pub async fn in_slices(self, batch: &Batch) -> Result<Findings, Stop> {
+    pub(crate) async fn in_slices(self, batch: &Batch) -> Result<Findings, Stop> {
         let mut memo = Memo::default();
         let (steps_max, limits) = match self.place {
             Place::NodeThread => (

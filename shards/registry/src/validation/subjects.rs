@@ -43,7 +43,7 @@ pub(super) struct Accepted<C = Arc<Checker>> {
 
 impl Accepted {
     #[inline(always)]
-    pub fn covers(&self, record: &Framed<'_>) -> bool {
+    pub(crate) fn covers(&self, record: &Framed<'_>) -> bool {
         let has_name = |name| self.checker.as_ref().and_then(|it| it.record_name(record)) == name;
         self.id == record.id && (self.name.is_none() || has_name(self.name.as_deref()))
     }
@@ -61,7 +61,7 @@ pub(super) struct Subjects<'a> {
 }
 
 impl<'a> Subjects<'a> {
-    pub fn new(scan: Scan<'a>, memo: &'a mut Memo) -> Subjects<'a> {
+    pub(crate) fn new(scan: Scan<'a>, memo: &'a mut Memo) -> Subjects<'a> {
         let changes = scan.catalog.progress.changes();
         if memo.changes != changes {
             *memo = Memo { changes, ..Memo::default() };
@@ -70,7 +70,7 @@ impl<'a> Subjects<'a> {
     }
 
     /// For the id in a header that a later one overrides.
-    pub fn require_registered(&mut self, id: SchemaId) -> Result<(), Failure> {
+    pub(crate) fn require_registered(&mut self, id: SchemaId) -> Result<(), Failure> {
         self.steps += 4 + self.memo.registered.len() / 4;
         if !self.memo.registered.contains(&id) {
             if self.scan.place == Place::Shard && self.steps > SLICE_STEPS {
@@ -84,7 +84,7 @@ impl<'a> Subjects<'a> {
 
     /// Decides whether the topic allows this schema.
     #[inline(never)]
-    pub fn accept(
+    pub(crate) fn accept(
         &mut self,
         part: usize,
         strategy: SubjectName,

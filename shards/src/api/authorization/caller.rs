@@ -73,7 +73,7 @@ impl Caller {
     }
 
     /// The same caller with the present metadata; none if these have not changed.
-    pub fn with_newer_image(self) -> Option<Caller> {
+    pub(crate) fn with_newer_image(self) -> Option<Caller> {
         let image = self.broker.image();
         (!Arc::ptr_eq(&image, &self.image)).then(|| Caller { image, ..self })
     }
@@ -87,7 +87,7 @@ impl Caller {
         is_allowed
     }
 
-    pub fn may_use_cluster(&self) -> bool {
+    pub(crate) fn may_use_cluster(&self) -> bool {
         self.may(Resource::Cluster, CLUSTER_NAME)
     }
 

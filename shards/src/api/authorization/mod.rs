@@ -65,7 +65,7 @@ impl Verdict {
 
 /// Starts to handle a request, as far as its client is allowed to make it. Its time is charged
 /// even if it is denied.
-pub fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+pub(crate) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
     answer_memory::reserve(broker, request, |broker, request| {
         quotas::charge_time(broker, request, authorize)
     })

@@ -14,7 +14,7 @@ use crate::fetch::sessions::TopicKey;
 
 impl Caller {
     /// The batches say whether a request is transactional, whatever its header says.
-    pub fn check_transaction(&self, request: &ProduceRequest) -> Result<(), ErrorCode> {
+    pub(crate) fn check_transaction(&self, request: &ProduceRequest) -> Result<(), ErrorCode> {
         let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
         let mut headers = partitions.filter_map(|it| BatchHeader::parse(it.records.as_ref()?).ok());
         let is_allowed = !headers.any(|header| header.is_transactional())
@@ -22,13 +22,17 @@ impl Caller {
         is_allowed.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
     }
 
-    pub fn check_write(&self, topic: &TopicProduceData, by_id: bool) -> Result<(), ErrorCode> {
+    pub(crate) fn check_write(
+        &self,
+        topic: &TopicProduceData,
+        by_id: bool,
+    ) -> Result<(), ErrorCode> {
         let is_allowed =
             if by_id { self.may_use_id(topic.topic_id) } else { self.may_use(&topic.name) };
         is_allowed.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
-    pub fn may_fetch(&self, topic: &TopicKey, is_replica: bool) -> bool {
+    pub(crate) fn may_fetch(&self, topic: &TopicKey, is_replica: bool) -> bool {
         match topic {
             _ if is_replica && !self.may_use_cluster() => false,
             TopicKey::Name(name) => self.may_use(name),

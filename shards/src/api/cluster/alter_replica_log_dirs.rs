@@ -19,7 +19,7 @@ use crate::api::scatter::{Ask, Scatter};
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {

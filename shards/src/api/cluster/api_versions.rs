@@ -6,12 +6,11 @@
 
 use kafka_protocol::messages::api_versions_request::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::{
-    ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+    ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use metadata::{FEATURE_LEVEL, FORMAT_LEVEL, QUEUES_LEVEL};
-use net::{registry, ErrorCode};
+use net::ErrorCode;
 
 use crate::api::admin::Admin;
 
@@ -34,7 +33,7 @@ pub(super) fn queue_feature_level(image: &metadata::Image, max: i16) -> i16 {
     max * i16::from(image.format_level() >= QUEUES_LEVEL)
 }
 
-pub fn handle<A: Admin>(
+pub(crate) fn handle<A: Admin>(
     admin: &A,
     version: i16,
     request: &ApiVersionsRequest,
@@ -94,19 +93,6 @@ fn misdirected<A: Admin>(admin: &A, request: &ApiVersionsRequest) -> Option<Erro
             (!is_here).then_some(ErrorCode::RebootstrapRequired)
         }
     }
-}
-
-/// The answer to an ApiVersions request of an unknown version. It is encoded as version 0 and tells
-/// the client which versions are supported (KIP-511).
-pub fn unsupported() -> ApiVersionsResponse {
-    let api = registry::api(ApiKey::ApiVersions).map_or((0, 0), |api| (api.min, api.max));
-    let own = ApiVersion::default()
-        .with_api_key(ApiKey::ApiVersions as i16)
-        .with_min_version(api.0)
-        .with_max_version(api.1);
-    ApiVersionsResponse::default()
-        .with_error_code(ErrorCode::UnsupportedVersion.code())
-        .with_api_keys(vec![own])
 }
 
 /// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`

@@ -14,7 +14,7 @@ use crate::api::topics::metadata::{controller, CLUSTER_OPERATIONS, NO_OPERATIONS
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub fn handle<A: Admin>(
+pub(crate) fn handle<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,

@@ -20,7 +20,7 @@ use crate::api::steps::Steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answer {
     let image = broker.image();
     let mut scatter = Scatter::default();
     let mut names: Vec<(StrBytes, i32)> = Vec::new();

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::api::admin::{Admin, Quorum, Voter};
 use crate::api::names::{broker_id, text, METADATA_LOG};
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,

@@ -12,7 +12,7 @@ use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::cluster::healing::replacement::ReplaceError;
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     request: &UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {

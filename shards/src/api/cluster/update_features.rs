@@ -20,7 +20,7 @@ use crate::api::errors::Refusal;
 type Results<'a> = Vec<(&'a FeatureUpdateKey, Result<(), Refusal>)>;
 
 /// Raises the format level if the request asks for that, and answers the rest as [`handle`] does.
-pub async fn carry_out<A: Admin>(
+pub(crate) async fn carry_out<A: Admin>(
     admin: &A,
     version: i16,
     request: &UpdateFeaturesRequest,
@@ -46,15 +46,6 @@ async fn raise<A: Admin>(
         Err(SubmitError::Refused(error)) => Err(invalid(asked, &format!("Refused: {error}."))),
         raised => Ok(raised?),
     }
-}
-
-/// Answers a request without changing anything.
-pub fn handle<A: Admin>(
-    admin: &A,
-    version: i16,
-    request: &UpdateFeaturesRequest,
-) -> UpdateFeaturesResponse {
-    response(version, results(admin, request))
 }
 
 fn results<'a, A: Admin>(admin: &A, request: &'a UpdateFeaturesRequest) -> Results<'a> {

@@ -11,7 +11,10 @@ use kafka_protocol::messages::alter_configs_response::{
 use super::incremental_alter_configs::{alter_all, responses, Asked, Changes};
 use crate::api::admin::Admin;
 
-pub async fn handle<A: Admin>(admin: &A, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn handle<A: Admin>(
+    admin: &A,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let resources = request.resources.iter().map(asked).collect();
     let results = alter_all(admin, resources, request.validate_only).await;
     let responses = responses!(AlterConfigsResourceResponse, request.resources, results);

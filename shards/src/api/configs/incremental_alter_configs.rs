@@ -40,7 +40,7 @@ macro_rules! responses {
 }
 pub(super) use responses;
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {

@@ -19,7 +19,7 @@ use metadata::{Image, TopicId};
 use super::{code, home_of_members, owned, wire, wire_option, Groups, GROUP_OPERATIONS};
 use crate::api::names::{text, topic_name};
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {

@@ -11,7 +11,7 @@ use net::{ConnectionContext, StrBytes};
 
 use super::{client_host, code, home, owned, owned_option, wire, Groups};
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     context: &ConnectionContext,
     client_id: Option<&StrBytes>,

@@ -8,7 +8,10 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::{code_of, home, owned, Groups};
 
-pub async fn handle<G: Groups>(groups: &G, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn handle<G: Groups>(
+    groups: &G,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for name in request.groups_names {
         let outcome = delete(groups, owned(&name.0)).await;

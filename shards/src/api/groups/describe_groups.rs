@@ -20,7 +20,7 @@ use crate::api::topics::metadata::NO_OPERATIONS;
 /// From this version on, an unknown group is an error.
 const KNOWS_NOT_FOUND: i16 = 6;
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     version: i16,
     request: DescribeGroupsRequest,

@@ -28,7 +28,7 @@ type Refusal = (ErrorCode, &'static str);
 const NOT_AVAILABLE: Refusal =
     (ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.");
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     context: &ConnectionContext,
     version: i16,

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::{code_of, home_of_members, owned, owned_option, Groups};
 
-pub async fn handle<G: Groups>(groups: &G, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn handle<G: Groups>(groups: &G, request: HeartbeatRequest) -> HeartbeatResponse {
     let beat = Heartbeat {
         group: owned(&request.group_id.0),
         generation: request.generation_id,

@@ -12,7 +12,7 @@ use net::ConnectionContext;
 use super::{client_host, code, copied, home, owned, owned_option, wire, wire_option, Groups};
 use crate::config::BrokerConfig;
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     context: &ConnectionContext,
     client_id: Option<&StrBytes>,

@@ -12,7 +12,7 @@ use super::{code, code_of, home_of_members, owned, owned_option, Groups};
 /// From this version on, a request contains several members.
 const BATCHED: i16 = 3;
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     version: i16,
     request: LeaveGroupRequest,

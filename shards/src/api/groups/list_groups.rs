@@ -12,7 +12,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::{code, wire, Groups};
 use crate::api::names::text;
 
-pub async fn handle<G: Groups>(groups: &G, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn handle<G: Groups>(
+    groups: &G,
+    request: ListGroupsRequest,
+) -> ListGroupsResponse {
     let call = |coordinators: Coordinators| async move { coordinators.list().await };
     let mut all = Vec::new();
     for outcome in groups.on_all_coordinators(call).await {

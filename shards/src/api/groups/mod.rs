@@ -5,19 +5,19 @@
 //! as long as the group exists), send it to the shard that owns the partition, and encode the
 //! answer. They run on the shard of the connection.
 
-pub mod consumer_group_describe;
-pub mod consumer_group_heartbeat;
-pub mod delete_groups;
-pub mod describe_groups;
-pub mod find_coordinator;
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
+pub(crate) mod delete_groups;
+pub(crate) mod describe_groups;
+pub(crate) mod find_coordinator;
 pub mod heartbeat;
-pub mod join_group;
-pub mod leave_group;
-pub mod list_groups;
-pub mod offset_commit;
-pub mod offset_delete;
-pub mod offset_fetch;
-pub mod sync_group;
+pub(crate) mod join_group;
+pub(crate) mod leave_group;
+pub(crate) mod list_groups;
+pub(crate) mod offset_commit;
+pub(crate) mod offset_delete;
+pub(crate) mod offset_fetch;
+pub(crate) mod sync_group;
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -44,13 +44,11 @@ pub trait Groups: Admin {
     fn visible_topics(&self, context: &ConnectionContext) -> Option<TopicFilter>;
 
     /// The user for whom the groups of a client count.
-    #[doc(hidden)]
     fn holder(&self, _: &ConnectionContext) -> Option<net::holders::Holder> {
         None
     }
 
     /// Waits briefly while a partition has no leader that clients can use, but can elect one.
-    #[doc(hidden)]
     fn await_election(&self, _: GroupId) -> impl Future<Output = ()> {
         async {}
     }

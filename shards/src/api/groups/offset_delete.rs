@@ -14,7 +14,10 @@ use net::ErrorCode;
 
 use super::{code, code_of, exists, home, owned, Groups};
 
-pub async fn handle<G: Groups>(groups: &G, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn handle<G: Groups>(
+    groups: &G,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     let image = groups.image();
     let known = known(&image, &request.topics);
     let outcome = match known.iter().all(|(_, partitions)| partitions.is_empty()) {

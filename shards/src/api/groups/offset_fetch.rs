@@ -29,7 +29,7 @@ const TOP_LEVEL_ERROR: i16 = 2;
 
 type Asked = Option<Vec<(String, Vec<i32>)>>;
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     version: i16,
     request: OffsetFetchRequest,

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::{code, copied, home_of_members, owned, owned_option, wire_option, Groups};
 
-pub async fn handle<G: Groups>(
+pub(crate) async fn handle<G: Groups>(
     groups: &G,
     version: i16,
     request: SyncGroupRequest,

@@ -27,19 +27,19 @@ pub(super) fn awaits_successor(broker: &Broker, error: ErrorCode, group: Option<
 }
 
 /// The leaders that one answer names, with their addresses.
-pub struct CurrentLeaders<'a> {
+pub(crate) struct CurrentLeaders<'a> {
     broker: &'a Broker,
     context: Rc<ConnectionContext>,
     endpoints: BTreeMap<NodeId, NodeEndpoint>,
 }
 
 impl<'a> CurrentLeaders<'a> {
-    pub fn new(broker: &'a Broker, context: &Rc<ConnectionContext>) -> CurrentLeaders<'a> {
+    pub(crate) fn new(broker: &'a Broker, context: &Rc<ConnectionContext>) -> CurrentLeaders<'a> {
         CurrentLeaders { broker, context: context.clone(), endpoints: BTreeMap::new() }
     }
 
     /// The leader of a partition, if `error` says that the client has an old leader or epoch, and this node knows better.
-    pub fn after(&mut self, error: ErrorCode, group: Option<GroupId>) -> Option<Leader> {
+    pub(crate) fn after(&mut self, error: ErrorCode, group: Option<GroupId>) -> Option<Leader> {
         let is_fenced = error == ErrorCode::FencedLeaderEpoch;
         let group = group.filter(|_| is_fenced || error == ErrorCode::NotLeaderOrFollower)?;
         let known = self.broker.leadership(group);
@@ -58,7 +58,7 @@ impl<'a> CurrentLeaders<'a> {
         Some(Leader { id: node.0, epoch: known.epoch })
     }
 
-    pub fn endpoints(self) -> Vec<NodeEndpoint> {
+    pub(crate) fn endpoints(self) -> Vec<NodeEndpoint> {
         self.endpoints.into_values().collect()
     }
 }

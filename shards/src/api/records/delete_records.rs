@@ -25,7 +25,7 @@ const HIGH_WATERMARK: i64 = -1;
 /// (error, log start)
 type DeletionAnswer = (ErrorCode, i64);
 
-pub async fn handle(broker: Broker, _: Request, body: DeleteRecordsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, _: Request, body: DeleteRecordsRequest) -> Answer {
     let image = broker.image();
     let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0);
     let group = |topic: &TopicName, number| Some(image.topic(topic)?.partition(number)?.group);

@@ -19,7 +19,11 @@ use crate::shard::Broker;
 
 type ProducersAnswer = Result<Vec<ActiveProducer>, Refusal>;
 
-pub async fn handle(broker: Broker, _: Request, mut body: DescribeProducersRequest) -> Answer {
+pub(crate) async fn handle(
+    broker: Broker,
+    _: Request,
+    mut body: DescribeProducersRequest,
+) -> Answer {
     // The answer may be far larger than the question, so a partition that is named many times has one.
     let mut known = IndexSet::new();
     for topic in &mut body.topics {

@@ -44,7 +44,7 @@ const CONSUMER_IDS: [i32; 2] = [-1, -2];
 /// The time for the last read of a request that has waited until the end of its SASL session.
 const LAST_READ_MAX: Duration = Duration::from_secs(5);
 
-pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Answer {
     let version = request.version;
     let replica = if version >= 15 { body.replica_state.replica_id } else { body.replica_id };
     let stranger = !CONSUMER_IDS.contains(&replica.0);

@@ -71,7 +71,7 @@ impl OffsetAnswer {
     }
 }
 
-pub async fn handle(broker: Broker, request: Request, body: ListOffsetsRequest) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: ListOffsetsRequest) -> Answer {
     let version = request.version;
     let image = broker.image();
     let duplicates = duplicates(&body);

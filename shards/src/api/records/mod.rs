@@ -2,10 +2,10 @@
 
 pub(crate) mod current_leaders;
 pub mod delete_records;
-pub mod describe_producers;
+pub(crate) mod describe_producers;
 pub mod fetch;
 
-pub mod list_offsets;
-pub mod offset_for_leader_epoch;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
 pub mod produce;
 mod validate;

@@ -23,7 +23,11 @@ struct EpochQuery {
 /// (error, epoch, end offset)
 type EpochAnswer = (ErrorCode, i32, i64);
 
-pub async fn handle(broker: Broker, _: Request, body: OffsetForLeaderEpochRequest) -> Answer {
+pub(crate) async fn handle(
+    broker: Broker,
+    _: Request,
+    body: OffsetForLeaderEpochRequest,
+) -> Answer {
     let image = broker.image();
     let mut scatter = Scatter::default();
     for topic in &body.topics {

@@ -145,7 +145,11 @@ fn timeout(body: &ProduceRequest) -> Duration {
 
 /// Handles a request that is in no connection's [`Queue`]. It sends the batches to their shards at its first poll,
 /// unless it has to wait for decompression or for the check of schemas.
-pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFuture<Answer> {
+pub(crate) fn handle(
+    broker: Broker,
+    request: Request,
+    body: ProduceRequest,
+) -> LocalFuture<Answer> {
     Box::pin(async move {
         let queue = Queue::new(&broker, &request.context);
         if let Some(rest) = queue.start(&request, &body, broker.shard().now()) {

@@ -38,7 +38,7 @@ type Validated = Result<Stored, Refused>;
 
 impl Produced<'_> {
     /// Whether the batch is compressed or is to be compressed. If not, [`Self::run`] takes little time.
-    pub fn needs_codec(&self) -> bool {
+    pub(crate) fn needs_codec(&self) -> bool {
         let keeps_plain =
             matches!(self.config.compression, Compression::Producer | Compression::Uncompressed);
         self.header().is_some_and(|header| header.codec() != Some(Codec::None) || !keeps_plain)
@@ -49,7 +49,7 @@ impl Produced<'_> {
     }
 
     /// Validates a batch that needs a codec.
-    pub async fn validate(&self, broker: &Broker, effort: &mut Effort) -> Validated {
+    pub(crate) async fn validate(&self, broker: &Broker, effort: &mut Effort) -> Validated {
         let Some(header) = self.header() else { return self.run(effort) };
         let is_unread = effort.trusts_headers && self.config.compression == Compression::Producer;
         if header.size_bytes() <= INLINE_MAX_BYTES || is_unread {
@@ -92,7 +92,7 @@ impl Produced<'_> {
         }
     }
 
-    pub fn run(&self, effort: &Effort) -> Validated {
+    pub(crate) fn run(&self, effort: &Effort) -> Validated {
         let Produced { records, config, partition: (topic, number), now_ms, version } = *self;
         validation::batch(records, config, (topic, number), now_ms, (version, effort))
     }

@@ -80,7 +80,7 @@ pub(in crate::api) async fn describe<A: Admin>(
     response.with_resources(steps::collect(admin, resources, |resource| resource.acls.len()).await)
 }
 
-pub async fn create<A: Admin>(
+pub(crate) async fn create<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     request: &CreateAclsRequest,
@@ -94,7 +94,7 @@ pub async fn create<A: Admin>(
     CreateAclsResponse::default().with_results(results.collect())
 }
 
-pub async fn delete<A: Admin>(
+pub(crate) async fn delete<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     request: &DeleteAclsRequest,

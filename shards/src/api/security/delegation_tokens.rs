@@ -31,7 +31,7 @@ const CHANGE_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 const RENEWERS_MAX_BYTES: usize = 4096;
 const USER: StrBytes = StrBytes::from_static_str("User");
 
-pub fn is_served(api: ApiKey) -> bool {
+pub(crate) fn is_served(api: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         api,
@@ -43,7 +43,7 @@ pub fn is_served(api: ApiKey) -> bool {
 }
 
 /// Handles a request of an authenticated client.
-pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
     let answered = match &broker.options().security.delegation_key {
         _ if request.context.has_delegation_token.get() => {
             Err(ErrorCode::DelegationTokenRequestNotAllowed)
@@ -94,7 +94,7 @@ async fn wait_for_turn(broker: &Broker) {
     broker.shard().sleep(CHANGE_PAUSE).await;
 }
 
-pub fn refusal(body: &RequestKind, error: ErrorCode) -> ResponseKind {
+pub(crate) fn refusal(body: &RequestKind, error: ErrorCode) -> ResponseKind {
     let code = error.code();
     match body {
         RequestKind::CreateDelegationToken(_) => {

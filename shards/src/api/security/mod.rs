@@ -1,7 +1,7 @@
 //! The APIs that administer users, ACLs, quotas and delegation tokens. Every change is logged.
 
 pub mod acls;
-pub mod delegation_tokens;
+pub(crate) mod delegation_tokens;
 pub mod quotas;
 pub mod sasl;
 pub mod users;
@@ -19,7 +19,7 @@ use crate::shard::audit::text::described;
 use crate::shard::audit::{self, access};
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
-pub async fn answer<A: Admin>(
+pub(crate) async fn answer<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     body: &RequestKind,

@@ -24,7 +24,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-pub fn describe(
+pub(crate) fn describe(
     image: &Image,
     request: &DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
@@ -58,7 +58,7 @@ pub fn describe(
         .with_entries((code == 0).then(|| entries.collect()))
 }
 
-pub async fn alter<A: Admin>(
+pub(crate) async fn alter<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     request: &AlterClientQuotasRequest,
@@ -78,7 +78,7 @@ pub async fn alter<A: Admin>(
 }
 
 /// The entity of a request, as the answer repeats it.
-pub fn echo(entry: &Entry) -> Vec<altered::EntityData> {
+pub(crate) fn echo(entry: &Entry) -> Vec<altered::EntityData> {
     let parts = entry.entity.iter().cloned();
     parts
         .map(|it| {

@@ -7,11 +7,11 @@ use net::ErrorCode;
 
 const CODE: i16 = ErrorCode::IllegalSaslState.code();
 
-pub fn handshake() -> SaslHandshakeResponse {
+pub(crate) fn handshake() -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(CODE)
 }
 
-pub fn authenticate() -> SaslAuthenticateResponse {
+pub(crate) fn authenticate() -> SaslAuthenticateResponse {
     let message = "SaslAuthenticate request received after successful authentication";
     SaslAuthenticateResponse::default()
         .with_error_code(CODE)

@@ -32,7 +32,7 @@ const SALT_MAX_BYTES: usize = 1024;
 type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion>);
 
 /// Null and an empty list ask for all users.
-pub fn describe(
+pub(crate) fn describe(
     image: &Image,
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
@@ -90,7 +90,7 @@ pub(super) fn with_guards<A: Admin>(
     response
 }
 
-pub async fn alter<A: Admin>(
+pub(crate) async fn alter<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     request: &AlterUserScramCredentialsRequest,
@@ -110,7 +110,7 @@ pub async fn alter<A: Admin>(
 }
 
 /// What a request asks for, by user.
-pub fn altered(
+pub(crate) fn altered(
     request: &AlterUserScramCredentialsRequest,
 ) -> BTreeMap<StrBytes, Vec<Alteration<'_>>> {
     let mut users = BTreeMap::<_, Vec<_>>::new();

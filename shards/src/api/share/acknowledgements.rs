@@ -12,7 +12,7 @@ use crate::queues::delivery::Room;
 use crate::queues::window::{Acknowledgement, Verdict, Wanted};
 
 /// A request of a share session.
-pub struct ShareRequest {
+pub(crate) struct ShareRequest {
     pub group: StrBytes,
     pub member: StrBytes,
     pub epoch: i32,
@@ -22,7 +22,7 @@ pub struct ShareRequest {
     pub fetch: Option<Fetch>,
 }
 
-pub struct Fetch {
+pub(crate) struct Fetch {
     pub named: Vec<PartitionId>,
     pub forgotten: BTreeSet<PartitionId>,
     pub room: Room,
@@ -60,7 +60,7 @@ macro_rules! share_request {
 }
 
 impl ShareRequest {
-    pub fn of_fetch(body: &ShareFetchRequest) -> Result<ShareRequest, Refusal> {
+    pub(crate) fn of_fetch(body: &ShareFetchRequest) -> Result<ShareRequest, Refusal> {
         let limits = [body.max_wait_ms, body.min_bytes, body.max_bytes, body.max_records];
         if body.is_renew_ack && limits != [0; 4] {
             let message =
@@ -89,7 +89,7 @@ impl ShareRequest {
         Ok(share_request!(body, Some(fetch)))
     }
 
-    pub fn of_acknowledge(body: &ShareAcknowledgeRequest) -> ShareRequest {
+    pub(crate) fn of_acknowledge(body: &ShareAcknowledgeRequest) -> ShareRequest {
         share_request!(body, None)
     }
 }

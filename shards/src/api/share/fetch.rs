@@ -42,7 +42,7 @@ const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// The pause of a fetch that was woken for records that another member has got.
 const LOST_RACE: Duration = Duration::from_millis(1);
 
-pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
+pub(crate) async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answer {
     let mut handler = Handler {
         broker: &broker,
         request: &request,

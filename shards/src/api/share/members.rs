@@ -30,7 +30,7 @@ use crate::api::names::{text, topic_name};
 use crate::config::group_settings::GroupSettings;
 use crate::shard::Broker;
 
-pub async fn heartbeat(
+pub(crate) async fn heartbeat(
     broker: &Broker,
     request: &Request,
     body: ShareGroupHeartbeatRequest,
@@ -84,7 +84,7 @@ async fn send_heartbeat(
         .with_assignment(assignment))
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     broker: &Broker,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {

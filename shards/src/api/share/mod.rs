@@ -4,7 +4,7 @@
 //! their partitions ([`crate::queues`]). The handlers run on the shard of the connection.
 
 mod acknowledgements;
-pub mod fetch;
+pub(crate) mod fetch;
 mod members;
 mod offsets;
 mod sessions;
@@ -58,7 +58,7 @@ fn refusal(group: &str, error: GroupError) -> Refusal {
 }
 
 /// With the broker's default numbers of partitions and replicas.
-pub fn create_dead_letter_topic(
+pub(crate) fn create_dead_letter_topic(
     broker: Broker,
     name: String,
 ) -> LocalFuture<Result<(), (ErrorCode, String)>> {

@@ -42,7 +42,7 @@ const BOUND_AT_ONCE: usize = 64;
 const BINDING_TIMEOUT: Duration = Duration::from_secs(2);
 const UNKNOWN: i16 = ErrorCode::UnknownTopicOrPartition.code();
 
-pub async fn describe(
+pub(crate) async fn describe(
     broker: &Broker,
     version: i16,
     request: DescribeShareGroupOffsetsRequest,
@@ -126,7 +126,7 @@ async fn describe_partition(
     partition
 }
 
-pub async fn alter(
+pub(crate) async fn alter(
     broker: &Broker,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
@@ -189,7 +189,7 @@ async fn reset(
     Ok(())
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     broker: &Broker,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {

@@ -21,8 +21,8 @@ use crate::queues::Queues;
 use crate::shard::Broker;
 
 /// The epochs that open and close a session.
-pub const OPEN: i32 = 0;
-pub const CLOSE: i32 = -1;
+pub(crate) const OPEN: i32 = 0;
+pub(crate) const CLOSE: i32 = -1;
 
 const SESSION_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 128;
@@ -40,7 +40,7 @@ struct NodeSessions {
     opened: AtomicU64,
 }
 
-pub struct Session {
+pub(crate) struct Session {
     pub holder: Holder,
     pub partitions: IndexSet<PartitionId>,
     /// The shards on which it may hold records.
@@ -54,7 +54,7 @@ pub struct Session {
 }
 
 /// Finds, opens or closes the session of a request. A closed one ends when the caller drops it.
-pub fn enter(
+pub(crate) fn enter(
     broker: &Broker,
     context: &ConnectionContext,
     (group, member): (&str, &str),
@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Returns the partitions that are new in the session.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         named: &[PartitionId],
         forgotten: &BTreeSet<PartitionId>,

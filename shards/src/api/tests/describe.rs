@@ -275,10 +275,6 @@ fn versions_and_features() {
         assert_eq!((bad.error_code, bad.api_keys.len()), (42, 0), "{name:?} {software:?}");
     }
     assert_eq!(ask(2, "", "").error_code, 0, "older versions name no software");
-    let unknown = crate::api::cluster::api_versions::unsupported();
-    let keys: Vec<_> =
-        unknown.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-    assert_eq!((unknown.error_code, keys), (35, vec![(18, 0, 5)]));
 }
 
 #[test]

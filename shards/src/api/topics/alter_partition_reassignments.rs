@@ -31,7 +31,7 @@ use crate::config::{topic_rules, BrokerView};
 /// The group of a partition and the nodes that it is to have; no nodes take a move back.
 type Asked = (GroupId, Vec<NodeId>);
 
-pub async fn handle_alter<A: Admin>(
+pub(crate) async fn handle_alter<A: Admin>(
     admin: &A,
     version: i16,
     request: AlterPartitionReassignmentsRequest,
@@ -134,7 +134,7 @@ fn check(
     Ok((partition.group, wanted))
 }
 
-pub fn handle_list<A: Admin>(
+pub(crate) fn handle_list<A: Admin>(
     admin: &A,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {

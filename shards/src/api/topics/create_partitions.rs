@@ -26,7 +26,7 @@ use crate::cluster::placement::{provisional, Placer};
 use crate::config::spare_replicas::{is_marked, is_wanted, shown};
 use crate::config::{topic_rules, BrokerView};
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {

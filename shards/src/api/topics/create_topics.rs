@@ -99,7 +99,7 @@ pub(super) struct Whole {
 
 impl Whole {
     /// Checks each topic, if nothing is wrong with the request.
-    pub fn plan<'a, T, P>(
+    pub(crate) fn plan<'a, T, P>(
         &self,
         topics: &'a [T],
         name: impl Fn(&'a T) -> &'a TopicName,

@@ -29,7 +29,7 @@ struct Named {
     id: Uuid,
 }
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     version: i16,
     request: DeleteTopicsRequest,

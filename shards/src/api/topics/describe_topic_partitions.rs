@@ -26,7 +26,7 @@ const PAGE_PARTITIONS_MAX: i32 = 2000;
 /// With the topic that the cursor leaves, and the one that the next cursor names.
 pub(in crate::api) const PAGE_TOPICS_MAX: usize = PAGE_PARTITIONS_MAX as usize + 2;
 
-pub fn handle<A: Admin>(
+pub(crate) fn handle<A: Admin>(
     admin: &A,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {

@@ -33,7 +33,10 @@ enum Election {
     Unclean(GroupId),
 }
 
-pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn handle<A: Admin>(
+    admin: &A,
+    request: ElectLeadersRequest,
+) -> ElectLeadersResponse {
     let image = admin.image();
     // Version 0 has no field for it: 0.
     let kind = request.election_type;

@@ -143,7 +143,7 @@ impl Form {
 }
 
 impl Listings {
-    pub fn new() -> Listings {
+    pub(crate) fn new() -> Listings {
         Listings { kept: RefCell::default(), turn: Semaphore::new(1) }
     }
 

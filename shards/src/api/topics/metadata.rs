@@ -36,7 +36,7 @@ pub(in crate::api) const NO_OPERATIONS: i32 = i32::MIN;
 /// librdkafka caches a coordinator for `metadata.max.age.ms`, which is 15 minutes by default.
 const LISTED_TO_LIBRDKAFKA_FOR: Duration = Duration::from_secs(16 * 60);
 
-pub async fn handle<A: Admin>(
+pub(crate) async fn handle<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,
@@ -266,7 +266,7 @@ impl<A: Admin> Builder<'_, A> {
         }
     }
 
-    pub fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
+    pub(crate) fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions);
         MetadataResponseTopic::default()
             .with_name(Some(topic_name(&topic.name)))
@@ -329,7 +329,7 @@ pub(crate) struct PartitionStatus {
 }
 
 impl PartitionStatus {
-    pub fn of<A: Admin>(admin: &A, topic: &Topic, partition: &Partition) -> PartitionStatus {
+    pub(crate) fn of<A: Admin>(admin: &A, topic: &Topic, partition: &Partition) -> PartitionStatus {
         let mut status = PartitionStatus::with_spare(admin, topic, partition);
         // Tools restart the next node when no partition is under-replicated. They cannot see the
         // spare, so the follower stands for both.

@@ -1,11 +1,11 @@
 //! APIs about topics and their partitions, one file each, and where new partitions are placed.
 
-pub mod alter_partition_reassignments;
-pub mod create_partitions;
+pub(crate) mod alter_partition_reassignments;
+pub(crate) mod create_partitions;
 pub mod create_topics;
-pub mod delete_topics;
-pub mod describe_topic_partitions;
-pub mod elect_leaders;
+pub(crate) mod delete_topics;
+pub(crate) mod describe_topic_partitions;
+pub(crate) mod elect_leaders;
 pub(crate) mod listings;
 pub mod metadata;
 pub mod mirrors;

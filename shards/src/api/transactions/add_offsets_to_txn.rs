@@ -11,7 +11,7 @@ use crate::api::groups::find_coordinator::ensure_topic;
 use crate::shard::coordination::leader_calls::home_of;
 use crate::shard::Broker;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     version: i16,
     request: AddOffsetsToTxnRequest,

@@ -15,7 +15,7 @@ use super::{add, code};
 use crate::api::groups::exists;
 use crate::shard::Broker;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     version: i16,
     request: AddPartitionsToTxnRequest,

@@ -13,7 +13,7 @@ use super::{code, on_coordinator};
 use crate::api::names::{text, topic_name};
 use crate::shard::Broker;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {

@@ -10,7 +10,11 @@ use net::builder::Marker;
 use super::{code, on_coordinator};
 use crate::shard::Broker;
 
-pub async fn handle(broker: &Broker, version: i16, request: EndTxnRequest) -> EndTxnResponse {
+pub(crate) async fn handle(
+    broker: &Broker,
+    version: i16,
+    request: EndTxnRequest,
+) -> EndTxnResponse {
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let (marker, bumps) =
         (if request.committed { Marker::Commit } else { Marker::Abort }, version >= 5);

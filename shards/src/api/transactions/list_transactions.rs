@@ -18,7 +18,10 @@ use crate::shard::Broker;
 /// States that Kafka has in memory only. A filter may name them.
 const PASSING_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
 
-pub async fn handle(broker: &Broker, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub(crate) async fn handle(
+    broker: &Broker,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
     let (names, filters) = (State::ALL.map(State::name), &request.state_filters);
     let states = names
         .each_ref()

@@ -3,14 +3,14 @@
 //! A transactional id belongs to a partition of `__transaction_state`. Handlers send the request to
 //! the shard that owns that partition, and map its errors. They run on the shard of the connection.
 
-pub mod add_offsets_to_txn;
-pub mod add_partitions_to_txn;
-pub mod describe_transactions;
-pub mod end_txn;
-pub mod init_producer_id;
-pub mod list_transactions;
-pub mod txn_offset_commit;
-pub mod write_txn_markers;
+pub(crate) mod add_offsets_to_txn;
+pub(crate) mod add_partitions_to_txn;
+pub(crate) mod describe_transactions;
+pub(crate) mod end_txn;
+pub(crate) mod init_producer_id;
+pub(crate) mod list_transactions;
+pub(crate) mod txn_offset_commit;
+pub(crate) mod write_txn_markers;
 
 use std::sync::Arc;
 

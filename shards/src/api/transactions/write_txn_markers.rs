@@ -24,7 +24,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Further markers of a request are refused, since each one costs a durable write.
 const MARKERS_MAX: usize = 1_000;
 
-pub async fn handle(broker: &Broker, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+pub(crate) async fn handle(
+    broker: &Broker,
+    request: WriteTxnMarkersRequest,
+) -> WriteTxnMarkersResponse {
     let (mut response, mut left) = (WriteTxnMarkersResponse::default(), MARKERS_MAX);
     for marker in request.markers {
         response.markers.push(one(broker, marker, &mut left).await);

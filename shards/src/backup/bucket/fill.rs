@@ -51,7 +51,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub fn merge(&mut self, other: Progress) {
+    pub(crate) fn merge(&mut self, other: Progress) {
         self.filled.extend(other.filled);
         (self.bytes, self.all_bytes) =
             (self.bytes + other.bytes, self.all_bytes.max(other.all_bytes));

@@ -49,7 +49,7 @@ async fn follow(broker: Broker, node: NodeId, until: Instant) {
 impl Bucket {
     /// Whether `catalog` has all records of this partition, because stopped nodes have its majority. `key` is None
     /// for one that the backup does not copy. On shard 0.
-    pub fn has_frozen(
+    pub(crate) fn has_frozen(
         &self,
         broker: &Broker,
         (image, catalog): (&Image, &Catalog),

@@ -134,7 +134,7 @@ impl Bucket {
     }
 
     /// Whether the last point is written, for the stop of this node or, with none, of any.
-    pub fn has_last_point(&self, node: Option<NodeId>) -> bool {
+    pub(crate) fn has_last_point(&self, node: Option<NodeId>) -> bool {
         let hold = self.hold.borrow();
         hold.as_ref()
             .is_some_and(|it| it.has_point && node.is_none_or(|id| it.stopping.contains(&id)))

@@ -81,7 +81,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    pub fn new(shard: &Shard, mut options: BucketOptions, pools: Pools) -> Bucket {
+    pub(crate) fn new(shard: &Shard, mut options: BucketOptions, pools: Pools) -> Bucket {
         let default_bytes = pools.transfer_bytes().min(CACHE_BYTES_PER_SHARD);
         let cache_bytes =
             options.cache_bytes.map_or(default_bytes, |all| all / u64::from(shard.count()));
@@ -116,11 +116,11 @@ impl Bucket {
         }
     }
 
-    pub fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Store {
         self.reader.store()
     }
 
-    pub fn note_restore(&self, restore: u64, problem: Option<String>) {
+    pub(crate) fn note_restore(&self, restore: u64, problem: Option<String>) {
         let before = self.setback.replace(problem.clone().map(|it| (restore, it)));
         if let Some(problem) = problem.filter(|_| before.is_none()) {
             tracing::warn!("the restore waits: {problem}");

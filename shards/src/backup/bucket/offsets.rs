@@ -48,7 +48,7 @@ pub(super) enum Restored {
 
 impl Offsets {
     /// As a coordinator does, it skips what it cannot decode.
-    pub fn replay(&mut self, batch: &Batch) {
+    pub(crate) fn replay(&mut self, batch: &Batch) {
         let (producer, epoch) = (batch.header.producer_id, batch.header.partition_leader_epoch);
         if may_hide_markers(&batch.header) {
             return self.interrupted.extend(self.pending.keys().map(|producer| (*producer, epoch)));
@@ -91,7 +91,7 @@ impl Offsets {
     }
 
     /// The markers of the open transactions may be among records that are lost.
-    pub fn forget_pending(&mut self) {
+    pub(crate) fn forget_pending(&mut self) {
         self.pending.clear();
     }
 
@@ -102,7 +102,7 @@ impl Offsets {
     }
 
     /// The offsets that a restore brings back, by group. One beyond the end of its partition is lowered.
-    pub fn restored(
+    pub(crate) fn restored(
         &self,
         restore: &Restore,
         source: &Catalog,

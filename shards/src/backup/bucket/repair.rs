@@ -9,7 +9,7 @@ use super::scrub::{Fault, LOSS};
 use super::upload::{Failure, Job, Upload};
 
 impl Upload<'_> {
-    pub async fn repair(&self, job: &mut Job) -> Result<(), Failure> {
+    pub(crate) async fn repair(&self, job: &mut Job) -> Result<(), Failure> {
         let faults = self.bucket.faults.borrow().get(&job.group).cloned().unwrap_or_default();
         let (local, has_remote) = (job.log.log_start().0, job.log.remote_start().is_some());
         // Newer remote segments of a compacted log would lack the tombstones for the older ones.

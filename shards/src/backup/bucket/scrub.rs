@@ -40,11 +40,11 @@ pub(super) struct Fault {
 }
 
 impl Fault {
-    pub fn new(segment: Option<Entry>, error: Error) -> Fault {
+    pub(crate) fn new(segment: Option<Entry>, error: Error) -> Fault {
         Fault { segment, error, is_final: false, repaired_in: None }
     }
 
-    pub fn object(&self) -> Option<Reference> {
+    fn object(&self) -> Option<Reference> {
         self.segment.map(|it| it.object)
     }
 }

@@ -50,14 +50,14 @@ pub(super) struct Written {
 }
 
 impl Written {
-    pub fn whole(self) -> Result<Vec<Entry>, Failure> {
+    pub(crate) fn whole(self) -> Result<Vec<Entry>, Failure> {
         self.outcome.map(|()| self.entries)
     }
 }
 
 impl Upload<'_> {
     /// Moves the end of the remote segments towards the last stable offset.
-    pub async fn seal(&self, job: &mut Job) -> Result<(), Failure> {
+    pub(crate) async fn seal(&self, job: &mut Job) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, false).await?;
         let Written { entries, epoch, outcome } =
             self.write(job, job.state.sealed..job.note.stable, true).await;
@@ -74,7 +74,7 @@ impl Upload<'_> {
     }
 
     /// What can wait: seals what has been in packs for long or is waited for, and sweeps.
-    pub async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
+    pub(crate) async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
         if !self.has_time() || !job.is_backed_up || job.state.end < job.note.end {
             return Ok(());
         }
@@ -166,7 +166,7 @@ impl Upload<'_> {
     }
 
     /// Whether compaction can have removed tombstones that no remote segment has. It is true once for each pause.
-    pub fn may_lack_tombstones(&self, job: &Job) -> bool {
+    pub(crate) fn may_lack_tombstones(&self, job: &Job) -> bool {
         let (shard, (point, time_ms)) = (self.broker.shard(), self.consistent);
         let kept_ms = job.partition.borrow().config().compaction.delete_retention_ms;
         let usual_ms = (PAUSE_INTERVALS * self.bucket.options.interval).as_millis() as i64;
@@ -177,7 +177,7 @@ impl Upload<'_> {
     }
 
     /// Makes the local start the end of all that the bucket has of a partition.
-    pub async fn keep_below(&self, job: &mut Job, local: i64) -> Result<(), Failure> {
+    pub(crate) async fn keep_below(&self, job: &mut Job, local: i64) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, true).await?;
         manifest.segments.retain(|entry| entry.base < local);
         if let Some(last) = manifest.segments.last().filter(|last| last.end < local) {
@@ -196,7 +196,7 @@ impl Upload<'_> {
     }
 
     /// If the manifest is lost, the partition is uploaded again, unless the bucket has the only copy of some records.
-    pub async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
+    pub(crate) async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
         let (store, state) = (self.bucket.store(), job.state);
         let load = async {
             let mut manifest = Manifest::load(store, &state).await?;
@@ -224,7 +224,7 @@ impl Upload<'_> {
         }
     }
 
-    pub async fn save(&self, job: &mut Job, manifest: Manifest) -> Result<(), Error> {
+    pub(crate) async fn save(&self, job: &mut Job, manifest: Manifest) -> Result<(), Error> {
         manifest
             .save(
                 &self.bucket.store().persistent(),
@@ -237,7 +237,12 @@ impl Upload<'_> {
 
     /// Uploads remote segments with these offsets, up to the first one that fails. If it `may_stop`, it does when the
     /// time is over.
-    pub async fn write(&self, job: &Job, mut offsets: Range<i64>, may_stop: bool) -> Written {
+    pub(crate) async fn write(
+        &self,
+        job: &Job,
+        mut offsets: Range<i64>,
+        may_stop: bool,
+    ) -> Written {
         let (shard, mut uploads) = (self.broker.shard(), Vec::new());
         let mut written = Written { entries: Vec::new(), epoch: -1, outcome: Ok(()) };
         let (mut epoch, failed) = (-1, Rc::new(Cell::new(false)));
@@ -291,7 +296,7 @@ impl Upload<'_> {
     }
 
     /// About the time since a point.
-    pub fn age(&self, point: u64) -> Duration {
+    pub(crate) fn age(&self, point: u64) -> Duration {
         self.bucket.options.interval
             * u32::try_from(self.born.saturating_sub(point)).unwrap_or(u32::MAX)
     }

@@ -237,14 +237,14 @@ impl Upload<'_> {
         stream::iter(sound.enumerate()).map(&one).buffer_unordered(AT_ONCE).collect().await
     }
 
-    pub fn has_time(&self) -> bool {
+    pub(crate) fn has_time(&self) -> bool {
         self.broker.shard().now() < self.until.get()
             && self.bucket.has_cut(self.cut)
             && self.failure.borrow().is_none()
     }
 
     /// No further object is begun.
-    pub fn note_failure(&self, error: Error) -> Failure {
+    pub(crate) fn note_failure(&self, error: Error) -> Failure {
         Failure::Local(self.failure.borrow_mut().get_or_insert(error).to_string())
     }
 
@@ -328,7 +328,7 @@ impl Upload<'_> {
         }
     }
 
-    pub async fn pack_rest(&self, job: &mut Job) -> Result<(), Failure> {
+    pub(crate) async fn pack_rest(&self, job: &mut Job) -> Result<(), Failure> {
         while job.state.end < job.note.end && self.has_time() {
             let (chunk, _) = self.read(job, job.state.end, job.note.end).await?;
             self.pack(job, &chunk).await;
@@ -368,7 +368,7 @@ impl Upload<'_> {
     }
 
     /// The next block from `from` on, which is below `end`, and the aborted transactions in it.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         job: &Job,
         from: i64,
@@ -465,7 +465,7 @@ impl Job {
         }
     }
 
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.partition.borrow().identity().topic, self.key.1)
     }
 

@@ -11,16 +11,16 @@ use rt::{Instant, Shard};
 pub(super) struct UploadAt(Arc<AtomicU64>);
 
 impl UploadAt {
-    pub fn of(shard: &Shard) -> UploadAt {
+    pub(crate) fn of(shard: &Shard) -> UploadAt {
         shard.common(|| UploadAt(Arc::new(shard.now().as_nanos().into())))
     }
 
-    pub fn get(&self) -> Instant {
+    pub(crate) fn get(&self) -> Instant {
         Instant::from_nanos(self.0.load(Relaxed))
     }
 
     /// Time that was unused for longer than `burst` is lost.
-    pub fn pay(&self, now: Instant, cost: Duration, burst: Duration) {
+    pub(crate) fn pay(&self, now: Instant, cost: Duration, burst: Duration) {
         self.0.fetch_max(now.as_nanos().saturating_sub(burst.as_nanos() as u64), Relaxed);
         self.0.fetch_add(cost.as_nanos() as u64, Relaxed);
     }

@@ -52,25 +52,25 @@ impl View {
     }
 
     /// Whether the first attempt to read the points is still under way.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.catalog.is_none() && self.unreadable.is_none()
     }
 }
 
 impl Bucket {
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.view.borrow().clone()
     }
 
     /// Whether the points were there when the node last looked, and are its own.
-    pub fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let view = self.view.borrow();
         view.unreadable.is_none() && view.ownership == Ownership::Own
     }
 
     /// Whether the node serves no Kafka clients. An empty cluster may be about to be restored, and records that clients
     /// wrote now would stand in the way.
-    pub fn keeps_clients_out(&self, broker: &Broker) -> bool {
+    pub(crate) fn keeps_clients_out(&self, broker: &Broker) -> bool {
         let (is_empty, is_restored) = broker.with_image(|image| {
             (
                 image.topics().len() == 0,
@@ -83,7 +83,7 @@ impl Bucket {
     }
 
     /// The age of the last consistent point of this cluster; without one, the time since the node's start.
-    pub fn age(&self, broker: &Broker) -> Duration {
+    pub(crate) fn age(&self, broker: &Broker) -> Duration {
         match self.reader.catalog().filter(|catalog| catalog.summary.consistent > 0) {
             Some(it) => Duration::from_millis(
                 (broker.shard().wall_ms() - it.summary.consistent_ms).max(0) as u64,
@@ -93,7 +93,7 @@ impl Bucket {
     }
 
     /// What an operator must look after.
-    pub fn problem(&self, broker: &Broker) -> Option<String> {
+    pub(crate) fn problem(&self, broker: &Broker) -> Option<String> {
         let (view, url, image) = (self.view(), self.store().url(), broker.image());
         let is_restored = image.restore().is_some_and(|restore| restore.topic.is_none());
         let is_closed = self.keeps_clients_out(broker);

@@ -22,7 +22,7 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    pub fn has_work(&mut self, image: &Image) -> bool {
+    pub(crate) fn has_work(&mut self, image: &Image) -> bool {
         if std::mem::replace(&mut self.version, image.version()) != image.version() {
             self.has_work = provisional::has_work(image);
         }

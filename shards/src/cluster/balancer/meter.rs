@@ -38,17 +38,17 @@ struct Reading {
 }
 
 impl Meter {
-    pub fn new() -> Meter {
+    pub(crate) fn new() -> Meter {
         Meter { period: PERIOD, periods_min: PERIODS_MIN, readings: BTreeMap::new() }
     }
 
     /// For a dry run: the time between two measurements counts, however short it is.
-    pub fn brief() -> Meter {
+    pub(crate) fn brief() -> Meter {
         Meter { period: Duration::from_millis(1), periods_min: 1, ..Meter::new() }
     }
 
     /// None if a leader does not respond, because its node would seem to be empty.
-    pub async fn measure(&mut self, broker: &Broker) -> Option<BTreeMap<GroupId, Load>> {
+    pub(crate) async fn measure(&mut self, broker: &Broker) -> Option<BTreeMap<GroupId, Load>> {
         let image = broker.image();
         let groups = Vec::from_iter(
             image.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.group),

@@ -61,7 +61,7 @@ pub(crate) struct Balancer {
 }
 
 impl Balancer {
-    pub fn new() -> Balancer {
+    pub(crate) fn new() -> Balancer {
         Balancer { status: RefCell::default(), dry_run: Semaphore::new(1) }
     }
 

@@ -17,7 +17,7 @@ use crate::shard::replicas::source;
 use crate::shard::Broker;
 
 /// For so long a member must have been silent before the cluster gives it up by itself.
-pub const SILENCE: Duration = crate::shard::nodes::view::DOWN_AFTER;
+pub(crate) const SILENCE: Duration = crate::shard::nodes::view::DOWN_AFTER;
 /// Partitions that a refusal describes; the others are counted.
 const NAMED_MAX: usize = 20;
 /// Replicas that verify their records at the same time to unblock a decommission.
@@ -66,7 +66,7 @@ fn named(losses: &[String]) -> String {
 }
 
 /// For an operator. Returns what has happened to the partitions that needed the node.
-pub async fn order(
+pub(crate) async fn order(
     broker: &Broker,
     node: NodeId,
     accepts_loss: bool,

@@ -16,18 +16,18 @@ use super::outcomes;
 use crate::cluster::placement::{Budget, Spread};
 use crate::shard::nodes::view::NodeView;
 use crate::shard::replicas::survey::Survey;
-pub use crate::shard::replicas::survey::{Condition, Report};
+pub(crate) use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
 
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.
-pub const PATIENCE: Duration = Duration::from_secs(4);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Partitions in one command, so that it is never too long.
 const PARTITIONS_MAX: usize = 500;
 
 /// A partition without a majority, and what is left of it.
 #[derive(Clone, Debug)]
-pub struct Stalled {
+pub(crate) struct Stalled {
     pub topic: Arc<str>,
     pub number: i32,
     pub group: GroupId,
@@ -83,7 +83,7 @@ impl Stalled {
     }
 
     /// The members that have not answered, other than one that is given up.
-    pub fn silent(&self, image: &Image, without: Option<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn silent(&self, image: &Image, without: Option<NodeId>) -> Vec<NodeId> {
         let silent =
             self.replicas.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node);
         silent.filter(|node| Some(*node) != without && image.member(*node).is_some()).collect()
@@ -94,7 +94,7 @@ impl Stalled {
     }
 
     /// What a revival does to the partition, for operators.
-    pub fn outcome(&self) -> String {
+    pub(crate) fn outcome(&self) -> String {
         let name = format!("partition {} of topic {}", self.number, self.topic);
         match self.keep.zip(self.kept()) {
             None => format!("{name} begins empty, and all its records are lost"),
@@ -115,7 +115,7 @@ impl Stalled {
 }
 
 /// The partitions among `groups` that have no majority without a node, after `patience` at the latest.
-pub async fn stalled(
+pub(crate) async fn stalled(
     broker: &Broker,
     mut groups: Vec<GroupId>,
     without: Option<NodeId>,
@@ -135,7 +135,7 @@ pub async fn stalled(
 }
 
 /// Has the partitions go on as [`Stalled::outcome`] says. After an error some of them may do so.
-pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
+pub(crate) async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;

@@ -28,7 +28,7 @@ pub(super) struct Incoming<'a> {
 
 impl Budget {
     /// For a plan that places replicas of `groups`.
-    pub async fn measure(broker: &Broker, mut groups: Vec<GroupId>) -> Budget {
+    pub(crate) async fn measure(broker: &Broker, mut groups: Vec<GroupId>) -> Budget {
         let image = broker.image();
         groups.retain(|group| !image.tally().moving.contains(group));
         groups.extend(&image.tally().moving);
@@ -36,7 +36,7 @@ impl Budget {
     }
 
     /// `survey` has asked for `groups`, which include all that are being reassigned.
-    pub fn of(broker: &Broker, survey: &Survey, groups: &[GroupId]) -> Budget {
+    pub(crate) fn of(broker: &Broker, survey: &Survey, groups: &[GroupId]) -> Budget {
         let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
         let room = |node| match nodes.rooms().is_backing_off(node, now) {
             true => Some((node, Room::NONE)),

@@ -14,7 +14,7 @@ use super::budget;
 use crate::cluster::placement::{Budget, Spread};
 use crate::config::spare_replicas::is_spare_of;
 use crate::shard::controller::submission;
-pub use crate::shard::replicas::proof::partitions_on;
+pub(crate) use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -116,7 +116,7 @@ fn replacements(
 }
 
 /// The nodes that can take replicas now.
-pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
+fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
     let staying = image.staying().map(|node| node.id);
     staying.filter(|node| broker.view_of(*node).may_receive().is_ok()).collect()
 }

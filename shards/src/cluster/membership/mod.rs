@@ -2,7 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod dead_nodes;
-pub mod draining;
+pub(crate) mod draining;
 pub(crate) mod growth;
 pub(crate) mod members;
 pub(crate) mod overflow;

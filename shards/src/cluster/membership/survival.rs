@@ -31,7 +31,7 @@ pub(crate) struct RackLoss<'a> {
 }
 
 impl<'a> RackLoss<'a> {
-    pub fn is_survived(&self) -> bool {
+    pub(crate) fn is_survived(&self) -> bool {
         self.metadata_survives && self.partitions_at_risk == 0
     }
 

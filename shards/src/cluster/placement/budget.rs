@@ -19,7 +19,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// For replicas that start empty, which fit anywhere, but should avoid these nodes.
-    pub fn avoiding(nodes: impl Iterator<Item = NodeId>) -> Budget {
+    pub(crate) fn avoiding(nodes: impl Iterator<Item = NodeId>) -> Budget {
         Budget { rooms: nodes.map(|node| (node, Room::NONE)).collect(), ..Budget::default() }
     }
 

@@ -9,7 +9,7 @@ use super::{Racks, Spread};
 
 impl Spread<'_> {
     /// Another node takes the place of `node`, also as the preferred leader or as the spare.
-    pub fn replaced(
+    pub(crate) fn replaced(
         &mut self,
         partition: &Partition,
         node: NodeId,
@@ -23,7 +23,7 @@ impl Spread<'_> {
     }
 
     /// The same for a node that may return, so its substitute must not weaken the rack tolerance.
-    pub fn without_dead(
+    pub(crate) fn without_dead(
         &mut self,
         partition: &Partition,
         node: NodeId,
@@ -55,7 +55,7 @@ impl Spread<'_> {
     }
 
     /// Gives the partition this number of replicas. A `leader` comes first, and the others follow by id.
-    pub fn grown(
+    pub(crate) fn grown(
         &mut self,
         partition: &Partition,
         replicas: usize,
@@ -74,7 +74,7 @@ impl Spread<'_> {
 
     /// Where a partition begins empty: on those of its nodes that are able, and on others in place
     /// of the rest.
-    pub fn emptied(&mut self, partition: &Partition, able: &[NodeId]) -> Assignment {
+    pub(crate) fn emptied(&mut self, partition: &Partition, able: &[NodeId]) -> Assignment {
         let mut nodes = partition.wanted_nodes();
         let replicas = nodes.len();
         nodes.retain(|node| able.contains(node));
@@ -89,7 +89,12 @@ impl Spread<'_> {
 impl Racks<'_> {
     /// The nodes that can replace `node` without leaving the partition in fewer racks, or giving
     /// one rack a majority of its replicas.
-    pub fn substitutes(&self, partition: &Partition, node: NodeId, able: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn substitutes(
+        &self,
+        partition: &Partition,
+        node: NodeId,
+        able: &[NodeId],
+    ) -> Vec<NodeId> {
         let before = partition.wanted_nodes();
         let is_suitable = |target: &NodeId| {
             let after =

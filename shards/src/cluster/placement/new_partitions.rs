@@ -44,7 +44,7 @@ pub(crate) struct Placer<'a> {
 }
 
 impl Placer<'_> {
-    pub fn new<'a>(
+    pub(crate) fn new<'a>(
         image: &'a Image,
         shards: u16,
         is_alive: &dyn Fn(NodeId) -> bool,
@@ -72,12 +72,12 @@ impl Placer<'_> {
     }
 
     /// The default number of replicas, or fewer until the cluster has enough nodes.
-    pub fn possible(&self, default: i16) -> i16 {
+    pub(crate) fn possible(&self, default: i16) -> i16 {
         self.members.map_or(default, |members| default.min(members.max(1) as i16))
     }
 
     /// Assigns `partitions` new partitions to `replicas` brokers each, beside the topic's `existing` ones.
-    pub fn place(
+    pub(crate) fn place(
         &mut self,
         existing: &[Partition],
         partitions: usize,
@@ -131,7 +131,7 @@ impl Placer<'_> {
     ///
     /// In a reassignment, the partition is on the nodes `present`, and `named` are the nodes to which
     /// the request assigns anything. A node that it does not name may be one that is being emptied.
-    pub fn add_spare(
+    pub(crate) fn add_spare(
         &mut self,
         nodes: &mut Assignment,
         present: &[NodeId],

@@ -18,38 +18,38 @@ use super::budget::Budget;
 pub(crate) struct Racks<'a>(BTreeMap<NodeId, &'a str>);
 
 impl<'a> Racks<'a> {
-    pub fn of(image: &'a Image) -> Racks<'a> {
+    pub(crate) fn of(image: &'a Image) -> Racks<'a> {
         Racks(image.brokers().filter_map(|it| Some((it.id, it.rack.as_deref()?))).collect())
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn name(&self, node: NodeId) -> Option<&'a str> {
+    pub(crate) fn name(&self, node: NodeId) -> Option<&'a str> {
         self.0.get(&node).copied()
     }
 
     /// How many of `nodes` are in the rack of a node, if it has one.
-    pub fn beside(&self, node: NodeId, nodes: &[NodeId]) -> usize {
+    pub(crate) fn beside(&self, node: NodeId, nodes: &[NodeId]) -> usize {
         let rack = self.0.get(&node);
         nodes.iter().filter(|it| rack.is_some() && self.0.get(it) == rack).count()
     }
 
     /// Whether one rack has most of these nodes.
-    pub fn has_majority(&self, nodes: &[NodeId]) -> bool {
+    pub(crate) fn has_majority(&self, nodes: &[NodeId]) -> bool {
         nodes.iter().any(|node| 2 * self.beside(*node, nodes) > nodes.len())
     }
 
     /// Whether a partition on these nodes could be in more of a cluster's racks. With three racks or more, also
     /// whether most of its replicas are in one: a record that it acknowledges may be in that rack alone.
-    pub fn is_concentrated(&self, nodes: &[NodeId], rack_count: usize) -> bool {
+    pub(crate) fn is_concentrated(&self, nodes: &[NodeId], rack_count: usize) -> bool {
         let possible = nodes.len().min(rack_count);
         self.count(nodes) < possible || possible >= 3 && self.has_majority(nodes)
     }
 
     /// In how many racks these nodes are.
-    pub fn count(&self, nodes: &[NodeId]) -> usize {
+    pub(crate) fn count(&self, nodes: &[NodeId]) -> usize {
         (0..nodes.len()).filter(|at| self.beside(nodes[*at], &nodes[..*at]) == 0).count()
     }
 }
@@ -69,7 +69,7 @@ pub(crate) struct Spread<'a> {
 }
 
 impl<'a> Spread<'a> {
-    pub fn of(image: &'a Image, budget: Budget) -> Spread<'a> {
+    pub(crate) fn of(image: &'a Image, budget: Budget) -> Spread<'a> {
         let Tally { wanted, follows, inherits, .. } = image.tally();
         let (replicas, follows, inherits) = (wanted.clone(), follows.clone(), inherits.clone());
         Spread { racks: Racks::of(image), budget, replicas, of_topic: None, follows, inherits }
@@ -121,7 +121,7 @@ impl<'a> Spread<'a> {
 
     /// Moves replicas that share their rack to nodes of `able` in racks that have none, or at least two fewer if their rack
     /// has a majority. Returns whether any has moved.
-    pub fn widen(&mut self, group: GroupId, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
+    pub(crate) fn widen(&mut self, group: GroupId, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
         let before = nodes.to_vec();
         // The first replica stays, so that leaders remain balanced. Full nodes give theirs away first.
         let mut places: Vec<usize> = (1..nodes.len()).collect();

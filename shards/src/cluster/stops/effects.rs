@@ -65,11 +65,11 @@ pub(super) fn demands(minimum: usize) -> impl Iterator<Item = (Service, usize)> 
 }
 
 impl Cluster {
-    pub fn view(&self, node: NodeId) -> NodeView {
+    pub(crate) fn view(&self, node: NodeId) -> NodeView {
         self.views.get(&node).copied().unwrap_or(NodeView::GONE)
     }
 
-    pub fn effect(&self, group: &Group) -> Effect {
+    pub(crate) fn effect(&self, group: &Group) -> Effect {
         let mut effect = Effect::Nothing;
         for (service, minimum) in demands(group.minimum) {
             let needed = |voters| Partition::needed_of(voters, minimum);

@@ -67,7 +67,7 @@ pub struct StopDecision {
 pub(crate) struct Stops(Semaphore);
 
 impl Stops {
-    pub fn new() -> Stops {
+    pub(crate) fn new() -> Stops {
         Stops(Semaphore::new(1))
     }
 }

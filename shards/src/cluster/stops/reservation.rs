@@ -41,7 +41,7 @@ pub(crate) struct Reservation {
 
 impl Reservation {
     /// Asks for the links, if a step has waited for them.
-    pub async fn prepare(&mut self, broker: &Broker) {
+    pub(crate) async fn prepare(&mut self, broker: &Broker) {
         if self.asked_at.is_none_or(|at| broker.shard().now() >= at + LINKS_VALID_FOR) {
             (self.links, self.asked_at) = (Links::default(), None);
             if std::mem::take(&mut self.needs_links) {
@@ -52,7 +52,12 @@ impl Reservation {
     }
 
     /// Whether the leader may propose these steps now.
-    pub fn permits(&mut self, broker: &Broker, group: GroupId, steps: &[MembershipStep]) -> bool {
+    pub(crate) fn permits(
+        &mut self,
+        broker: &Broker,
+        group: GroupId,
+        steps: &[MembershipStep],
+    ) -> bool {
         let (image, groups) = (broker.image(), broker.groups());
         let grants = &image.stops().grants;
         if grants.is_empty() || broker.shard().is_mutated(Mutation::MoveIgnoresGrant) {

@@ -39,7 +39,7 @@ struct Affected {
 
 impl Risks {
     /// On the controller. Only nodes count that have stored the metadata up to `stored`.
-    pub async fn of(broker: &Broker, request: &StopRequest, stored: Index) -> Risks {
+    pub(crate) async fn of(broker: &Broker, request: &StopRequest, stored: Index) -> Risks {
         let nodes = &request.nodes();
         // Many nodes may wait for their turn, and each would have all links tested every second.
         if !request.force
@@ -60,7 +60,7 @@ impl Risks {
     }
 
     /// On any node. None if any of the nodes may be running, as it sees them or another node does.
-    pub async fn if_down_for_all(broker: &Broker, nodes: &[NodeId]) -> Option<Risks> {
+    pub(crate) async fn if_down_for_all(broker: &Broker, nodes: &[NodeId]) -> Option<Risks> {
         Risks::if_down(nodes, |node| broker.view_of(node).is_down())?;
         let links = links_of(broker, broker.nodes_that(NodeView::responds)).await;
         let voters = broker.nodes().voters(&broker.image());
@@ -76,7 +76,7 @@ impl Risks {
     }
 
     /// The stricter check that any node can make: all nodes are up, and all replicas are in sync.
-    pub fn without_controller(broker: &Broker, nodes: &[NodeId]) -> Risks {
+    pub(crate) fn without_controller(broker: &Broker, nodes: &[NodeId]) -> Risks {
         let image = broker.image();
         let fault = image.brokers().find_map(|node| {
             let reason = broker.view_of(node.id).counts_for(Service::Reads).err()?;

@@ -55,7 +55,7 @@ impl Setting {
         Some(Setting { bytes_per_second, follower, groups })
     }
 
-    pub fn limit(&self, broker: &Broker, image: &Image) -> Limit {
+    pub(crate) fn limit(&self, broker: &Broker, image: &Image) -> Limit {
         let (mut groups, mut copying) = (Vec::new(), Vec::new());
         for found in self.groups.iter().filter_map(|group| image.partition_by_group(*group)) {
             let (partition, group) = (found.partition, found.partition.group);

@@ -75,7 +75,7 @@ pub(crate) async fn follow(broker: Broker, throttle: Rc<RefCell<Throttle>>) {
 
 impl Throttle {
     /// Covers the moves of a new image at once. To be called before any of them begins.
-    pub fn cover(&mut self, broker: &Broker) {
+    pub(crate) fn cover(&mut self, broker: &Broker) {
         if self.version != broker.image().version() {
             self.divide(broker);
         }
@@ -105,10 +105,10 @@ impl Throttle {
                 self.produced.insert(group, produced);
                 extra_bytes += before.get(&group).map_or(0, |last| produced.saturating_sub(*last));
             }
-            broker.groups().limit_reads_of(key, groups, extra_bytes);
+            broker.groups().limit_reads(key, groups, extra_bytes);
         }
         for key in ended.into_keys().filter(|key| !self.rates.contains_key(key)) {
-            broker.groups().limit_reads_of(key, BTreeSet::new(), 0);
+            broker.groups().limit_reads(key, BTreeSet::new(), 0);
         }
     }
 }

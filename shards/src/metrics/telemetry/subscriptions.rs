@@ -31,7 +31,7 @@ pub(crate) struct Wanted {
 }
 
 impl Subscriptions {
-    pub fn follow(&mut self, image: &Image) {
+    pub(crate) fn follow(&mut self, image: &Image) {
         let known = self.0.iter().map(|it| Arc::as_ptr(&it.configs));
         if !known.eq(image.client_metrics().map(Arc::as_ptr)) {
             self.0 = Vec::from_iter(image.client_metrics().map(|configs| {
@@ -42,7 +42,7 @@ impl Subscriptions {
     }
 
     /// `fields` are those of the client, in the order of the names that a selector can have.
-    pub fn wanted_of(&self, fields: &[String; 6]) -> Wanted {
+    pub(crate) fn wanted_of(&self, fields: &[String; 6]) -> Wanted {
         let (mut prefixes, mut interval_ms) = (Vec::new(), None::<i32>);
         for Subscription { configs, selectors } in &self.0 {
             let matches =
@@ -69,12 +69,12 @@ impl Subscriptions {
 }
 
 impl Wanted {
-    pub fn id(&self) -> i32 {
+    pub(crate) fn id(&self) -> i32 {
         let text = format!("{} {}", self.interval_ms, self.prefixes.join(","));
         rt::crc32c_append(0, text.as_bytes()) as i32
     }
 
-    pub fn has(&self, metric: &str) -> bool {
+    pub(crate) fn has(&self, metric: &str) -> bool {
         self.prefixes.iter().any(|it| it == "*" || metric.starts_with(it))
     }
 }

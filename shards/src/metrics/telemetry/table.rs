@@ -58,7 +58,7 @@ pub(super) struct Instance {
 
 impl Table {
     /// Whether the rates of the instance and of its user allow a push.
-    pub fn admits(&mut self, (user, id): (&str, Uuid), now: Instant) -> bool {
+    pub(crate) fn admits(&mut self, (user, id): (&str, Uuid), now: Instant) -> bool {
         let is_early = |it: &Instance| now < it.pushed_at + it.interval / 2;
         let is_refused = self.users.get(user).is_some_and(|user| {
             user.paid_at > now + SAVED_MAX || user.instances.get(&id).is_some_and(is_early)
@@ -69,13 +69,13 @@ impl Table {
         !is_refused
     }
 
-    pub fn charge(&mut self, user: &str, bytes: usize, now: Instant) {
+    pub(crate) fn charge(&mut self, user: &str, bytes: usize, now: Instant) {
         let user = self.users.entry(user.to_owned()).or_default();
         user.paid_at = user.paid_at.max(now) + TIME_PER_BYTE * bytes as u32;
     }
 
     /// Returns whether the instance is new here.
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         (name, id): (&str, Uuid),
         (client_id, interval): (String, Duration),
@@ -106,7 +106,7 @@ impl Table {
     }
 
     /// Returns whether the instance was here.
-    pub fn remove(&mut self, user: &str, id: Uuid) -> bool {
+    pub(crate) fn remove(&mut self, user: &str, id: Uuid) -> bool {
         let Some(user) = self.users.get_mut(user) else { return false };
         let Some(instance) = user.instances.remove(&id) else { return false };
         user.size_bytes -= instance.size_bytes;
@@ -114,7 +114,7 @@ impl Table {
         true
     }
 
-    pub fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         for user in self.users.values_mut() {
             user.instances.retain(|_, it| now < it.pushed_at + KEPT_MIN.max(3 * it.interval));
             user.size_bytes = user.instances.values().map(|it| it.size_bytes).sum();
@@ -124,7 +124,7 @@ impl Table {
     }
 
     /// Each with its user.
-    pub fn instances(&self) -> impl Iterator<Item = (&str, &Instance)> {
+    pub(crate) fn instances(&self) -> impl Iterator<Item = (&str, &Instance)> {
         let users = self.users.iter();
         users.flat_map(|(name, user)| user.instances.values().map(move |it| (&**name, it)))
     }

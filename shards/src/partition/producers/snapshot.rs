@@ -37,7 +37,7 @@ const PRODUCER_BYTES: usize = 8 + 2 + 1 + 8 + 8 + 4 + 8;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8 + 8;
 
 /// A piece with less room may not have room for a single producer.
-pub const PIECE_MIN_BYTES: usize = HEAD_BYTES
+pub(crate) const PIECE_MIN_BYTES: usize = HEAD_BYTES
     + TIME_MARKS_MAX * MARK_BYTES
     + PRODUCER_BYTES
     + WINDOW_BATCHES * BATCH_BYTES

@@ -13,7 +13,7 @@ use super::{BatchInfo, Committed, Kind, Producer, ProducerStates, Status};
 
 /// The transactions of a log that are not committed.
 #[derive(Debug)]
-pub struct KnownTransactions {
+pub(crate) struct KnownTransactions {
     /// In the order of their markers.
     pub aborted: Vec<AbortedTransaction>,
     /// By producer id.
@@ -21,7 +21,7 @@ pub struct KnownTransactions {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct OpenTransaction {
+pub(crate) struct OpenTransaction {
     pub epoch: i16,
     pub first_offset: i64,
     pub last_sequence: i32,
@@ -38,7 +38,7 @@ pub(super) struct AbortedList {
 }
 
 impl AbortedList {
-    pub fn push(&mut self, index: Index, aborted: AbortedTransaction) {
+    pub(crate) fn push(&mut self, index: Index, aborted: AbortedTransaction) {
         self.span_max = self.span_max.max(span(&aborted));
         self.entries.push_back((index, aborted));
     }
@@ -54,22 +54,22 @@ fn span(aborted: &AbortedTransaction) -> i64 {
 
 impl ProducerStates {
     /// The state of a producer at the end of the log, including uncommitted entries.
-    pub fn status(&self, producer_id: i64) -> Option<Status> {
+    pub(crate) fn status(&self, producer_id: i64) -> Option<Status> {
         self.producers.get(&producer_id).and_then(Producer::status)
     }
 
     /// The last entry that this state reflects.
-    pub fn last_index(&self) -> Index {
+    pub(crate) fn last_index(&self) -> Index {
         self.last_index
     }
 
     /// Whether the log may have a batch or a marker of this producer after this entry.
-    pub fn has_changed_since(&self, producer_id: i64, index: Index) -> bool {
+    pub(crate) fn has_changed_since(&self, producer_id: i64, index: Index) -> bool {
         self.status(producer_id).map_or(self.forgotten, |status| status.index) > index
     }
 
     /// Whether new producers must be refused, because an open transaction keeps too many old ones.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.len() >= 2 * self.producers_max && !self.open.is_empty()
     }
 
@@ -91,7 +91,7 @@ impl ProducerStates {
         self.open.first().copied()
     }
 
-    pub fn aborted_count(&self) -> usize {
+    pub(crate) fn aborted_count(&self) -> usize {
         self.aborted.entries.len()
     }
 
@@ -101,7 +101,7 @@ impl ProducerStates {
     }
 
     /// The aborted transactions that end at or after `from` and begin before `end`, by first offset.
-    pub fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
+    pub(crate) fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         let list = &self.aborted;
         let later = list.entries.range(list.ended_before(from)..).map(|(_, aborted)| *aborted);
         let near = later.take_while(|aborted| aborted.marker_offset - list.span_max < end);
@@ -112,7 +112,7 @@ impl ProducerStates {
 
     /// How the transaction has ended that has this producer's batch at this offset; None if it is open.
     /// Below [`Self::aborted_floor`], that holds only for a batch that this replica still has.
-    pub fn outcome(&self, producer_id: i64, offset: i64) -> Option<Marker> {
+    pub(crate) fn outcome(&self, producer_id: i64, offset: i64) -> Option<Marker> {
         let committed = self.producers.get(&producer_id).and_then(|it| it.committed.as_ref());
         if committed.and_then(|it| it.status.open_since).is_some_and(|first| first <= offset) {
             return None;
@@ -123,12 +123,12 @@ impl ProducerStates {
     }
 
     /// Aborted transactions that end below this offset are forgotten.
-    pub fn aborted_floor(&self) -> i64 {
+    pub(crate) fn aborted_floor(&self) -> i64 {
         self.aborted.floor
     }
 
     /// This replica has no aborted records below this offset any more.
-    pub fn forget_aborted(&mut self, below: i64) {
+    pub(crate) fn forget_aborted(&mut self, below: i64) {
         let list = &mut self.aborted;
         list.floor = list.floor.max(below);
         let forgotten = list.entries.drain(..list.ended_before(list.floor));
@@ -140,7 +140,7 @@ impl ProducerStates {
 
     /// The state of a log that was cut after the entry `index` and before the offset `end`.
     /// Transactions that have lost their abort markers are open again.
-    pub fn reset(&self, index: Index, end: i64) -> ProducerStates {
+    pub(crate) fn reset(&self, index: Index, end: i64) -> ProducerStates {
         let all = self.aborted.entries.iter().map(|(_, aborted)| *aborted);
         let (aborted, cut): (Vec<_>, Vec<_>) = all.partition(|it| it.marker_offset < end);
         // Their sequences are unknown. The one after the highest is 0.
@@ -153,7 +153,7 @@ impl ProducerStates {
     }
 
     /// A state as of this entry that knows these transactions, and no other producers.
-    pub fn of_transactions(
+    pub(crate) fn of_transactions(
         index: Index,
         KnownTransactions { aborted, open }: &KnownTransactions,
     ) -> ProducerStates {
@@ -175,7 +175,7 @@ impl ProducerStates {
         states
     }
 
-    pub fn for_compaction(&self) -> Transactions {
+    pub(crate) fn for_compaction(&self) -> Transactions {
         let last = self.producers.values().filter_map(|it| it.committed.as_ref()?.window.back());
         Transactions {
             aborted: self.aborted.entries.iter().map(|(_, aborted)| *aborted).collect(),

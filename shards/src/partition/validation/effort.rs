@@ -28,7 +28,7 @@ pub(super) enum Purpose {
 }
 
 #[derive(Clone)]
-pub struct Effort {
+pub(crate) struct Effort {
     /// Whether the headers of compressed batches are believed if they are plausible.
     pub trusts_headers: bool,
     request_bytes: u64,
@@ -41,7 +41,7 @@ pub struct Effort {
 }
 
 impl Effort {
-    pub fn of_request(size_bytes: usize) -> Effort {
+    pub(crate) fn of_request(size_bytes: usize) -> Effort {
         Effort {
             trusts_headers: false,
             request_bytes: size_bytes as u64,
@@ -53,16 +53,16 @@ impl Effort {
     }
 
     /// A copy for one attempt, which decompresses a batch to at most `max_bytes`.
-    pub fn attempt(&self, max_bytes: usize) -> Effort {
+    pub(crate) fn attempt(&self, max_bytes: usize) -> Effort {
         Effort { attempt_max_bytes: max_bytes, ..self.clone() }
     }
 
     /// Whether the batch was refused only because of the limit of this attempt.
-    pub fn is_attempt_exceeded(&self) -> bool {
+    pub(crate) fn is_attempt_exceeded(&self) -> bool {
         self.is_attempt_exceeded.get()
     }
 
-    pub fn spent_bytes(&self) -> u64 {
+    pub(crate) fn spent_bytes(&self) -> u64 {
         self.spent_bytes.iter().map(Cell::get).sum()
     }
 

@@ -10,7 +10,7 @@ use rt::{Semaphore, Shard};
 /// The shard decompresses about this much before its other tasks run.
 const TURN_BYTES: u64 = 512 << 10;
 
-pub struct Workers {
+pub(crate) struct Workers {
     /// Decompressed on the shard since it last yielded.
     turn_bytes: Cell<u64>,
     /// The queue for batches that decompress to a usual size.
@@ -27,7 +27,7 @@ impl Default for Workers {
 
 impl Workers {
     /// Counts what the shard has decompressed, and yields if its turn is over.
-    pub async fn pace(&self, shard: &Shard, bytes: u64) {
+    pub(crate) async fn pace(&self, shard: &Shard, bytes: u64) {
         self.count(bytes);
         if self.is_turn_over() {
             self.turn_bytes.set(0);

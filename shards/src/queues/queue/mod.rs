@@ -112,7 +112,7 @@ pub(super) fn led_partition(broker: &Broker, group: GroupId) -> Result<Partition
 }
 
 impl Queue {
-    pub fn start(
+    pub(crate) fn start(
         broker: &Broker,
         queues: &Rc<Queues>,
         group: &Arc<str>,
@@ -161,19 +161,19 @@ impl Queue {
         queue
     }
 
-    pub fn raft_group(&self) -> GroupId {
+    pub(crate) fn raft_group(&self) -> GroupId {
         self.partition.borrow().identity().owner.group
     }
 
     /// Closes the queue if its term has ended.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         if self.partition.borrow().check_open() != Ok(self.term) {
             self.close();
         }
         !self.is_closed.get()
     }
 
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         if !self.is_closed.replace(true) {
             self.queues.table.borrow_mut().remove(&(self.group.clone(), self.raft_group()));
             self.queues.unpacked.forget(self.id, i64::MAX);
@@ -181,12 +181,12 @@ impl Queue {
         }
     }
 
-    pub fn with_config<T>(&self, look: impl FnOnce(GroupSettings<'_>) -> T) -> T {
+    pub(crate) fn with_config<T>(&self, look: impl FnOnce(GroupSettings<'_>) -> T) -> T {
         let settings = &self.broker.options().settings;
         self.broker.with_image(|image| look(GroupSettings::of(settings, image, &self.group)))
     }
 
-    pub fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> Settings {
         let (version, level) = self.broker.with_image(|it| (it.version(), it.format_level()));
         let mut settings = match self.settings.get() {
             Some((known, settings)) if known == version => settings,
@@ -209,41 +209,41 @@ impl Queue {
     }
 
     /// The group is about to get a delay, or its coordinator needs the queue. It stays open for a while.
-    pub fn note_wanted(&self) {
+    pub(crate) fn note_wanted(&self) {
         self.wanted_at.set(self.broker.shard().now());
         self.settings();
     }
 
-    pub fn note_due(&self, end: i64) {
+    pub(crate) fn note_due(&self, end: i64) {
         self.due_end.update(|due| due.max(end));
         self.changed.notify_all();
     }
 
     /// Counts a session among those that share the keys of an ordered queue.
-    pub fn note_member(&self, holder: &Holder) {
+    pub(crate) fn note_member(&self, holder: &Holder) {
         self.members.borrow_mut().insert(holder.session, self.broker.shard().now());
     }
 
     /// The most records that a member gets from this queue at once.
-    pub fn share(&self) -> i64 {
+    pub(crate) fn share(&self) -> i64 {
         let share = |window: &Window| window.share(self.members.borrow().len());
         self.is_ordered.then(|| self.look(share)).flatten().unwrap_or(i64::MAX)
     }
 
     /// See [`Window::next_unread`].
-    pub fn next_unread(&self) -> Option<Range<i64>> {
+    pub(crate) fn next_unread(&self) -> Option<Range<i64>> {
         let wanted = self.members.borrow().len() + SPARE_KEYS;
         self.is_ordered.then(|| self.look(|it| it.next_unread(wanted, self.settings().rules)))??
     }
 
     /// `None` if the group's records never wait.
-    pub fn waits(&self) -> Option<Waits> {
+    pub(crate) fn waits(&self) -> Option<Waits> {
         let settings = Some(self.settings()).filter(Settings::has_waits)?;
         self.look(|it| it.waits(self.partition.borrow().high_watermark(), settings.rules))
     }
 
     /// The offset from which a fetch is to read; `None` if nothing may be delivered now.
-    pub fn next_offset(self: &Rc<Self>) -> Result<Option<i64>, ErrorCode> {
+    pub(crate) fn next_offset(self: &Rc<Self>) -> Result<Option<i64>, ErrorCode> {
         let log_start = self.partition.borrow().log_start();
         self.used_at.set(self.broker.shard().now());
         self.failure.get().map_or(Ok(()), Err)?;
@@ -252,7 +252,7 @@ impl Queue {
     }
 
     /// The same for a fetch that has got the records before `from`.
-    pub fn next_offset_from(&self, from: i64) -> Option<i64> {
+    pub(crate) fn next_offset_from(&self, from: i64) -> Option<i64> {
         let is_late = self.broker.shard().now() > self.stored_at.get() + STORE_LIMIT;
         let is_stuck = !self.is_stored() && is_late;
         let may_deliver = self.is_open() && self.stored.get() >= self.required.get() && !is_stuck;
@@ -260,16 +260,19 @@ impl Queue {
     }
 
     /// See [`Window::next_isolated`].
-    pub fn next_isolated(&self) -> Option<u8> {
+    pub(crate) fn next_isolated(&self) -> Option<u8> {
         self.look(|it| it.next_isolated(self.settings().rules))?
     }
 
-    pub fn look<T>(&self, getter: impl FnOnce(&Window) -> T) -> Option<T> {
+    pub(crate) fn look<T>(&self, getter: impl FnOnce(&Window) -> T) -> Option<T> {
         self.window.borrow().as_ref().map(getter)
     }
 
     /// Runs an event, and has the window stored if it has changed. `None` if there is no window.
-    pub fn change<T>(self: &Rc<Self>, event: impl FnOnce(&mut Window, Settings) -> T) -> Option<T> {
+    pub(crate) fn change<T>(
+        self: &Rc<Self>,
+        event: impl FnOnce(&mut Window, Settings) -> T,
+    ) -> Option<T> {
         let (settings, mut window) = (self.settings(), self.window.borrow_mut());
         if settings.rules.is_ordered != self.is_ordered {
             self.close();
@@ -300,7 +303,7 @@ impl Queue {
     }
 
     /// Returns the version that must be stored before the broker responds.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         self: &Rc<Self>,
         holder: &Holder,
         acknowledgements: &[Acknowledgement],
@@ -324,7 +327,7 @@ impl Queue {
         Ok(if renewals == acknowledgements.len() { 0 } else { self.version.get() })
     }
 
-    pub fn release(self: &Rc<Self>, holder: &Holder) {
+    pub(crate) fn release(self: &Rc<Self>, holder: &Holder) {
         self.members.borrow_mut().remove(&holder.session);
         self.change(|window, settings| window.release(holder.session, settings.rules));
     }

@@ -25,7 +25,7 @@ const SHOWN_CHECK: Duration = Duration::from_secs(2);
 
 impl Queue {
     /// Delivers nothing until the coordinator has confirmed the token.
-    pub fn check(self: &Rc<Self>) {
+    pub(crate) fn check(self: &Rc<Self>) {
         if self.failure.get().is_some() {
             self.close();
         } else if self.window.borrow().is_some() {
@@ -35,7 +35,7 @@ impl Queue {
     }
 
     /// As [`Queue::waits`], but not those of a window that was reset or deleted.
-    pub async fn confirmed_waits(self: &Rc<Self>) -> Option<Waits> {
+    pub(crate) async fn confirmed_waits(self: &Rc<Self>) -> Option<Waits> {
         if self.waits()? != Waits::default() {
             self.store();
             self.stored_in_time(self.version.get()).await.ok()?;
@@ -43,19 +43,19 @@ impl Queue {
         self.waits()
     }
 
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version.get()
     }
 
     /// False if the queue has closed before this version was stored.
-    pub async fn stored(&self, version: u64) -> bool {
+    pub(crate) async fn stored(&self, version: u64) -> bool {
         while self.stored.get() < version && !self.is_closed.get() {
             self.changed.notified().await;
         }
         self.stored.get() >= version
     }
 
-    pub async fn stored_in_time(&self, version: u64) -> Result<(), ErrorCode> {
+    pub(crate) async fn stored_in_time(&self, version: u64) -> Result<(), ErrorCode> {
         let stored = self.broker.shard().timeout(STORE_LIMIT, self.stored(version)).await;
         stored
             .or(Err(ErrorCode::RequestTimedOut))?
@@ -76,7 +76,7 @@ impl Queue {
     }
 
     /// The body of a store, and its serial number. [`Queue::note_stored`] follows if it succeeds.
-    pub fn take_store(&self, level: u16) -> (Bytes, u64) {
+    pub(crate) fn take_store(&self, level: u16) -> (Bytes, u64) {
         let (base, now) = (self.base.take(), self.broker.shard().now());
         if level < WINDOW_CHANGES_LEVEL {
             self.window.borrow_mut().iter_mut().for_each(Window::forget_change);
@@ -103,7 +103,7 @@ impl Queue {
         (named.encode(), serial)
     }
 
-    pub fn note_stored(self: &Rc<Self>, version: u64, serial: u64) {
+    pub(crate) fn note_stored(self: &Rc<Self>, version: u64, serial: u64) {
         self.base.set(Some(serial));
         self.stored.update(|stored| stored.max(version));
         self.stored_at.set(self.broker.shard().now());

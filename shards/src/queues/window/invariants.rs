@@ -9,7 +9,7 @@ use super::{Rules, Window};
 impl Window {
     /// # Panics
     /// If an invariant is broken.
-    pub fn check(&self, rules: Rules) {
+    pub(crate) fn check(&self, rules: Rules) {
         let mut end = self.start;
         for run in &self.runs {
             assert!(run.offsets.start == end && run.length() > 0, "the runs are consecutive");

@@ -25,13 +25,14 @@ use rt::Instant;
 
 use self::notebook::Notebook;
 use self::ranges::Ranges;
-pub use self::settling::{Keys, Versions};
+pub(crate) use self::settling::{Keys, Versions};
+pub(crate) use self::waiting::Key;
 use self::waiting::Waiting;
-pub use self::waiting::{Key, Waits};
+pub(crate) use self::waiting::Waits;
 
 /// A member's session at this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holder {
+pub(crate) struct Holder {
     pub group: Arc<str>,
     pub member: Arc<str>,
     /// Unique on the node. The end of a session releases only its own records.
@@ -40,7 +41,7 @@ pub struct Holder {
 
 /// The group's settings.
 #[derive(Debug, Clone, Copy)]
-pub struct Rules {
+pub(crate) struct Rules {
     pub delivery_limit: u8,
     /// No new record is delivered while the window has this many offsets. It never gets more than twice as many.
     /// A sparse window counts only the unfinished records that do not wait.
@@ -63,11 +64,11 @@ pub struct Rules {
 
 impl Rules {
     /// Whether later records may pass any number of unfinished ones.
-    pub fn is_sparse(self) -> bool {
+    pub(crate) fn is_sparse(self) -> bool {
         self.is_ordered || !self.backoff.is_zero()
     }
 
-    pub fn longest_backoff(self) -> Duration {
+    pub(crate) fn longest_backoff(self) -> Duration {
         self.wait_after(self.delivery_limit.saturating_sub(1))
     }
 
@@ -88,7 +89,7 @@ impl Rules {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The offset has no record.
     Gap,
     Accept,
@@ -98,11 +99,11 @@ pub enum Verdict {
 }
 
 /// Those of one partition are ascending and disjoint.
-pub type Acknowledgement = (Range<i64>, Verdict);
+pub(crate) type Acknowledgement = (Range<i64>, Verdict);
 
 /// What a fetch still wants.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted {
+pub(crate) struct Wanted {
     pub records: i64,
     /// Whether acquisition stops at `records`, or at the end of that batch (KIP-1206).
     pub is_exact: bool,
@@ -112,14 +113,14 @@ pub struct Wanted {
 
 /// Consecutive records of a batch, or offsets that a read has shown to have nothing to deliver.
 #[derive(Debug, Clone)]
-pub struct Piece {
+pub(crate) struct Piece {
     pub offsets: Range<i64>,
     pub is_gap: bool,
 }
 
 /// Numbers of offsets, for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub acquired: u64,
     pub accepted: u64,
     pub released: u64,
@@ -153,7 +154,7 @@ struct Run {
 
 /// The runs are consecutive and begin at `start`. Between events, the first record is unfinished or parked.
 #[derive(Debug, Default)]
-pub struct Window {
+pub(crate) struct Window {
     start: i64,
     runs: VecDeque<Run>,
     waiting: Waiting,
@@ -181,10 +182,10 @@ pub struct Window {
 
 /// Ranges of failing records up to this length are only halved, as in Kafka.
 const SHORT_RANGE: i64 = 8;
-pub const RUN_BYTES: usize = size_of::<Run>();
+pub(crate) const RUN_BYTES: usize = size_of::<Run>();
 
 impl Window {
-    pub fn new(start: i64, runs: &[protocol::Run]) -> Window {
+    pub(crate) fn new(start: i64, runs: &[protocol::Run]) -> Window {
         let mut window = Window { start, ..Window::default() };
         for &protocol::Run { length, state, delivery_count } in runs {
             let offsets = window.end()..window.end() + length;
@@ -195,20 +196,20 @@ impl Window {
     }
 
     /// Whether the window must be stored, and what has happened to its records, since the last call.
-    pub fn take_changes(&mut self) -> (bool, Tally) {
+    pub(crate) fn take_changes(&mut self) -> (bool, Tally) {
         (std::mem::take(&mut self.is_changed), std::mem::take(&mut self.tally))
     }
 
-    pub fn start(&self) -> i64 {
+    pub(crate) fn start(&self) -> i64 {
         self.start
     }
 
-    pub fn runs(&self) -> usize {
+    pub(crate) fn runs(&self) -> usize {
         self.runs.len()
     }
 
     /// An estimate of its memory.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         2 * self.runs() * RUN_BYTES
             + self.waiting.bytes()
             + self.letters.bytes()
@@ -216,12 +217,12 @@ impl Window {
     }
 
     /// The lowest offset from `from` on that can be acquired once the log has it.
-    pub fn next_offset(&self, from: i64, rules: Rules) -> Option<i64> {
+    pub(crate) fn next_offset(&self, from: i64, rules: Rules) -> Option<i64> {
         self.free_in(from..i64::MAX, rules).next().map(|offsets| offsets.start)
     }
 
     /// The parts of this range that can be acquired. New offsets must follow the window's end.
-    pub fn free_in(
+    pub(crate) fn free_in(
         &self,
         offsets: Range<i64>,
         rules: Rules,
@@ -235,32 +236,32 @@ impl Window {
     }
 
     /// The delivery count of the record at [`Window::next_offset`], if that record is isolated.
-    pub fn next_isolated(&self, rules: Rules) -> Option<u8> {
+    pub(crate) fn next_isolated(&self, rules: Rules) -> Option<u8> {
         let run = self.runs.iter().find(|run| run.is_free())?;
         rules.isolates(run.delivery_count).then_some(run.delivery_count)
     }
 
-    pub fn is_locked(&self, offset: i64) -> bool {
+    pub(crate) fn is_locked(&self, offset: i64) -> bool {
         self.runs.iter().any(|run| run.offsets.contains(&offset) && run.lock.is_some())
     }
 
-    pub fn next_expiry(&self) -> Option<Instant> {
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.runs.iter().filter_map(|run| Some(run.lock.as_ref()?.until)).min()
     }
 
     /// The offsets that await their dead letters, each with its state and delivery count.
-    pub fn dead_letters(&self) -> impl Iterator<Item = (i64, RecordState, u8)> + '_ {
+    pub(crate) fn dead_letters(&self) -> impl Iterator<Item = (i64, RecordState, u8)> + '_ {
         let ranges = self.letters.starting_at(self.start);
         ranges.flat_map(|(offsets, (state, count))| offsets.map(move |it| (it, state, count)))
     }
 
-    pub fn dead_letter_count(&self) -> usize {
+    pub(crate) fn dead_letter_count(&self) -> usize {
         self.letters.len()
     }
 
     /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces. With
     /// `isolated`, only records with that delivery count are acquired.
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         pieces: &[Piece],
         (holder, until): (&Holder, Instant),
@@ -323,7 +324,7 @@ impl Window {
 
     /// Event: a member has acknowledged records. All acknowledgements take effect, or none. `renewed` is the end of a
     /// renewed lock.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         holder: &Holder,
         acknowledgements: &[Acknowledgement],
@@ -370,18 +371,18 @@ impl Window {
     }
 
     /// Event: a session has ended.
-    pub fn release(&mut self, session: u64, rules: Rules) {
+    pub(crate) fn release(&mut self, session: u64, rules: Rules) {
         self.tally.released += self.unlock(|lock| lock.holder.session == session, rules);
     }
 
     /// Event: time has passed.
-    pub fn expire(&mut self, now: Instant, rules: Rules) {
+    pub(crate) fn expire(&mut self, now: Instant, rules: Rules) {
         self.tally.expired += self.unlock(|lock| lock.until <= now, rules);
     }
 
     /// Event: the log begins at this offset. Members can still acknowledge what they hold below it,
     /// and dead letters are still written, without their records.
-    pub fn follow_log_start(&mut self, log_start: i64) {
+    pub(crate) fn follow_log_start(&mut self, log_start: i64) {
         if log_start > self.start {
             let deleted = self.skip(self.start..log_start);
             self.tally.deleted += deleted;
@@ -393,7 +394,7 @@ impl Window {
     }
 
     /// Event: these dead letters are written, or never will be.
-    pub fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
+    pub(crate) fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
         for offset in offsets {
             if self.letters.remove(offset..offset + 1) > 0 {
                 self.note_change(offset..offset + 1);

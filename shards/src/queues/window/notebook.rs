@@ -15,7 +15,7 @@ use super::Key;
 const ARRIVALS: i64 = 64;
 
 #[derive(Debug, Default)]
-pub struct Notebook {
+pub(crate) struct Notebook {
     loaded_at: Instant,
     /// Its timers and keys are dropped once all loaded records are scheduled.
     loaded: Notes,
@@ -29,14 +29,14 @@ pub struct Notebook {
 }
 
 impl Notebook {
-    pub fn new(mut loaded: Notes, now: Instant) -> Notebook {
+    pub(crate) fn new(mut loaded: Notes, now: Instant) -> Notebook {
         let arrivals = std::mem::take(&mut loaded.arrivals);
         let last_release_ms = loaded.timers.iter().map(|it| it.since_ms).max();
         Notebook { loaded_at: now, loaded, last_release_ms, arrivals, ..Notebook::default() }
     }
 
     /// The records below `offsets.start` are due, and those below its end have arrived.
-    pub fn note_arrivals(&mut self, offsets: Range<i64>, delay_ms: i64, now: Instant) {
+    pub(crate) fn note_arrivals(&mut self, offsets: Range<i64>, delay_ms: i64, now: Instant) {
         self.arrivals.retain(|(_, end)| *end > offsets.start);
         let arrival = (self.clock_ms(now) + 1, offsets.end);
         let is_new =
@@ -48,7 +48,7 @@ impl Notebook {
     }
 
     /// How many milliseconds ago the records below each offset had arrived.
-    pub fn arrivals(&self, now: Instant) -> Vec<(i64, i64)> {
+    pub(crate) fn arrivals(&self, now: Instant) -> Vec<(i64, i64)> {
         self.arrivals.iter().map(|(time, end)| (self.clock_ms(now) - time, *end)).collect()
     }
 
@@ -85,7 +85,7 @@ impl Notebook {
     }
 
     /// Whether a loaded record may still wait for its retry. An ordered one has no timer until a fetch.
-    pub fn has_loaded_wait(&self, longest: Duration, now: Instant) -> bool {
+    pub(crate) fn has_loaded_wait(&self, longest: Duration, now: Instant) -> bool {
         self.last_release_ms.is_some_and(|it| self.clock_ms(now) - it < longest.as_millis() as i64)
     }
 

@@ -24,32 +24,32 @@ impl<T> Default for Ranges<T> {
 
 impl<T: Copy + PartialEq> Ranges<T> {
     /// The number of offsets.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The offset after the last one, or 0.
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.entries.last_key_value().map_or(0, |(_, (end, _))| *end)
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES
     }
 
     /// The offsets from `from` on, ascending.
-    pub fn starting_at(&self, from: i64) -> impl Iterator<Item = (Range<i64>, T)> + '_ {
+    pub(crate) fn starting_at(&self, from: i64) -> impl Iterator<Item = (Range<i64>, T)> + '_ {
         let first = self.entries.range(..=from).next_back().filter(|(_, (end, _))| *end > from);
         let all = self.entries.range(first.map_or(from, |(start, _)| *start)..);
         all.map(move |(start, (end, value))| (from.max(*start)..*end, *value))
     }
 
     /// It must have none of these offsets yet.
-    pub fn insert(&mut self, mut offsets: Range<i64>, value: T) {
+    pub(crate) fn insert(&mut self, mut offsets: Range<i64>, value: T) {
         self.len += (offsets.end - offsets.start) as usize;
         if self.entries.get(&offsets.end).is_some_and(|(_, it)| *it == value) {
             offsets.end = self.entries.remove(&offsets.end).expect("it was found above").0;
@@ -61,7 +61,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
     }
 
     /// Returns how many of these offsets it had.
-    pub fn remove(&mut self, offsets: Range<i64>) -> u64 {
+    pub(crate) fn remove(&mut self, offsets: Range<i64>) -> u64 {
         let before = self.len;
         while let Some((&start, &(end, value))) =
             self.entries.range(..offsets.end).next_back().filter(|(_, it)| it.0 > offsets.start)
@@ -77,7 +77,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
 
     /// # Panics
     /// If the number of offsets is wrong.
-    pub fn check(&self) {
+    pub(crate) fn check(&self) {
         let lengths = self.entries.iter().map(|(start, (end, _))| (end - start) as usize);
         assert_eq!(lengths.sum::<usize>(), self.len);
     }

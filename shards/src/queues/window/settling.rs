@@ -19,7 +19,7 @@ const SPAN_MAX: i64 = 1 << 30;
 
 /// Versions of a window.
 #[derive(Debug, Clone, Copy)]
-pub struct Versions {
+pub(crate) struct Versions {
     pub stored: u64,
     /// The one that will have the changes of the last event.
     pub next: u64,
@@ -27,7 +27,7 @@ pub struct Versions {
 
 /// The keys of all records in some offsets of the log.
 #[derive(Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     pub offsets: Range<i64>,
     /// Ascending.
     pub records: Vec<(i64, Option<Key>)>,
@@ -35,7 +35,7 @@ pub struct Keys {
 
 impl Window {
     /// Event: the window was loaded.
-    pub fn resume(&mut self, notes: Notes, now: Instant, rules: Rules) {
+    pub(crate) fn resume(&mut self, notes: Notes, now: Instant, rules: Rules) {
         self.notebook = Notebook::new(notes, now);
         if !rules.is_sparse() && self.sum_of(Run::is_free) <= 2 * rules.window_limit {
             return self.notebook.forget_loaded();
@@ -49,7 +49,7 @@ impl Window {
     }
 
     /// Must follow each event and each store. Returns whether there may be more records to deliver.
-    pub fn settle(&mut self, now: Instant, versions: Versions, rules: Rules) -> bool {
+    pub(crate) fn settle(&mut self, now: Instant, versions: Versions, rules: Rules) -> bool {
         if !rules.is_sparse() && self.waiting.is_empty() {
             return false;
         }
@@ -157,7 +157,7 @@ impl Window {
     }
 
     /// The offsets from whose start keys are to be read, if an ordered window has fewer available records than `wanted`.
-    pub fn next_unread(&self, wanted: usize, rules: Rules) -> Option<Range<i64>> {
+    pub(crate) fn next_unread(&self, wanted: usize, rules: Rules) -> Option<Range<i64>> {
         let has_room = self.waiting.entries() < rules.waiting_limit;
         if !rules.is_ordered || !has_room || self.unstored_skip.is_some() {
             return None;
@@ -169,12 +169,12 @@ impl Window {
     }
 
     /// The offsets from `from` on whose keys are not known yet.
-    pub fn unread(&self, from: i64) -> impl Iterator<Item = Range<i64>> + '_ {
+    pub(crate) fn unread(&self, from: i64) -> impl Iterator<Item = Range<i64>> + '_ {
         self.waiting.ranges(from).map(|it| it.0).chain(Some(self.end()..i64::MAX))
     }
 
     /// The keys that an earlier leader has noted for the records at [`Window::next_unread`].
-    pub fn noted_keys(&self, from: i64, most: usize) -> Option<Keys> {
+    pub(crate) fn noted_keys(&self, from: i64, most: usize) -> Option<Keys> {
         let parked = self.waiting.ranges(from).flat_map(|(offsets, _)| offsets).take(most);
         let records =
             Vec::from_iter(parked.map_while(|it| Some((it, self.notebook.loaded_key(it)?))));
@@ -182,7 +182,7 @@ impl Window {
     }
 
     /// Event: a read from [`Window::next_unread`] has found these keys.
-    pub fn admit(&mut self, keys: &Keys, now: Instant, rules: Rules) {
+    pub(crate) fn admit(&mut self, keys: &Keys, now: Instant, rules: Rules) {
         let Range { start: mut from, mut end } = keys.offsets;
         assert!(from <= self.end(), "no offset is left out");
         for &(offset, key) in &keys.records {
@@ -212,13 +212,13 @@ impl Window {
 
     /// The most records that one of so many members gets at once. If each of the others holds as
     /// many, about half of the keys stay free, so no member waits for the slowest one.
-    pub fn share(&self, members: usize) -> i64 {
+    pub(crate) fn share(&self, members: usize) -> i64 {
         let records = self.sum_of(|run| run.state == Available) as usize;
         records.div_ceil(2 * members.max(1) - 1) as i64
     }
 
     /// Whether other records wait behind one that this session holds.
-    pub fn has_followers(&self, session: u64) -> bool {
+    pub(crate) fn has_followers(&self, session: u64) -> bool {
         let is_held = |run: &&Run| run.lock.as_ref().is_some_and(|it| it.holder.session == session);
         self.runs
             .iter()
@@ -227,16 +227,16 @@ impl Window {
             .any(|it| self.waiting.has_line(it))
     }
 
-    pub fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    pub fn next_retry(&self) -> Option<Instant> {
+    pub(crate) fn next_retry(&self) -> Option<Instant> {
         self.waiting.next_timer()
     }
 
     /// `log_end` is the high watermark.
-    pub fn waits(&self, log_end: i64, rules: Rules) -> Waits {
+    pub(crate) fn waits(&self, log_end: i64, rules: Rules) -> Waits {
         let waits = self.waiting.waits();
         let delayed = (log_end - self.end().max(rules.due_end)).max(0);
         Waits { records: waits.records + delayed, ..waits }

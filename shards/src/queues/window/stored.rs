@@ -12,13 +12,13 @@ use rt::Instant;
 use super::Window;
 
 impl Window {
-    pub fn stored(&self) -> stored::Window {
+    pub(crate) fn stored(&self) -> stored::Window {
         self.stored_in(self.start..self.end())
     }
 
     /// What has changed since the last call, whose result was stored with the serial number `base`.
     /// Without one, everything. The caller adds the token, the serial number and what it knows of the delay.
-    pub fn take_change(&mut self, base: Option<u64>, now: Instant) -> Change {
+    pub(crate) fn take_change(&mut self, base: Option<u64>, now: Instant) -> Change {
         let (offsets, mut changed) = (self.start..self.end(), std::mem::take(&mut self.changed));
         if base.is_none() {
             changed = Vec::from([offsets.clone()]);
@@ -40,13 +40,13 @@ impl Window {
     }
 
     /// For a cluster that stores neither changes nor notes.
-    pub fn forget_change(&mut self) {
+    pub(crate) fn forget_change(&mut self) {
         self.changed = Vec::new();
         self.notebook.forget_unsent();
     }
 
     /// The parts of this range that may still be delivered.
-    pub fn open_in(&self, offsets: Range<i64>) -> Vec<Range<i64>> {
+    pub(crate) fn open_in(&self, offsets: Range<i64>) -> Vec<Range<i64>> {
         let known = self.stored_in(offsets.start.max(self.start)..offsets.end);
         let open = known.ranges().filter(|(_, run)| run.state == RecordState::Available);
         open.map(|(offsets, _)| offsets).chain(Some(self.end()..offsets.end)).collect()

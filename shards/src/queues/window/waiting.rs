@@ -15,7 +15,7 @@ use rt::Instant;
 use super::ranges::{Ranges, ENTRY_BYTES};
 
 /// The hash of a record's key. Two keys with one hash are ordered together, which is safe.
-pub type Key = NonZeroU64;
+pub(crate) type Key = NonZeroU64;
 
 /// An offset, and its key if it is ordered.
 pub(super) type Entry = (i64, Option<Key>);
@@ -51,7 +51,7 @@ struct Line {
 
 /// What waits in a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Waits {
+pub(crate) struct Waits {
     /// The records that wait for a time, and those behind them.
     pub records: i64,
     /// The oldest record that holds up others of its key, and their number.
@@ -61,56 +61,61 @@ pub struct Waits {
 }
 
 impl Waiting {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ranges.len().max(self.entries())
     }
 
     /// The records that take memory singly. After a load, others are only in `ranges`.
-    pub fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         self.chains.len().max(self.timers.len() + self.ready.len())
     }
 
     /// The records that wait neither for a retry nor because their key was stuck.
-    pub fn busy(&self) -> usize {
+    pub(crate) fn busy(&self) -> usize {
         self.len().saturating_sub(self.excused + self.timers.len())
     }
 
     /// The offset after the last parked record, or 0.
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.ranges.end()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let entries = self.chains.len() + self.timers.len() + self.ready.len() + self.lines.len();
         self.ranges.bytes() + entries * ENTRY_BYTES
     }
 
     /// The parked offsets from `from` on, ascending, with their delivery counts.
-    pub fn ranges(&self, from: i64) -> impl Iterator<Item = (Range<i64>, u8)> + '_ {
+    pub(crate) fn ranges(&self, from: i64) -> impl Iterator<Item = (Range<i64>, u8)> + '_ {
         self.ranges.starting_at(from)
     }
 
     /// The delivery count of a parked record.
-    pub fn count_of(&self, offset: i64) -> Option<u8> {
+    pub(crate) fn count_of(&self, offset: i64) -> Option<u8> {
         self.ranges(offset).next().filter(|(it, _)| it.start == offset).map(|(_, count)| count)
     }
 
-    pub fn park(&mut self, offsets: Range<i64>, count: u8) {
+    pub(crate) fn park(&mut self, offsets: Range<i64>, count: u8) {
         self.ranges.insert(offsets, count);
     }
 
     /// Returns how many of these offsets were parked.
-    pub fn unpark(&mut self, offsets: Range<i64>) -> u64 {
+    pub(crate) fn unpark(&mut self, offsets: Range<i64>) -> u64 {
         self.ranges.remove(offsets)
     }
 
     /// Puts a record behind those of its key. Returns whether it is the first. One that has waited
     /// at an earlier leader counts as stuck.
-    pub fn chain(&mut self, (key, offset): (Key, i64), is_loaded: bool, now: Instant) -> bool {
+    pub(crate) fn chain(
+        &mut self,
+        (key, offset): (Key, i64),
+        is_loaded: bool,
+        now: Instant,
+    ) -> bool {
         self.chains.insert((key, offset));
         if self.first_of(key) == Some(offset) {
             return true;
@@ -124,7 +129,7 @@ impl Waiting {
     }
 
     /// Removes the first record of a key, and returns the next one.
-    pub fn unchain(&mut self, key: Key, offset: i64, now: Instant) -> Option<i64> {
+    pub(crate) fn unchain(&mut self, key: Key, offset: i64, now: Instant) -> Option<i64> {
         assert_eq!(self.first_of(key), Some(offset), "the records of a key end in order");
         self.chains.remove(&(key, offset));
         self.lines.get_mut(&key)?.moved_at = now;
@@ -142,12 +147,12 @@ impl Waiting {
         }
     }
 
-    pub fn has_line(&self, key: Key) -> bool {
+    pub(crate) fn has_line(&self, key: Key) -> bool {
         self.lines.contains_key(&key)
     }
 
     /// Visits every key with more than one record.
-    pub fn excuse_stuck(&mut self, now: Instant) {
+    pub(crate) fn excuse_stuck(&mut self, now: Instant) {
         let stuck = self.lines.values_mut().filter(|line| line.is_stuck(now));
         self.excused += stuck.map(Line::excuse).sum::<usize>();
     }
@@ -156,18 +161,18 @@ impl Waiting {
         self.chains.range((key, i64::MIN)..=(key, i64::MAX)).next().map(|(_, offset)| *offset)
     }
 
-    pub fn note_end(&mut self, version: u64, key: Key, offset: i64) {
+    pub(crate) fn note_end(&mut self, version: u64, key: Key, offset: i64) {
         self.ended.push_back((version, key, offset));
     }
 
-    pub fn take_stored_end(&mut self, stored: u64) -> Option<(Key, i64)> {
+    pub(crate) fn take_stored_end(&mut self, stored: u64) -> Option<(Key, i64)> {
         let (_, key, offset) = *self.ended.front().filter(|(version, ..)| *version <= stored)?;
         self.ended.pop_front();
         Some((key, offset))
     }
 
     /// The record is ready at this time, or at once.
-    pub fn schedule(&mut self, entry: Entry, at: Option<Instant>) {
+    pub(crate) fn schedule(&mut self, entry: Entry, at: Option<Instant>) {
         match at {
             Some(at) => self.timers.insert((at, entry)),
             None => self.ready.insert(entry),
@@ -175,7 +180,7 @@ impl Waiting {
     }
 
     /// Makes the due records ready. No timer ends after `latest`, so a lower setting applies at once.
-    pub fn advance_time(&mut self, now: Instant, latest: Instant) {
+    pub(crate) fn advance_time(&mut self, now: Instant, latest: Instant) {
         while let Some(&(_, entry)) = self.timers.last().filter(|(at, _)| *at > latest) {
             self.timers.pop_last();
             self.timers.insert((latest, entry));
@@ -187,7 +192,7 @@ impl Waiting {
     }
 
     /// The records below this offset are deleted, so nothing is to wait for them.
-    pub fn drop_below(&mut self, log_start: i64) {
+    pub(crate) fn drop_below(&mut self, log_start: i64) {
         let deleted = self.timers.iter().map(|(_, entry)| entry).filter(|it| it.0 < log_start);
         self.ready.extend(deleted);
         self.timers.retain(|(_, entry)| entry.0 >= log_start);
@@ -200,21 +205,21 @@ impl Waiting {
         }
     }
 
-    pub fn next_timer(&self) -> Option<Instant> {
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    pub fn ready(&self) -> usize {
+    pub(crate) fn ready(&self) -> usize {
         self.ready.len()
     }
 
     /// The lowest one.
-    pub fn take_ready(&mut self) -> Option<Entry> {
+    pub(crate) fn take_ready(&mut self) -> Option<Entry> {
         self.ready.pop_first()
     }
 
     /// Visits every key with more than one record.
-    pub fn waits(&self) -> Waits {
+    pub(crate) fn waits(&self) -> Waits {
         let mut waits = Waits { records: self.timers.len() as i64, ..Waits::default() };
         for (&key, line) in &self.lines {
             let (first, behind) = (self.first_of(key).expect("it has a line"), line.length as i64);
@@ -231,7 +236,7 @@ impl Waiting {
 
     /// Checks the invariants, given the ordered records among the window's runs. Returns all
     /// offsets that will get a turn, ascending.
-    pub fn check(&self, mut firsts: Vec<(Key, i64)>) -> Vec<i64> {
+    pub(crate) fn check(&self, mut firsts: Vec<(Key, i64)>) -> Vec<i64> {
         self.ranges.check();
         let scheduled = || self.timers.iter().map(|(_, entry)| entry).chain(&self.ready);
         firsts.extend(scheduled().filter_map(|&(offset, key)| Some((key?, offset))));

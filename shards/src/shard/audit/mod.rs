@@ -38,7 +38,7 @@ enum Author {
 }
 
 impl Entry {
-    pub fn new(peer: SocketAddr, principal: &str, text: String) -> Entry {
+    pub(crate) fn new(peer: SocketAddr, principal: &str, text: String) -> Entry {
         Entry::by(Author::Client { peer, principal: principal.to_owned() }, text)
     }
 
@@ -51,7 +51,6 @@ impl Entry {
     }
 
     /// Adds what the audit log in JSON shows of the change.
-    #[doc(hidden)]
     pub fn describing(mut self, event: impl FnOnce() -> Event) -> Entry {
         self.events.extend(audit::is_on().then(event));
         self
@@ -66,7 +65,7 @@ impl Entry {
     }
 
     /// Ends the entry as the code of the answer says.
-    pub fn settle(self, code: i16) {
+    pub(crate) fn settle(self, code: i16) {
         match code {
             0 => self.confirm(),
             _ if is_uncertain(code) => {}
@@ -114,7 +113,6 @@ impl Author {
 }
 
 /// A node has asked to become a member, and a security rule keeps it out. `host` is what it claims.
-#[doc(hidden)]
 pub fn note_refused_node(node: NodeId, host: &str, reason: &str) {
     audit::record(Kind::Denial, || {
         let event = commands::on_node("AdmitNode", node);
@@ -136,7 +134,7 @@ pub(crate) struct Entries(Vec<Option<Entry>>);
 
 impl Entries {
     /// `image` is from before the command.
-    pub fn begin(origin: &Origin, command: &Command, image: &Image) -> Entries {
+    pub(crate) fn begin(origin: &Origin, command: &Command, image: &Image) -> Entries {
         let is_read = audit::is_on() || tracing::enabled!(target: "audit", tracing::Level::INFO);
         if *origin == Origin::Request || !is_read {
             return Entries(Vec::new());
@@ -152,7 +150,7 @@ impl Entries {
         Entries(commands::events(command, image).into_iter().map(|it| it.map(entry)).collect())
     }
 
-    pub fn settle(self, outcome: &Result<Outcome, SubmitError>) {
+    pub(crate) fn settle(self, outcome: &Result<Outcome, SubmitError>) {
         for (at, entry) in self.0.into_iter().enumerate() {
             let Some(entry) = entry else { continue };
             match outcome {
@@ -166,7 +164,7 @@ impl Entries {
         }
     }
 
-    pub fn discard(self) {
+    pub(crate) fn discard(self) {
         self.0.into_iter().flatten().for_each(Entry::discard);
     }
 }

@@ -85,7 +85,7 @@ impl Broker {
     }
 
     /// What these nodes run, as far as they answer within `patience`.
-    pub async fn releases(
+    pub(crate) async fn releases(
         &self,
         nodes: Vec<NodeId>,
         patience: Duration,
@@ -116,7 +116,6 @@ impl Broker {
 
     /// Raises the format level of the cluster, or only checks that it could. The level that the cluster has
     /// already is no error.
-    #[doc(hidden)]
     pub async fn raise_format_level(
         &self,
         origin: Origin,

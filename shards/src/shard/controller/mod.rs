@@ -61,7 +61,7 @@ pub struct Controller {
 /// The place of a command in the log of `__meta`. If another term's entry takes the index, the command
 /// is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub(crate) struct Placed {
     pub index: Index,
     pub term: Term,
 }
@@ -133,7 +133,7 @@ pub struct Unreadable {
 impl Controller {
     /// Creates the controller of a new cluster, or restores it from the snapshot that `checkpoint`
     /// names.
-    pub async fn open(
+    pub(crate) async fn open(
         groups: &Groups,
         data: &Dir,
         owner: Owner,
@@ -180,13 +180,13 @@ impl Controller {
     }
 
     /// The part of the controller that the Raft driver calls.
-    pub fn machine(&self) -> Rc<RefCell<MetaMachine>> {
+    pub(crate) fn machine(&self) -> Rc<RefCell<MetaMachine>> {
         let machine = MetaMachine { inner: self.inner.clone(), changed: self.changed.clone() };
         Rc::new(RefCell::new(machine))
     }
 
     /// From now on a snapshot is written after so many commands.
-    pub fn set_snapshot_threshold(&self, commands: u64) {
+    pub(crate) fn set_snapshot_threshold(&self, commands: u64) {
         self.inner.borrow_mut().snapshot_threshold = commands;
     }
 
@@ -247,12 +247,12 @@ impl Controller {
     }
 
     /// Whether the metadata reflect all entries up to this one.
-    pub fn has_applied(&self, index: Index) -> bool {
+    pub(crate) fn has_applied(&self, index: Index) -> bool {
         self.inner.borrow().applied.0 >= index
     }
 
     /// Proposes an encoded command, if this replica leads.
-    pub fn propose(&self, command: &Bytes) -> Result<Placed, ProposeError> {
+    pub(crate) fn propose(&self, command: &Bytes) -> Result<Placed, ProposeError> {
         let proposal = Proposal {
             kind: EntryKind::Control(COMMAND),
             descriptor: Descriptor::default(),
@@ -263,7 +263,7 @@ impl Controller {
     }
 
     /// What became of a command, once every shard of this node serves it.
-    pub async fn outcome(&self, placed: Placed) -> Result<Outcome, SubmitError> {
+    pub(crate) async fn outcome(&self, placed: Placed) -> Result<Outcome, SubmitError> {
         let lost = || SubmitError::Unavailable("its leader changed meanwhile".to_owned());
         let receiver = {
             let mut inner = self.inner.borrow_mut();
@@ -295,7 +295,7 @@ impl Controller {
 
     /// A majority has said that everything that was decided before this node started stands up to here
     /// in the log. A leader knows it by itself, when it has committed in its own term.
-    pub fn decided_up_to(&self, index: Index) {
+    pub(crate) fn decided_up_to(&self, index: Index) {
         self.inner.borrow_mut().current_from = Some(index);
         self.inner.borrow_mut().note_current();
         self.changed.notify_one();
@@ -319,7 +319,7 @@ impl Controller {
     /// # Panics
     /// If a running node cannot apply a committed entry: its state would differ from that of the
     /// other nodes.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         data: Dir,
         install: impl AsyncFn(Arc<Image>, Arc<Image>),
@@ -414,7 +414,7 @@ pub enum ControllerError {
 }
 
 /// The state machine that the Raft driver calls.
-pub struct MetaMachine {
+pub(crate) struct MetaMachine {
     inner: Rc<RefCell<Inner>>,
     changed: Notify,
 }

@@ -61,7 +61,7 @@ pub(crate) fn is_enabled(shard: &rt::Shard, options: &crate::config::Options) ->
 
 impl Controller {
     /// Why this node's replica of the metadata does not run, while it is being replaced.
-    pub fn corruption(&self) -> Option<String> {
+    pub(crate) fn corruption(&self) -> Option<String> {
         self.inner.borrow().corruption.clone()
     }
 }

@@ -125,7 +125,7 @@ impl Names {
 
 impl Stored {
     /// The state of a cluster in which no command was executed.
-    pub fn first() -> Stored {
+    pub(crate) fn first() -> Stored {
         let state = State::new();
         let current = Current { index: FIRST_INDEX, bytes: state.snapshot(), own: String::new() };
         Stored { known: state.image(), state, current }

@@ -29,7 +29,7 @@ use crate::shard::Broker;
 
 /// The transaction to which a request says that it belongs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Claim {
+pub(crate) struct Claim {
     pub transactional_id: Arc<str>,
     /// The request adds the partition to the transaction. Older clients must have done that before.
     pub adds: bool,
@@ -37,14 +37,14 @@ pub struct Claim {
 
 /// Why a transactional write is refused.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum AdmissionError {
+pub(crate) enum AdmissionError {
     #[error(transparent)]
     Partition(#[from] AppendError),
     #[error(transparent)]
     Coordinator(#[from] TransactionError),
 }
 
-pub type Admitted = Result<Begun, AdmissionError>;
+pub(crate) type Admitted = Result<Begun, AdmissionError>;
 
 /// The batches that wait for a coordinator, by group, producer id, epoch and claim. The memory for
 /// requests limits them.
@@ -53,7 +53,7 @@ pub(crate) type Queues =
 
 /// Appends a transactional batch as soon as its producer is admitted. Its order among the batches of
 /// that producer is fixed when this returns. Dropping the receiver withdraws it.
-pub fn append(
+pub(crate) fn append(
     broker: &Broker,
     partition: &PartitionRef,
     claim: &Claim,
@@ -110,7 +110,7 @@ fn append_admitted(
 }
 
 /// Succeeds when the producer may write to this partition in its transaction.
-pub async fn admit(
+pub(crate) async fn admit(
     broker: &Broker,
     partition: &PartitionRef,
     claim: &Claim,
@@ -184,7 +184,7 @@ impl AdmissionError {
     }
 
     /// Whether the coordinator could not decide, so that the client will try again.
-    pub fn is_undecided(&self) -> bool {
+    pub(crate) fn is_undecided(&self) -> bool {
         use TransactionError::*;
         matches!(
             self,

@@ -190,7 +190,7 @@ impl Broker {
     }
 
     /// Takes the same partition back from them.
-    pub fn cease_coordinator(&self, identity: &Identity) {
+    pub(crate) fn cease_coordinator(&self, identity: &Identity) {
         match &*identity.topic {
             OFFSETS_TOPIC => self.coordinators().cease(identity.partition),
             TRANSACTIONS_TOPIC => self.transactions().cease(identity.partition),
@@ -200,7 +200,7 @@ impl Broker {
 }
 
 /// Shows the coordinators the image that its function returns.
-pub struct ImageCatalog {
+pub(crate) struct ImageCatalog {
     pub image: Box<dyn Fn() -> Arc<Image>>,
     pub settings: Settings,
 }

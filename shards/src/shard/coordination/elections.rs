@@ -19,7 +19,7 @@ pub(crate) struct AwaitedElections(RefCell<BTreeMap<GroupId, (i32, Instant)>>);
 
 impl AwaitedElections {
     /// Until when lookups may wait for the successor of the leader of this epoch.
-    pub fn deadline(&self, partition: GroupId, epoch: i32, now: Instant) -> Instant {
+    pub(crate) fn deadline(&self, partition: GroupId, epoch: i32, now: Instant) -> Instant {
         let mut all = self.0.borrow_mut();
         let awaited = all.get(&partition).copied().filter(|(known, _)| *known == epoch);
         let awaited = awaited.unwrap_or((epoch, now + PATIENCE));
@@ -28,7 +28,7 @@ impl AwaitedElections {
     }
 
     /// The partition has a leader, which may be the same as before.
-    pub fn forget(&self, partition: GroupId) {
+    pub(crate) fn forget(&self, partition: GroupId) {
         self.0.borrow_mut().remove(&partition);
     }
 }

@@ -31,7 +31,7 @@ use crate::shard::Broker;
 pub(super) struct Markers(Weak<Inner>);
 
 impl Markers {
-    pub fn new(broker: &Broker) -> Markers {
+    pub(crate) fn new(broker: &Broker) -> Markers {
         Markers(Rc::downgrade(&broker.inner))
     }
 

@@ -50,25 +50,25 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    pub const NONE: Room = Room { spare_bytes: 0, least_spare_bytes: 0, held_bytes: 0 };
+    pub(crate) const NONE: Room = Room { spare_bytes: 0, least_spare_bytes: 0, held_bytes: 0 };
 
     /// The room that is left after `bytes` more have arrived.
-    pub fn after(self, bytes: u64) -> Room {
+    pub(crate) fn after(self, bytes: u64) -> Room {
         let spare_bytes = self.spare_bytes.saturating_sub(bytes);
         Room { spare_bytes, held_bytes: self.held_bytes.saturating_add(bytes), ..self }
     }
 
-    pub fn keeps(self, margin: Margin) -> bool {
+    pub(crate) fn keeps(self, margin: Margin) -> bool {
         self.spare_bytes > self.held_bytes / margin as u64
     }
 
-    pub fn write(self, out: &mut impl BufMut) {
+    pub(crate) fn write(self, out: &mut impl BufMut) {
         for bytes in [self.spare_bytes, self.least_spare_bytes, self.held_bytes] {
             out.put_u64_le(bytes);
         }
     }
 
-    pub fn read(fields: &mut Fields<'_>) -> Result<Room, FieldError> {
+    pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Room, FieldError> {
         let (spare_bytes, least_spare_bytes) = (fields.u64()?, fields.u64()?);
         Ok(Room { spare_bytes, least_spare_bytes, held_bytes: fields.u64()? })
     }
@@ -85,11 +85,11 @@ pub(crate) struct Rooms {
 
 impl Rooms {
     /// What a node, which may be this one, has reported last.
-    pub fn of(&self, node: NodeId) -> Option<Room> {
+    pub(crate) fn of(&self, node: NodeId) -> Option<Room> {
         self.known.borrow().get(&node).copied()
     }
 
-    pub fn note(&self, node: NodeId, room: Option<Room>) {
+    pub(crate) fn note(&self, node: NodeId, room: Option<Room>) {
         match room {
             Some(room) => self.known.borrow_mut().insert(node, room),
             None => self.known.borrow_mut().remove(&node),
@@ -97,19 +97,19 @@ impl Rooms {
     }
 
     /// How long ago the controller found no room for the replicas that must leave a node, if that is still current.
-    pub fn unplaced(&self, node: NodeId, now: Instant) -> Option<Duration> {
+    pub(crate) fn unplaced(&self, node: NodeId, now: Instant) -> Option<Duration> {
         Some(now.saturating_since(*self.unplaced.borrow().get(&node)?))
             .filter(|age| *age < UNPLACED_FOR)
     }
 
-    pub fn back_off(&self, node: NodeId, now: Instant) {
+    pub(crate) fn back_off(&self, node: NodeId, now: Instant) {
         let mut backoffs = self.backoffs.borrow_mut();
         let recent = backoffs.get(&node).filter(|it| now < it.0 + BACKOFF_FORGOTTEN_AFTER);
         let doublings = recent.map_or(0, |it| BACKOFF_DOUBLINGS_MAX.min(it.1 + 1));
         backoffs.insert(node, (now + BACKOFF * (1 << doublings), doublings));
     }
 
-    pub fn is_backing_off(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn is_backing_off(&self, node: NodeId, now: Instant) -> bool {
         self.backoffs.borrow().get(&node).is_some_and(|(until, _)| now < *until)
     }
 }

@@ -59,26 +59,26 @@ pub(crate) struct SlowDisks {
 
 impl SlowDisks {
     /// A data directory of this node whose disk is slow.
-    pub fn own(&self) -> Option<String> {
+    pub(crate) fn own(&self) -> Option<String> {
         self.own.borrow().values().find_map(|(directory, _)| directory.clone())
     }
 
     /// Whether a node, which may be this one, has a slow disk.
-    pub fn includes(&self, node: NodeId) -> bool {
+    pub(crate) fn includes(&self, node: NodeId) -> bool {
         self.nodes.borrow().contains(&node)
     }
 
-    pub fn hangs(&self, node: NodeId) -> bool {
+    pub(crate) fn hangs(&self, node: NodeId) -> bool {
         self.includes(node) && self.delay_of(node) >= HANGING_CLASS
     }
 
-    pub fn delay_of(&self, node: NodeId) -> u8 {
+    pub(crate) fn delay_of(&self, node: NodeId) -> u8 {
         self.delays.borrow().get(&node).copied().unwrap_or(0)
     }
 
     /// Whether a slow node is much slower than most of the other replicas. Otherwise commits wait for a disk like its
     /// own, whichever replica leads. A disk that hangs gives way to any that is on time.
-    pub fn stands_out(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> bool {
+    pub(crate) fn stands_out(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> bool {
         let delay = self.delay_of(node);
         let is_faster =
             |other: u8| other == 0 || other.saturating_add(MUCH_SLOWER_CLASSES) <= delay;
@@ -88,17 +88,17 @@ impl SlowDisks {
     }
 
     /// Whether a node's disk hangs, so that even the slow disk of another is better.
-    pub fn hangs_unlike(&self, node: NodeId, other: NodeId) -> bool {
+    pub(crate) fn hangs_unlike(&self, node: NodeId, other: NodeId) -> bool {
         let much_slower = self.delay_of(other).saturating_add(MUCH_SLOWER_CLASSES);
         self.delay_of(node) >= much_slower.max(HANGING_CLASS)
     }
 
     /// Whether a node's disk is delayed, and that of another is not clearly worse.
-    pub fn is_no_better(&self, node: NodeId, other: NodeId) -> bool {
+    pub(crate) fn is_no_better(&self, node: NodeId, other: NodeId) -> bool {
         self.delay_of(node) >= self.delay_of(other).saturating_sub(1).max(1)
     }
 
-    pub fn note(&self, node: NodeId, is_slow: bool, delay: u8) {
+    pub(crate) fn note(&self, node: NodeId, is_slow: bool, delay: u8) {
         self.delays.borrow_mut().insert(node, delay);
         match is_slow {
             true => self.nodes.borrow_mut().insert(node),

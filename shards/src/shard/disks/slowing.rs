@@ -73,7 +73,7 @@ impl Rate {
 
 impl Slowing {
     /// Replaces the rates of this shard's partitions, in bytes a second.
-    pub fn limit(&self, shard: &Shard, own: BTreeMap<GroupId, f64>) {
+    pub(crate) fn limit(&self, shard: &Shard, own: BTreeMap<GroupId, f64>) {
         let before = self.own.replace(own.keys().copied().collect());
         if before.is_empty() && own.is_empty() {
             return;
@@ -91,7 +91,7 @@ impl Slowing {
     }
 
     /// Charges the batches of a request, each with its size. Returns for how long to mute the connection.
-    pub fn charge(
+    pub(crate) fn charge(
         &self,
         shard: &Shard,
         batches: impl Iterator<Item = (GroupId, usize)>,
@@ -112,7 +112,7 @@ impl Slowing {
     }
 
     /// The partitions of the whole node whose producers were slowed down a moment ago.
-    pub fn slowed(&self, shard: &Shard) -> Vec<GroupId> {
+    pub(crate) fn slowed(&self, shard: &Shard) -> Vec<GroupId> {
         let mut rates = self.rates(shard);
         rates.muted_at.retain(|_, at| shard.now() < *at + REPORTED_FOR);
         rates.muted_at.keys().copied().collect()

@@ -43,7 +43,7 @@ struct Series {
 
 impl Failures {
     /// A fetch or a connection has failed now.
-    pub fn failed_on_node(shard: &Shard, operation: Operation, reason: &str) {
+    pub(crate) fn failed_on_node(shard: &Shard, operation: Operation, reason: &str) {
         Failures::of_node(shard, |all| all.failed(operation, shard.now(), shard.now(), reason));
     }
 
@@ -54,7 +54,13 @@ impl Failures {
     }
 
     /// A request that arrived at `arrived` has failed now.
-    pub fn failed(&self, operation: Operation, arrived: Instant, now: Instant, reason: &str) {
+    pub(crate) fn failed(
+        &self,
+        operation: Operation,
+        arrived: Instant,
+        now: Instant,
+        reason: &str,
+    ) {
         let mut all = self.0.borrow_mut();
         let ongoing = all.remove(&operation).filter(|series| arrived <= series.expires);
         if ongoing.is_none() && all.len().is_power_of_two() {
@@ -65,7 +71,7 @@ impl Failures {
         all.insert(operation, Series { began, last: now, expires, reason: reason.to_owned() });
     }
 
-    pub fn succeeded(&self, operation: Operation) {
+    pub(crate) fn succeeded(&self, operation: Operation) {
         let mut all = self.0.borrow_mut();
         if !all.is_empty() {
             all.remove(&operation);

@@ -16,7 +16,7 @@ macro_rules! kinds {
         }
 
         impl Kind {
-            pub const ALL: &[Kind] = &[$(Kind::$kind,)*];
+            pub(crate) const ALL: &[Kind] = &[$(Kind::$kind,)*];
 
             fn row(self) -> (&'static str, Severity, Scope, &'static str) {
                 match self {
@@ -184,11 +184,11 @@ enum Scope {
 }
 
 impl Kind {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         self.row().0
     }
 
-    pub fn severity(self) -> Severity {
+    pub(crate) fn severity(self) -> Severity {
         self.row().1
     }
 }

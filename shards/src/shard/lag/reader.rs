@@ -79,12 +79,16 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    pub fn new(broker: &Broker) -> Reader<'_> {
+    pub(crate) fn new(broker: &Broker) -> Reader<'_> {
         let shard = broker.shard();
         Reader { broker, pace: Pace::on(shard), until: shard.now() + READING_TIME, loads: 0 }
     }
 
-    pub async fn age_ms(&mut self, partition: &PartitionRef, committed: i64) -> Result<i64, NoAge> {
+    pub(crate) async fn age_ms(
+        &mut self,
+        partition: &PartitionRef,
+        committed: i64,
+    ) -> Result<i64, NoAge> {
         let (key, stable, end, is_in_memory) = {
             let it = partition.borrow();
             let key = Key {

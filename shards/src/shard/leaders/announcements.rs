@@ -37,7 +37,7 @@ impl Broker {
 }
 
 impl Announcements {
-    pub fn add(&self, groups: impl Iterator<Item = GroupId>) {
+    pub(crate) fn add(&self, groups: impl Iterator<Item = GroupId>) {
         self.due.borrow_mut().extend(groups);
         self.added.notify_one();
     }

@@ -25,7 +25,7 @@ pub(crate) const HAND_OVER: u16 = 3;
 pub(crate) const KEEP: u16 = 4;
 
 /// How long a node keeps a group that it was given. Kafka balances leaders at this interval.
-pub const KEPT_FOR: Duration = Duration::from_secs(300);
+const KEPT_FOR: Duration = Duration::from_secs(300);
 /// Groups that move at the same time: each refuses appends for a moment.
 const AT_ONCE: usize = 32;
 /// For one group; a replica that lacks much gives up earlier.
@@ -56,7 +56,7 @@ pub enum MoveError {
 impl Broker {
     /// Has other nodes lead groups, many at a time; the results in the order of `moves`. When a group has
     /// moved, this node shows it.
-    pub async fn move_leaders(
+    pub(crate) async fn move_leaders(
         &self,
         moves: &[LeaderMove],
         limit: Duration,

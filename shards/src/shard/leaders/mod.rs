@@ -6,7 +6,7 @@ pub(crate) mod failover;
 pub(crate) mod hand_over;
 pub(crate) mod hearsay;
 pub(crate) mod in_sync;
-pub mod leader_moves;
+pub(crate) mod leader_moves;
 pub(crate) mod leaderships;
 mod progress;
 pub(crate) mod pulse;

@@ -28,7 +28,7 @@ pub(super) struct Progress {
 impl Progress {
     /// At the beginning of a term the leader does not know how far the others are. They count as in sync
     /// until they show that they lag: otherwise it would refuse records although nobody has failed.
-    pub fn new(
+    pub(crate) fn new(
         term: Term,
         (commit, end): (Index, Index),
         followers: &[Follower],
@@ -48,7 +48,7 @@ impl Progress {
 
     /// The first of these replicas that may take over ([`Settling::settled`]), and had everything at the last look. A partition
     /// takes no records while its next leader catches up.
-    pub fn settled(
+    pub(crate) fn settled(
         &mut self,
         in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
     ) -> Option<ReplicaId> {
@@ -60,13 +60,13 @@ impl Progress {
     }
 
     /// Whether a replica that had everything at the last look has just shown that its disk responds.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.has_grown[0]
     }
 
     /// The replicas that are in sync now, out of `followers`. One that was not `usable`, however briefly, must
     /// get everything before it counts again.
-    pub fn in_sync(
+    pub(crate) fn in_sync(
         &mut self,
         followers: &[Follower],
         usable: impl Fn(ReplicaId) -> bool,

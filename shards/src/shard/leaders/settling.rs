@@ -15,7 +15,7 @@ pub(super) struct Settling(Vec<(ReplicaId, Instant)>);
 impl Settling {
     /// Takes the replicas that are in sync now, each with the probation of its node. Returns those that have been in
     /// sync for long enough, in the same order.
-    pub fn settled(
+    pub(crate) fn settled(
         &mut self,
         in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
         now: Instant,

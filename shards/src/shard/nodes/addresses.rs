@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Addresses(RefCell<BTreeMap<NodeId, (Peer, String)>>);
 
 impl Addresses {
-    pub fn note(&self, image: &Image, peer: Peer) {
+    pub(crate) fn note(&self, image: &Image, peer: Peer) {
         let uuid = image.member(peer.node).map(|member| NodeUuid(member.uuid.into_bytes()));
         let Some(registered) = registered(image, peer.node).filter(|_| uuid == peer.uuid) else {
             return;
@@ -42,7 +42,7 @@ impl Addresses {
         };
     }
 
-    pub fn current(&self, image: &Image) -> Vec<Peer> {
+    pub(crate) fn current(&self, image: &Image) -> Vec<Peer> {
         let mut all = self.0.borrow_mut();
         all.retain(|node, (_, replaced)| registered(image, *node).as_ref() == Some(replaced));
         all.values().map(|(peer, _)| peer.clone()).collect()

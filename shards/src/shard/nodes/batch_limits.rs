@@ -15,7 +15,7 @@ use crate::config::{batches, BrokerView};
 use crate::shard::{Broker, META_SHARD};
 
 #[derive(Default)]
-pub struct BatchLimits {
+pub(crate) struct BatchLimits {
     /// What the other nodes accept. It still holds while a node is down.
     told: RefCell<BTreeMap<NodeId, u64>>,
     /// The node with the lowest limit and that limit, if it is lower than this node's own.
@@ -25,12 +25,12 @@ pub struct BatchLimits {
 }
 
 impl BatchLimits {
-    pub fn note(&self, node: NodeId, batch_max_bytes: u64) {
+    pub(crate) fn note(&self, node: NodeId, batch_max_bytes: u64) {
         self.told.borrow_mut().insert(node, batch_max_bytes);
     }
 
     /// The lowest limit of another node, if it is lower than this node's own.
-    pub fn lowest_bytes(&self) -> Option<u64> {
+    pub(crate) fn lowest_bytes(&self) -> Option<u64> {
         self.lowest.get().map(|(_, bytes)| bytes)
     }
 
@@ -46,7 +46,7 @@ impl BatchLimits {
 
 impl Broker {
     /// The longest record batch that all nodes accept, even if a topic allows more.
-    pub fn batch_max_bytes(&self) -> u64 {
+    pub(crate) fn batch_max_bytes(&self) -> u64 {
         if self.nodes().network().is_none() || self.image().format_level() >= HEALING_LEVEL {
             return FRAME_MAX_BYTES.into();
         }

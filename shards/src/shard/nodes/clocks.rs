@@ -13,20 +13,20 @@ use rt::Instant;
 const TOLERANCE_MS: i64 = 60_000;
 
 #[derive(Default)]
-pub struct Clocks {
+pub(crate) struct Clocks {
     /// What each clock showed when this shard's monotonic clock began.
     told: RefCell<BTreeMap<NodeId, i64>>,
 }
 
 impl Clocks {
     /// The clock of another node shows `wall_ms`.
-    pub fn note(&self, node: NodeId, now: Instant, wall_ms: i64) {
+    pub(crate) fn note(&self, node: NodeId, now: Instant, wall_ms: i64) {
         self.told.borrow_mut().insert(node, at_start(now, wall_ms));
     }
 
     /// By how many milliseconds this node's clock, which shows `wall_ms`, is ahead of the median of its own and those of
     /// live nodes; none if that is little. Of two clocks the one that is ahead is not trusted.
-    pub fn ahead_ms(
+    pub(crate) fn ahead_ms(
         &self,
         now: Instant,
         wall_ms: i64,

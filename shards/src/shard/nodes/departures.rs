@@ -24,7 +24,7 @@ const DRAINING_EXPIRES_AFTER: Duration = Duration::from_secs(2);
 const RETURN_DOUBTED_FOR: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
-pub struct Departures {
+pub(crate) struct Departures {
     /// None for a node that is up. Nodes that were never up are missing.
     listed_until: RefCell<BTreeMap<NodeId, Option<Instant>>>,
     /// When each node has last said that it drains.
@@ -38,7 +38,7 @@ pub struct Departures {
 }
 
 impl Departures {
-    pub fn note(&self, node: NodeId, change: PeerChange, now: Instant) {
+    pub(crate) fn note(&self, node: NodeId, change: PeerChange, now: Instant) {
         match change {
             PeerChange::Up => {
                 self.listed_until.borrow_mut().insert(node, None);
@@ -53,7 +53,7 @@ impl Departures {
     }
 
     /// A node that runs, which may be this one, is about to stop.
-    pub fn note_draining(&self, node: NodeId, now: Instant) {
+    pub(crate) fn note_draining(&self, node: NodeId, now: Instant) {
         self.draining.borrow_mut().insert(node, now);
         self.listed_until.borrow_mut().entry(node).or_default();
         self.unlist(node, now + STOPPED_LISTED_FOR);
@@ -65,7 +65,7 @@ impl Departures {
         }
     }
 
-    pub fn is_draining(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn is_draining(&self, node: NodeId, now: Instant) -> bool {
         self.last_notice(node, now).is_some_and(|at| !self.has_returned_after(node, at))
             || self.may_be_closing(node, now)
     }
@@ -91,24 +91,24 @@ impl Departures {
         self.up_since.borrow().get(&node).is_some_and(|since| *since > time)
     }
 
-    pub fn note_new(&self, member: NodeId, now: Instant) {
+    pub(crate) fn note_new(&self, member: NodeId, now: Instant) {
         if self.known.borrow_mut().insert(member, now).is_some() {
             self.replacements.borrow_mut().insert(member);
         }
     }
 
     /// When a member was admitted in place of an earlier one, if this shard has seen both.
-    pub fn replaced_at(&self, member: NodeId) -> Option<Instant> {
+    pub(crate) fn replaced_at(&self, member: NodeId) -> Option<Instant> {
         self.known_since(member).filter(|_| self.replacements.borrow().contains(&member))
     }
 
     /// Since when this shard could have heard of a member.
-    pub fn known_since(&self, member: NodeId) -> Option<Instant> {
+    pub(crate) fn known_since(&self, member: NodeId) -> Option<Instant> {
         self.known.borrow().get(&member).copied()
     }
 
     /// Whether a node is up, or was a short while ago.
-    pub fn is_shown(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn is_shown(&self, node: NodeId, now: Instant) -> bool {
         !self.may_be_closing(node, now)
             && self
                 .listed_until

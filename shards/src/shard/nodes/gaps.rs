@@ -23,7 +23,7 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     /// `is_blind` makes the time since the last look a gap, even if the shard was running.
-    pub fn look(&self, now: Instant, is_blind: bool) {
+    pub(crate) fn look(&self, now: Instant, is_blind: bool) {
         let Some(start) = self.looked_at.replace(Some(now)) else { return };
         if !is_blind && now.saturating_since(start) <= PAUSE_MIN {
             return;
@@ -40,7 +40,7 @@ impl Gaps {
     }
 
     /// The time from `since` to `now`, without the gaps.
-    pub fn elapsed(&self, since: Instant, now: Instant) -> Duration {
+    pub(crate) fn elapsed(&self, since: Instant, now: Instant) -> Duration {
         // After a pause, the caller may run before the next look.
         let open = self.looked_at.get().filter(|at| now.saturating_since(*at) > PAUSE_MIN);
         let gaps = self.gaps.borrow();

@@ -22,7 +22,7 @@ pub(crate) struct LastLeaders {
 }
 
 impl LastLeaders {
-    pub fn note(&self, group: GroupId, term: Term) {
+    pub(crate) fn note(&self, group: GroupId, term: Term) {
         if Some(term) > self.term(group) {
             self.terms.borrow_mut().insert(group, term);
             self.resigned.borrow_mut().remove(&group);
@@ -30,29 +30,29 @@ impl LastLeaders {
     }
 
     /// This node's leadership in `term` has ended.
-    pub fn note_resigned(&self, group: GroupId, term: Term, now: Instant) {
+    pub(crate) fn note_resigned(&self, group: GroupId, term: Term, now: Instant) {
         if Some(term) == self.term(group) {
             self.resigned.borrow_mut().insert(group, now + SUCCESSOR_AWAITED_FOR);
         }
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.terms.borrow().len()
     }
 
-    pub fn term(&self, group: GroupId) -> Option<Term> {
+    pub(crate) fn term(&self, group: GroupId) -> Option<Term> {
         self.terms.borrow().get(&group).copied()
     }
 
-    pub fn awaits_successor(&self, group: GroupId, now: Instant) -> bool {
+    pub(crate) fn awaits_successor(&self, group: GroupId, now: Instant) -> bool {
         self.resigned.borrow().get(&group).is_some_and(|until| now < *until)
     }
 
-    pub fn awaits_any_successor(&self, now: Instant) -> bool {
+    pub(crate) fn awaits_any_successor(&self, now: Instant) -> bool {
         self.resigned.borrow().values().any(|until| now < *until)
     }
 
-    pub fn retain(&self, may_exist: impl Fn(GroupId) -> bool) {
+    pub(crate) fn retain(&self, may_exist: impl Fn(GroupId) -> bool) {
         self.terms.borrow_mut().retain(|group, _| may_exist(*group));
         self.resigned.borrow_mut().retain(|group, _| may_exist(*group));
     }

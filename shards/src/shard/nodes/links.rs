@@ -14,7 +14,7 @@ pub(crate) struct Links(pub BTreeMap<NodeId, BTreeSet<NodeId>>);
 
 impl Links {
     /// Corrects this node's view of another one. `voters` are those of the metadata.
-    pub fn refine(&self, node: NodeId, view: NodeView, voters: &[NodeId]) -> NodeView {
+    pub(crate) fn refine(&self, node: NodeId, view: NodeView, voters: &[NodeId]) -> NodeView {
         let is_reached = self.0.values().any(|reached| reached.contains(&node));
         let witnesses = voters.iter().filter(|voter| self.0.contains_key(voter)).count();
         // A node that has just been cut off may not know it yet.
@@ -25,7 +25,7 @@ impl Links {
     }
 
     /// Whether two nodes are known to reach each other.
-    pub fn connects(&self, one: NodeId, other: NodeId) -> bool {
+    fn connects(&self, one: NodeId, other: NodeId) -> bool {
         let reports = [(one, other), (other, one)]
             .map(|(from, to)| self.0.get(&from).map(|reached| reached.contains(&to)));
         one == other || reports.contains(&Some(true)) && !reports.contains(&Some(false))
@@ -36,7 +36,7 @@ impl Links {
     ///
     /// A leader among them only has to reach the others. Without one, they must all reach each other,
     /// because Raft elects only a replica with the longest log, and that can be any of them.
-    pub fn join(
+    pub(crate) fn join(
         &self,
         nodes: &[NodeId],
         leader: Option<NodeId>,
@@ -64,7 +64,7 @@ impl Links {
 #[cfg(test)]
 impl Links {
     /// Nodes 0, 1, ... reach each other, except that the first of each pair misses the second.
-    pub fn without(count: i32, cuts: &[(i32, i32)]) -> Links {
+    pub(crate) fn without(count: i32, cuts: &[(i32, i32)]) -> Links {
         let reached =
             |from| (0..count).filter(|to| !cuts.contains(&(from, *to))).map(NodeId).collect();
         Links((0..count).map(|from| (NodeId(from), reached(from))).collect())

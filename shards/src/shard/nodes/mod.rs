@@ -113,7 +113,7 @@ pub fn founding_replica(node: NodeId) -> ReplicaId {
 
 /// Who leads a partition on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemoteLeader {
+pub(crate) struct RemoteLeader {
     pub node: NodeId,
     pub term: Term,
     /// The nodes with in-sync replicas, by id; the leader is one.
@@ -183,7 +183,7 @@ struct Inner {
 }
 
 impl Nodes {
-    pub fn new(own: NodeId, membership: Option<Membership>) -> Nodes {
+    pub(crate) fn new(own: NodeId, membership: Option<Membership>) -> Nodes {
         let inner = Inner {
             own,
             membership,
@@ -222,7 +222,7 @@ impl Nodes {
         Nodes { inner: Rc::new(inner) }
     }
 
-    pub fn own(&self) -> NodeId {
+    pub(crate) fn own(&self) -> NodeId {
         self.inner.own
     }
 
@@ -272,7 +272,7 @@ impl Nodes {
     }
 
     /// This node's replica of `__meta`, and the voters that the group begins with.
-    pub fn metadata_replicas(&self) -> (Owner, Vec<ReplicaId>) {
+    pub(crate) fn metadata_replicas(&self) -> (Owner, Vec<ReplicaId>) {
         let Some(membership) = &self.inner.membership else {
             return (META_OWNER, vec![META_OWNER.replica]);
         };
@@ -296,7 +296,7 @@ impl Nodes {
     }
 
     /// Something has come from a replica of `__meta` that no metadata here know.
-    pub fn note_metadata_replica(&self, node: NodeId, replica: ReplicaId) {
+    pub(crate) fn note_metadata_replica(&self, node: NodeId, replica: ReplicaId) {
         self.inner.heard.borrow_mut().insert(node, replica);
     }
 
@@ -316,7 +316,7 @@ impl Nodes {
 
     /// For how long nothing has come from a member, not counting the time in which this shard was paused or
     /// reached no majority.
-    pub fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
+    pub(crate) fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
         let heard = self.network().and_then(|network| network.last_heard(node));
         let since = self.inner.departures.known_since(node).filter(|_| !self.is_alive(node));
         since.map_or(Duration::ZERO, |since| self.observed(since.max(heard.unwrap_or(since)), now))
@@ -342,17 +342,17 @@ impl Nodes {
         &self.inner.format_level
     }
 
-    pub fn note_synced(&self) {
+    pub(crate) fn note_synced(&self) {
         self.inner.has_synced.set(true);
     }
 
     /// Whether this node has caught up with the others since its start.
-    pub fn has_synced(&self) -> bool {
+    pub(crate) fn has_synced(&self) -> bool {
         self.inner.has_synced.get() || self.inner.membership.is_none()
     }
 
     /// Whether no other node votes on the metadata: then this one needs none of them.
-    pub fn note_decides_alone(&self, decides_alone: bool) {
+    pub(crate) fn note_decides_alone(&self, decides_alone: bool) {
         self.inner.decides_alone.set(decides_alone);
     }
 
@@ -362,7 +362,7 @@ impl Nodes {
 
     /// The nodes that vote on the metadata, by id. Below format level 3, all members but those that stand by vote or are
     /// about to.
-    pub fn voters(&self, image: &Image) -> Vec<NodeId> {
+    pub(crate) fn voters(&self, image: &Image) -> Vec<NodeId> {
         let known = self.inner.voters.borrow();
         match image.format_level() >= SCALING_LEVEL && !known.is_empty() {
             true => known.clone(),
@@ -373,7 +373,7 @@ impl Nodes {
     }
 
     /// The members of the cluster that cannot be reached, and whether a majority of the voters can.
-    pub fn unreachable(&self, image: &Image) -> (Vec<NodeId>, bool) {
+    pub(crate) fn unreachable(&self, image: &Image) -> (Vec<NodeId>, bool) {
         let members = image.brokers().map(|broker| broker.id);
         let down: Vec<NodeId> = members.filter(|node| !self.is_alive(*node)).collect();
         let voters = self.voters(image);
@@ -384,7 +384,7 @@ impl Nodes {
 
     /// Whether clients may be sent to a node. A node that is cut off reaches nobody, and clients that ask it
     /// must still find the others: then only those whose processes have ended count as dead.
-    pub fn may_serve(&self, image: &Image, node: NodeId) -> bool {
+    pub(crate) fn may_serve(&self, image: &Image, node: NodeId) -> bool {
         let is_stopped = || self.network().is_some_and(|network| network.is_stopped(node));
         let is_cut_off = || !self.unreachable(image).1;
         self.is_heard_of(node) || (self.network().is_some() && !is_stopped() && is_cut_off())
@@ -392,7 +392,7 @@ impl Nodes {
 
     /// Whether some of `nodes`, other than this one, may run and be a majority of them all. Then they
     /// may have elected a leader of which this node does not know.
-    pub fn others_may_elect(&self, nodes: &[NodeId]) -> bool {
+    pub(crate) fn others_may_elect(&self, nodes: &[NodeId]) -> bool {
         self.running_others(nodes) > nodes.len() / 2
     }
 
@@ -403,7 +403,7 @@ impl Nodes {
     }
 
     /// The node that leads a group, if that is another one.
-    pub fn leader_of(&self, group: GroupId) -> Option<RemoteLeader> {
+    pub(crate) fn leader_of(&self, group: GroupId) -> Option<RemoteLeader> {
         self.inner.leaders.borrow().get(&group).cloned()
     }
 
@@ -415,7 +415,7 @@ impl Nodes {
     }
 
     /// Takes note of a leader on another node; an older one than is known changes nothing.
-    pub fn note_leader(&self, group: GroupId, leader: RemoteLeader) {
+    pub(crate) fn note_leader(&self, group: GroupId, leader: RemoteLeader) {
         self.inner.last_leaders.note(group, leader.term);
         let mut leaders = self.inner.leaders.borrow_mut();
         if leaders.get(&group).is_none_or(|known| known.term <= leader.term && *known != leader) {
@@ -426,7 +426,7 @@ impl Nodes {
 
     /// This node leads a group in `term`: whoever led it before will not be shown again when this node
     /// does not lead it any more.
-    pub fn forget_leader(&self, group: GroupId, term: Term) {
+    pub(crate) fn forget_leader(&self, group: GroupId, term: Term) {
         self.inner.last_leaders.note(group, term);
         let mut leaders = self.inner.leaders.borrow_mut();
         if leaders.get(&group).is_some_and(|known| known.term < term) {
@@ -456,12 +456,12 @@ impl Nodes {
     }
 
     /// The process of a node has ended, so it leads nothing until it says so again.
-    pub fn forget_leaders_on(&self, node: NodeId) {
+    pub(crate) fn forget_leaders_on(&self, node: NodeId) {
         self.count_leader_change();
         self.inner.leaders.borrow_mut().retain(|_, leader| leader.node != node);
     }
 
-    pub fn note_full(&self, node: NodeId, is_full: bool) {
+    pub(crate) fn note_full(&self, node: NodeId, is_full: bool) {
         match is_full {
             true => self.inner.full.borrow_mut().insert(node),
             false => self.inner.full.borrow_mut().remove(&node),
@@ -469,7 +469,7 @@ impl Nodes {
     }
 
     /// The clock of another node shows `wall_ms`.
-    pub fn note_clock(&self, shard: &Shard, node: NodeId, wall_ms: i64) {
+    pub(crate) fn note_clock(&self, shard: &Shard, node: NodeId, wall_ms: i64) {
         self.inner.clocks.note(node, shard.now(), wall_ms);
     }
 
@@ -503,18 +503,18 @@ impl Nodes {
         !self.inner.full.borrow().is_empty()
     }
 
-    pub fn batch_limits(&self) -> &BatchLimits {
+    pub(crate) fn batch_limits(&self) -> &BatchLimits {
         &self.inner.batch_limits
     }
 
     /// By how much this node's clock is ahead of most others, if that is too much to be trusted.
-    pub fn clock_ahead_ms(&self, shard: &Shard) -> Option<i64> {
+    pub(crate) fn clock_ahead_ms(&self, shard: &Shard) -> Option<i64> {
         let is_alive = |node| self.is_alive(node);
         self.inner.clocks.ahead_ms(shard.now(), shard.wall_ms(), is_alive)
     }
 
     /// Another node cannot use its replicas of these groups, and of no others. Returns whether that is new.
-    pub fn note_offline(&self, node: NodeId, groups: BTreeSet<GroupId>) -> bool {
+    pub(crate) fn note_offline(&self, node: NodeId, groups: BTreeSet<GroupId>) -> bool {
         let mut offline = self.inner.offline.borrow_mut();
         let is_new = offline.get(&node).is_none_or(|known| *known != groups);
         offline.insert(node, groups);
@@ -522,17 +522,17 @@ impl Nodes {
     }
 
     /// Whether another node has told that it cannot use its replica of a group.
-    pub fn is_offline(&self, node: NodeId, group: GroupId) -> bool {
+    pub(crate) fn is_offline(&self, node: NodeId, group: GroupId) -> bool {
         self.inner.offline.borrow().get(&node).is_some_and(|groups| groups.contains(&group))
     }
 
     /// Whether the disk of a node, which may be this one, is full.
-    pub fn is_full(&self, node: NodeId) -> bool {
+    pub(crate) fn is_full(&self, node: NodeId) -> bool {
         self.inner.full.borrow().contains(&node)
     }
 
     /// Whether disks are full, and the other nodes, this one included, are no majority of `nodes`.
-    pub fn lack_space(&self, nodes: impl FnOnce() -> Vec<NodeId>) -> bool {
+    pub(crate) fn lack_space(&self, nodes: impl FnOnce() -> Vec<NodeId>) -> bool {
         self.is_any_full() && self.lack_space_among(&nodes(), None)
     }
 
@@ -545,14 +545,14 @@ impl Nodes {
     }
 
     /// Whether a group has a leader on a live node to which this node's replica is not in sync.
-    pub fn lags_behind(&self, group: GroupId) -> bool {
+    pub(crate) fn lags_behind(&self, group: GroupId) -> bool {
         let leader = self.leader_of(group).filter(|leader| self.is_alive(leader.node));
         leader.is_some_and(|leader| !leader.in_sync.contains(&self.inner.own))
     }
 
     /// Whether the leader of a group is out of reach while other nodes may go on without this one. What this
     /// node's replica knows may then be old, and it cannot say how old.
-    pub fn may_be_outdated(&self, image: &Image, group: GroupId) -> bool {
+    pub(crate) fn may_be_outdated(&self, image: &Image, group: GroupId) -> bool {
         if self.leader_of(group).is_some_and(|leader| self.is_alive(leader.node)) {
             return false;
         }
@@ -565,7 +565,7 @@ impl Nodes {
 
     /// The nodes with in-sync replicas of a group that this node leads. Until it knows how far the other
     /// replicas are, those on live nodes count as in sync, unless they are being filled.
-    pub fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
+    pub(crate) fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
         if let Some(known) = self.known_in_sync(group) {
             return known;
         }
@@ -579,22 +579,22 @@ impl Nodes {
     }
 
     /// The same, if this node has compared the replicas since it leads the group.
-    pub fn known_in_sync(&self, group: GroupId) -> Option<Vec<NodeId>> {
+    pub(crate) fn known_in_sync(&self, group: GroupId) -> Option<Vec<NodeId>> {
         self.inner.in_sync.borrow().get(&group).cloned()
     }
 
     /// This node begins to lead a group.
-    pub fn forget_in_sync(&self, group: GroupId) {
+    pub(crate) fn forget_in_sync(&self, group: GroupId) {
         self.inner.in_sync.borrow_mut().remove(&group);
     }
 
-    pub fn note_in_sync(&self, group: GroupId, nodes: Vec<NodeId>) {
+    pub(crate) fn note_in_sync(&self, group: GroupId, nodes: Vec<NodeId>) {
         self.count_leader_change();
         self.inner.in_sync.borrow_mut().insert(group, nodes);
     }
 
     /// This node keeps a group until then, or returns it to its preferred replica.
-    pub fn keep(&self, group: GroupId, until: Option<Instant>) {
+    pub(crate) fn keep(&self, group: GroupId, until: Option<Instant>) {
         let mut kept = self.inner.kept.borrow_mut();
         match until {
             Some(until) => kept.insert(group, until),
@@ -602,7 +602,7 @@ impl Nodes {
         };
     }
 
-    pub fn is_kept(&self, group: GroupId, now: Instant) -> bool {
+    pub(crate) fn is_kept(&self, group: GroupId, now: Instant) -> bool {
         self.inner.kept.borrow().get(&group).is_some_and(|until| *until > now)
     }
 
@@ -616,7 +616,7 @@ impl Nodes {
     }
 
     /// Forgets the leaders of groups that `image` has no more.
-    pub fn forget_deleted(&self, image: &Image) {
+    fn forget_deleted(&self, image: &Image) {
         let exists =
             |group: GroupId| group == META_GROUP || image.partition_by_group(group).is_some();
         // A group that is not known yet is about to be.
@@ -628,26 +628,26 @@ impl Nodes {
     }
 
     /// Has the others told anew what this node leads.
-    pub fn tell_again(&self) {
+    pub(crate) fn tell_again(&self) {
         self.inner.unaware.notify_one();
     }
 
     /// This node's leaderships have changed, so they are to be repeated to the others soon.
-    pub fn tell_news(&self) {
+    pub(crate) fn tell_news(&self) {
         self.inner.has_news.set(true);
         self.inner.news.notify_one();
     }
 
     /// Whether there are news since this was asked last.
-    pub fn take_news(&self) -> bool {
+    pub(crate) fn take_news(&self) -> bool {
         self.inner.has_news.take()
     }
 
-    pub async fn news(&self) {
+    pub(crate) async fn news(&self) {
         self.inner.news.notified().await;
     }
 
-    pub async fn somebody_unaware(&self) {
+    pub(crate) async fn somebody_unaware(&self) {
         self.inner.unaware.notified().await;
     }
 }

@@ -28,12 +28,12 @@ struct History {
 }
 
 impl Relapses {
-    pub fn note_up(&self, node: NodeId, now: Instant) {
+    pub(crate) fn note_up(&self, node: NodeId, now: Instant) {
         self.0.borrow_mut().entry(node).or_default().up_since.get_or_insert(now);
     }
 
     /// Only a node that was up can fail. So the nodes of a cluster may start in any order.
-    pub fn note_down(&self, node: NodeId, now: Instant) {
+    pub(crate) fn note_down(&self, node: NodeId, now: Instant) {
         let mut all = self.0.borrow_mut();
         if let Some(history) = all.get_mut(&node).filter(|it| it.up_since.is_some()) {
             *history = History { failures: history.recent(now) + 1, up_since: None };
@@ -41,7 +41,7 @@ impl Relapses {
     }
 
     /// For how long a node must be in sync before it leads again. Zero if it has not failed lately.
-    pub fn probation(&self, node: NodeId, now: Instant) -> Duration {
+    pub(crate) fn probation(&self, node: NodeId, now: Instant) -> Duration {
         let failures = self.0.borrow().get(&node).map_or(0, |history| history.recent(now));
         let doubled = |relapses: u32| PROBATION * (1 << relapses.min(DOUBLINGS_MAX));
         failures.checked_sub(1).map_or(Duration::ZERO, doubled)

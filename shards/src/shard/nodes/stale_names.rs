@@ -31,7 +31,7 @@ const NOTICE_VALID_FOR: Duration = Duration::from_secs(3);
 pub(super) struct StaleNames(RefCell<BTreeMap<NodeId, Instant>>);
 
 impl StaleNames {
-    pub fn includes(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn includes(&self, node: NodeId, now: Instant) -> bool {
         self.0.borrow().get(&node).is_some_and(|until| now < *until)
     }
 }

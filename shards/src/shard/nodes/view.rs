@@ -69,7 +69,7 @@ pub(crate) enum Service {
 pub(crate) struct NodeView(u16);
 
 impl Service {
-    pub const ALL: [Service; 3] = [Service::Reads, Service::Writes, Service::PromptWrites];
+    pub(crate) const ALL: [Service; 3] = [Service::Reads, Service::Writes, Service::PromptWrites];
 
     /// The disks that cannot give this service, however long the others wait.
     fn excludes(self) -> &'static [Reason] {
@@ -83,78 +83,78 @@ impl Service {
 
 impl NodeView {
     /// Stands for the node of a replica that is lost or offline.
-    pub const GONE: NodeView = NodeView(1 << Stopped as u16);
+    pub(crate) const GONE: NodeView = NodeView(1 << Stopped as u16);
 
     #[must_use]
-    pub fn with(self, reason: Reason, applies: bool) -> NodeView {
+    pub(crate) fn with(self, reason: Reason, applies: bool) -> NodeView {
         let bit = 1 << reason as u16;
         NodeView(if applies { self.0 | bit } else { self.0 & !bit })
     }
 
-    pub fn has(self, reason: Reason) -> bool {
+    pub(crate) fn has(self, reason: Reason) -> bool {
         self.0 & 1 << reason as u16 != 0
     }
 
     /// Whether it is known not to run, or about to end. Brief silence does not show that.
-    pub fn is_down(self) -> bool {
+    pub(crate) fn is_down(self) -> bool {
         self.without(&[Stopped, ShuttingDown, LongSilent]).is_err()
     }
 
-    pub fn responds(self) -> Result<(), Reason> {
+    pub(crate) fn responds(self) -> Result<(), Reason> {
         self.without(&[Stopped, LongSilent, Unreachable])
     }
 
     /// Whether it responds, and will go on doing so.
-    pub fn stays(self) -> Result<(), Reason> {
+    pub(crate) fn stays(self) -> Result<(), Reason> {
         self.without(&[Stopped, ShuttingDown, LongSilent, Unreachable])
     }
 
-    pub fn has_sound_disks(self) -> bool {
+    pub(crate) fn has_sound_disks(self) -> bool {
         self.without(&[HangingDisk, FullDisk, SlowDisk]).is_ok()
     }
 
     /// Whether clients are sent to it by choice. Otherwise it leads only if no other replica can.
-    pub fn wants_clients(self) -> Result<(), Reason> {
+    pub(crate) fn wants_clients(self) -> Result<(), Reason> {
         self.without(&[Maintenance, NewAddress])
     }
 
     /// Whether it could lead well, once it responds to the other replicas too.
-    pub fn can_lead(self) -> Result<(), Reason> {
+    pub(crate) fn can_lead(self) -> Result<(), Reason> {
         self.stays().and(self.without(&[HangingDisk, FullDisk, SlowDisk]))
     }
 
     /// Whether an operator may give it a leadership. A slow disk is the operator's choice.
-    pub fn may_lead(self) -> Result<(), Reason> {
+    pub(crate) fn may_lead(self) -> Result<(), Reason> {
         self.responds().and(self.without(&[FullDisk])).and(self.wants_clients())
     }
 
     /// Whether it can keep replicas, and store their records.
-    pub fn may_store(self) -> Result<(), Reason> {
+    pub(crate) fn may_store(self) -> Result<(), Reason> {
         self.responds().and(self.without(&[FullDisk, Leaving, Standby]))
     }
 
     /// Whether it may get a copy of a partition. Whether that fits is a matter of the plan's budget.
-    pub fn may_receive(self) -> Result<(), Reason> {
+    pub(crate) fn may_receive(self) -> Result<(), Reason> {
         self.stays().and(self.may_store()).and(self.without(&[HangingDisk, Cordoned]))
     }
 
     /// Whether new partitions use it although there are enough other nodes.
-    pub fn suits_new_partitions(self) -> bool {
+    pub(crate) fn suits_new_partitions(self) -> bool {
         self.without(&[HangingDisk, FullDisk, Maintenance, NearlyFull]).is_ok()
     }
 
     /// Whether its replicas can be relied on now, for the majority that a service needs.
-    pub fn counts_for(self, service: Service) -> Result<(), Reason> {
+    pub(crate) fn counts_for(self, service: Service) -> Result<(), Reason> {
         self.stays().and(self.without(&[HangingDisk])).and(self.without(service.excludes()))
     }
 
     /// Whether they might again in a moment. A service is not given up because of such a node.
-    pub fn may_count_for(self, service: Service) -> bool {
+    pub(crate) fn may_count_for(self, service: Service) -> bool {
         !self.is_down() && self.without(service.excludes()).is_ok()
     }
 
     /// Whether it has no fault, and no operator is working on it.
-    pub fn is_settled(self) -> Result<(), Reason> {
+    pub(crate) fn is_settled(self) -> Result<(), Reason> {
         self.can_lead()?;
         self.without(&[Leaving, Maintenance, NewAddress, Grant, CopyCancelled])
     }

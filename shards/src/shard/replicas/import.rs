@@ -66,7 +66,7 @@ impl Import<'_> {
     }
 
     /// The same, but the transactions of the producer ids in `spared` stay open.
-    pub async fn abort_open_except(
+    pub(crate) async fn abort_open_except(
         &self,
         spared: &BTreeSet<i64>,
         limit: i64,

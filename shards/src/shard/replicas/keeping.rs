@@ -63,7 +63,7 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub fn new(
+    pub(crate) fn new(
         shard: &Shard,
         context: &Rc<LogContext>,
         partitions: &Partitions,
@@ -86,7 +86,7 @@ impl Keeper {
         })
     }
 
-    pub fn configure(&self, settings: &Settings, image: &Image) {
+    pub(crate) fn configure(&self, settings: &Settings, image: &Image) {
         let definition = broker::definition("wal.keep.files").expect("the table has it");
         self.mode.set(match BrokerView::new(settings, image).value(definition) {
             _ if image.format_level() < KEPT_FILES_LEVEL => Mode::Never,
@@ -97,7 +97,7 @@ impl Keeper {
     }
 
     /// To be called a few times a second.
-    pub fn tick(self: &Rc<Self>, wal: &Wal) {
+    pub(crate) fn tick(self: &Rc<Self>, wal: &Wal) {
         self.measure(wal);
         let is_needed = self.wanted().is_some() || self.context.kept().links > 0;
         self.has_room.set(self.has_room.get() && is_needed);

@@ -5,7 +5,7 @@ pub(crate) mod follower_reads;
 pub mod import;
 pub(crate) mod keeping;
 mod leftovers;
-pub mod partition_table;
+pub(crate) mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;
 pub(crate) mod proof;

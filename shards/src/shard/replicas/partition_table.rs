@@ -25,7 +25,7 @@ pub(crate) const SLOW_WALK: Duration = Duration::from_millis(100);
 
 /// A partition of which some records cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionFault {
+pub(crate) struct PartitionFault {
     pub topic: Arc<str>,
     pub partition: i32,
     /// Nothing of it is served.
@@ -65,7 +65,7 @@ pub(crate) struct Inner {
 }
 
 impl PartitionTable {
-    pub fn new(
+    pub(crate) fn new(
         shard: &Shard,
         groups: &Groups,
         storage: Storage,
@@ -137,7 +137,7 @@ impl PartitionTable {
     }
 
     /// Changes of leaders among the partitions with several replicas.
-    pub fn elections(&self) -> &Elections {
+    pub(crate) fn elections(&self) -> &Elections {
         &self.inner.elections
     }
 
@@ -146,7 +146,7 @@ impl PartitionTable {
     }
 
     /// The error code for a group that is not available on this shard.
-    pub fn absent(&self, group: GroupId) -> ErrorCode {
+    pub(crate) fn absent(&self, group: GroupId) -> ErrorCode {
         match self.inner.offline.borrow().contains_key(&group) {
             true => ErrorCode::KafkaStorageError,
             false => ErrorCode::UnknownTopicOrPartition,
@@ -154,7 +154,7 @@ impl PartitionTable {
     }
 
     /// Groups of this shard that are offline, with the reason.
-    pub fn offline(&self) -> BTreeMap<GroupId, String> {
+    pub(crate) fn offline(&self) -> BTreeMap<GroupId, String> {
         self.inner.offline.borrow().clone()
     }
 
@@ -187,7 +187,7 @@ impl PartitionTable {
     }
 
     /// The partitions of this shard that are not served whole, as far as anybody has tried to read them.
-    pub fn faults(&self, image: &Image) -> Vec<PartitionFault> {
+    pub(crate) fn faults(&self, image: &Image) -> Vec<PartitionFault> {
         let offline = self.inner.offline.borrow();
         let offline = offline.iter().filter_map(|(group, reason)| {
             let placed = image.partition_by_group(*group)?;
@@ -206,7 +206,7 @@ impl PartitionTable {
 
     /// The log has replicas that the metadata does not know yet. Until it does, files of unknown
     /// topics must not be deleted, since they may belong to these replicas.
-    pub fn has_strangers(&self) -> bool {
+    pub(crate) fn has_strangers(&self) -> bool {
         self.inner.strangers.get()
     }
 }

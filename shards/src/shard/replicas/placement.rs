@@ -72,7 +72,7 @@ struct Placed {
 impl Broker {
     /// Sends a new image to every shard and waits until all of them use it. `known` is the state of
     /// `__meta`'s checkpoint at the start of the node.
-    pub async fn install_everywhere(&self, image: Arc<Image>, known: Arc<Image>) {
+    pub(crate) async fn install_everywhere(&self, image: Arc<Image>, known: Arc<Image>) {
         let first = self.image().version() == 0;
         // All shards have the same image now.
         let changes: Arc<[TopicChange]> = changes(&self.image(), &image).into();
@@ -343,7 +343,7 @@ impl PartitionTable {
 
     /// Closes the partitions that the new image does not contain. Returns the groups that this
     /// shard leads now.
-    pub fn finish(&self, broker: &Broker, change: Change) -> Vec<(GroupId, Term)> {
+    fn finish(&self, broker: &Broker, change: Change) -> Vec<(GroupId, Term)> {
         for Removed { identity, partition } in change.removed {
             let is_corrupt = partition.as_ref().is_none_or(|it| it.borrow().unreadable().is_some());
             let reason = Reason::of(broker, &broker.image(), &identity, is_corrupt);
@@ -506,7 +506,7 @@ impl PartitionTable {
     }
 
     /// Takes partitions offline that cannot continue, as long as the shard runs.
-    pub async fn watch_failures(&self, broker: &Broker) {
+    pub(crate) async fn watch_failures(&self, broker: &Broker) {
         loop {
             self.inner.alarm.notified().await;
             for partition in self.partitions() {
@@ -525,7 +525,7 @@ impl PartitionTable {
 
     /// Takes partitions offline whose records in the log are found to be damaged, as long as the
     /// shard runs.
-    pub async fn watch_log(&self, broker: &Broker) {
+    pub(crate) async fn watch_log(&self, broker: &Broker) {
         loop {
             let (owner, damage) = broker.wal().next_fenced().await;
             if owner.group == META_GROUP {
@@ -699,7 +699,7 @@ impl PartitionTable {
 
     /// The checkpoint of `__meta` includes the image with this version. So replicas that were
     /// removed up to then cannot be created again, and their tombstones are removed from the log.
-    pub fn forget_buried(&self, wal: &Wal, version: u64) {
+    fn forget_buried(&self, wal: &Wal, version: u64) {
         self.inner.buried.borrow_mut().retain(|(owner, since)| {
             let done = *since <= version;
             if done {

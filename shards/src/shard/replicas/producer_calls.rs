@@ -55,7 +55,7 @@ pub(super) struct OtherReplicas {
 }
 
 impl OtherReplicas {
-    pub fn new(broker: &Broker) -> OtherReplicas {
+    pub(crate) fn new(broker: &Broker) -> OtherReplicas {
         OtherReplicas {
             nodes: broker.nodes().clone(),
             image: broker.inner.image.clone(),

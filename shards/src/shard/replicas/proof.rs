@@ -23,7 +23,7 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    pub async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Copies {
+    pub(crate) async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Copies {
         let first = Copies { earlier: None, latest: Survey::of(broker, image, groups).await };
         let is_complete =
             |group: &GroupId| first.holders(*group).count() == first.latest.voters(*group).count();
@@ -36,7 +36,7 @@ impl Copies {
     }
 
     /// The voters that have the leader's entries. Some may report corrupt segments.
-    pub fn holders(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
+    pub(crate) fn holders(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
         let leader = self.earlier.as_ref().unwrap_or(&self.latest).leader(group);
         // The high watermark shows what is on disk, but that of a new leader may be outdated.
         let has_all = move |it: &Report| {
@@ -50,17 +50,17 @@ impl Copies {
     }
 
     /// The holders that know of no corruption.
-    pub fn intact(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
+    pub(crate) fn intact(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
         self.holders(group).filter(|(_, it)| it.condition == Condition::Whole)
     }
 
-    pub fn is_majority(&self, group: GroupId, count: usize) -> bool {
+    pub(crate) fn is_majority(&self, group: GroupId, count: usize) -> bool {
         self.latest.leader(group).is_some_and(|(_, leader)| 2 * count > leader.voters)
     }
 }
 
 /// The partitions with a replica on a node.
-pub fn partitions_on(image: &Image, node: NodeId) -> impl Iterator<Item = &Partition> {
+pub(crate) fn partitions_on(image: &Image, node: NodeId) -> impl Iterator<Item = &Partition> {
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     partitions.filter(move |partition| partition.is_on(node))
 }

@@ -42,7 +42,7 @@ pub(crate) enum Reason {
 impl Reason {
     /// `None` if the files can go at once: the topic is deleted, or a reassignment has moved the
     /// replica, whose leader had the proof. `image` no longer has the replica.
-    pub fn of(
+    pub(crate) fn of(
         broker: &Broker,
         image: &Image,
         identity: &PartitionIdentity,

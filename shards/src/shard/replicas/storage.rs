@@ -112,7 +112,7 @@ impl Storage {
 
     /// Removes the folders of topics that `image` does not have: a crash prevented their deletion.
     /// To be called only while no topic can be created.
-    pub async fn sweep(&self, data: &Dir, image: &Image) -> std::io::Result<()> {
+    pub(crate) async fn sweep(&self, data: &Dir, image: &Image) -> std::io::Result<()> {
         let topics = data.open_subdir(FOLDER).await?;
         for entry in topics.list().await?.into_iter().filter(|entry| entry.is_dir) {
             let id = uuid::Uuid::parse_str(&entry.name).ok();
@@ -144,7 +144,7 @@ impl Storage {
     }
 
     /// Flushes all committed data, for a stop.
-    pub async fn flush_all(&self) -> Result<(), log::FlushError> {
+    pub(crate) async fn flush_all(&self) -> Result<(), log::FlushError> {
         self.context.close();
         self.flusher.round().await.map(|_| ())
     }
@@ -342,7 +342,7 @@ impl CheckpointSink for Sink {
 }
 
 /// Searches for records in batches.
-pub struct Search;
+pub(crate) struct Search;
 
 impl RecordSearch for Search {
     fn first_at_or_after(

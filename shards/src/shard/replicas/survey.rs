@@ -25,7 +25,7 @@ const GROUPS_MAX: usize = 500;
 const TROUBLE_MAX_CHARS: usize = 300;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Condition {
+pub(crate) enum Condition {
     #[default]
     Whole = 0,
     /// It runs, but some of its records cannot be read.
@@ -35,7 +35,7 @@ pub enum Condition {
 
 /// What one replica says of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub(crate) struct Report {
     pub replica: ReplicaId,
     pub condition: Condition,
     pub term: Term,
@@ -52,12 +52,12 @@ pub struct Report {
 
 /// The reports of the replicas that have answered.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub(crate) struct Survey {
     reports: BTreeMap<GroupId, BTreeMap<NodeId, Report>>,
 }
 
 impl Survey {
-    pub async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Survey {
+    pub(crate) async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Survey {
         let mut asked = BTreeMap::<NodeId, Vec<GroupId>>::new();
         for found in groups.iter().filter_map(|group| image.partition_by_group(*group)) {
             let nodes = found.partition.replicas.iter().map(|replica| replica.node);
@@ -82,30 +82,30 @@ impl Survey {
         survey
     }
 
-    pub fn report(&self, group: GroupId, node: NodeId) -> Option<&Report> {
+    pub(crate) fn report(&self, group: GroupId, node: NodeId) -> Option<&Report> {
         self.reports.get(&group)?.get(&node)
     }
 
-    pub fn leader(&self, group: GroupId) -> Option<(NodeId, &Report)> {
+    pub(crate) fn leader(&self, group: GroupId) -> Option<(NodeId, &Report)> {
         let leaders = self.reports.get(&group)?.iter().filter(|(_, report)| report.voters > 0);
         leaders.max_by_key(|(_, report)| report.term).map(|(node, report)| (*node, report))
     }
 
     /// The size of a partition: that of its leader's replica, or else of the largest one.
-    pub fn bytes(&self, group: GroupId) -> Option<u64> {
+    pub(crate) fn bytes(&self, group: GroupId) -> Option<u64> {
         let largest = || self.reports.get(&group)?.values().map(|report| report.bytes).max();
         self.leader(group).map(|(_, report)| report.bytes).or_else(largest)
     }
 
     /// The replicas that vote and run, according to their leader and themselves.
-    pub fn voters(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
+    pub(crate) fn voters(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
         let live = self.leader(group).map_or(&[][..], |(_, leader)| &leader.live_voters);
         let reports = self.reports.get(&group).into_iter().flatten().map(|(node, it)| (*node, it));
         reports.filter(|(_, it)| it.condition != Condition::Offline && live.contains(&it.replica))
     }
 
     /// Whether a partition has a leader, and a majority of voters without the replica on a node.
-    pub fn has_majority(&self, group: GroupId, without: Option<NodeId>) -> bool {
+    pub(crate) fn has_majority(&self, group: GroupId, without: Option<NodeId>) -> bool {
         let others = self.voters(group).filter(|(node, _)| Some(*node) != without).count();
         self.leader(group).is_some_and(|(_, leader)| 2 * others > leader.voters)
     }

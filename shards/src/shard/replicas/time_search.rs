@@ -7,10 +7,10 @@ use super::storage::Search;
 use crate::partition::{PartitionRef, Remote};
 
 /// Kafka's number, in place of a time, for the record with the largest timestamp.
-pub const MAX_TIMESTAMP: i64 = -3;
+pub(crate) const MAX_TIMESTAMP: i64 = -3;
 
 /// Searches the log, and the bucket for the records before it.
-pub async fn search(
+pub(crate) async fn search(
     partition: &PartitionRef,
     time: i64,
     end: i64,

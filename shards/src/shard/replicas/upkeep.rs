@@ -24,7 +24,7 @@ const PARTITIONS_AT_ONCE: usize = 256;
 pub(crate) const MANIFEST_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks; they end with the shard.
-pub fn start(broker: &Broker) {
+pub(crate) fn start(broker: &Broker) {
     broker.shard().spawn(retention(broker.clone())).detach();
     broker.shard().spawn(super::compaction::follow(broker.clone())).detach();
     broker.shard().spawn(producers(broker.clone())).detach();

@@ -21,7 +21,7 @@ use crate::message::text;
 
 const TIMEOUT_MS: i32 = 60_000;
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let (group, member) = (side.group(line), side.member(line.word(0)));
     let groups = vec![GroupId(text(group))];
     Some(match line.command {

@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::tree::Node;
 
-pub struct Line<'a> {
+pub(super) struct Line<'a> {
     pub command: &'a str,
     pub words: Vec<&'a str>,
     pub values: Vec<(&'a str, &'a str)>,
@@ -17,7 +17,7 @@ pub struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    pub fn read(text: &'a str) -> Line<'a> {
+    pub(super) fn read(text: &'a str) -> Line<'a> {
         let (text, until) = text.split_once(" until ").unwrap_or((text, ""));
         let (text, code) = text.split_once(" => ").unwrap_or((text, "0"));
         let mut parts = text.split_whitespace();
@@ -30,47 +30,47 @@ impl<'a> Line<'a> {
         }
     }
 
-    pub fn is_met_by(&self, answer: &Node) -> bool {
+    pub(super) fn is_met_by(&self, answer: &Node) -> bool {
         self.until.is_none_or(|(field, value)| {
             let found = super::values(answer, field.trim_start_matches('!'));
             found.iter().any(|one| one == value) != field.starts_with('!')
         })
     }
 
-    pub fn word(&self, position: usize) -> &str {
+    pub(super) fn word(&self, position: usize) -> &str {
         self.words.get(position).unwrap_or(&"")
     }
 
-    pub fn has(&self, word: &str) -> bool {
+    pub(super) fn has(&self, word: &str) -> bool {
         self.words.contains(&word)
     }
 
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
         self.values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
     }
 
-    pub fn nullable(&self, name: &str) -> Option<StrBytes> {
+    pub(super) fn nullable(&self, name: &str) -> Option<StrBytes> {
         self.value(name).map(crate::message::text)
     }
 
-    pub fn list(&self, name: &str) -> Vec<StrBytes> {
+    pub(super) fn list(&self, name: &str) -> Vec<StrBytes> {
         self.text(name, "").split_terminator(',').map(crate::message::text).collect()
     }
 
-    pub fn text<'b>(&'b self, name: &str, default: &'b str) -> &'b str {
+    pub(super) fn text<'b>(&'b self, name: &str, default: &'b str) -> &'b str {
         self.value(name).unwrap_or(default)
     }
 
-    pub fn number<T: FromStr>(&self, name: &str, default: T) -> T {
+    pub(super) fn number<T: FromStr>(&self, name: &str, default: T) -> T {
         self.value(name).map_or(default, number)
     }
 
     /// The request in the version `v=`, or else in `version`.
-    pub fn asks(&self, version: i16, request: impl crate::pair::Ask) -> super::Question {
+    pub(super) fn asks(&self, version: i16, request: impl crate::pair::Ask) -> super::Question {
         super::Question::new(self.number("v", version), request)
     }
 }
 
-pub fn number<T: FromStr>(text: &str) -> T {
+pub(super) fn number<T: FromStr>(text: &str) -> T {
     text.parse().unwrap_or_else(|_| panic!("'{text}' is not a number"))
 }

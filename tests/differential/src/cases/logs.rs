@@ -27,7 +27,7 @@ const CONTROL: i16 = 0x20;
 const GIVEN_ID_CHARACTERS: usize = 22;
 const TIMEOUT_MS: i32 = 10_000;
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let list = line.word(0);
     Some(match line.command {
         "send" | "put" => line.asks(12, producing(side, line)),
@@ -146,7 +146,7 @@ fn configuring(side: &Side, line: &Line) -> IncrementalAlterConfigsRequest {
 }
 
 /// Hides the coordinator epochs, member ids and empty batches that ACCEPTED.md names.
-pub fn tidied(mut answer: Node) -> Node {
+pub(super) fn tidied(mut answer: Node) -> Node {
     tidy(&mut answer);
     answer
 }

@@ -36,7 +36,7 @@ use line::Line;
 /// The longest wait for an `until`. It exceeds the expiry of transactional ids in `run.sh`.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-pub fn run(pair: &mut Pair, section: &str, text: &str) {
+pub(crate) fn run(pair: &mut Pair, section: &str, text: &str) {
     crate::scripts::coordinators(pair);
     let mut sides = pair.ports().map(Side::new);
     let mut case = "";

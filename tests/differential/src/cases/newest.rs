@@ -15,7 +15,7 @@ use super::line::number;
 use super::{Line, Question, Side};
 use crate::tree::Node;
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let ("raw", [key, version, fields @ ..]) = (line.command, &line.words[..]) else { return None };
     let mut body = BytesMut::new();
     for field in fields {
@@ -37,12 +37,12 @@ pub fn question(side: &Side, line: &Line) -> Option<Question> {
     Some(Question { key, version: number(version), body, decode })
 }
 
-pub fn put_text(body: &mut BytesMut, text: &str) {
+pub(super) fn put_text(body: &mut BytesMut, text: &str) {
     body.put_i8(i8::try_from(text.len() + 1).expect("a length of one byte"));
     body.put_slice(text.as_bytes());
 }
 
-pub fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
+pub(super) fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
     let layout = match key {
         ApiKey::ApiVersions => {
             // The answer is that of version 4, whose lists the section `versions` compares.
@@ -87,7 +87,7 @@ pub fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
 }
 
 /// `[` begins an array and `{` a nullable structure; both end with `]`.
-pub fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
+pub(super) fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
     let mut fields = Vec::new();
     while let Some((name, kind)) = layout.next().and_then(|field| field.split_once(':')) {
         let value = match kind {

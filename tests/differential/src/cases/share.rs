@@ -13,7 +13,7 @@ use crate::message;
 use crate::message::text;
 use crate::tree::Node;
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let group = side.group(line);
     Some(match line.command {
         "take" => taking(side, line),
@@ -187,7 +187,7 @@ fn decode(key: ApiKey, version: i16, body: &mut Bytes) -> Node {
 }
 
 /// Hides the epochs of groups and members, which count different steps, and the messages of errors.
-pub fn tidy(node: &mut Node) {
+pub(super) fn tidy(node: &mut Node) {
     match node {
         Node::List(items) => items.iter_mut().for_each(tidy),
         Node::Fields(fields) => {

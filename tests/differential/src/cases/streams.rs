@@ -15,7 +15,7 @@ use crate::tree::Node;
 const NO_TAGS: u8 = 0;
 const TASKS: &str = "[ subtopology:s partitions:numbers ]";
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let (version, mut body) = (line.number("v", 1), BytesMut::new());
     let key = match line.command {
         "streams-beat" => {

@@ -12,7 +12,7 @@ use super::{Line, Question, Side};
 use crate::message;
 use crate::message::text;
 
-pub fn question(side: &Side, line: &Line) -> Option<Question> {
+pub(super) fn question(side: &Side, line: &Line) -> Option<Question> {
     let id = TransactionalId(text(&side.transactional_id(line)));
     let (producer, epoch) = (side.producer(line), line.number("e", 0i16));
     Some(match line.command {

@@ -17,7 +17,7 @@ use super::{ask_each, await_replicas, brokers, create, metadata_of, Nodes, TIMEO
 use crate::message;
 use crate::message::text;
 
-pub fn script(nodes: &mut Nodes) {
+pub(super) fn script(nodes: &mut Nodes) {
     descriptions(nodes);
     refusals(nodes);
     for asked in 0..nodes.len() {

@@ -13,7 +13,7 @@ use super::{ask_each, create, Nodes, TOPIC};
 use crate::message;
 use crate::message::text;
 
-pub fn script(nodes: &mut Nodes) {
+pub(super) fn script(nodes: &mut Nodes) {
     groups(nodes);
     transactions(nodes);
 }

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use crate::message;
 use crate::pair::{Ask, Both, Pair};
 
-pub const SECTION: &str = "cluster";
+pub(crate) const SECTION: &str = "cluster";
 const TIMEOUT_MS: i32 = 10_000;
 /// Each node leads a partition of this topic, follows one, and has no replica of another.
 const TOPIC: &str = "spread";
@@ -27,7 +27,7 @@ const REPLICAS: [&[i32]; 3] = [&[1, 2], &[2, 3], &[3, 1]];
 type Nodes = [Pair; 3];
 
 /// `ports` are those of the first nodes.
-pub fn compare(ports: Both<u16>) -> Nodes {
+pub(crate) fn compare(ports: Both<u16>) -> Nodes {
     let mut nodes = [0, 2, 4].map(|above| Pair::new(ports.map(|port| port + above)));
     for (id, pair) in (1..).zip(&mut nodes) {
         pair.section(&format!("{SECTION}: node {id}"));

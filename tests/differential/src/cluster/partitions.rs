@@ -22,7 +22,7 @@ use crate::pair::Pair;
 
 const NUMBERS: std::ops::Range<i32> = 0..REPLICAS.len() as i32 + 1;
 
-pub fn script(nodes: &mut Nodes) {
+pub(super) fn script(nodes: &mut Nodes) {
     ask_each(nodes, "metadata", 12, metadata_of(&[TOPIC]));
     let topics = vec![message!(describe_topic_partitions_request::TopicRequest { name: TOPIC })];
     ask_each(nodes, "partitions", 0, message!(DescribeTopicPartitionsRequest { topics: topics }));

@@ -22,7 +22,7 @@ const DELETE: i8 = 1;
 /// A type and a name.
 type Resource<'a> = (i8, &'a str);
 
-pub fn script(nodes: &mut Nodes) {
+pub(super) fn script(nodes: &mut Nodes) {
     // What is changed, and what shows the change.
     let resources = [
         ("topic", (2, TOPIC), (2, TOPIC)),

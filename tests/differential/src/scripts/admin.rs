@@ -24,7 +24,7 @@ use crate::message;
 use crate::message::{text, Value};
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "ad", 2, &[("retention.ms", "-1")]);
     produce(pair, "a record", "ad", Batch::of(&["x"], T0).bytes());
     folders(pair);

@@ -81,7 +81,7 @@ const BROKER_KEYS: &[&str] = &[
     "background.threads",
 ];
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "cf", 1, &[("retention.ms", "5000"), ("cleanup.policy", "compact")]);
     described(pair);
     brokers_described(pair);

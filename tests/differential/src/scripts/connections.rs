@@ -8,7 +8,7 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 use crate::message;
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     frames(pair);
     requests(pair);
     unknown_versions(pair);

@@ -13,7 +13,7 @@ use crate::pair::Pair;
 
 const FOREVER: (&str, &str) = ("retention.ms", "-1");
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "fe", 2, &[FOREVER]);
     create(pair, "fe-empty", 1, &[FOREVER]);
     for i in 0..4 {
@@ -31,7 +31,7 @@ pub fn script(pair: &mut Pair) {
 }
 
 /// Everything of partition 0, by name.
-pub fn whole(topic: &str) -> FetchRequest {
+pub(super) fn whole(topic: &str) -> FetchRequest {
     fetching(topic, &[(0, 0)])
 }
 

@@ -19,7 +19,7 @@ use crate::message;
 use crate::message::{text, Value};
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "gr", 2, &[]);
     first_coordinator(pair);
     super::transaction_coordinator(pair);
@@ -35,7 +35,11 @@ pub fn script(pair: &mut Pair) {
     }
 }
 
-pub fn committing(group: &str, topic: &str, partitions: &[(i32, i64)]) -> OffsetCommitRequest {
+pub(crate) fn committing(
+    group: &str,
+    topic: &str,
+    partitions: &[(i32, i64)],
+) -> OffsetCommitRequest {
     let partition = |(number, offset): &(i32, i64)| {
         message!(OffsetCommitRequestPartition {
             partition_index: *number,
@@ -53,7 +57,7 @@ pub fn committing(group: &str, topic: &str, partitions: &[(i32, i64)]) -> Offset
 }
 
 /// The first question makes the offsets topic on both; Kafka loads the coordinator behind it.
-pub fn first_coordinator(pair: &mut Pair) {
+pub(super) fn first_coordinator(pair: &mut Pair) {
     super::group_coordinators(pair);
     pair.settle("the first coordinator", 3, |_| message!(FindCoordinatorRequest { key: "gr-a" }));
     pair.settle("the first commit", 8, |_| committing("gr-first", "gr-nope", &[(0, 5)]));

@@ -9,7 +9,7 @@ use crate::message;
 use crate::message::Value;
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     super::transaction_coordinator(pair);
     ids(pair);
     window(pair);

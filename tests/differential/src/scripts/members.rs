@@ -19,7 +19,7 @@ use crate::message;
 use crate::message::{text, Value};
 use crate::pair::{Both, Pair};
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "mb", 1, &[]);
     super::groups::first_coordinator(pair);
     pair.settle("a commit", 8, |_| committing("mb-first", "mb", &[(0, 5)]));

@@ -11,7 +11,7 @@ use super::create;
 use crate::message;
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "md-one", 1, &[]);
     create(pair, "md.three", 3, &[]);
     by_name(pair);

@@ -28,12 +28,12 @@ use kafka_protocol::messages::{
 use crate::cases::run;
 use crate::message;
 use crate::pair::{Both, Pair};
-pub use groups::committing;
+pub(crate) use groups::committing;
 
 type Script = fn(&mut Pair);
 
 /// Every script, in the order of a whole run.
-pub const ALL: &[(&str, Script)] = &[
+pub(crate) const ALL: &[(&str, Script)] = &[
     ("versions", versions::script),
     ("connections", connections::script),
     ("telemetry", telemetry::script),
@@ -59,7 +59,7 @@ pub const ALL: &[(&str, Script)] = &[
 ];
 
 /// Scripts that take minutes, and run only when they are named.
-pub const SLOW: &[(&str, Script)] =
+pub(crate) const SLOW: &[(&str, Script)] =
     &[("roll-over", |pair| run(pair, "roll-over", include_str!("../../cases/roll-over.txt")))];
 
 /// A time long ago, so that it is compared as it is. Topics that hold it never expire.
@@ -67,7 +67,7 @@ const T0: i64 = 1_600_000_000_000;
 const TIMEOUT_MS: i32 = 10_000;
 
 /// Waits until the coordinators of all groups and transactions have loaded.
-pub fn coordinators(pair: &mut Pair) {
+pub(crate) fn coordinators(pair: &mut Pair) {
     transaction_coordinator(pair);
     group_coordinators(pair);
 }
@@ -88,7 +88,7 @@ fn group_coordinators(pair: &mut Pair) {
 }
 
 /// Makes a topic on both sides, and waits until both show it.
-pub fn create(pair: &mut Pair, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+pub(crate) fn create(pair: &mut Pair, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
     pair.ask(&format!("create {topic}"), 7, |_| {
         message!(CreateTopicsRequest {
             topics: vec![creatable(topic, partitions, 1, configs)],

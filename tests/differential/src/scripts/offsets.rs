@@ -13,7 +13,7 @@ use crate::pair::Pair;
 
 const FOREVER: (&str, &str) = ("retention.ms", "-1");
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "of", 2, &[FOREVER]);
     let later = |codec: i16, from: i64| {
         let batch = Batch::of(&["a", "b", "c"], from).compressed(codec);

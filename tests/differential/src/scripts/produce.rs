@@ -17,7 +17,7 @@ use crate::pair::Pair;
 const FOREVER: (&str, &str) = ("retention.ms", "-1");
 const _: () = assert!(ProduceRequest::KEY == ApiKey::Produce as i16);
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     create(pair, "pr", 3, &[FOREVER]);
     taken(pair);
     addressed(pair);

@@ -12,7 +12,7 @@ use super::configs::{changing, METRICS, SET};
 use crate::message;
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     subscriptions(pair);
     pushes(pair);
 }

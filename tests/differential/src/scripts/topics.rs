@@ -23,7 +23,7 @@ use crate::message;
 use crate::message::text;
 use crate::pair::Pair;
 
-pub fn script(pair: &mut Pair) {
+pub(super) fn script(pair: &mut Pair) {
     made(pair);
     mistakes(pair);
     assignments(pair);

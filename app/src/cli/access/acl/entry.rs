@@ -7,9 +7,9 @@ use shards::metadata::access::{Operation, Resource};
 use crate::cli::output::Table;
 
 /// Numbers of the protocol, each with the word of the flags and of the output.
-pub type Words = [(i8, &'static str)];
+pub(crate) type Words = [(i8, &'static str)];
 
-pub const PATTERNS: &Words =
+pub(crate) const PATTERNS: &Words =
     &[(LITERAL, "literal"), (PREFIXED, "prefixed"), (MATCH, "match"), (ANY, "any")];
 const PERMISSIONS: &Words = &[(ALLOW, "allow"), (DENY, "deny")];
 
@@ -22,7 +22,7 @@ const RESOURCES: &Words = &[
     (Resource::User as i8, "user"),
 ];
 
-pub const OPERATIONS: &Words = &[
+pub(crate) const OPERATIONS: &Words = &[
     (Operation::All as i8, "all"),
     (Operation::Read as i8, "read"),
     (Operation::Write as i8, "write"),
@@ -51,7 +51,7 @@ fn cells(acl: &Acl) -> [&str; 7] {
     ]
 }
 
-pub fn table(acls: &[Acl]) -> String {
+pub(crate) fn table(acls: &[Acl]) -> String {
     let mut table = Table::new(&[
         "PRINCIPAL",
         "PERMISSION",
@@ -65,7 +65,7 @@ pub fn table(acls: &[Acl]) -> String {
     table.to_string()
 }
 
-pub fn document(acls: &[Acl]) -> serde_json::Value {
+pub(crate) fn document(acls: &[Acl]) -> serde_json::Value {
     let each = acls.iter().map(cells).map(
         |[principal, permission, operation, resource, name, pattern, host]| {
             json!({
@@ -77,17 +77,17 @@ pub fn document(acls: &[Acl]) -> serde_json::Value {
     json!({"acls": Vec::from_iter(each)})
 }
 
-pub fn word(words: &Words, code: i8) -> &'static str {
+pub(crate) fn word(words: &Words, code: i8) -> &'static str {
     words.iter().find(|(known, _)| *known == code).map_or("unknown", |(_, word)| word)
 }
 
 /// A word that is not in its list.
 #[derive(Debug, thiserror::Error)]
 #[error("choose from {}", .0.join(", "))]
-pub struct UnknownWord(Vec<&'static str>);
+pub(crate) struct UnknownWord(Vec<&'static str>);
 
 /// Reads a word as any tool spells it: `DescribeConfigs`, `DESCRIBE_CONFIGS` or `describe-configs`.
-pub fn code(words: &Words, text: &str) -> Result<i8, UnknownWord> {
+pub(crate) fn code(words: &Words, text: &str) -> Result<i8, UnknownWord> {
     let plain = |text: &str| text.trim().to_ascii_lowercase().replace(['_', '-'], "");
     let found = words.iter().find(|(_, word)| plain(word) == plain(text));
     let unknown = || UnknownWord(words.iter().map(|(_, word)| *word).collect());

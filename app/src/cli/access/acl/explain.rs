@@ -11,7 +11,7 @@ use crate::cli::client::http;
 use crate::cli::output::{list, plain};
 use crate::failure::Failure;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
@@ -38,7 +38,7 @@ pub fn command() -> Command {
         ))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let named = RESOURCE_FLAGS.into_iter().filter(|(flag, _)| *flag != "cluster");
     let mut named = named.filter_map(|(flag, kind)| Some((kind, matches.get_one::<String>(flag)?)));
     let resource = named.next().map_or("Cluster".to_owned(), |(kind, name)| {

@@ -10,7 +10,7 @@ use super::entry::{code, OPERATIONS, PATTERNS};
 use crate::cli::access::switch;
 
 /// The flag of each type of resource.
-pub const RESOURCE_FLAGS: [(&str, Resource); 6] = [
+pub(crate) const RESOURCE_FLAGS: [(&str, Resource); 6] = [
     ("topic", Resource::Topic),
     ("group", Resource::Group),
     ("transactional-id", Resource::TransactionalId),
@@ -20,7 +20,7 @@ pub const RESOURCE_FLAGS: [(&str, Resource); 6] = [
 ];
 
 /// `patterns` is the help of `--resource-pattern-type`, whose default differs between the commands.
-pub fn with_flags(command: Command, patterns: &'static str) -> Command {
+pub(crate) fn with_flags(command: Command, patterns: &'static str) -> Command {
     let headed =
         |heading, flags: Vec<Arg>| flags.into_iter().map(move |it| it.help_heading(heading));
     command

@@ -32,7 +32,7 @@ Examples:
   chronik-server acl create --principal bob --operation read --topic logs- --prefixed
   chronik-server acl create --principal '*' --deny --operation all --topic '*' --host 10.9.0.0/16";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let create = with_flags(
         Command::new("create"),
         "The resource pattern type: literal or prefixed [default: literal]",
@@ -62,7 +62,7 @@ pub fn command() -> Command {
     ])
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (verb, matches) = matches.subcommand().expect("a subcommand is required");
     let own = matches.clone();
     match verb {

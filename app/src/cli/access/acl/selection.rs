@@ -16,7 +16,7 @@ use crate::failure::Failure;
 /// Kafka takes no more in one request.
 const CREATED_MAX: usize = 10_000;
 
-pub struct Selection {
+pub(crate) struct Selection {
     sides: Vec<Side>,
     targets: Vec<Target>,
     /// Those of `--operation`.
@@ -41,7 +41,7 @@ struct Target {
 
 impl Selection {
     /// The ACLs that the flags describe, sorted.
-    pub fn created(matches: &ArgMatches) -> Result<Vec<Acl>, Failure> {
+    pub(crate) fn created(matches: &ArgMatches) -> Result<Vec<Acl>, Failure> {
         let selection = Selection::read(matches, true)?;
         selection.check_complete()?;
         let pattern = selection.pattern.unwrap_or(LITERAL);
@@ -75,7 +75,7 @@ impl Selection {
     }
 
     /// A filter. Its names are compared as `usual_pattern` says, unless a flag says otherwise.
-    pub fn filter(matches: &ArgMatches, usual_pattern: i8) -> Result<Selection, Failure> {
+    pub(crate) fn filter(matches: &ArgMatches, usual_pattern: i8) -> Result<Selection, Failure> {
         let mut selection = Selection::read(matches, false)?;
         if !selection.targets.is_empty() {
             selection.pattern.get_or_insert(usual_pattern);
@@ -83,7 +83,7 @@ impl Selection {
         Ok(selection)
     }
 
-    pub fn is_everything(&self) -> bool {
+    pub(crate) fn is_everything(&self) -> bool {
         let is_open = |side: &Side| side.principals.is_empty() && side.hosts.is_empty();
         self.sides.iter().filter(|side| is_open(side)).count() == 2
             && self.targets.is_empty()
@@ -91,7 +91,7 @@ impl Selection {
             && !matches!(self.pattern, Some(LITERAL | PREFIXED))
     }
 
-    pub fn contains(&self, acl: &Acl) -> bool {
+    pub(crate) fn contains(&self, acl: &Acl) -> bool {
         let pattern = self.pattern.unwrap_or(ANY);
         let is_of = |side: &Side| {
             side.permission == acl.permission

@@ -20,7 +20,7 @@ use crate::cli::confirm;
 use crate::cli::output::{note, or_dash};
 use crate::failure::Failure;
 
-pub struct Change {
+pub(crate) struct Change {
     /// None for the cluster.
     node: Option<i32>,
     /// By Kafka's name. None removes the value.
@@ -29,7 +29,7 @@ pub struct Change {
 
 impl Change {
     /// Reads `NAME=VALUE` words, or `NAME VALUE` as rpk takes it.
-    pub fn setting(matches: &ArgMatches) -> Result<Change, Failure> {
+    pub(crate) fn setting(matches: &ArgMatches) -> Result<Change, Failure> {
         let words = Vec::from_iter(matches.get_many::<String>("name").unwrap_or_default());
         let pairs = match words[..] {
             [name, value] if !name.contains('=') && !value.contains('=') => {
@@ -58,7 +58,7 @@ impl Change {
         Ok(change)
     }
 
-    pub fn unsetting(matches: &ArgMatches) -> Result<Change, Failure> {
+    pub(crate) fn unsetting(matches: &ArgMatches) -> Result<Change, Failure> {
         let written: Vec<String> = values(matches, "name");
         if let Some(word) = written.iter().find(|word| word.contains('=')) {
             return Err(usage(format!("`{word}` has a value")).hint("`unset` takes only names"));
@@ -67,7 +67,11 @@ impl Change {
         Ok(Change { node: matches.get_one("node").copied(), values })
     }
 
-    pub async fn carry_out(self, session: Session, matches: ArgMatches) -> Result<(), Failure> {
+    pub(crate) async fn carry_out(
+        self,
+        session: Session,
+        matches: ArgMatches,
+    ) -> Result<(), Failure> {
         let nodes = Nodes::describe(&session, self.node).await?;
         let before = describe(&session, self.node).await?;
         self.check_names(&nodes, &before)?;

@@ -10,14 +10,14 @@ use crate::cli::output::list;
 use crate::failure::{Exit, Failure};
 
 /// The settings of the nodes that have answered, and why the others have not.
-pub struct Nodes {
+pub(crate) struct Nodes {
     pub settings: BTreeMap<i32, Settings>,
     pub failures: BTreeMap<i32, Failure>,
 }
 
 impl Nodes {
     /// Every node that runs, or the only one that is wanted.
-    pub async fn ids(session: &Session, only: Option<i32>) -> Result<Vec<i32>, Failure> {
+    pub(crate) async fn ids(session: &Session, only: Option<i32>) -> Result<Vec<i32>, Failure> {
         let brokers = session.metadata(Some(&[]), false).await?.brokers;
         let mut ids = Vec::from_iter(brokers.iter().map(|broker| broker.node_id.0));
         ids.sort_unstable();
@@ -31,7 +31,7 @@ impl Nodes {
         Ok(only.map_or(ids, |id| vec![id]))
     }
 
-    pub async fn describe(session: &Session, only: Option<i32>) -> Result<Nodes, Failure> {
+    pub(crate) async fn describe(session: &Session, only: Option<i32>) -> Result<Nodes, Failure> {
         let mut nodes = Nodes { settings: BTreeMap::new(), failures: BTreeMap::new() };
         for id in Nodes::ids(session, only).await? {
             match describe(session, Some(id)).await {
@@ -43,18 +43,18 @@ impl Nodes {
     }
 
     /// The setting, on the first node that has it.
-    pub fn any(&self, name: &str) -> Option<&Setting> {
+    pub(crate) fn any(&self, name: &str) -> Option<&Setting> {
         self.settings.values().find_map(|settings| settings.get(name))
     }
 
     /// Fails unless all nodes have answered.
-    pub fn outcome(&self) -> Result<(), Failure> {
+    pub(crate) fn outcome(&self) -> Result<(), Failure> {
         self.failures.values().next().cloned().map_or(Ok(()), Err)
     }
 }
 
 /// All settings of a node, or those that are set for the cluster.
-pub async fn describe(session: &Session, node: Option<i32>) -> Result<Settings, Failure> {
+pub(crate) async fn describe(session: &Session, node: Option<i32>) -> Result<Settings, Failure> {
     let mut settings = configs::describe(session, Scope::Broker(node), false).await?;
     for (name, setting) in &mut settings {
         setting.complete(broker::definition(name).and_then(|_| file_option(name).default));

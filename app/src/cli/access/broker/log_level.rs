@@ -17,7 +17,7 @@ use crate::failure::Failure;
 
 const BROKER_LOGGER: i8 = 8;
 
-pub fn command(node: Arg) -> Command {
+pub(crate) fn command(node: Arg) -> Command {
     let levels = Arg::new("set").value_name("[LOGGER=]LEVEL").num_args(1..).value_delimiter(',');
     let reset = Arg::new("reset").long("reset").value_name("LOGGER").action(ArgAction::Append);
     let duration = Arg::new("for").long("for").value_name("DURATION").requires("set");
@@ -35,7 +35,7 @@ pub fn command(node: Arg) -> Command {
         .arg(node)
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let end = matches.get_one::<Duration>("for").map(|it| u32::try_from(it.as_millis()));
     let end = end
         .transpose()

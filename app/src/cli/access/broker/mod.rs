@@ -30,7 +30,7 @@ const ABOUT_CHANGES: &str =
      across restarts, and override the file, environment variables and flags. `broker config list \
      --all` shows which settings require a restart instead.";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let node = |help| {
         let node = Arg::new("node").long("node").visible_aliases(["node-id", "broker"]);
         node.value_name("ID").value_parser(node_id).help(help)
@@ -75,7 +75,7 @@ fn node_id(text: &str) -> Result<i32, &'static str> {
     id.filter(|id| *id >= 0).ok_or("write the id of a node; `cluster status` shows them")
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(matches) = matches.subcommand_matches("log-level") {
         return log_level::run(matches);
     }

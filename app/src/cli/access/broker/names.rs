@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::input::{amounts, word};
 
 /// Kafka's name for a setting that is written as in Kafka, in our file, or as a flag.
-pub fn of_kafka(written: &str) -> String {
+pub(crate) fn of_kafka(written: &str) -> String {
     let name = dotted(written.trim());
     match option(&name).map(|key| key.target) {
         Some(Target::Kafka(name)) => name.to_owned(),
@@ -22,7 +22,7 @@ pub fn of_kafka(written: &str) -> String {
 }
 
 /// The value as the broker takes it: without a unit.
-pub fn plain_value(name: &str, value: &str) -> Result<String, BadValue> {
+pub(crate) fn plain_value(name: &str, value: &str) -> Result<String, BadValue> {
     let value = for_broker(name, word::bare(value))?;
     match broker::definition(name).map(|definition| definition.kind) {
         Some(Type::Short | Type::Int | Type::Long) => Ok(amounts::integer(&value)?.to_string()),
@@ -31,13 +31,13 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, BadValue> {
 }
 
 /// Whether a broker of this release reads it only at its start.
-pub fn needs_restart(name: &str) -> bool {
+pub(crate) fn needs_restart(name: &str) -> bool {
     let change = Configs::from([(name.to_owned(), String::new())]);
     broker::definition(name).is_some()
         && matches!(broker::validate(&change, true), Err(ConfigError::Static(_)))
 }
 
-pub fn why_no_effect(name: &str) -> Option<&'static str> {
+pub(crate) fn why_no_effect(name: &str) -> Option<&'static str> {
     match broker::definition(name)?.effect {
         Effect::Full => None,
         Effect::None(why) => Some(why),
@@ -45,7 +45,7 @@ pub fn why_no_effect(name: &str) -> Option<&'static str> {
 }
 
 /// Says how to change a setting that is read at the start.
-pub fn only_at_start(name: &str) -> Failure {
+pub(crate) fn only_at_start(name: &str) -> Failure {
     let key = option(name);
     let shown = key.filter(|_| broker::definition(name).is_none()).map_or(name, |key| key.name);
     let failure = usage(format!("`{shown}` cannot be changed while the broker runs"))
@@ -68,7 +68,7 @@ pub fn only_at_start(name: &str) -> Failure {
 }
 
 /// Says what is wrong with a name that `broker config list --all` does not show.
-pub fn not_described(name: &str) -> Failure {
+pub(crate) fn not_described(name: &str) -> Failure {
     if let Some(key) = option(name) {
         return usage(format!("a running broker does not tell `{}`", key.name))
             .hint("`chronik-server config check` on the node shows what it starts with");
@@ -87,7 +87,7 @@ pub fn not_described(name: &str) -> Failure {
 }
 
 /// The option of our configuration file that has this name, or sets the configuration of this name.
-pub fn option(name: &str) -> Option<&'static Key> {
+pub(crate) fn option(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| {
         std::iter::once(&key.name).chain(key.aliases).any(|known| dotted(known) == name)
             || matches!(key.target, Target::Kafka(known) if known == name)

@@ -5,7 +5,11 @@
 
 /// What may be lost if a setting goes from one value to another. A value that is not known counts as
 /// the worst one.
-pub fn of_change(name: &str, before: Option<&str>, after: Option<&str>) -> Option<&'static str> {
+pub(crate) fn of_change(
+    name: &str,
+    before: Option<&str>,
+    after: Option<&str>,
+) -> Option<&'static str> {
     let values = before.zip(after);
     match name {
         "log.retention.ms" | "log.retention.bytes" => {

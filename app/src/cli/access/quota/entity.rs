@@ -16,9 +16,9 @@ const PARTS: [(&str, &str); 3] =
 
 /// The name for each type; none is the default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entity(BTreeMap<String, Option<String>>);
+pub(crate) struct Entity(BTreeMap<String, Option<String>>);
 
-pub fn with_flags(command: Command, is_required: bool) -> Command {
+pub(crate) fn with_flags(command: Command, is_required: bool) -> Command {
     let named = |flag, value, help| Arg::new(flag).long(flag).value_name(value).help(help);
     let others = ["user", "default-user", "client-id", "default-client-id"];
     let flags = [
@@ -50,7 +50,7 @@ pub fn with_flags(command: Command, is_required: bool) -> Command {
 }
 
 impl Entity {
-    pub fn read(matches: &ArgMatches) -> Entity {
+    pub(crate) fn read(matches: &ArgMatches) -> Entity {
         let part = |(kind, default): (&str, &str)| {
             let name = matches.get_one::<String>(kind).cloned();
             (name.is_some() || matches.get_flag(default)).then(|| (kind.to_owned(), name))
@@ -58,25 +58,25 @@ impl Entity {
         Entity(PARTS.into_iter().filter_map(part).collect())
     }
 
-    pub fn of_parts(parts: Vec<(String, Option<String>)>) -> Entity {
+    pub(crate) fn of_parts(parts: Vec<(String, Option<String>)>) -> Entity {
         Entity(parts.into_iter().collect())
     }
 
-    pub fn parts(&self) -> Vec<(String, Option<String>)> {
+    pub(crate) fn parts(&self) -> Vec<(String, Option<String>)> {
         self.0.clone().into_iter().collect()
     }
 
-    pub fn is_address(&self) -> bool {
+    pub(crate) fn is_address(&self) -> bool {
         self.0.contains_key("ip")
     }
 
     /// Whether it has all parts of the other one, and perhaps more.
-    pub fn includes(&self, other: &Entity) -> bool {
+    pub(crate) fn includes(&self, other: &Entity) -> bool {
         other.0.iter().all(|(kind, name)| self.0.get(kind) == Some(name))
     }
 
     /// The user, the client id and the address, for a table.
-    pub fn cells(&self) -> [String; 3] {
+    pub(crate) fn cells(&self) -> [String; 3] {
         PARTS.map(|(kind, _)| match self.0.get(kind) {
             Some(name) => name.clone().unwrap_or("<default>".into()),
             None => "-".into(),
@@ -84,7 +84,7 @@ impl Entity {
     }
 
     /// The same for JSON.
-    pub fn fields(&self) -> [serde_json::Value; 3] {
+    pub(crate) fn fields(&self) -> [serde_json::Value; 3] {
         let field =
             |name: &Option<String>| serde_json::json!({"name": name, "is_default": name.is_none()});
         PARTS.map(|(kind, _)| self.0.get(kind).map(field).into())

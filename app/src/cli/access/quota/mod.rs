@@ -25,7 +25,7 @@ struct Quota {
     limit: f64,
 }
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let flag = |rate: &Rate| Arg::new(rate.name).long(rate.flag()).alias(rate.name);
     let limits = RATES.iter().map(|rate| {
         let limit = flag(rate).value_name(rate.placeholder).value_parser(rate.parse);
@@ -52,7 +52,7 @@ pub fn command() -> Command {
     family("quota", "Create, list and delete client quotas").subcommands([create, list, delete])
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (verb, matches) = matches.subcommand().expect("a subcommand is required");
     let (own, entity) = (matches.clone(), Entity::read(matches));
     match verb {

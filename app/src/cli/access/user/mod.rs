@@ -23,7 +23,7 @@ use crate::input::amounts;
 /// A login carries the name in a message of at most 1 KiB, and SCRAM may write a byte of it as three.
 const NEW_NAME_MAX_BYTES: usize = 255;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let users = || Arg::new("user").value_name("USER").value_parser(user_name);
     let with_password = |command: Command| {
         let iterations = Arg::new("iterations")
@@ -81,7 +81,7 @@ fn iterations(text: &str) -> Result<i32, &'static str> {
     legal.map(|count| count as i32).ok_or("write a number from 4096 to 16384")
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (verb, matches) = matches.subcommand().expect("a subcommand is required");
     let own = matches.clone();
     match verb {

@@ -17,7 +17,7 @@ const PASSWORD_MAX_BYTES: usize = 512;
 /// More than the longest password takes in any encoding.
 const INPUT_MAX_BYTES: u64 = 4096;
 
-pub fn with_flags(command: Command) -> Command {
+pub(crate) fn with_flags(command: Command) -> Command {
     let file = Arg::new("password-file")
         .long("password-file")
         .value_name("FILE")
@@ -38,7 +38,7 @@ pub fn with_flags(command: Command) -> Command {
 }
 
 /// The password that the flags give, or none if it is to be generated.
-pub fn given(matches: &ArgMatches) -> Result<Option<Secret>, Failure> {
+pub(crate) fn given(matches: &ArgMatches) -> Result<Option<Secret>, Failure> {
     let password = match matches.get_one::<PathBuf>("password-file") {
         Some(path) if path == Path::new("-") => of_input()?,
         Some(path) => crate::secrets::secret(path).map_err(usage)?,
@@ -60,7 +60,7 @@ pub fn given(matches: &ArgMatches) -> Result<Option<Secret>, Failure> {
 }
 
 /// 128 random bits as hexadecimal digits, which need no quotes in any shell or file.
-pub fn random_text(shard: &rt::Shard) -> String {
+pub(crate) fn random_text(shard: &rt::Shard) -> String {
     format!("{:032x}", u128::from_le_bytes(shard.entropy()))
 }
 

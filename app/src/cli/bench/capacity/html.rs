@@ -11,7 +11,7 @@ const RIGHT: f64 = 696.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 272.0;
 
-pub fn of(results: &Results) -> String {
+pub(crate) fn of(results: &Results) -> String {
     let mut page = format!("{HEAD}{}{}", tag("p", &results.workload()), table(results.summary()));
     page.extend(results.all_notes().map(|note| tag("aside", note)));
     for compared in

@@ -30,7 +30,7 @@ const SLOW: Duration = Duration::from_millis(200);
 const STALL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Pacing {
+pub(crate) enum Pacing {
     /// At full speed, with requests that the brokers discard.
     Discarded,
     Peak,
@@ -38,13 +38,13 @@ pub enum Pacing {
 }
 
 #[derive(Clone, Copy)]
-pub struct Step {
+pub(crate) struct Step {
     pub pacing: Pacing,
     pub time: Duration,
     pub max_bytes: u64,
 }
 
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Acknowledged, by partition.
     pub bytes: BTreeMap<i32, u64>,
     /// One value for each batch.
@@ -63,15 +63,15 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    pub fn seconds(&self) -> f64 {
+    pub(crate) fn seconds(&self) -> f64 {
         (self.ended - self.began).as_secs_f64().max(1e-6)
     }
 
-    pub fn bytes_per_second(&self) -> f64 {
+    pub(crate) fn bytes_per_second(&self) -> f64 {
         self.bytes.values().sum::<u64>() as f64 / self.seconds()
     }
 
-    pub fn batches_per_second(&self) -> f64 {
+    pub(crate) fn batches_per_second(&self) -> f64 {
         self.latency_us.len() as f64 / self.seconds()
     }
 
@@ -97,7 +97,7 @@ impl Outcome {
 }
 
 /// `watch` is called again and again while all threads send.
-pub fn run(
+pub(crate) fn run(
     setup: &Setup,
     credentials: &Arc<Credentials>,
     routes: &[Route],

@@ -44,7 +44,7 @@ const ABOUT: &str = "Measure a cluster's disks and network, its produce throughp
                      topics, chronik-bench-*, which are deleted even after an error or Ctrl-C.";
 const PARTITIONS_MAX: usize = 1_000;
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     let file = |name, help: &'static str| {
         Arg::new(name).long(name).value_name("FILE").value_parser(path::parser()).help(help)
     };
@@ -84,7 +84,7 @@ pub fn command() -> Command {
         .arg(no_hardware.help("Do not measure the disks and the network between the nodes"))
 }
 
-pub fn run(of_bench: &ArgMatches, matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(of_bench: &ArgMatches, matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(flag) = plan::flags().iter().find(|flag| is_given(of_bench, flag.get_id().as_str()))
     {
         return Err(Failure::new(Exit::Usage, format!("write --{} after `report`", flag.get_id())));

@@ -13,10 +13,10 @@ use crate::cli::bench::plan::Plan;
 use crate::cli::bench::plot::{rounded, size};
 
 /// The megabyte of Kafka's tools.
-pub const MIB: f64 = (1 << 20) as f64;
+pub(crate) const MIB: f64 = (1 << 20) as f64;
 
 #[derive(Default, Serialize)]
-pub struct Results {
+pub(crate) struct Results {
     pub complete: bool,
     pub record_bytes: u64,
     pub batch_bytes: u64,
@@ -30,7 +30,7 @@ pub struct Results {
 }
 
 #[derive(Serialize)]
-pub struct Series {
+pub(crate) struct Series {
     pub cluster: String,
     pub replication_factor: usize,
     pub peak: Point,
@@ -45,7 +45,7 @@ pub struct Series {
 }
 
 #[derive(Serialize)]
-pub struct Point {
+pub(crate) struct Point {
     /// The part of the peak that was offered.
     pub load: f64,
     pub seconds: f64,
@@ -59,7 +59,7 @@ pub struct Point {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub(crate) enum Kind {
     Client,
     OneShard,
     AllShards,
@@ -70,7 +70,7 @@ pub enum Kind {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Resource {
+pub(crate) struct Resource {
     pub kind: Kind,
     pub name: String,
     /// The part of its limit that was used.
@@ -82,17 +82,17 @@ pub struct Resource {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Bottleneck {
+pub(crate) struct Bottleneck {
     pub kind: Kind,
     pub evidence: String,
     pub advice: &'static str,
 }
 
 /// Headings and rows.
-pub type Grid = (&'static [&'static str], Vec<Vec<String>>);
+pub(crate) type Grid = (&'static [&'static str], Vec<Vec<String>>);
 
 impl Results {
-    pub fn of(Setup { plan, threads, .. }: &Setup) -> Results {
+    pub(crate) fn of(Setup { plan, threads, .. }: &Setup) -> Results {
         let &Plan { record_bytes, batch_bytes, partitions, connections, acks, .. } = plan;
         Results {
             record_bytes,
@@ -105,17 +105,17 @@ impl Results {
         }
     }
 
-    pub fn note_if(&mut self, applies: bool, note: &str) {
+    pub(crate) fn note_if(&mut self, applies: bool, note: &str) {
         if applies && !self.notes.iter().any(|known| known == note) {
             self.notes.push(note.to_owned());
         }
     }
 
-    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn all_notes(&self) -> impl Iterator<Item = &String> {
         self.notes.iter().chain(&self.hardware.notes)
     }
 
-    pub fn workload(&self) -> String {
+    pub(crate) fn workload(&self) -> String {
         format!(
             "Records of {} in batches of {}, acks={}, {}, {}, {}.",
             size(self.record_bytes),
@@ -127,7 +127,7 @@ impl Results {
         )
     }
 
-    pub fn summary(&self) -> Grid {
+    pub(crate) fn summary(&self) -> Grid {
         let rows = self.series.iter().map(|series| {
             let at_half = series.points.iter().find(|point| point.load == 0.5);
             let p99 = at_half.map_or("-".to_owned(), |point| rounded(point.p99_ms));
@@ -143,7 +143,7 @@ impl Results {
     }
 
     /// Each with its title.
-    pub fn hardware_tables(&self) -> impl Iterator<Item = (&'static str, Grid)> + use<> {
+    pub(crate) fn hardware_tables(&self) -> impl Iterator<Item = (&'static str, Grid)> + use<> {
         let disks = self.hardware.disks.iter().map(|disk| {
             vec![
                 disk.node.to_string(),
@@ -176,15 +176,15 @@ impl Results {
 }
 
 impl Series {
-    pub fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         format!("{} with {}", self.cluster, net::text::counted(self.replication_factor, "replica"))
     }
 
-    pub fn curve(&self) -> impl Iterator<Item = &Point> + Clone {
+    pub(crate) fn curve(&self) -> impl Iterator<Item = &Point> + Clone {
         self.points.iter().chain([&self.peak])
     }
 
-    pub fn latencies(&self) -> Grid {
+    pub(crate) fn latencies(&self) -> Grid {
         let rows = self.curve().map(|point| {
             let load = if point.load < 1.0 { percent(point.load) } else { "peak".to_owned() };
             let numbers = [
@@ -201,7 +201,7 @@ impl Series {
     }
 
     /// A sentence, unless the cluster has not reported the phases.
-    pub fn waits(&self) -> Option<String> {
+    pub(crate) fn waits(&self) -> Option<String> {
         let waits = Vec::from_iter(
             self.waits_ms.iter().map(|(phase, ms)| format!("{ms:.1} ms for the {phase}")),
         );
@@ -210,7 +210,7 @@ impl Series {
 }
 
 impl Point {
-    pub fn of(load: f64, outcome: &Outcome, plan: &Plan) -> Point {
+    pub(crate) fn of(load: f64, outcome: &Outcome, plan: &Plan) -> Point {
         let records_per_second = outcome.batches_per_second() * plan.batch_records() as f64;
         let [p50_ms, p99_ms, p999_ms] = [0.5, 0.99, 0.999]
             .map(|quantile| outcome.latency_us.value_at_quantile(quantile) as f64 / 1e3);
@@ -228,16 +228,16 @@ impl Point {
 }
 
 impl Kind {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         ["the client", "one shard", "all shards", "a disk", "the network", "a quota", "unknown"]
             [self as usize]
     }
 }
 
-pub fn mib(bytes: f64) -> String {
+pub(crate) fn mib(bytes: f64) -> String {
     rounded(bytes / MIB)
 }
 
-pub fn percent(share: f64) -> String {
+pub(crate) fn percent(share: f64) -> String {
     format!("{:.0}%", 100.0 * share)
 }

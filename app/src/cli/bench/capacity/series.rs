@@ -40,7 +40,7 @@ const SHARED_HOST: &str = "The client shares its host with a broker, so they com
 
 /// What all series of a report share.
 #[derive(Clone)]
-pub struct Setup {
+pub(crate) struct Setup {
     pub plan: Plan,
     /// The beginning of the topics' names.
     pub topic: String,
@@ -49,14 +49,14 @@ pub struct Setup {
 }
 
 impl Setup {
-    pub fn check_running(&self) -> Result<(), Failure> {
+    pub(crate) fn check_running(&self) -> Result<(), Failure> {
         self.stopped_by.get().cloned().map_or(Ok(()), Err)
     }
 }
 
 /// A cluster that is measured.
 #[derive(Clone)]
-pub struct Subject {
+pub(crate) struct Subject {
     bootstrap: String,
     /// For Kafka's tools, which would hang at an admin port among the bootstrap servers.
     listeners: String,
@@ -68,7 +68,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    pub fn new(
+    pub(crate) fn new(
         bootstrap: String,
         credentials: Arc<Credentials>,
         properties: Option<PathBuf>,
@@ -97,7 +97,7 @@ impl Subject {
     }
 
     /// Cordoned nodes are left out, since they get no partitions.
-    pub fn usage(&self) -> Option<ClusterUsage> {
+    pub(crate) fn usage(&self) -> Option<ClusterUsage> {
         let response = self.has_usage.then(|| http::ask("GET", "/cluster/usage".into()))?;
         let mut usage: ClusterUsage = response.ok()?.document().ok()?;
         usage.nodes.retain(|node| !node.cordoned);
@@ -114,7 +114,7 @@ impl Subject {
 }
 
 /// Adds the series to the results as soon as it has its peak.
-pub fn measure(
+pub(crate) fn measure(
     setup: &Setup,
     subject: &Subject,
     factor: i16,

@@ -5,7 +5,7 @@
 use super::results::{percent, Bottleneck, Grid, Results};
 use crate::cli::output::Table;
 
-pub fn of(results: &Results) -> String {
+pub(crate) fn of(results: &Results) -> String {
     let mut parts = vec![format!("{}\n", results.workload())];
     parts
         .extend(results.hardware_tables().map(|(title, grid)| format!("{title}\n{}", table(grid))));

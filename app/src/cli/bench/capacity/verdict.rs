@@ -34,7 +34,7 @@ const MORE_NETWORK: &str =
 const MORE_IN_FLIGHT: &str = "Raise --connections or --batch-size, so that more records share each wait, or use hardware with a lower latency.";
 
 /// What is known of the peak.
-pub struct Peak<'a> {
+pub(crate) struct Peak<'a> {
     pub outcome: &'a Outcome,
     /// The step in which the brokers have discarded the requests.
     pub path: &'a Outcome,
@@ -45,7 +45,7 @@ pub struct Peak<'a> {
 }
 
 /// The busiest resource of each kind, the waits of requests in milliseconds, and the bottleneck.
-pub fn of(peak: &Peak<'_>) -> (Vec<Resource>, BTreeMap<String, f64>, Bottleneck) {
+pub(crate) fn of(peak: &Peak<'_>) -> (Vec<Resource>, BTreeMap<String, f64>, Bottleneck) {
     let (shards, is_skewed) = peak.shards();
     let mut resources = vec![client(peak.outcome)];
     resources.extend(shards.into_iter().chain(busiest(peak.disks())).chain(busiest(peak.links())));

@@ -30,14 +30,14 @@ const CLIENT_ID: &str = "chronik-cli";
 
 static CREDENTIALS: OnceLock<Arc<Credentials>> = OnceLock::new();
 /// The file that they come from.
-pub static PROPERTIES: OnceLock<Properties> = OnceLock::new();
+pub(crate) static PROPERTIES: OnceLock<Properties> = OnceLock::new();
 
 /// The brokers of a file. The failure says why it may be meant to name some, and matters only if nothing else does.
-pub type Brokers = Result<Option<String>, Failure>;
+pub(crate) type Brokers = Result<Option<String>, Failure>;
 
 /// Reads the file for all connections of this process. A relative path in it starts at `folder`, or else at the
 /// file's own folder.
-pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
+pub(crate) fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
     let set = Properties::read(file, folder)?;
     let (credentials, brokers) = set.for_brokers()?;
     PROPERTIES.get_or_init(|| set);
@@ -46,18 +46,18 @@ pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
 }
 
 /// The same for a second cluster.
-pub fn read(file: &Path, folder: &Path) -> Result<(Credentials, Brokers), Failure> {
+pub(crate) fn read(file: &Path, folder: &Path) -> Result<(Credentials, Brokers), Failure> {
     Properties::read(file, folder)?.for_brokers()
 }
 
 /// Those of the file, or none.
-pub fn of_process() -> Arc<Credentials> {
+pub(crate) fn of_process() -> Arc<Credentials> {
     let plain = || Arc::new(Credentials { client_id: CLIENT_ID, ..Credentials::default() });
     CREDENTIALS.get_or_init(plain).clone()
 }
 
 #[derive(Clone)]
-pub struct Properties {
+pub(crate) struct Properties {
     pub all: Vec<Property>,
     /// By line: why a variable cannot be resolved. That matters only if the property is used.
     unresolved: BTreeMap<usize, String>,
@@ -66,7 +66,7 @@ pub struct Properties {
 }
 
 impl Properties {
-    pub fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
+    pub(crate) fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
         let empty = Properties {
             all: Vec::new(),
             unresolved: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Properties {
         Ok(Properties { all, unresolved, ..empty })
     }
 
-    pub fn wrong(&self, reason: String) -> Failure {
+    pub(crate) fn wrong(&self, reason: String) -> Failure {
         Failure::new(Exit::Usage, format!("{}: {reason}", self.file.display()))
     }
 
@@ -147,7 +147,7 @@ impl Properties {
     }
 
     /// Names the TLS and SASL settings that have no effect.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let known = [tls::KEYS, sasl::KEYS].concat().concat();
         let mut own = self
             .all
@@ -184,7 +184,7 @@ impl Properties {
         why.map_or(Ok(()), |why| Err(self.at(names, why)))
     }
 
-    pub fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
+    pub(crate) fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
         self.check_resolved(names)?;
         let Some(property) = self.find(names) else { return Ok(None) };
         let literal =
@@ -192,7 +192,7 @@ impl Properties {
         literal.or(property.value.as_deref()).map(Some).ok_or_else(|| self.at(names, ESCAPE_ADVICE))
     }
 
-    pub fn word(&self, names: &[&str]) -> Result<Option<&str>, String> {
+    pub(crate) fn word(&self, names: &[&str]) -> Result<Option<&str>, String> {
         Ok(self.value(names)?.map(word::bare).filter(|it| !it.is_empty()))
     }
 

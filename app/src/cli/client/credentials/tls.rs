@@ -34,13 +34,13 @@ pub(super) const KEYS: &[&[&str]] = &[
 ];
 
 impl Properties {
-    pub fn tls(&self) -> Result<Trust, String> {
+    pub(crate) fn tls(&self) -> Result<Trust, String> {
         let algorithm = self.word(NAME_CHECK)?.unwrap_or("none");
         let skips_name = self.find(NAME_CHECK).is_some() && algorithm.eq_ignore_ascii_case("none");
         self.tls_with(if skips_name { Trust::of_brokers_with_any_name } else { Trust::of_brokers })
     }
 
-    pub fn tls_with(
+    pub(crate) fn tls_with(
         &self,
         trust: fn(&Authorities, Option<&Keystore>) -> std::io::Result<Trust>,
     ) -> Result<Trust, String> {

@@ -6,7 +6,7 @@ use serde_json::{json, Value};
 
 use super::{Node, Partition, State, Status};
 
-pub fn of(status: &Status) -> Value {
+pub(crate) fn of(status: &Status) -> Value {
     let partitions = || status.partitions.iter();
     let lacking = partitions().filter(|it| it.leader.is_none() || it.is_under_replicated());
     json!({

@@ -25,7 +25,7 @@ use crate::failure::{Exit, Failure};
 const NO_HTTP: &str = "note: to see health problems, versions and format levels of a cluster with TLS or SASL, name a node's \
                        admin port too: -b HOST:PORT,[https://]HOST:ADMIN_PORT";
 
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::new("status")
         .about("Show nodes, leadership and under-replicated partitions")
         .long_about(
@@ -36,7 +36,7 @@ pub fn command() -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let bootstrap = bootstrap();
     let status = on_shard(move |shard| status(shard, bootstrap))?;
     if status.http.format_level.is_none() {

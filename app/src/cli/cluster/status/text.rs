@@ -9,7 +9,7 @@ use crate::cli::output::{list, or_dash, plain, Table};
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 20;
 
-pub fn of(status: &Status) -> String {
+pub(crate) fn of(status: &Status) -> String {
     let (id, nodes) = (&status.cluster_id, status.members().count());
     let up = status.members().filter(|node| node.is_up()).count();
     let controller = or_dash(status.controller());

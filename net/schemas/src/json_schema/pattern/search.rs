@@ -26,7 +26,7 @@ pub(in crate::json_schema) struct Search {
 }
 
 impl Search {
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.at = 0;
         self.present.clear();
         self.next.clear();
@@ -36,7 +36,7 @@ impl Search {
 impl Pattern {
     /// Whether the pattern matches a part of the text, and the steps that were taken. Without a
     /// result after about `steps_max`, the next call with the same `search` continues.
-    pub fn search(
+    pub(crate) fn search(
         &self,
         text: &[u8],
         search: &mut Search,
@@ -70,7 +70,7 @@ impl Pattern {
 
     /// Whether a match may rest on a dot that takes a line break other than `\n`. It does in Python,
     /// but not in ECMAScript and Java.
-    pub fn is_in_doubt(&self, text: &[u8]) -> bool {
+    pub(crate) fn is_in_doubt(&self, text: &[u8]) -> bool {
         let has_separator = || text.windows(3).any(|it| matches!(it, [0xe2, 0x80, 0xa8 | 0xa9]));
         self.has_dot && (text.contains(&b'\r') || (!text.is_ascii() && has_separator()))
     }

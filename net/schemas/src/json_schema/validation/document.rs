@@ -59,7 +59,7 @@ pub(super) struct Document<'a> {
 }
 
 impl Tokens {
-    pub fn parse(&mut self, text: &[u8], budget: &mut Budget) -> Walked {
+    pub(crate) fn parse(&mut self, text: &[u8], budget: &mut Budget) -> Walked {
         at_most(text.len(), u32::MAX as usize, "bytes in a record").map_err(DataError::from)?;
         budget.spend(text.len() / STEP_BYTES)?;
         crate::walk::text(text).map_err(|_| invalid("the record is not UTF-8"))?;
@@ -71,36 +71,36 @@ impl Tokens {
     }
 
     /// `text` is what was parsed last.
-    pub fn of<'a>(&'a self, text: &'a [u8]) -> Document<'a> {
+    pub(crate) fn of<'a>(&'a self, text: &'a [u8]) -> Document<'a> {
         Document { text, list: &self.list, unescaped: &self.unescaped }
     }
 }
 
 impl<'a> Document<'a> {
-    pub fn token(self, value: u32) -> Token {
+    pub(crate) fn token(self, value: u32) -> Token {
         self.list[value as usize]
     }
 
     /// The contents of a string, or the text of another scalar.
-    pub fn bytes(self, scalar: u32) -> &'a [u8] {
+    pub(crate) fn bytes(self, scalar: u32) -> &'a [u8] {
         let Token { kind, is_plain, start, len, .. } = self.token(scalar);
         let source = if kind == Kind::String && !is_plain { self.unescaped } else { self.text };
         &source[start as usize..][..len as usize]
     }
 
-    pub fn number(self, value: u32) -> Number {
+    pub(crate) fn number(self, value: u32) -> Number {
         Number::parse(self.bytes(value))
     }
 
     /// Whether it is a number with more digits than are kept.
-    pub fn is_rounded(self, value: u32) -> bool {
+    pub(crate) fn is_rounded(self, value: u32) -> bool {
         let Token { kind, is_plain, len, .. } = self.token(value);
         let is_exact = || is_plain && matches!(self.number(value), Number::Integer(_));
         kind == Kind::Number && len > 17 && !is_exact()
     }
 
     /// The items of an array, or the keys of an object.
-    pub fn children(self, container: u32) -> impl Iterator<Item = u32> + 'a {
+    pub(crate) fn children(self, container: u32) -> impl Iterator<Item = u32> + 'a {
         let Token { kind, len, .. } = self.token(container);
         let mut next = container + 1;
         (0..len).map(move |_| {
@@ -110,7 +110,7 @@ impl<'a> Document<'a> {
     }
 
     /// A number that two values share only if they are equal. That of a long one is a hash.
-    pub fn identity(self, value: u32, budget: &mut Budget) -> Walked<u128> {
+    pub(crate) fn identity(self, value: u32, budget: &mut Budget) -> Walked<u128> {
         let mut inner = Vec::new();
         for at in (value..self.token(value).end).rev() {
             let Token { kind, len, .. } = self.token(at);

@@ -61,7 +61,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.frames.clear();
         self.marks.clear();
         self.remembered.clear();
@@ -126,7 +126,7 @@ pub(super) struct Machine<'a> {
 
 impl Machine<'_> {
     /// Begins or continues the validation. `None` is a pause.
-    pub fn run(mut self) -> Walked<Option<Verdict>> {
+    pub(crate) fn run(mut self) -> Walked<Option<Verdict>> {
         let pause_at = self.budget.left().saturating_sub(PAUSE_STEPS);
         let mut frame = match self.state.frames.pop() {
             Some(paused) => paused,

@@ -17,7 +17,7 @@ pub(super) enum Number {
 
 impl Number {
     /// `text` has the syntax of JSON.
-    pub fn parse(text: &[u8]) -> Number {
+    pub(crate) fn parse(text: &[u8]) -> Number {
         let text = str::from_utf8(text).unwrap_or_default();
         if let Some(exact) = text.parse().ok().filter(|it: &i128| it.unsigned_abs() < INTEGER_BOUND)
         {
@@ -32,14 +32,14 @@ impl Number {
         }
     }
 
-    pub fn as_double(self) -> f64 {
+    pub(crate) fn as_double(self) -> f64 {
         match self {
             Number::Integer(exact) => exact as f64,
             Number::Double(double) => double,
         }
     }
 
-    pub fn compare(self, other: Number) -> Ordering {
+    pub(crate) fn compare(self, other: Number) -> Ordering {
         match (self, other) {
             (Number::Integer(own), Number::Integer(other)) => own.cmp(&other),
             _ => self.as_double().total_cmp(&other.as_double()),
@@ -48,7 +48,7 @@ impl Number {
 
     /// Divides in decimal, where 19.99 is a multiple of 0.01. Unknown if only the division of
     /// doubles finds a multiple, because the writer may have checked it that way.
-    pub fn is_multiple_of(self, factor: Number) -> Option<bool> {
+    pub(crate) fn is_multiple_of(self, factor: Number) -> Option<bool> {
         let ((digits, exponent), (divisor, scale)) = (self.decimal(), factor.decimal());
         let is_multiple = match u32::try_from(exponent - scale) {
             // The divisor has fewer than 64 factors of two or five.

@@ -93,11 +93,11 @@ impl Names {
         Names(list)
     }
 
-    pub fn find(&self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<usize> {
         self.0.binary_search_by(|it| order(&it.0, name)).ok().map(|at| self.0[at].1)
     }
 
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.0.iter().map(|it| &*it.0)
     }
 }
@@ -108,7 +108,7 @@ fn order(one: &[u8], other: &[u8]) -> Ordering {
 }
 
 impl Kind {
-    pub fn bit(self) -> u8 {
+    pub(crate) fn bit(self) -> u8 {
         1 << self as u8
     }
 }

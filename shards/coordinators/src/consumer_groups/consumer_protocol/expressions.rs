@@ -116,12 +116,12 @@ impl ConsumerGroup {
 }
 
 impl Consumer {
-    pub fn hidden_bytes(&self) -> usize {
+    pub(crate) fn hidden_bytes(&self) -> usize {
         self.visibility.as_ref().map_or(0, |it| it.hidden_bytes)
     }
 
     /// Whether it may see a match of its expression, as far as this coordinator knows.
-    pub fn sees(&self, topic: &str) -> bool {
+    pub(crate) fn sees(&self, topic: &str) -> bool {
         self.visibility.as_ref().is_none_or(|it| !it.hidden.contains(topic))
     }
 }

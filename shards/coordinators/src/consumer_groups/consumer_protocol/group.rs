@@ -89,12 +89,12 @@ impl ConsumerGroup {
         }
     }
 
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.members.len()
     }
 
     /// An estimate of its memory.
-    pub fn kept_bytes(&self) -> usize {
+    pub(crate) fn kept_bytes(&self) -> usize {
         let member = |(id, it): (&Rc<str>, &Consumer)| {
             let partitions =
                 it.target.len() + it.progress.assigned.len() + it.progress.revoking.len();
@@ -109,7 +109,7 @@ impl ConsumerGroup {
     }
 
     /// Kafka's name of the state.
-    pub fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
         } else if self.epoch > self.assignment_epoch {
@@ -126,15 +126,15 @@ impl ConsumerGroup {
     }
 
     /// The group epoch, if all members have reached it.
-    pub fn stable_epoch(&self) -> Option<i32> {
+    pub(crate) fn stable_epoch(&self) -> Option<i32> {
         self.is_stable().then_some(self.epoch)
     }
 
-    pub fn subscriber(&self, id: &str) -> Option<&Subscriber> {
+    pub(crate) fn subscriber(&self, id: &str) -> Option<&Subscriber> {
         self.members.get(id).map(|member| &member.subscriber)
     }
 
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| {
             let matches = self.matches.get(&member.subscriber.regex);
             member.subscriber.topics.contains(topic)
@@ -143,7 +143,11 @@ impl ConsumerGroup {
     }
 
     /// A member may commit with an older epoch for partitions that it has held since (KIP-1251).
-    pub fn check_committer(&self, topics: &TopicIds, request: &Commit) -> Result<(), GroupError> {
+    pub(crate) fn check_committer(
+        &self,
+        topics: &TopicIds,
+        request: &Commit,
+    ) -> Result<(), GroupError> {
         let member = self.member(&request.member_id, None)?;
         let (progress, is_classic) = (&member.progress, member.subscriber.classic.is_some());
         if !is_classic && !request.knows_group_id_not_found {
@@ -161,7 +165,8 @@ impl ConsumerGroup {
     }
 
     /// The records that represent this state.
-    pub fn records(&self) -> Vec<ConsumerRecord> {
+    #[cfg(test)]
+    pub(crate) fn records(&self) -> Vec<ConsumerRecord> {
         let own = [
             ConsumerRecord::Epoch(Some((self.epoch, self.topics_hash))),
             ConsumerRecord::AssignmentEpoch(Some(self.assignment_epoch)),
@@ -229,7 +234,7 @@ impl ConsumerGroup {
     }
 
     /// The one that most members name, or else the first of `offered`.
-    pub fn assignor(&self, offered: &[Assignor]) -> Assignor {
+    pub(crate) fn assignor(&self, offered: &[Assignor]) -> Assignor {
         let named = || self.members.values().filter_map(|it| it.subscriber.assignor.as_deref());
         let votes = |assignor: &Assignor| named().filter(|name| *name == assignor.name()).count();
         offered.iter().copied().rev().max_by_key(votes).unwrap_or(Assignor::Uniform)
@@ -247,7 +252,7 @@ impl ConsumerGroup {
 }
 
 impl Consumer {
-    pub fn records(&self, id: &str) -> [ConsumerRecord; 3] {
+    pub(crate) fn records(&self, id: &str) -> [ConsumerRecord; 3] {
         [
             ConsumerRecord::Subscriber(id.to_owned(), Some(self.subscriber.clone())),
             ConsumerRecord::Target(id.to_owned(), Some(self.target.clone())),
@@ -255,7 +260,7 @@ impl Consumer {
         ]
     }
 
-    pub fn assigned(&self) -> Partitions {
+    pub(crate) fn assigned(&self) -> Partitions {
         self.progress.assigned.keys().copied().collect()
     }
 
@@ -280,7 +285,7 @@ impl Progress {
 
 impl Coordinator {
     /// Checks the member id and epoch of an OffsetFetch.
-    pub fn check_fetch(
+    pub(crate) fn check_fetch(
         &self,
         group: &str,
         member: Option<(String, i32)>,
@@ -291,7 +296,10 @@ impl Coordinator {
         (member.progress.epoch == epoch).then_some(()).ok_or(member.stale())
     }
 
-    pub fn describe_consumers(&self, group: &str) -> Result<ConsumerDescription, GroupError> {
+    pub(crate) fn describe_consumers(
+        &self,
+        group: &str,
+    ) -> Result<ConsumerDescription, GroupError> {
         check_group_id(group)?;
         let group = self.groups.get(group).ok_or(GroupError::GroupIdNotFound)?;
         let group = group.consumers.as_ref().ok_or(GroupError::ClassicGroup(""))?;

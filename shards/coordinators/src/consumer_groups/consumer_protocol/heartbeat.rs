@@ -12,7 +12,7 @@ use crate::consumer_groups::types::*;
 use crate::pattern::Pattern;
 
 impl Coordinator {
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         now: Now,
         request: ConsumerHeartbeat,
@@ -77,7 +77,7 @@ impl Coordinator {
 
     /// A heartbeat is refused because the log is behind. The member is alive, and can neither commit nor
     /// confirm a revocation, so its timeouts start again. Writes no record.
-    pub fn heartbeat_refused(&mut self, now: Now, request: &ConsumerHeartbeat) {
+    pub(crate) fn heartbeat_refused(&mut self, now: Now, request: &ConsumerHeartbeat) {
         let (id, turn) = (request.member_id.as_str(), self.turn(&request.group, now));
         let Some(mut turn) = turn.filter(|it| it.group.consumers.is_some()) else { return };
         if request.epoch > JOIN && turn.consumers().check_member(request).is_ok() {

@@ -35,7 +35,7 @@ pub type Partitions = BTreeSet<PartitionId>;
 /// The member epochs with which a member joins, leaves, and leaves in order to return.
 pub const JOIN: i32 = 0;
 pub const LEAVE: i32 = -1;
-pub const AWAY: i32 = -2;
+pub(crate) const AWAY: i32 = -2;
 
 /// The metadata, as groups need them.
 pub trait Catalog {
@@ -54,13 +54,11 @@ pub trait Catalog {
 
     /// The names of at least those topics that were created since `mark`, and the mark of the
     /// present. The first mark is 0.
-    #[doc(hidden)]
     fn names_since(&self, _mark: u64) -> (Vec<String>, u64) {
         (self.names(), 0)
     }
 
     /// Whether all nodes read the packed windows of share groups.
-    #[doc(hidden)]
     fn may_pack_windows(&self) -> bool {
         false
     }

@@ -12,16 +12,7 @@ use crate::consumer_groups::share_protocol::{
 use crate::consumer_groups::types::GroupError;
 
 impl Coordinators {
-    /// The groups of this shard, with the partitions in which they have dead letters to write.
-    pub fn pending_dead_letters(&self) -> Vec<(String, PartitionId)> {
-        self.ready()
-            .iter()
-            .flat_map(|groups| groups.look(|it| Vec::from_iter(it.pending_dead_letters())))
-            .collect()
-    }
-
     /// Those, and the partitions in which their records wait for a time.
-    #[doc(hidden)]
     pub fn windows_with_work(&self) -> Vec<(String, PartitionId)> {
         self.ready()
             .iter()
@@ -51,7 +42,6 @@ impl Coordinators {
         self.groups_of(partition)?.event(|it, _| it.describe_share_group(&group)).await?
     }
 
-    #[doc(hidden)]
     pub async fn load_with_notes(
         &self,
         partition: i32,
@@ -77,7 +67,6 @@ impl Coordinators {
     }
 
     /// The same for changes. The outcome is false if the state to which one applies was lost.
-    #[doc(hidden)]
     pub async fn store_changes(
         &self,
         partition: i32,
@@ -101,7 +90,6 @@ impl Coordinators {
         groups.event(|it, _| it.windows(&group)).await?
     }
 
-    #[doc(hidden)]
     pub async fn started_windows(
         &self,
         partition: i32,

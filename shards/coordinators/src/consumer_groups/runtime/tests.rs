@@ -40,7 +40,7 @@ struct State {
 }
 
 impl MemoryLog {
-    pub fn new(shard: &Shard) -> Rc<MemoryLog> {
+    pub(crate) fn new(shard: &Shard) -> Rc<MemoryLog> {
         Rc::new(MemoryLog {
             shard: shard.clone(),
             delay: Cell::new(Duration::from_millis(5)),

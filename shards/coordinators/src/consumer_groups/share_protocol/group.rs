@@ -117,11 +117,11 @@ impl Group {
 }
 
 impl ShareGroup {
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.members.len()
     }
 
-    pub fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
         } else {
@@ -129,22 +129,22 @@ impl ShareGroup {
         }
     }
 
-    pub fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    pub fn subscription(&self, id: &str) -> Option<&Subscription> {
+    pub(crate) fn subscription(&self, id: &str) -> Option<&Subscription> {
         self.members.get(id).map(|member| &member.subscription)
     }
 
-    pub fn members_bytes(&self) -> usize {
+    pub(crate) fn members_bytes(&self) -> usize {
         let member =
             |it: &ShareMember| it.subscription.kept_bytes() + it.assigned.len() * ITEM_BYTES;
         MEMBER_BYTES + self.members.values().map(member).sum::<usize>()
     }
 
     /// For each partition that has a start offset, the committed offset that would give the same lag.
-    pub fn progress(&self, catalog: &dyn Catalog) -> Vec<(String, Vec<(i32, i64)>)> {
+    pub(crate) fn progress(&self, catalog: &dyn Catalog) -> Vec<(String, Vec<(i32, i64)>)> {
         let windows = self.windows.iter();
         let all = windows
             .filter_map(|((id, number), it)| Some((*id, (*number, it.window().progress(0)?))));
@@ -200,7 +200,7 @@ impl Coordinator {
         found.map(|it| it.share_group.as_deref().ok_or(GroupError::GroupIdNotFound)).transpose()
     }
 
-    pub fn describe_share_group(&self, group: &str) -> Result<ShareDescription, GroupError> {
+    pub(crate) fn describe_share_group(&self, group: &str) -> Result<ShareDescription, GroupError> {
         let group = self.find_share_group(group)?.ok_or(GroupError::GroupIdNotFound)?;
         let members = group.members.iter().map(|(id, member)| DescribedShareMember {
             member_id: id.to_string(),

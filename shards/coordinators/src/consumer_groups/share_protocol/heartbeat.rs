@@ -17,7 +17,7 @@ use crate::journal::max_bytes;
 
 impl Coordinator {
     /// Returns the member's epoch, and its partitions unless it knows them.
-    pub fn share_heartbeat(
+    pub(crate) fn share_heartbeat(
         &mut self,
         now: Now,
         request: ShareHeartbeat,
@@ -51,7 +51,7 @@ impl Coordinator {
     }
 
     /// A heartbeat is rejected because the log is behind. The member is alive, so its session timeout starts again.
-    pub fn share_heartbeat_refused(&mut self, now: Now, request: &ShareHeartbeat) {
+    pub(crate) fn share_heartbeat_refused(&mut self, now: Now, request: &ShareHeartbeat) {
         if let Some(mut turn) = self.turn(&request.group, now) {
             turn.prolong_share_session(&request.member_id);
         }

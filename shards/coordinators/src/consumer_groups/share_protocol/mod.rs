@@ -6,13 +6,10 @@
 //! No member owns a partition, so assignments are not stored: a new coordinator computes them again.
 
 mod assignor;
-#[doc(hidden)]
 pub mod change_records;
-#[doc(hidden)]
 pub mod changes;
 mod group;
 mod heartbeat;
-#[doc(hidden)]
 pub mod notes;
 pub mod records;
 #[cfg(test)]
@@ -134,7 +131,6 @@ impl Window {
     }
 
     /// Each run with its offsets.
-    #[doc(hidden)]
     pub fn ranges(&self) -> impl Iterator<Item = (Range<i64>, Run)> + '_ {
         self.runs.iter().scan(self.start.unwrap_or(0), |end, run| {
             *end += run.length;
@@ -143,7 +139,6 @@ impl Window {
     }
 
     /// Appends a run, and joins it with an equal one.
-    #[doc(hidden)]
     pub fn push(&mut self, run: Run) {
         match self.runs.last_mut() {
             Some(it) if (it.state, it.delivery_count) == (run.state, run.delivery_count) => {
@@ -166,7 +161,7 @@ impl Window {
         Some(progress)
     }
 
-    pub fn has_dead_letters(&self) -> bool {
+    pub(crate) fn has_dead_letters(&self) -> bool {
         self.runs
             .iter()
             .any(|run| matches!(run.state, RecordState::Rejected | RecordState::Exhausted))

@@ -37,7 +37,7 @@ pub struct Timer {
 
 impl Notes {
     /// Whether the next leader would gain nothing from them.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.due_end.is_none() && self.timers.is_empty() && self.keys.is_empty()
     }
 

@@ -39,7 +39,7 @@ pub enum ShareRecord {
 }
 
 impl ShareRecord {
-    pub fn encode(&self, group: &str) -> RawRecord {
+    pub(crate) fn encode(&self, group: &str) -> RawRecord {
         self.encode_as(group, false)
     }
 
@@ -90,7 +90,6 @@ impl NamedWindow {
         self.encode_as(false)
     }
 
-    #[doc(hidden)]
     pub fn encode_as(&self, may_pack: bool) -> Bytes {
         let mut out = Writer::new();
         out.string(&self.group);

@@ -27,7 +27,8 @@ const LETTERS_PENDING: &str =
 
 impl Coordinator {
     /// The groups and partitions that have dead letters to write.
-    pub fn pending_dead_letters(&self) -> impl Iterator<Item = (String, PartitionId)> + '_ {
+    #[cfg(test)]
+    pub(crate) fn pending_dead_letters(&self) -> impl Iterator<Item = (String, PartitionId)> + '_ {
         let groups = self.groups.iter().filter_map(|(id, it)| Some((id, it.share_group.as_ref()?)));
         groups.flat_map(|(id, it)| {
             it.with_letters.iter().map(|partition| (id.to_string(), *partition))
@@ -62,7 +63,8 @@ impl Coordinator {
     /// If `asked` has a start, that is where the epoch in its `serial` ends in the log. The window
     /// of that epoch's leader is truncated there. That of another earlier leader is only returned,
     /// with its term, so that the caller can ask again.
-    pub fn load_window(
+    #[cfg(test)]
+    pub(crate) fn load_window(
         &mut self,
         now: Now,
         asked: NamedWindow,
@@ -99,7 +101,7 @@ impl Coordinator {
     }
 
     /// A serial number that is not new only checks the token.
-    pub fn store_window(&mut self, now: Now, new: NamedWindow) -> Result<(), WindowError> {
+    pub(crate) fn store_window(&mut self, now: Now, new: NamedWindow) -> Result<(), WindowError> {
         let NamedWindow { group, partition, fenced } = new;
         let (_, token, serial) = self.stored_window(&group, partition)?.fences();
         if fenced.token != token {
@@ -135,7 +137,7 @@ impl Coordinator {
     }
 
     /// All windows of a group, by topic id and partition.
-    pub fn windows(&self, group: &str) -> Result<Vec<(PartitionId, Window)>, GroupError> {
+    pub(crate) fn windows(&self, group: &str) -> Result<Vec<(PartitionId, Window)>, GroupError> {
         let windows = self.find_share_group(group)?.into_iter().flat_map(|it| &it.windows);
         Ok(windows.map(|(partition, it)| (*partition, it.window().into_owned())).collect())
     }
@@ -150,7 +152,7 @@ impl Coordinator {
     }
 
     /// Replaces windows of a group without members, which is created if it is missing. Unknown partitions are skipped.
-    pub fn reset_windows(
+    pub(crate) fn reset_windows(
         &mut self,
         now: Now,
         group: &str,
@@ -162,7 +164,7 @@ impl Coordinator {
 
     /// As [`Coordinator::copy_offsets`], with the start offsets of a share group. A window stays a copy until a leader
     /// loads it or an administrator resets it.
-    pub fn copy_windows(
+    pub(crate) fn copy_windows(
         &mut self,
         now: Now,
         group: &str,
@@ -230,7 +232,7 @@ impl Coordinator {
     }
 
     /// Deletes the windows of topics in a group without members. Returns for each topic whether it had any.
-    pub fn delete_windows(
+    pub(crate) fn delete_windows(
         &mut self,
         now: Now,
         group: &str,

@@ -15,7 +15,7 @@ use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
 use crate::consumer_groups::types::GroupError;
 
 impl Coordinator {
-    pub fn describe_streams_group(
+    pub(crate) fn describe_streams_group(
         &self,
         name: &str,
     ) -> Result<described::DescribedGroup, GroupError> {

@@ -162,11 +162,11 @@ impl StreamsGroup {
             (topology_bytes(&topology), topology, None);
     }
 
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.members.len()
     }
 
-    pub fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         match self.stable_epoch() {
             _ if self.members.is_empty() => "Empty",
             _ if self.layout.as_ref().is_none_or(|(_, it)| it.status.is_some()) => "NotReady",
@@ -176,20 +176,20 @@ impl StreamsGroup {
         }
     }
 
-    pub fn stable_epoch(&self) -> Option<i32> {
+    pub(crate) fn stable_epoch(&self) -> Option<i32> {
         self.members.values().all(|it| it.is_reconciled(self.epoch)).then_some(self.epoch)
     }
 
-    pub fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn reads(&self, topic: &str) -> bool {
         self.readers.contains_key(topic)
     }
 
     /// The client id and the host of a member.
-    pub fn client(&self, id: &str) -> Option<(&String, &String)> {
+    pub(crate) fn client(&self, id: &str) -> Option<(&String, &String)> {
         self.members.get(id).map(|it| (&it.profile.client_id, &it.profile.client_host))
     }
 
-    pub fn kept_bytes(&self) -> usize {
+    pub(crate) fn kept_bytes(&self) -> usize {
         let member = |(id, it): (&Rc<str>, &StreamsMember)| {
             let tasks = it.target.len() + it.progress.assigned.len() + it.progress.revoking.len();
             it.profile.kept_bytes(id) + it.reported_bytes() + tasks * TASK_BYTES
@@ -198,7 +198,7 @@ impl StreamsGroup {
     }
 
     /// A member may commit with an earlier epoch for tasks that it has held since then.
-    pub fn check_committer(&self, request: &Commit) -> Result<(), GroupError> {
+    pub(crate) fn check_committer(&self, request: &Commit) -> Result<(), GroupError> {
         let progress = &self.member(&request.member_id, None)?.progress;
         if !request.knows_group_id_not_found {
             return Err(GroupError::CommitVersionTooOld);

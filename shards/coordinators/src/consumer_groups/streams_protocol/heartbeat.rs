@@ -35,7 +35,7 @@ struct Accepted {
 }
 
 impl Coordinator {
-    pub fn streams_heartbeat(
+    pub(crate) fn streams_heartbeat(
         &mut self,
         now: Now,
         mut beat: StreamsHeartbeat,
@@ -65,7 +65,11 @@ impl Coordinator {
     }
 
     /// A heartbeat is rejected because the log is behind. The member is alive, so its timeouts start again.
-    pub fn streams_heartbeat_refused(&mut self, now: Now, request: &StreamsGroupHeartbeatRequest) {
+    pub(crate) fn streams_heartbeat_refused(
+        &mut self,
+        now: Now,
+        request: &StreamsGroupHeartbeatRequest,
+    ) {
         let turn = self.turn(&request.group_id, now).filter(|it| it.group.streams.is_some());
         turn.into_iter().for_each(|mut it| it.time_streams_member(&request.member_id, true));
     }

@@ -26,7 +26,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub fn of(topology: &Topology, catalog: &dyn Catalog) -> Result<Layout, StreamsError> {
+    pub(crate) fn of(topology: &Topology, catalog: &dyn Catalog) -> Result<Layout, StreamsError> {
         let (all, existing) =
             (&topology.subtopologies, |name: &str| catalog.topic(name).map(|(_, count)| count));
         let sources = || all.iter().flat_map(|it| &it.source_topics);

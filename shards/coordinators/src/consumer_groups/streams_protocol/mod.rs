@@ -39,12 +39,12 @@ const TASKS_MAX: i64 = 20_000;
 
 /// The codes of a status in a response.
 pub mod status {
-    pub const STALE_TOPOLOGY: i8 = 0;
-    pub const MISSING_SOURCE_TOPICS: i8 = 1;
-    pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+    pub(crate) const STALE_TOPOLOGY: i8 = 0;
+    pub(crate) const MISSING_SOURCE_TOPICS: i8 = 1;
+    pub(crate) const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
     pub const MISSING_INTERNAL_TOPICS: i8 = 3;
-    pub const SHUTDOWN_APPLICATION: i8 = 4;
-    pub const ASSIGNMENT_DELAYED: i8 = 5;
+    pub(crate) const SHUTDOWN_APPLICATION: i8 = 4;
+    pub(crate) const ASSIGNMENT_DELAYED: i8 = 5;
 }
 
 /// The index of a subtopology in the group's topology, and a partition number.

@@ -41,7 +41,7 @@ crate::flexible::flexible! {
         value: String,
     }
 
-    pub struct Endpoint {
+    pub(crate) struct Endpoint {
         host: String,
         port: u16,
     }
@@ -49,7 +49,7 @@ crate::flexible::flexible! {
 
 impl Subtopology {
     /// The topics that its tasks read.
-    pub fn inputs(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &String> {
         self.source_topics.iter().chain(self.repartition_source_topics.iter().map(|it| &it.name))
     }
 

@@ -26,7 +26,7 @@ struct Client {
 }
 
 /// A full heartbeat of a member of `g` that reads `t` and owns nothing.
-pub fn heartbeat(member_id: &str, epoch: i32) -> ConsumerHeartbeat {
+pub(crate) fn heartbeat(member_id: &str, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group: "g".to_owned(),
         member_id: member_id.to_owned(),

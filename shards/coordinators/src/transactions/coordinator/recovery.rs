@@ -15,7 +15,7 @@ use crate::Now;
 
 impl Coordinator {
     /// The fate of each transaction, in the same order.
-    pub fn inquire(
+    pub(crate) fn inquire(
         &mut self,
         now: Now,
         inquiries: &[Inquiry],
@@ -35,7 +35,7 @@ impl Coordinator {
 
     /// A client adds partitions itself, so it has no epoch for each transaction. If the end of its
     /// ongoing transaction may have been lost, this request may begin the next one.
-    pub fn check_not_recovered(
+    pub(crate) fn check_not_recovered(
         &mut self,
         now: Now,
         id: &str,

@@ -36,7 +36,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub fn of(body: &FetchRequest, broker_max_bytes: u32, own_bytes: usize) -> Limits {
+    pub(crate) fn of(body: &FetchRequest, broker_max_bytes: u32, own_bytes: usize) -> Limits {
         let unsigned = |n: i32| usize::try_from(n).unwrap_or(0);
         let max_bytes = unsigned(body.max_bytes).min(broker_max_bytes as usize);
         let max_wait = Duration::from_millis(unsigned(body.max_wait_ms) as u64);

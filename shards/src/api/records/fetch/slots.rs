@@ -59,7 +59,12 @@ pub(super) struct Slots<'a> {
 
 impl<'a> Slots<'a> {
     /// Takes the partitions out of the plan.
-    pub fn new(broker: &'a Broker, consumer: Consumer<'a>, plan: &mut Plan, at: Instant) -> Self {
+    pub(crate) fn new(
+        broker: &'a Broker,
+        consumer: Consumer<'a>,
+        plan: &mut Plan,
+        at: Instant,
+    ) -> Self {
         let image_version = broker.with_image(Image::version);
         let now = FullRead { at, image_version, read_committed: consumer.read_committed };
         let watch = || broker.sessions().borrow_mut().watch(plan.session_id, now);
@@ -83,7 +88,7 @@ impl<'a> Slots<'a> {
     }
 
     /// The places of the partitions that have changed. `None` if the session has been lost.
-    pub fn take_changed(&mut self) -> Option<Vec<usize>> {
+    pub(crate) fn take_changed(&mut self) -> Option<Vec<usize>> {
         let Some((id, _)) = self.session else { return Some(self.watch.take()) };
         let changed = self.broker.sessions().borrow().take_changed(id, &self.watch)?;
         let place = |(index, asked)| {
@@ -96,7 +101,7 @@ impl<'a> Slots<'a> {
         Some(changed.into_iter().map(place).collect())
     }
 
-    pub fn finish(mut self) -> Vec<Slot> {
+    pub(crate) fn finish(mut self) -> Vec<Slot> {
         // After the last read, so that no record is sent that was written after a revocation.
         self.consumer.caller = self.consumer.caller.and_then(Caller::with_newer_image);
         for slot in &mut self.all {

@@ -118,13 +118,13 @@ pub(super) struct Started {
 }
 
 impl Started {
-    pub fn is_timed(&self) -> bool {
+    pub(crate) fn is_timed(&self) -> bool {
         self.timed_since.is_some()
     }
 
     /// The answer of an append that succeeds with a single wait. `None` if it needs [`conclude`], which
     /// also applies the time limit.
-    pub fn poll_success(
+    pub(crate) fn poll_success(
         &mut self,
         broker: &Broker,
         group: GroupId,

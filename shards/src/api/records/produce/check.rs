@@ -58,7 +58,12 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    pub fn new(broker: &Broker, request: &Request, body: &ProduceRequest, now_ms: i64) -> Checks {
+    pub(crate) fn new(
+        broker: &Broker,
+        request: &Request,
+        body: &ProduceRequest,
+        now_ms: i64,
+    ) -> Checks {
         let adds = request.version >= ADDS_PARTITIONS_SINCE;
         let id = body.transactional_id.as_ref();
         let claim = id.map(|id| Claim { transactional_id: id.as_str().into(), adds });
@@ -68,7 +73,7 @@ impl Checks {
     }
 
     /// Adds a result for each batch, in order, without waiting.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         (broker, image): (&Broker, &Image),
         request: &Request,
@@ -144,7 +149,7 @@ impl Checks {
 
     /// Completes the deferred results, in order. If the request times out or its client leaves while it waits for a schema's
     /// check, nothing of it is stored.
-    pub async fn run_deferred(
+    pub(crate) async fn run_deferred(
         &self,
         broker: &Broker,
         (client_id, body, read_at): (&str, &ProduceRequest, Instant),

@@ -40,7 +40,12 @@ pub(super) struct Patience<'a> {
 }
 
 impl<'a> Patience<'a> {
-    pub fn new(broker: &'a Broker, must_yield: &'a AtomicBool, acks: Acks, since: Instant) -> Self {
+    pub(crate) fn new(
+        broker: &'a Broker,
+        must_yield: &'a AtomicBool,
+        acks: Acks,
+        since: Instant,
+    ) -> Self {
         let next_check = since + CHECK_INTERVAL;
         Patience {
             broker,
@@ -54,12 +59,12 @@ impl<'a> Patience<'a> {
     }
 
     /// Event: the batch is in the log. It may have got there just after it was to give way.
-    pub fn appended(&mut self, is_idempotent: bool) {
+    pub(crate) fn appended(&mut self, is_idempotent: bool) {
         (self.may_give_way, self.gives_way) = (is_idempotent, false);
     }
 
     /// The result of a wait. None at `until`, or when the batch gives way.
-    pub async fn wait<T>(
+    pub(crate) async fn wait<T>(
         &mut self,
         cause: Cause<'_>,
         until: Instant,

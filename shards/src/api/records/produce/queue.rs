@@ -86,7 +86,7 @@ enum Progress {
 }
 
 impl Queue {
-    pub fn new(broker: &Broker, context: &Rc<ConnectionContext>) -> Queue {
+    pub(crate) fn new(broker: &Broker, context: &Rc<ConnectionContext>) -> Queue {
         let (requests, topics, batches, settled, checked) = Default::default();
         Queue(Rc::new(RefCell::new(InFlight {
             broker: broker.clone(),
@@ -103,7 +103,7 @@ impl Queue {
 
     /// Checks a request and sends its batches to their partitions. If a check has to wait, the returned
     /// future does that, and no other request may start before it ends.
-    pub fn start(
+    pub(crate) fn start(
         &self,
         request: &Request,
         body: &ProduceRequest,
@@ -148,7 +148,11 @@ impl Queue {
     }
 
     /// Removes the oldest request when all its batches have their answers, and appends its response.
-    pub fn poll_oldest(&self, context: &mut Context<'_>, response: &mut BytesMut) -> Poll<Reply> {
+    pub(crate) fn poll_oldest(
+        &self,
+        context: &mut Context<'_>,
+        response: &mut BytesMut,
+    ) -> Poll<Reply> {
         let all = &mut *self.0.borrow_mut();
         ready!(all.poll_answers(context));
         let reply = all.reply(response);

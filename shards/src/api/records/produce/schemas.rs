@@ -34,7 +34,7 @@ pub(super) struct Patience<'a> {
 }
 
 impl Patience<'_> {
-    pub fn has_ended(self, broker: &Broker) -> bool {
+    pub(crate) fn has_ended(self, broker: &Broker) -> bool {
         broker.shard().now() >= self.deadline
             || self.context.is_some_and(|it| it.retry_order().is_abandoned())
     }
@@ -50,7 +50,7 @@ pub(super) struct SchemaCheck<'a> {
 
 impl SchemaCheck<'_> {
     /// None if the batch needs [`SchemaCheck::run`].
-    pub fn at_once(&self, batch: &Batch) -> Option<Result<(), Refused>> {
+    pub(crate) fn at_once(&self, batch: &Batch) -> Option<Result<(), Refused>> {
         let SchemaCheck { broker, topic, .. } = *self;
         let judged = topic.validator(broker).map(|it| it.judge_at_once(batch));
         let (findings, cost_bytes) = judged.unwrap_or_default();
@@ -62,7 +62,7 @@ impl SchemaCheck<'_> {
         }
     }
 
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         batch: &Batch,
         confirmation: &mut Confirmation,

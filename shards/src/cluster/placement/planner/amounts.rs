@@ -27,7 +27,7 @@ pub(super) enum Quantity {
 }
 
 impl Amounts {
-    pub fn zip(self, other: Amounts, combine: impl Fn(f64, f64) -> f64) -> Amounts {
+    pub(crate) fn zip(self, other: Amounts, combine: impl Fn(f64, f64) -> f64) -> Amounts {
         Amounts {
             replicas: combine(self.replicas, other.replicas),
             internal_replicas: combine(self.internal_replicas, other.internal_replicas),
@@ -37,15 +37,15 @@ impl Amounts {
         }
     }
 
-    pub fn times(self, factor: f64) -> Amounts {
+    pub(crate) fn times(self, factor: f64) -> Amounts {
         self.zip(self, |amount, _| amount * factor)
     }
 
-    pub fn total(all: impl Iterator<Item = Amounts>) -> Amounts {
+    pub(crate) fn total(all: impl Iterator<Item = Amounts>) -> Amounts {
         all.fold(Amounts::default(), |total, one| total.zip(one, |left, right| left + right))
     }
 
-    pub fn sum_of(self, quantities: &[Quantity]) -> f64 {
+    pub(crate) fn sum_of(self, quantities: &[Quantity]) -> f64 {
         quantities.iter().map(|quantity| self[*quantity]).sum()
     }
 }

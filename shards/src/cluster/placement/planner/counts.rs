@@ -36,7 +36,7 @@ impl Node {
 }
 
 impl Plan<'_> {
-    pub fn grow(&mut self, replicas: usize) -> Result<(), NoRoom> {
+    pub(crate) fn grow(&mut self, replicas: usize) -> Result<(), NoRoom> {
         let (able, mut short) = (Vec::from_iter(self.able().map(|(id, _)| id)), 0);
         for place in 0..self.items.len() {
             let item = &self.items[place];
@@ -54,7 +54,7 @@ impl Plan<'_> {
         }
     }
 
-    pub fn widen(&mut self) {
+    pub(crate) fn widen(&mut self) {
         let able = Vec::from_iter(self.able().map(|(id, _)| id));
         for place in 0..self.items.len() {
             let item = &self.items[place];
@@ -65,7 +65,7 @@ impl Plan<'_> {
         }
     }
 
-    pub fn even_replica_counts(&mut self, only_empty_nodes: bool) {
+    pub(crate) fn even_replica_counts(&mut self, only_empty_nodes: bool) {
         let takers = self.able().filter(|(_, node)| !only_empty_nodes || node.replicas(false) == 0);
         let takers = Vec::from_iter(takers.map(|(id, _)| id));
         self.relieve(&takers);
@@ -120,7 +120,7 @@ impl Plan<'_> {
         })
     }
 
-    pub fn even_bytes(&mut self) {
+    pub(crate) fn even_bytes(&mut self) {
         (0..EXCHANGES_MAX).try_for_each(|_| self.exchange());
     }
 
@@ -152,7 +152,7 @@ impl Plan<'_> {
     }
 
     /// Gives partitions another first replica, on a node that is to lead at least two fewer. That copies nothing.
-    pub fn even_leader_counts(&mut self, only_of_moved: bool) {
+    pub(crate) fn even_leader_counts(&mut self, only_of_moved: bool) {
         for is_internal in [false, true] {
             let mut leads = BTreeMap::from_iter(self.able().map(|(id, _)| (id, 0)));
             let mut places = Vec::from_iter(0..self.items.len());

@@ -132,10 +132,11 @@ struct Node {
 }
 
 impl Goal {
-    pub const OF_BALANCER: [Goal; 3] = [Goal::Relief, Goal::ReplicaShares, Goal::TrafficShares];
+    pub(crate) const OF_BALANCER: [Goal; 3] =
+        [Goal::Relief, Goal::ReplicaShares, Goal::TrafficShares];
 
     /// Without options, `cluster rebalance` gives a share to the nodes that have no replica of a client's topic.
-    pub fn of_rebalance(all_nodes: bool, replicas: Option<usize>) -> Vec<Goal> {
+    pub(crate) fn of_rebalance(all_nodes: bool, replicas: Option<usize>) -> Vec<Goal> {
         let counts = Goal::ReplicaCounts { only_empty_nodes: !all_nodes };
         let goals = [
             replicas.map(Goal::ReplicationFactor),

@@ -56,7 +56,7 @@ pub(super) struct History {
 pub(super) struct RackRisks<'a>(BTreeMap<(Option<usize>, &'a str), i64>);
 
 impl History {
-    pub fn of(image: &Image, pace: Pace) -> History {
+    pub(crate) fn of(image: &Image, pace: Pace) -> History {
         let Pace::Step { now_ms, .. } = pace else { return History::default() };
         let moves = || image.balancing().moves.iter();
         let since = |ms| moves().filter(move |begun| now_ms.saturating_sub(begun.time_ms) < ms);
@@ -73,7 +73,7 @@ fn departure(planned: &PlannedMove) -> Option<(Kind, GroupId, NodeId)> {
 }
 
 impl<'a> RackRisks<'a> {
-    pub fn count(&mut self, racks: &Racks<'a>, item: &Item<'_>, sign: i64) {
+    pub(crate) fn count(&mut self, racks: &Racks<'a>, item: &Item<'_>, sign: i64) {
         let is_needed = |node: &&NodeId| racks.beside(**node, &item.nodes) > item.tolerated();
         // A rack counts once for each of its replicas, which matters to no comparison with zero.
         for rack in item.nodes.iter().filter(is_needed).filter_map(|node| racks.name(*node)) {
@@ -99,13 +99,13 @@ impl Item<'_> {
 
 impl Node {
     /// The part of its disks that is used after `bytes` more have arrived.
-    pub fn fill(&self, bytes: u64) -> f64 {
+    pub(crate) fn fill(&self, bytes: u64) -> f64 {
         (self.has.bytes + bytes as f64) / self.capacity.max(1.0)
     }
 }
 
 impl Plan<'_> {
-    pub fn allows(&self, kind: Kind, place: usize, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn allows(&self, kind: Kind, place: usize, from: NodeId, to: NodeId) -> bool {
         let item = &self.items[place];
         let at = item.nodes.iter().position(|node| *node == to);
         let is_possible = match kind {

@@ -68,7 +68,7 @@ impl Node {
 
 impl Plan<'_> {
     /// Gives all nodes equal shares, as far as their disks allow. One that is not able keeps its replicas.
-    pub fn divide(&mut self) {
+    pub(crate) fn divide(&mut self) {
         let all = Amounts::total(self.nodes.values().map(|node| node.has));
         let Amounts { traffic, leaders, .. } = all.times(1.0 / self.nodes.len() as f64);
         for node in self.nodes.values_mut() {
@@ -89,13 +89,13 @@ impl Plan<'_> {
     }
 
     /// The largest deviation beyond the tolerance, as text.
-    pub fn imbalance(&self) -> Option<String> {
+    pub(crate) fn imbalance(&self) -> Option<String> {
         let quantities = [Kind::Replica, Kind::Leader].map(Kind::quantities).concat();
         let (deviation, text) = self.worst(self.nodes.keys().copied(), &quantities)?;
         (deviation > TOLERANCE).then_some(text)
     }
 
-    pub fn relieve(&mut self, takers: &[NodeId]) {
+    pub(crate) fn relieve(&mut self, takers: &[NodeId]) {
         let mut crowded = Vec::from_iter(self.givers().map(|(id, node)| (node.fill(0), id)));
         crowded.sort_by(|left, right| right.0.total_cmp(&left.0));
         for (_, from) in crowded {
@@ -131,7 +131,7 @@ impl Plan<'_> {
         })
     }
 
-    pub fn approach_shares(&mut self, kind: Kind) {
+    pub(crate) fn approach_shares(&mut self, kind: Kind) {
         while !self.is_complete() && self.approach(kind).is_some() {}
     }
 
@@ -228,7 +228,7 @@ impl Plan<'_> {
     }
 
     /// How many more replicas of an item's topic one node has than the other.
-    pub fn topic_surplus(&self, item: &Item<'_>, from: NodeId, to: NodeId) -> i64 {
+    pub(crate) fn topic_surplus(&self, item: &Item<'_>, from: NodeId, to: NodeId) -> i64 {
         let count = |id| self.nodes[&id].by_topic.get(&item.topic_place).copied().unwrap_or(0);
         count(from) - count(to)
     }
