@@ -126,18 +126,21 @@ kafka_lib=$cache/kafka-$KAFKA_VERSION
 fetch_kafka() { fetch_pom "$here/pom.xml" "$kafka_lib" "-Dkafka.version=$KAFKA_VERSION"; }
 
 # fetch_jars NAME: what NAME/pom.xml lists, into the directory of that name in the cache.
-fetch_jars() {
-    # The jars of other versions must not stay on the class path.
-    cmp -s "$here/$1/pom.xml" "$cache/$1/.complete" || rm -rf "${cache:?}/$1"
-    fetch_pom "$here/$1/pom.xml" "$cache/$1"
-}
+fetch_jars() { fetch_pom "$here/$1/pom.xml" "$cache/$1"; }
 
 fetch_pom() { # fetch_pom POM DIRECTORY [MAVEN_OPTION…]
     need_java
+    # Two scripts may need the same jars at the same time.
+    { flock 9 && copy_jars "$@"; } 9>"$2.lock"
+}
+
+copy_jars() {
     # The mark is a copy of pom.xml, so that a folder from an older list gets the new jars.
     cmp -s "$1" "$2/.complete" && return 0
     need_version Maven 3.10 mvn --version
     echo "fetching the jars of $1 from Maven Central into $2"
+    # The jars of other versions must not stay on the class path.
+    rm -rf "$2"
     # -U: what could not be found before is looked for again.
     if ! tries mvn -q -B -U -f "$1" dependency:copy-dependencies -DoutputDirectory="$2" \
         -DincludeScope=runtime "${@:3}" >"$out" 2>&1; then
