@@ -6,7 +6,7 @@
     perf/links.py BINARY idle                 the TCP payload for 1,000 idle partitions, in 1 to 1,000 topics; needs ss
     perf/links.py BINARY distant              one partition over a round trip of 80 ms, and a failback; needs root and /dev/net/tun
 
-KAFKA_LIB is a directory with the jars of Kafka 4.1.1, such as the one that perf/run fills. SCALE=0.01 shrinks all sizes, to try the script.
+KAFKA_LIB is a directory with the jars of Kafka 4.4, such as the one that perf/run fills. SCALE=0.01 shrinks all sizes, to try the script.
 """
 
 import bisect
@@ -122,8 +122,10 @@ def copy(target: Broker, topic: str, partitions: int, end: int, pids: list[int])
 
 
 def catch_up(lab: Lab, kafka_lib: str) -> None:
+    clients = next(Path(kafka_lib).glob("kafka-clients-*.jar"), None) or sys.exit(f"error: {kafka_lib} has no jars of Kafka")
+    version = clients.stem.removeprefix("kafka-clients-")
     for name in ("connect-mirror", "connect-mirror-client"):
-        flags = [f"-Dartifact=org.apache.kafka:{name}:4.1.1", f"-DoutputDirectory={lab.directory}"]
+        flags = [f"-Dartifact=org.apache.kafka:{name}:{version}", f"-DoutputDirectory={lab.directory}"]
         subprocess.run(["mvn", "-q", "-B", "dependency:copy", *flags], check=True, cwd=lab.directory)
     java = ["java", "-Xmx2G", "-cp", f"{kafka_lib}/*:{lab.directory}/*"]
     properties, maker_properties, payload = (Path(lab.directory, name) for name in ("kafka", "maker", "payload"))

@@ -6,7 +6,7 @@
     perf/queues.py BINARY order             16 workers of 5 ms a record on 1,000 keys, with and without key ordering
     perf/queues.py BINARY memory            resident memory during ten million acknowledgements of single records
 
-KAFKA_LIB is a directory with Kafka's jars, such as the one that tests/clients/queues.sh fills.
+KAFKA_LIB is a directory with Kafka's jars, such as the one that perf/run fills.
 SCALE=0.01 shortens failover, order and memory, to try the script.
 """
 

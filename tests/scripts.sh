@@ -70,7 +70,7 @@ gate programs formatting linters scripts systemd-unit console-build dependencies
 gate epoll-rt old-kernel-rt clients-short cluster-short
 simulation sim-founding sim-mutations sim-broker sim-cluster sim-distant sim-operator sim-transactions sim-backup sim-parts
 simulation sim-long fuzzers-build fuzzers
-clients clients exactly-once differential differential-faults restarts security stores issuer console links schemas
+clients clients older-clients exactly-once differential differential-faults restarts security stores issuer console links schemas
 faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
 release last-release upgrade upgrade-0-6 full-stop deploy monitoring outages benches measure measure-kafka measure-compare advisories
 release release-build release-readme release-kills without-registry oldest-rust rustdoc soak-nodes production

@@ -21,7 +21,7 @@ group=group-$id
 # The class behind each of Kafka's scripts (bin/kafka-….sh is a wrapper around it).
 java_tool() { java -Xmx256M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" "$@"; }
 kafka_topics() { java_tool org.apache.kafka.tools.TopicCommand --bootstrap-server "$broker" "$@"; }
-kafka_configs() { java_tool kafka.admin.ConfigCommand --bootstrap-server "$broker" "$@"; }
+kafka_configs() { java_tool "$config_command" --bootstrap-server "$broker" "$@"; }
 kafka_consumer_groups() { java_tool org.apache.kafka.tools.consumer.group.ConsumerGroupCommand --bootstrap-server "$broker" "$@"; }
 kafka_console_producer() { java_tool org.apache.kafka.tools.ConsoleProducer --bootstrap-server "$broker" "$@"; }
 kafka_console_consumer() { java_tool org.apache.kafka.tools.consumer.ConsoleConsumer --bootstrap-server "$broker" "$@"; }
@@ -44,7 +44,10 @@ client_compatibility_test() { java_tool org.apache.kafka.tools.ClientCompatibili
 kafka_verifiable_producer() { java_tool org.apache.kafka.tools.VerifiableProducer --bootstrap-server "$broker" "$@"; }
 kafka_verifiable_consumer() { java_tool org.apache.kafka.tools.VerifiableConsumer --bootstrap-server "$broker" "$@"; }
 export -f java_tool client_compatibility_test $(compgen -A function kafka_)
-export kafka_lib broker
+config_command=org.apache.kafka.tools.ConfigCommand
+# Older releases have this class in another package.
+jar --list --file "$kafka_lib/kafka-tools-$KAFKA_VERSION.jar" | grep -q /ConfigCommand.class || config_command=kafka.admin.ConfigCommand
+export kafka_lib broker config_command
 
 # `run` starts its command through `timeout`, which knows programs and no functions.
 tool() { run bash -c '"$@"' _ "$@"; }
@@ -153,7 +156,7 @@ prints "$group .*Empty"
 
 check "kafka-consumer-groups --reset-offsets"
 tool kafka_consumer_groups --reset-offsets --group "$group" --topic "$topic" --to-earliest --execute
-prints_count 4 "^$group +$topic +[0-3] +0 "
+prints_count 4 "^$group +$topic +[0-3] +0 *\$"
 tool kafka_console_consumer --topic "$topic" --group "$group" --max-messages 1000 --timeout-ms 100000
 prints_count 1000 '^line [0-9]+$'
 

@@ -121,7 +121,7 @@ need_go() {
 }
 
 # Fetches Apache Kafka's tools and client library from Maven Central, once.
-KAFKA_VERSION=${KAFKA_VERSION:-4.1.1}
+KAFKA_VERSION=${KAFKA_VERSION:-4.4.0}
 kafka_lib=$cache/kafka-$KAFKA_VERSION
 fetch_kafka() { fetch_pom "$here/pom.xml" "$kafka_lib" "-Dkafka.version=$KAFKA_VERSION"; }
 

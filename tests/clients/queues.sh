@@ -3,10 +3,9 @@
 #
 #   tests/clients/queues.sh BINARY [PART…]        parts: tools failover ordered streams (default: all)
 #
-# It installs what exactly-once.sh does, but Apache Kafka 4.4.0.
+# It installs what exactly-once.sh does.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
-KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
 . "$here/../launcher.sh"
 binary=${1:?usage: queues.sh BINARY [PART…]}

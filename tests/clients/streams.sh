@@ -7,7 +7,6 @@
 # of random topologies with those of Apache Kafka 4.4.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
-KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
 . "$here/../launcher.sh"
 binary=${1:?usage: streams.sh BINARY [FIRST_SEED [SEEDS]]}

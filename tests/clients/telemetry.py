@@ -75,7 +75,7 @@ def check_librdkafka() -> None:
 
 def check_log_levels() -> None:
     def configs(arguments: str) -> str:
-        return run(tool("kafka.admin.ConfigCommand", "--entity-type broker-loggers --entity-name 1 " + arguments))
+        return run(tool("org.apache.kafka.tools.ConfigCommand", "--entity-type broker-loggers --entity-name 1 " + arguments))
 
     configs("--alter --add-config chronik_wal=DEBUG")
     assert "chronik_wal=DEBUG" in configs("--describe")

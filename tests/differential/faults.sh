@@ -8,7 +8,6 @@
 # Exit code 77: this machine allows no namespaces.
 set -eu
 here=$(cd "$(dirname "$0")/../clients" && pwd)
-KAFKA_VERSION=4.4.0
 # shellcheck source=tests/clients/lib.sh
 . "$here/lib.sh"
 binary=${1:?usage: faults.sh BINARY [DIRECTORY]}

@@ -15,7 +15,6 @@ binary=${1:?usage: run.sh BINARY PROGRAM [SECTION…]}
 program=${2:?usage: run.sh BINARY PROGRAM [SECTION…]}
 shift 2
 here=$here/../clients
-KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
 . "$here/../launcher.sh"
 fetch_kafka

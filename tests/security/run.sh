@@ -64,7 +64,7 @@ jwt() {
 java=(java -Xmx256M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*"
     "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:$folder/jwt")
 tools=org.apache.kafka.tools
-configs=("${java[@]}" kafka.admin.ConfigCommand --bootstrap-server "$sasl" --command-config admin.java)
+configs=("${java[@]}" "$tools.ConfigCommand" --bootstrap-server "$sasl" --command-config admin.java)
 acls=("${java[@]}" "$tools.AclCommand" --bootstrap-server "$sasl" --command-config admin.java)
 topics=("${java[@]}" "$tools.TopicCommand" --bootstrap-server "$sasl" --list --command-config)
 tokens=("${java[@]}" "$tools.DelegationTokenCommand" --bootstrap-server "$sasl" --command-config)

@@ -42,13 +42,14 @@ public class Relay {
         String name = arguments[1] + "-transactions";
         Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0], "transactional.id", name);
         var offsets = Map.of(new TopicPartition(arguments[2], 0), new OffsetAndMetadata(1));
+        ConsumerGroupMetadata group = withoutMembership(arguments[0], name);
         while (true) {
             try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
                 producer.initTransactions();
                 while (true) {
                     producer.beginTransaction();
                     producer.send(new ProducerRecord<>(name, "result"));
-                    producer.sendOffsetsToTransaction(offsets, new ConsumerGroupMetadata(name));
+                    producer.sendOffsetsToTransaction(offsets, group);
                     producer.commitTransaction();
                     System.out.println("committed 0");
                     LockSupport.parkNanos(Duration.ofSeconds(1).toNanos());
@@ -56,6 +57,13 @@ public class Relay {
             } catch (KafkaException error) {
                 error.printStackTrace();
             }
+        }
+    }
+
+    static ConsumerGroupMetadata withoutMembership(String brokers, String group) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", brokers, "group.id", group);
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            return consumer.groupMetadata();
         }
     }
 
