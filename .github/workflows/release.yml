@@ -26,7 +26,7 @@ jobs:
       STORAGE_DRIVER: vfs
       CARGO_NET_RETRY: "10"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check the tag
@@ -47,7 +47,7 @@ jobs:
           deploy/release pack "$binary" target/dist
       - name: Smoke test
         run: deploy/release smoke target/dist
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: release-${{ matrix.runner }}
           path: target/dist
@@ -63,10 +63,10 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: release-*
           merge-multiple: true
