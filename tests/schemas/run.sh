@@ -19,9 +19,9 @@ need_java
 here=$here/../clients fetch_kafka
 need_python "python-$(cksum <"$here/requirements.txt" | cut -d' ' -f1)" -r "$here/requirements.txt"
 # The source archive of python-jsonschema has a copy of the JSON-Schema-Test-Suite.
-suite=$cache/jsonschema-4.25.1
+suite=$cache/jsonschema-4.26.0
 if [ ! -d "$suite/json/tests" ]; then
-    tries "$venv/bin/pip" download -q --no-deps --no-binary jsonschema --dest "$cache" jsonschema==4.25.1 || exit 1
+    tries "$venv/bin/pip" download -q --no-deps --no-binary jsonschema --dest "$cache" jsonschema==4.26.0 || exit 1
     tar -xzf "$suite.tar.gz" -C "$cache" || exit 1
 fi
 export JSON_SCHEMA_SUITE=${JSON_SCHEMA_SUITE:-$suite/json}

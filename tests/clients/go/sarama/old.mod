@@ -1,3 +1,4 @@
+// An old release of Sarama on purpose, with the dependencies of its time.
 module chronik.test/sarama
 
 go 1.26.0
