@@ -6,8 +6,9 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/install.sh
 
+# CI cannot install a later release from conda-forge.
 seaweedfs=4.18
-azurite=3.35.0
+azurite=3.38.0
 
 case ${1:-} in
 python)

@@ -25,7 +25,8 @@ need socat socat
 need_python kubernetes-validate kubernetes-validate==1.37.0
 "$here/../backup/install.sh" weed >"$out" || { cat "$out"; exit 1; }
 
-for version in 3.14.4 4.2.0; do
+# The chart supports both major versions. CI cannot install later releases from conda-forge.
+for version in 3.19.0 4.2.0; do
     tools=$cache/helm-$version
     if [ ! -f "$tools/.complete" ]; then
         echo "installing Helm $version into $tools"

@@ -23,12 +23,13 @@ need mmdebstrap mmdebstrap
 need openssl openssl
 need strip binutils
 
-tools=$cache/engines-1
+tools=$cache/engines-2
 if [ ! -f "$tools/.complete" ]; then
     echo "installing Kubernetes, Docker and a base image into $tools"
     rm -rf "$tools"
+    # CI cannot install a later Kubernetes from conda-forge.
     tries micromamba create -q -y -p "$tools" --override-channels -c conda-forge \
-        kubernetes-{server,client}=1.34 kubernetes-helm=4 etcd coredns docker-compose=2
+        kubernetes-{server,client}=1.34 kubernetes-helm=4 etcd coredns docker-compose=5
     (cd "$tools" && tries apt_get update && tries apt_get download catatonit containerd containernetworking-plugins docker.io runc) >"$out"
     for package in "$tools"/*.deb; do dpkg-deb --extract "$package" "$tools"; done
     unshare --mount mmdebstrap --quiet --variant=essential bookworm "$tools/base.tar"
