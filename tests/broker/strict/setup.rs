@@ -115,3 +115,15 @@ fn certs_init_does_not_leave_a_host_out() {
     let (_, said) = refusal(run(folder.path(), "certs init --host node1,node4"));
     assert!(said.contains("not valid for node4"), "{said}");
 }
+
+#[test]
+fn certs_init_replaces_no_file_that_appears_after_its_check() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = folder.path().join("certs/node.pem");
+    printed(run(folder.path(), "certs init"));
+    // A dangling link does not exist for the check, but has taken the name.
+    std::fs::remove_file(&node).unwrap();
+    std::os::unix::fs::symlink("elsewhere", &node).unwrap();
+    refusal(run(folder.path(), "certs init"));
+    assert!(node.is_symlink());
+}

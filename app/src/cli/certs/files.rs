@@ -3,13 +3,14 @@
 //! A file appears in one step, so a command that was interrupted can be repeated. Main thread.
 
 use std::error::Error;
-use std::fs::{self, OpenOptions};
+use std::fs::Permissions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use serde_json::{json, Value};
+use tempfile::NamedTempFile;
 
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
@@ -29,10 +30,12 @@ impl Files {
         text: &str,
         purpose: &str,
     ) -> io::Result<()> {
-        if !path.exists() {
-            return self.replace(path, mode, text, purpose);
+        let is_created = !path.exists();
+        if is_created {
+            // This fails if another run has been faster, whose files would not fit ours.
+            staged(path, mode, text)?.persist_noclobber(path)?;
         }
-        self.0.push(File { path: path.to_owned(), is_created: false, purpose: purpose.to_owned() });
+        self.0.push(File { path: path.to_owned(), is_created, purpose: purpose.to_owned() });
         Ok(())
     }
 
@@ -67,10 +70,18 @@ impl Files {
 
 /// The same without a report.
 pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let new = path.with_file_name(format!(".new-{}", std::process::id()));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| _ = fs::remove_file(&new))
+    staged(path, mode, text)?.persist(path)?;
+    Ok(())
+}
+
+/// A durable file beside `path`, which is deleted unless it gets that name.
+fn staged(path: &Path, mode: u32, text: &str) -> io::Result<NamedTempFile> {
+    let mut file = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(mode))
+        .tempfile_in(path.with_file_name(""))?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    Ok(file)
 }
 
 struct File {
