@@ -18,7 +18,7 @@ macro_rules! error_codes {
 #[cfg(test)]
             pub(crate) const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
-            /// The code of this number, or `None` if Kafka 4.1 does not define it.
+            /// The code of this number, or `None` if Kafka 4.4 does not define it.
             pub const fn from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*
@@ -179,6 +179,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", false;
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", false;
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", true;
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", false;
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", false;
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", false;
 }
 
 impl ErrorCode {
