@@ -59,7 +59,7 @@ fn no_item_is_hidden_or_kept_for_old_callers() {
     let mut problems = Vec::new();
     for (file, source) in sources(|_| true) {
         let code = code_only(&source);
-        let found = ["#[doc(hidden)]", "#[deprecated"].into_iter().filter(|it| code.contains(it));
+        let found = ["[doc(hidden)]", "#[deprecated"].into_iter().filter(|it| code.contains(it));
         problems.extend(found.map(|it| format!("{file} has {it}: change the callers instead")));
     }
     report(problems);

@@ -2,7 +2,6 @@
 //!
 //! The library reads files, and its client side waits for the KDC. So every call must run in
 //! [`in_turn`] or [`on_own_thread`], or before the shards start. Errors are the library's texts.
-#![doc(hidden)]
 
 mod context;
 mod library;

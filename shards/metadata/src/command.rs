@@ -67,7 +67,7 @@ pub const COMMAND_VERSION: u8 = 1;
 pub type Assignment = Vec<NodeId>;
 
 /// One change of the metadata. Every id and time in it was chosen by its proposer, so that applying
-/// it is deterministic. Further commands are in `log_command.rs`.
+/// it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// The first command of a cluster, with its founding members. Repeating it with the same id
