@@ -187,11 +187,6 @@ pub(super) fn topic_id(connection: &mut Connection, topic: &str) -> Result<Uuid,
 }
 
 #[cfg(test)]
-fn topic_name(name: &str) -> TopicName {
-    requests::text(name)
-}
-
-#[cfg(test)]
 mod tests {
     use std::io::Write;
     use std::net::TcpListener;
@@ -218,7 +213,7 @@ mod tests {
                 .with_error_code(code.code())
                 .with_offset(if *code == ErrorCode::None { 7 } else { -1 });
             let topic = ListOffsetsTopicResponse::default()
-                .with_name(topic_name("t"))
+                .with_name(requests::text("t"))
                 .with_partitions(vec![partition]);
             let version = ListOffsetsResponse::header_version(LIST_OFFSETS_VERSION);
             let mut body = BytesMut::new();

@@ -144,8 +144,8 @@ impl Coordinator {
         group: Option<&str>,
         at_most: usize,
     ) -> Option<Rc<str>> {
-        let after = group.map_or(Bound::Unbounded, Bound::Excluded);
-        let groups = self.groups.range::<str, _>((after, Bound::Unbounded));
+        let after = group.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
+        let groups = self.groups.range::<str, _>((after, std::ops::Bound::Unbounded));
         let ids: Vec<Rc<str>> = groups.take(at_most).map(|(id, _)| id.clone()).collect();
         self.forget_deleted_in(now, topics, &ids);
         ids.last().filter(|_| ids.len() == at_most).cloned()
