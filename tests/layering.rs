@@ -132,6 +132,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "app",
             "rt",
             "security",
+            "replication",
             "wal",
             "raft",
             "net",

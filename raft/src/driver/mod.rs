@@ -56,7 +56,7 @@ pub use types::{
     Broken, DriverOptions, Follower, MembershipError, MembershipStep, OpenError, Opened,
     ProposeError, ReadError, Status, TransferError,
 };
-pub use wheel::SLOTS as TICK_SLOTS;
+pub use wheel::TICK_SLOTS;
 
 use crate::catch_up::Ration;
 use crate::terms::Terms;

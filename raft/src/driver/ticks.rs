@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use wal::GroupId;
 
-use super::wheel::{Wheel, SLOTS};
+use super::wheel::{Wheel, TICK_SLOTS};
 use super::{group_at, Driver};
 
 /// The budget of one step for each wheel, and what a tick costs that has no effect, sends
@@ -111,7 +111,7 @@ impl Driver {
     /// How many slots of the wheel are to be turned together, since all but the last are empty.
     pub(crate) fn slots_to_tick(&self) -> usize {
         let slots = |lane: &Lane| if lane.due.is_empty() { lane.wheel.slots_to_next() } else { 1 };
-        self.ticks.lanes.iter().map(slots).fold(SLOTS, usize::min)
+        self.ticks.lanes.iter().map(slots).fold(TICK_SLOTS, usize::min)
     }
 
     /// Whether any group needs ticks, or the caller must watch for the end of a stall.

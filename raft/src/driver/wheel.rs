@@ -8,25 +8,25 @@
 use std::collections::BTreeSet;
 
 /// The number of slots in one tick interval.
-pub const SLOTS: usize = 8;
+pub const TICK_SLOTS: usize = 8;
 
 /// The groups that need ticks.
 #[derive(Debug, Default)]
 pub(crate) struct Wheel {
-    slots: [BTreeSet<usize>; SLOTS],
+    slots: [BTreeSet<usize>; TICK_SLOTS],
     next: usize,
     members: usize,
 }
 
 impl Wheel {
     pub(crate) fn insert(&mut self, key: usize) {
-        if self.slots[key % SLOTS].insert(key) {
+        if self.slots[key % TICK_SLOTS].insert(key) {
             self.members += 1;
         }
     }
 
     pub(crate) fn remove(&mut self, key: usize) {
-        if self.slots[key % SLOTS].remove(&key) {
+        if self.slots[key % TICK_SLOTS].remove(&key) {
             self.members -= 1;
         }
     }
@@ -45,14 +45,14 @@ impl Wheel {
 
     /// How many slots to turn until one with groups has turned; a whole round if there is none.
     pub(crate) fn slots_to_next(&self) -> usize {
-        let is_used = |ahead: &usize| !self.slots[(self.next + ahead - 1) % SLOTS].is_empty();
-        (1..SLOTS).find(is_used).unwrap_or(SLOTS)
+        let is_used = |ahead: &usize| !self.slots[(self.next + ahead - 1) % TICK_SLOTS].is_empty();
+        (1..TICK_SLOTS).find(is_used).unwrap_or(TICK_SLOTS)
     }
 
-    /// The groups of the next slot, which tick now. Call this `SLOTS` times per tick interval.
+    /// The groups of the next slot, which tick now. Call this `TICK_SLOTS` times per tick interval.
     pub(crate) fn turn(&mut self) -> Vec<usize> {
         let slot = self.next;
-        self.next = (slot + 1) % SLOTS;
+        self.next = (slot + 1) % TICK_SLOTS;
         self.slots[slot].iter().copied().collect()
     }
 }
@@ -72,7 +72,7 @@ mod tests {
         assert_eq!(wheel.slots_to_next(), 1);
         wheel.remove(1);
         wheel.remove(1);
-        let mut ticked: Vec<usize> = (0..SLOTS).flat_map(|_| wheel.turn()).collect();
+        let mut ticked: Vec<usize> = (0..TICK_SLOTS).flat_map(|_| wheel.turn()).collect();
         ticked.sort_unstable();
         assert_eq!(ticked, [0, 8, 13]);
         assert_eq!(wheel.turn(), [0, 8]);

@@ -348,9 +348,7 @@ impl Command {
             Command::Balance(step) => step.write(w),
             Command::Policy(step) => step.write(w),
             Command::Retention(step) => step.write(w),
-            Command::Provisional { marks, creation } => {
-                provisional::write_command(w, marks, creation)
-            }
+            Command::Provisional { marks, creation } => provisional::write(w, marks, creation),
         }
     }
 
@@ -416,7 +414,7 @@ impl Command {
             28 => Command::Balance(BalanceStep::read(r)?),
             29 => Command::Policy(PolicyStep::read(r)?),
             30 => Command::Retention(RetentionStep::read(r)?),
-            31 => provisional::read_command(r)?,
+            31 => provisional::read(r)?,
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

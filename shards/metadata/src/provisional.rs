@@ -79,17 +79,13 @@ impl State {
     }
 }
 
-pub(super) fn write_command(
-    out: &mut Writer,
-    marks: &[(TopicId, Provisional)],
-    creation: &Command,
-) {
+pub(super) fn write(out: &mut Writer, marks: &[(TopicId, Provisional)], creation: &Command) {
     write_marks(out, marks);
     out.u8(creation.kind());
     creation.encode_body(out);
 }
 
-pub(super) fn read_command(fields: &mut Fields<'_>) -> Result<Command, DecodeError> {
+pub(super) fn read(fields: &mut Fields<'_>) -> Result<Command, DecodeError> {
     let marks = read_marks(fields)?;
     let creation = match fields.u8()? {
         kind @ (4 | 6 | 23 | 26) => Box::new(Command::decode_body(kind, fields)?),

@@ -159,7 +159,6 @@ mod tests {
     /// Applies a step through the log and a snapshot. Returns the nodes with a grant.
     fn take(state: &mut State, step: StopStep) -> Vec<i32> {
         let entry = Command::Stop(step).encode(7);
-        assert!(matches!(Command::decode(&entry), Err(DecodeError::Kind { found: 27, .. })));
         state.apply(Command::decode(&entry).unwrap().1, 7).unwrap();
         assert_eq!(State::restore(&state.snapshot()).as_ref(), Ok(&*state));
         state.image.stops.grants.keys().map(|node| node.0).collect()

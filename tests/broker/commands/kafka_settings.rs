@@ -164,6 +164,35 @@ fn a_node_with_data_opens_nothing_that_release_0_2_kept_closed() {
 }
 
 #[test]
+fn the_refusal_says_what_a_confirmation_would_change() {
+    let mut broker = Broker::start();
+    broker.terminate();
+    let properties = broker.data_dir().with_file_name("server.properties");
+    std::fs::write(&properties, "log.retention.ms=1000\n").unwrap();
+    let variables = [
+        ("CHRONIK_KAFKA_ENVIRONMENT", "true"),
+        ("KAFKA_LOG_RETENTION_HOURS", "168"),
+        ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://localhost:29092"),
+    ];
+    for command in [&["config", "check"][..], &["doctor"]] {
+        let mut program = chronik();
+        program
+            .args(command)
+            .arg("--config")
+            .arg(&properties)
+            .arg("--data-dir")
+            .arg(broker.data_dir());
+        let done = output(program.envs(variables));
+        let said = String::from_utf8_lossy(&done.stderr);
+        for part in
+            ["log.retention.ms=1000, in place of", "log.retention.hours=168", "kafka_port=9092"]
+        {
+            assert!(said.contains(part) && !done.status.success(), "{said}");
+        }
+    }
+}
+
+#[test]
 fn milliseconds_in_the_file_outrank_hours_in_a_variable() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("server.properties"), "log.retention.ms=-1\n").unwrap();

@@ -54,6 +54,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return ready::stoppable(matches);
     }
     let resolved = options::resolve(&options::sources(matches))?;
+    crate::config::check_confirmed(&resolved)?;
     let warnings = &resolved.warnings;
     for warning in warnings {
         note(&format!("warning: {warning}"));

@@ -43,9 +43,12 @@ impl Entry {
         word::bare(self.value.as_deref().unwrap_or_default())
     }
 
-    /// Where it is set, and its name. The value may be a secret.
+    /// Where it is set, and its name. Only the settings of logs show their value, which is never a secret.
     fn described(&self) -> String {
-        format!("{}: {}", self.origin, self.name)
+        match self.name.starts_with("log.") {
+            true => format!("{}: {}={}", self.origin, self.name, self.word().escape_debug()),
+            false => format!("{}: {}", self.origin, self.name),
+        }
     }
 
     fn is_of_bitnami(&self) -> bool {

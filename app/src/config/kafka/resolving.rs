@@ -19,7 +19,11 @@ impl Resolver {
     pub(in crate::config) fn take_kafka(&mut self, mut entries: Vec<Entry>) {
         entries.retain(|entry| {
             let Some(finer) = finer_unit(entry, &self.kafka_entries) else { return true };
-            self.once_ignored.push(finer.described());
+            self.once_ignored.push(format!(
+                "{}, in place of {}",
+                finer.described(),
+                entry.described()
+            ));
             self.warnings.push(format!(
                 "{}: it has no effect, because {} sets {}",
                 entry.origin, finer.origin, finer.name
@@ -218,7 +222,7 @@ impl Resolver {
             return None;
         }
         let port = Value::Integer(all.first()?.2.into());
-        let described = entry.described();
+        let described = format!("{}, whose port would replace 9092; do not remove it, but set kafka_port=9092 to keep that", entry.described());
         self.once_ignored.push(described);
         self.chosen.insert("kafka_port", (port, origin));
         self.of_kafka.insert("kafka_port");

@@ -71,8 +71,9 @@ fn earlier_releases_send_no_incarnation() {
     let cut = |message: Bytes| message.slice(PREAMBLE_BYTES..message.len() - 8);
     let old = Hello::decode(&Message::Hello.seal(&cut(hello().encode())));
     assert_eq!(old, Ok(Hello { incarnation: 0, ..hello() }));
-    let old = Answer::decode(&Message::Answer.seal(&cut(answer(Ok(1)).encode())));
-    assert_eq!(old, Ok(Answer { incarnation: 0, ..answer(Ok(1)) }));
+    let refusal = answer(Err(Refusal::Version));
+    let old = Answer::decode(&Message::Answer.seal(&cut(refusal.encode())));
+    assert_eq!(old, Ok(Answer { incarnation: 0, ..refusal }));
 }
 
 /// A later version may append to a body.

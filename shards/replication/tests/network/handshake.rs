@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_replication::frame::{Batch, Kind};
-use chronik_replication::hello::{Answer, Hello, Message, Purpose, VERSION_MAX};
+use chronik_replication::hello::{Answer, Hello, Message, Purpose, VERSION_MAX, VERSION_MIN};
 use chronik_replication::{ClusterId, Config, Identity, Limits, NodeUuid, PeerChange, Refusal};
 use rt::sim::{CrashKind, World, WorldOptions};
 use rt::{Shard, Stream};
@@ -289,7 +289,10 @@ fn a_good_hello_opens_and_wrong_frames_close() {
     };
     for purpose in Purpose::ALL {
         assert_eq!(answer_to(hello(purpose)), Ok(VERSION_MAX), "{purpose:?}");
-        assert_eq!(answer_to(Hello { version_max: 1, ..hello(purpose) }), Ok(1), "{purpose:?}");
+        let up_to =
+            |version_max| answer_to(Hello { version_min: 1, version_max, ..hello(purpose) });
+        assert_eq!(up_to(VERSION_MIN), Ok(VERSION_MIN), "{purpose:?}");
+        assert_eq!(up_to(VERSION_MIN - 1), Err(Refusal::Version), "{purpose:?}");
     }
     let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Call) };
     assert_eq!(answer_to(wrong_shards), Err(Refusal::Shards));

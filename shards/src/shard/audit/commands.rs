@@ -71,13 +71,7 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         },
         Command::SetFeatureLevel { level } => of_level("metadata.version", (*level).into()),
         Command::SetFormatLevel { level } => of_level("chronik.version", (*level).into()),
-        Command::Restore { step } => match step {
-            RestoreStep::Begin { .. } => Event::new("BeginRestore"),
-            RestoreStep::AcceptLoss(_) => Event::new("AcceptLoss"),
-            RestoreStep::Cancel(_) => Event::new("CancelRestore"),
-            RestoreStep::Finish(_) => Event::new("FinishRestore"),
-            RestoreStep::Prepare(_) => return Vec::new(),
-        },
+        Command::Restore { step } => return Vec::from_iter(of_restore(step).map(Some)),
         Command::MoveReplicas { .. }
         | Command::FinishMove { .. }
         | Command::LimitMoves { .. }
@@ -90,6 +84,16 @@ pub(super) fn events(command: &Command, image: &Image) -> Vec<Option<Event>> {
         | Command::MarkBackup { .. } => return Vec::new(),
     };
     vec![Some(event)]
+}
+
+fn of_restore(step: &RestoreStep) -> Option<Event> {
+    Some(Event::new(match step {
+        RestoreStep::Begin { .. } => "BeginRestore",
+        RestoreStep::AcceptLoss(_) => "AcceptLoss",
+        RestoreStep::Cancel(_) => "CancelRestore",
+        RestoreStep::Finish(_) => "FinishRestore",
+        RestoreStep::Prepare(_) => return None,
+    }))
 }
 
 fn of_policy(step: &PolicyStep) -> Event {
