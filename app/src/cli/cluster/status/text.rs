@@ -91,6 +91,10 @@ fn level(status: &Status) -> String {
     let common = status.members().map(|node| node.http.format_level_max).min().flatten();
     match common.filter(|common| *common > level) {
         None => format!("\nformat level {level}\n"),
+        Some(common) if common < shards::metadata::FORMAT_LEVEL => format!(
+            "\nformat level {level}; all nodes support level {common}, and `chronik-server cluster upgrade \
+             --level {common}` raises it\n"
+        ),
         Some(common) => format!(
             "\nformat level {level}; all nodes support level {common}, and `chronik-server cluster upgrade` \
              raises it\n"
