@@ -127,3 +127,13 @@ fn certs_init_replaces_no_file_that_appears_after_its_check() {
     refusal(run(folder.path(), "certs init"));
     assert!(node.is_symlink());
 }
+
+#[test]
+fn setup_copies_no_empty_secret_over_a_good_one() {
+    let folder = tempfile::tempdir().unwrap();
+    printed(run(folder.path(), "setup prod --hosts node1,node2,node3"));
+    std::fs::write(folder.path().join("prod/certs/admin-token"), "").unwrap();
+    let (_, said) = refusal(run(folder.path(), "setup prod"));
+    let copy = std::fs::read(folder.path().join("prod/nodes/node1/certs/admin-token")).unwrap();
+    assert!(said.contains("admin-token is empty") && !copy.is_empty(), "{said}");
+}

@@ -195,6 +195,9 @@ fn write_node(
         ("certs/admin-token", PRIVATE),
     ] {
         let (copy, original) = (own.join(name), text::read(&directory.join(name))?);
+        if original.trim().is_empty() {
+            return Err(format!("{name} is empty; put it back from a node's directory").into());
+        }
         match text::read(&copy) {
             Ok(old) if old == original => {}
             Ok(_) => files.replace(
