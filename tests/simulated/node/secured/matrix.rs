@@ -44,8 +44,9 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         K::ShareAcknowledge => &[&[(Read, Group)]],
         K::DescribeShareGroupOffsets => &[&[(Describe, Group), (Describe, Topic)]],
         K::DeleteShareGroupOffsets => &[&[(Delete, Group), (Read, Topic)]],
-        K::DescribeGroups | K::ConsumerGroupDescribe | K::ShareGroupDescribe | K::StreamsGroupDescribe =>
-            &[&[(Describe, Group)]],
+        K::DescribeGroups | K::ConsumerGroupDescribe | K::ShareGroupDescribe => &[&[(Describe, Group)]],
+        // The heartbeats before it have created the group.
+        K::StreamsGroupDescribe => &[&[(Describe, Group), (Describe, Topic)]],
         K::DeleteGroups => &[&[(Delete, Group)]],
         K::InitProducerId => &[&[(Write, Transaction)], &[(IdempotentWrite, Cluster)]],
         K::AddPartitionsToTxn if version >= 4 => &[&[(ClusterAction, Cluster)]],
