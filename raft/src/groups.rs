@@ -326,7 +326,7 @@ impl Groups {
     }
 
     /// Says which replicas are on nodes that are down: the others of their groups may rest without them. When
-    /// such a node is back, [`Groups::wake_where`] must be called. Can be set once.
+    /// such a node is back, its groups must be woken. Can be set once.
     pub fn note_absences(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
         self.inner.driver.borrow_mut().note_absences(is_absent);
     }

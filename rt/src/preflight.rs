@@ -36,7 +36,7 @@ pub struct Finding {
     pub hint: String,
 }
 
-/// The findings of [`preflight`] that do not concern io_uring. This makes none of its system calls,
+/// Checks locked memory, open files and CPUs. This makes none of io_uring's system calls,
 /// for which some seccomp profiles kill the process.
 pub fn limits_and_cpus() -> Vec<Finding> {
     let files = limit(libc::RLIMIT_NOFILE).ok();

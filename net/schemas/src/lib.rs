@@ -211,7 +211,7 @@ impl Schema {
         }
     }
 
-    /// Converts a record to compact JSON of at most [`DECODED_MAX_BYTES`].
+    /// Converts a record to compact JSON of at most `DECODED_MAX_BYTES`.
     ///
     /// `payload` and `indexes` are those of [`Framed`]. A JSON record is not validated.
     pub fn decode(&self, payload: &[u8], indexes: Option<&[u8]>) -> Result<String, DataError> {

@@ -89,7 +89,7 @@ impl Groups {
         self.inner.driver.borrow_mut().take_rested()
     }
 
-    /// As [`Groups::wake_where`], for one group.
+    /// Wakes a group if it is quiesced.
     pub fn wake_group(&self, group: GroupId) {
         self.inner.driver.borrow_mut().wake_group(group);
         self.wake();

@@ -87,7 +87,7 @@ impl Options {
 /// Why shards did not start, or ended with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
-    /// A shard's thread or executor could not be created. [`crate::preflight()`] says what to change.
+    /// A shard's thread or executor could not be created. The module [`crate::preflight`] says what to change.
     #[error("shard {shard} cannot start: {reason}")]
     Start { shard: u16, reason: String },
     /// A task of a shard panicked.

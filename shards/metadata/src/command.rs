@@ -85,7 +85,7 @@ pub enum Command {
     CreatePartitions { topics: Vec<MorePartitions> },
     /// Changes configurations, each resource independently.
     AlterConfigs { resources: Vec<AlteredResource> },
-    /// Reserves a block of [`super::PRODUCER_ID_BLOCK`] producer ids for a node.
+    /// Reserves a block of `PRODUCER_ID_BLOCK` producer ids for a node.
     AllocateProducerIds { node: NodeId },
     /// Raises the feature level.
     SetFeatureLevel { level: i16 },

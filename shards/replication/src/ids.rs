@@ -65,7 +65,7 @@ pub struct Identity {
     /// `None` while the node belongs to no cluster.
     pub cluster: Option<ClusterId>,
     /// The configured name, which must be equal on all nodes of a cluster. It distinguishes
-    /// clusters that have no id yet. At most [`crate::CLUSTER_NAME_MAX_BYTES`] bytes, without
+    /// clusters that have no id yet. At most `CLUSTER_NAME_MAX_BYTES` bytes, without
     /// control characters.
     pub cluster_name: String,
 }

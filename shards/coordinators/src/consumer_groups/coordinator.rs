@@ -14,7 +14,7 @@
 //! sent before all records that were output until then are committed; and if an append fails, the
 //! owner drops the coordinator and loads another from the log. Loading:
 //! [`replay`](Coordinator::replay) each record, then [`loaded`](Coordinator::loaded) once. The
-//! result has the same [`live_records`](Coordinator::live_records) as the coordinator that wrote
+//! result has the same live records as the coordinator that wrote
 //! the log.
 //!
 //! It reads no clock, draws no random number, and iterates in the order of ids or of joining.

@@ -11,7 +11,7 @@
 //! a batch for any other reason, the coordinator is loaded again from the log.
 //!
 //! Only requests to its groups wait for a coordinator. Its log may be unreadable or full, and
-//! changes of the metadata must not depend on that: [`Coordinators::topics_deleted`] only sends a
+//! changes of the metadata must not depend on that: [`Coordinators::named_topics_deleted`] only sends a
 //! notification.
 
 use std::cell::RefCell;
