@@ -212,10 +212,13 @@ impl Snappy {
     }
 }
 
+const LZ4_DEFAULT_LEVEL: i32 = 9;
+
 fn lz4_encoder(level: Option<i32>, out: Bounded) -> std::io::Result<lz4::Encoder<Bounded>> {
-    let level = level.filter(|level| (1..=17).contains(level)).unwrap_or(9);
+    // In Kafka, the default level selects the fast compressor, which is level 0 here.
+    let level = level.filter(|level| (1..=17).contains(level) && *level != LZ4_DEFAULT_LEVEL);
     lz4::EncoderBuilder::new()
-        .level(level as u32)
+        .level(level.unwrap_or(0) as u32)
         .block_mode(lz4::BlockMode::Independent)
         .block_size(lz4::BlockSize::Max64KB)
         .checksum(lz4::ContentChecksum::NoChecksum)
@@ -251,6 +254,15 @@ mod tests {
                 let _ = decompress(codec, &input, 1 << 16);
             }
         }
+    }
+
+    #[test]
+    fn the_default_level_of_lz4_is_its_fast_mode() {
+        let input =
+            String::from_iter((0..9_000).map(|number| format!("{} ", number * number % 977)));
+        let size = |level| compress(Codec::Lz4, level, input.as_bytes()).expect("compresses").len();
+        assert_eq!([size(None), size(Some(9))], [size(Some(1)); 2]);
+        assert!(size(Some(10)) < size(None));
     }
 
     #[test]

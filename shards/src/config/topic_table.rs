@@ -58,7 +58,7 @@ pub(crate) static TOPIC_KEYS: [TopicKey; 53] = [
     row("compression.gzip.level", Type::Int, Some("-1"), Rule::GzipLevel, &[same("compression.gzip.level")],
         "The compression level if the broker compresses this topic's records with gzip; -1 selects the codec's default."),
     row("compression.lz4.level", Type::Int, Some("9"), Rule::Between(1, 17), &[same("compression.lz4.level")],
-        "The compression level if the broker compresses this topic's records with lz4."),
+        "The compression level if the broker compresses this topic's records with lz4; 9 selects its fast mode, as in Kafka."),
     row("compression.type", Type::String, Some("producer"), Rule::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), &[same("compression.type")],
         "The compression codec of stored batches. 'producer' retains the producer's codec; with any other value, the broker recompresses batches that use a different codec."),
     row("compression.zstd.level", Type::Int, Some("3"), Rule::Between(-131_072, 22), &[same("compression.zstd.level")],
