@@ -5,6 +5,9 @@
 /// Lines are collected up to this size, which is below the default limit of a batch (1,048,588
 /// bytes).
 pub const BATCH_BYTES: usize = 512 * 1024;
+/// Lines with keys are collected until each partition has about this much, so that its batch compresses well.
+const PARTITION_BYTES: usize = 64 << 10;
+const BLOCK_MAX_BYTES: usize = 8 << 20;
 /// A longer line is assumed to be a mistake.
 pub(crate) const LINE_MAX_BYTES: usize = 64 << 20;
 
@@ -30,6 +33,11 @@ impl Spread {
             }
         }
     }
+}
+
+/// How much of the input is sent together, if it is spread over so many partitions.
+pub fn block_bytes(partitions: usize) -> usize {
+    partitions.saturating_mul(PARTITION_BYTES).clamp(BATCH_BYTES, BLOCK_MAX_BYTES)
 }
 
 /// Key and value of a line; none if it lacks the separator.

@@ -246,7 +246,7 @@ mod tests {
             needs_keys: false,
             begin,
         };
-        packer.pack(&splitter.take().unwrap(), resume, None)
+        packer.pack(&splitter.take(crate::input::BATCH_BYTES).unwrap(), resume, None)
     }
 
     fn lines_for(partitions: &[i32]) -> String {

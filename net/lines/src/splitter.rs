@@ -9,7 +9,7 @@
 use std::io::BufRead;
 use std::ops::Range;
 
-use crate::input::{BATCH_BYTES, LINE_MAX_BYTES};
+use crate::input::LINE_MAX_BYTES;
 
 pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 const MARKS: [(&[u8], Encoding); 5] = [
@@ -86,8 +86,8 @@ impl Block {
         })
     }
 
-    fn has_room(&self) -> bool {
-        self.text.len() + self.ends.len() < BATCH_BYTES
+    fn size_bytes(&self) -> usize {
+        self.text.len() + self.ends.len()
     }
 
     pub(crate) fn push(&mut self, line: &[u8]) {
@@ -115,7 +115,7 @@ enum Ends {
     CarriageReturn,
 }
 
-/// Call [`Splitter::take`] until its block is empty, then [`Splitter::push`] with the next piece,
+/// Call [`Splitter::push`] with one or more pieces, then [`Splitter::take`] until its block is empty,
 /// and so on.
 #[derive(Debug)]
 pub struct Splitter {
@@ -177,13 +177,13 @@ impl Splitter {
         }
     }
 
-    /// The complete lines that were not yet taken, up to about the size of a batch.
-    pub fn take(&mut self) -> Result<Block, Unreadable> {
+    /// The complete lines that were not yet taken, up to about `max_bytes`.
+    pub fn take(&mut self, max_bytes: usize) -> Result<Block, Unreadable> {
         self.choose_ends();
-        let text = Vec::with_capacity((self.text.len() - self.scanned).min(BATCH_BYTES));
+        let text = Vec::with_capacity((self.text.len() - self.scanned).min(max_bytes));
         let mut block = Block { first_line: self.delivered_lines + 1, text, ends: Vec::new() };
         let mut is_mixed = false;
-        while block.has_room() {
+        while block.size_bytes() < max_bytes {
             let Some((mut line, next)) = self.next_line() else { break };
             if self.kind != Kind::Raw {
                 while self.text[line.clone()].starts_with(UTF8_MARK) {
@@ -357,7 +357,7 @@ mod tests {
 
     fn drain(splitter: &mut Splitter, lines: &mut Vec<Vec<u8>>) -> Result<(), Unreadable> {
         loop {
-            let block = splitter.take()?;
+            let block = splitter.take(crate::input::BATCH_BYTES)?;
             if block.is_empty() {
                 return Ok(());
             }

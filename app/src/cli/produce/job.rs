@@ -186,6 +186,10 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    pub(super) fn may_have_keys(&self) -> bool {
+        !matches!(self.syntax, Syntax::Text { separator: None, .. })
+    }
+
     pub(crate) fn read(matches: &ArgMatches) -> Result<Job, Failure> {
         let text = |name| matches.get_one::<String>(name);
         let target = Target {

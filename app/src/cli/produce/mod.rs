@@ -10,7 +10,7 @@ mod source;
 use clap::ArgMatches;
 use client::metadata::Metadata;
 use client::produce::{Batch, Batches, Producer};
-use lines::input::{Spread, BATCH_BYTES};
+use lines::input::{block_bytes, Spread, BATCH_BYTES};
 use lines::json::{NoRecord, Unpacker};
 use lines::output::Enough;
 use lines::pack::{BadLine, Packer, Round, Syntax};
@@ -30,8 +30,7 @@ use crate::failure::{Exit, Failure};
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
-    let has_keys = !matches!(job.syntax, Syntax::Text { separator: None, .. });
-    let encoder = schema::encoder(matches, has_keys)?;
+    let encoder = schema::encoder(matches, job.may_have_keys())?;
     let written = in_session(move |session| async move {
         let needs_keys = needs_keys(&session, &job).await;
         // This also reports problems with the topic before the first line is typed.
@@ -100,10 +99,11 @@ struct Import {
 impl Import {
     async fn write_all(&mut self) -> Result<(), Failure> {
         let mut source = Source::open(self.writer.metadata.shard().clone(), &self.job)?;
-        let mut lines = 0;
+        let is_spread = self.job.may_have_keys() && self.job.target.partition.is_none();
+        let (mut lines, max_bytes) = (0, block_bytes(if is_spread { self.partitions } else { 1 }));
         loop {
             source.show_progress(self.writer.written);
-            let Some(mut block) = source.next().await? else { break };
+            let Some(mut block) = source.next(max_bytes).await? else { break };
             if let Some(unpacker) = &mut self.unpacker {
                 block = unpacker.unpack(&block);
             }
@@ -117,14 +117,9 @@ impl Import {
     }
 
     async fn write(&mut self, block: &Block) -> Result<(), Failure> {
-        let (partitions, keyless) = self.writer.next_partition().await;
-        if self.resume.last_line_ahead().is_none() {
-            self.partitions = partitions;
-        }
-        let by_key = Spread::ByKey { partitions: self.partitions, keyless };
-        let spread = self.job.target.partition.map_or(by_key, Spread::Only);
         let now_ms = self.writer.metadata.shard().wall_ms();
         while self.resume.line() < block.next_line() {
+            let spread = self.next_spread().await;
             let (mut round, failure) = self.pack(block, spread, now_ms)?;
             let sealed = round.batches.iter_mut().map(|(number, packed)| {
                 Batch::seal(std::mem::take(&mut packed.builder)).map(|batch| (*number, batch))
@@ -140,6 +135,15 @@ impl Import {
             }
         }
         Ok(())
+    }
+
+    async fn next_spread(&mut self) -> Spread {
+        let (partitions, keyless) = self.writer.next_partition().await;
+        if self.resume.last_line_ahead().is_none() {
+            self.partitions = partitions;
+        }
+        let by_key = Spread::ByKey { partitions: self.partitions, keyless };
+        self.job.target.partition.map_or(by_key, Spread::Only)
     }
 
     /// The next round, and what is wrong with the line after it.

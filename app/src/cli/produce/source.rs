@@ -19,6 +19,9 @@ use crate::cli::{output, progress};
 use crate::failure::{Exit, Failure};
 
 const PIECE_BYTES: usize = 256 * 1024;
+/// Lines of a pipe wait for more of them until it pauses for the first time, and at most for the second.
+const PAUSE: Duration = Duration::from_millis(5);
+const LINGER: Duration = Duration::from_millis(250);
 /// A pipe that has sent a CR and no LF for so long ends its lines with CR.
 const LINE_FEED_WAIT: Duration = Duration::from_secs(1);
 
@@ -71,10 +74,10 @@ impl Source {
         })
     }
 
-    /// The available lines: at least one, or none at the end of the input.
-    pub(crate) async fn next(&mut self) -> Result<Option<Block>, Failure> {
+    /// The available lines, up to about `max_bytes`: at least one, or none at the end of the input.
+    pub(crate) async fn next(&mut self, max_bytes: usize) -> Result<Option<Block>, Failure> {
         loop {
-            let block = self.splitter.take().map_err(refusal)?;
+            let block = self.splitter.take(max_bytes).map_err(refusal)?;
             if let Some(doubt) = self.splitter.take_doubt() {
                 output::note(&format!("warning: {doubt}"));
             }
@@ -84,7 +87,9 @@ impl Source {
             if self.splitter.is_finished() {
                 return Ok(None);
             }
+            let wanted_bytes = self.read_bytes + max_bytes as u64;
             self.wait().await?;
+            self.read_up_to(wanted_bytes).await?;
         }
     }
 
@@ -107,6 +112,27 @@ impl Source {
         } else {
             self.pieces.recv().await
         };
+        self.add(piece)
+    }
+
+    /// Reads on while input keeps coming, until another piece might pass this position.
+    async fn read_up_to(&mut self, position: u64) -> Result<(), Failure> {
+        let deadline = self.shard.now() + LINGER;
+        while self.read_bytes + PIECE_BYTES as u64 <= position && !self.splitter.is_finished() {
+            let piece = match self.size_bytes {
+                Some(_) => Ok(self.pieces.recv().await),
+                None if self.shard.now() < deadline => {
+                    self.shard.timeout(PAUSE, self.pieces.recv()).await
+                }
+                None => break,
+            };
+            let Ok(piece) = piece else { break };
+            self.add(piece)?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, piece: Option<Piece>) -> Result<(), Failure> {
         let piece = piece.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
         let (buffer, length) = piece.map_err(unreadable)?;
         self.splitter.push(&buffer[..length]);
