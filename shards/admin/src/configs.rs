@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use client::{checked, text, Cluster};
+use client::{checked, text, Cluster, Error};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsSynonym,
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -80,15 +80,35 @@ pub async fn describe_resource<C: Cluster>(
     what: &str,
     with_documentation: bool,
 ) -> Result<Settings, C::Error> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(text(&name))
-        .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
+        .with_resources(vec![all_keys_of(kind, &name)])
         .with_include_synonyms(true)
         .with_include_documentation(with_documentation);
-    let result = only(what, cluster.request(broker, request).await?.results)?;
+    Ok(settings_of(what, &only(what, cluster.request(broker, request).await?.results)?)?)
+}
+
+/// The configurations of several topics, in their order, with one request.
+pub async fn describe_topics<C: Cluster>(
+    cluster: &C,
+    names: &[String],
+) -> Result<Vec<Result<Settings, Error>>, C::Error> {
+    let resources = names.iter().map(|name| all_keys_of(Scope::Topic(name).resource().0, name));
+    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+    let results = cluster.request(None, request).await?.results;
+    let by_name = BTreeMap::from_iter(results.iter().map(|it| (it.resource_name.as_str(), it)));
+    let settings = |name: &String| {
+        let what = format!("options of {}", Scope::Topic(name));
+        settings_of(&what, by_name.get(name.as_str()).ok_or_else(|| Error::Missing(what.clone()))?)
+    };
+    Ok(names.iter().map(settings).collect())
+}
+
+fn all_keys_of(kind: i8, name: &str) -> DescribeConfigsResource {
+    let resource = DescribeConfigsResource::default().with_resource_type(kind);
+    resource.with_resource_name(text(name)).with_configuration_keys(None)
+}
+
+fn settings_of(what: &str, result: &DescribeConfigsResult) -> Result<Settings, Error> {
     checked(what, result.error_code, result.error_message.as_ref())?;
     Ok(result.configs.iter().map(|it| (it.name.to_string(), Setting::of(it))).collect())
 }

@@ -15,6 +15,9 @@ pub(crate) const EARLIEST_LOCAL: i64 = -4;
 /// By partition. An offset is -1 where no record is as young as the time.
 pub type Offsets = BTreeMap<i32, i64>;
 
+/// The offset or the error code of each partition.
+pub type Outcomes = BTreeMap<i32, Result<i64, i16>>;
+
 /// The offsets of all these partitions. It follows changes of their leaders.
 pub async fn of<C: Cluster>(
     cluster: &C,
@@ -38,39 +41,65 @@ pub async fn of<C: Cluster>(
     with_retries(cluster, attempt).await
 }
 
-/// Asks once, and returns the offset or the error code of each partition. With `reads_committed`, a partition ends at
-/// its last stable offset (KIP-98).
+/// Asks once. With `reads_committed`, a partition ends at its last stable offset (KIP-98).
 pub async fn each<C: Cluster>(
     cluster: &C,
     topic: &str,
     leaders: &Leaders,
     timestamp: i64,
     reads_committed: bool,
-) -> Result<BTreeMap<i32, Result<i64, i16>>, C::Error> {
-    let leaderless = leaders.iter().filter(|(_, leader)| leader.is_none());
-    let mut found = BTreeMap::from_iter(
-        leaderless.map(|(number, _)| (*number, Err(ErrorCode::LeaderNotAvailable.code()))),
-    );
+) -> Result<Outcomes, C::Error> {
+    let topics = BTreeMap::from([(topic.to_owned(), leaders.clone())]);
+    let mut found = of_topics(cluster, &topics, timestamp, reads_committed).await?;
+    Ok(found.remove(topic).unwrap_or_default())
+}
+
+/// The same for several topics, with one request to each leader. The result has every topic.
+async fn of_topics<C: Cluster>(
+    cluster: &C,
+    topics: &BTreeMap<String, Leaders>,
+    timestamp: i64,
+    reads_committed: bool,
+) -> Result<BTreeMap<String, Outcomes>, C::Error> {
     let partition = |number| {
         ListOffsetsPartition::default().with_partition_index(number).with_timestamp(timestamp)
     };
-    let asking = by_leader(leaders).into_iter().map(|(leader, numbers)| {
-        let topic = ListOffsetsTopic::default()
-            .with_name(text(topic))
-            .with_partitions(numbers.into_iter().map(partition).collect());
+    let (mut found, mut asked) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for (name, leaders) in topics {
+        let leaderless = leaders.iter().filter(|(_, leader)| leader.is_none());
+        let failed = leaderless.map(|(it, _)| (*it, Err(ErrorCode::LeaderNotAvailable.code())));
+        found.insert(name.clone(), Outcomes::from_iter(failed));
+        for (leader, numbers) in by_leader(leaders) {
+            let topic = ListOffsetsTopic::default()
+                .with_name(text(name))
+                .with_partitions(numbers.into_iter().map(partition).collect());
+            asked.entry(leader).or_default().push(topic);
+        }
+    }
+    let asking = asked.into_iter().map(|(leader, topics)| {
         let request = ListOffsetsRequest::default()
             .with_isolation_level(reads_committed.into())
             .with_replica_id((-1).into())
-            .with_topics(vec![topic]);
+            .with_topics(topics);
         cluster.request(Some(leader), request)
     });
     for response in rt::join_all(asking).await {
-        for it in response?.topics.iter().flat_map(|topic| &topic.partitions) {
-            found.insert(
-                it.partition_index,
-                if it.error_code == 0 { Ok(it.offset) } else { Err(it.error_code) },
-            );
+        for topic in response?.topics {
+            let Some(outcomes) = found.get_mut(topic.name.as_str()) else { continue };
+            outcomes.extend(topic.partitions.iter().map(|it| match it.error_code {
+                0 => (it.partition_index, Ok(it.offset)),
+                code => (it.partition_index, Err(code)),
+            }));
         }
     }
     Ok(found)
+}
+
+/// The first and the end offsets of these topics.
+pub async fn bounds<C: Cluster>(
+    cluster: &C,
+    topics: &BTreeMap<String, Leaders>,
+) -> Result<[BTreeMap<String, Outcomes>; 2], C::Error> {
+    let firsts = of_topics(cluster, topics, EARLIEST, false).await?;
+    Ok([firsts, of_topics(cluster, topics, LATEST, false).await?])
 }

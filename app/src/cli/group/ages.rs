@@ -1,19 +1,19 @@
 //! The lag in seconds for `group describe`, as `shards/src/shard/lag` defines it.
 //!
 //! No Kafka API returns the timestamp at an offset, so it fetches batches of each partition that
-//! lags. That also works with Apache Kafka, and needs the permission Read. What cannot be read in
-//! time stays unknown, and never fails the command.
+//! lags. That also works with Apache Kafka, and needs the permission Read. The partitions of a leader
+//! share the requests for their first batches. What cannot be read in time stays unknown, and never
+//! fails the command.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use admin::concurrently;
-use client::{fetch, Cluster};
+use client::fetch;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use net::batch::{Batch, Batches};
 use net::builder::Marker;
-use net::ErrorCode;
 use shards::log::AbortedTransaction;
 use shards::shard::lag::Search;
 use uuid::Uuid;
@@ -28,45 +28,78 @@ const FETCH_VERSION: i16 = 12;
 const STEP_BYTES: i32 = 1 << 20;
 /// Between two fetches of records that are on their way from tiered storage.
 const LOADING_PAUSE: Duration = Duration::from_millis(20);
-/// Topics, and partitions of each. Those that wait for a bucket must not use up the time of the others.
-const AT_ONCE: usize = 4;
+/// Partitions of a leader. Those that wait for a bucket must not use up the time of the others.
+const AT_ONCE: usize = 16;
+/// What a partition may get of a shared request. It asks for the next size if its first batch does not fit.
+const SHARES_BYTES: [i32; 5] = [4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
+const SHARED_MAX_BYTES: i32 = 8 << 20;
 
-/// The offsets that a group has not committed, by topic and partition.
-pub(super) type Unread = BTreeMap<String, BTreeMap<i32, Range<i64>>>;
+/// The offsets of a partition that a group has not committed, up to the high watermark.
+#[derive(Clone, Copy)]
+pub(super) struct Unread<'a> {
+    pub session: &'a Session,
+    pub leader: i32,
+    pub topic: &'a str,
+    pub number: i32,
+    pub start: i64,
+    pub end: i64,
+}
 
-pub(super) async fn seconds(session: &Session, unread: Unread) -> BTreeMap<(String, i32), f64> {
+pub(super) async fn seconds(
+    session: &Session,
+    mut unread: Vec<Unread<'_>>,
+) -> BTreeMap<(String, i32), f64> {
     let ages = RefCell::new(BTreeMap::new());
-    let of_partition = async |(source, from): (Source<'_>, i64)| {
-        let key = (source.topic.to_owned(), source.number);
-        match source.age_ms(from).await {
-            Ok(ms) => _ = ages.borrow_mut().insert(key, ms as f64 / 1e3),
-            // Each denial is a line in the broker's audit log.
-            Err(Some(ErrorCode::TopicAuthorizationFailed)) => return Err(()),
-            Err(_) => {}
-        }
-        Ok(())
-    };
-    let of_topic = async |(topic, partitions): (&String, &BTreeMap<i32, Range<i64>>)| {
-        let leaders = session.leaders(topic).await.unwrap_or_default();
-        let mut sources = Vec::from_iter(partitions.iter().filter_map(|(&number, offsets)| {
-            let leader = (*leaders.get(&number)?)?;
-            Some((Source { session, leader, topic, number, end: offsets.end }, offsets.start))
-        }));
-        sources.sort_by_key(|(source, _)| source.leader);
-        let _ = concurrently(AT_ONCE, sources, &of_partition).await;
+    let measure = async |(it, first): (Unread<'_>, Option<Fetched>)| {
+        let age = it.age_ms(first).await.map(|ms| ((it.topic.into(), it.number), ms as f64 / 1e3));
+        ages.borrow_mut().extend(age);
         Ok::<_, ()>(())
     };
-    let _ = session.shard().timeout(TIME_MAX, concurrently(AT_ONCE, &unread, of_topic)).await;
+    let of_leader = async |all: &[Unread<'_>]| {
+        let (mut left, mut slow) = (all.to_vec(), Vec::new());
+        for share in SHARES_BYTES {
+            for some in std::mem::take(&mut left).chunks((SHARED_MAX_BYTES / share) as usize) {
+                let mut quick = Vec::new();
+                for (it, first) in fetch_all(some, [share, SHARED_MAX_BYTES], true).await {
+                    match first.batches.is_empty() {
+                        true if it.start < first.last_stable_offset => left.push(it),
+                        true => slow.push(it),
+                        false => quick.push((it, Some(first))),
+                    }
+                }
+                let _ = concurrently(AT_ONCE, quick, &measure).await;
+            }
+        }
+        concurrently(AT_ONCE, slow.into_iter().chain(left).map(|it| (it, None)), &measure).await
+    };
+    unread.sort_by_key(|it| it.leader);
+    let leaders = unread.chunk_by(|left, right| left.leader == right.leader).map(of_leader);
+    let _ = session.shard().timeout(TIME_MAX, rt::join_all(leaders)).await;
     ages.take()
 }
 
-/// One partition, up to its high watermark.
-struct Source<'a> {
-    session: &'a Session,
-    leader: i32,
-    topic: &'a str,
-    number: i32,
-    end: i64,
+/// One Fetch from the starts of some partitions of a leader, with the limits for each and for all. It leaves out
+/// those that fail.
+async fn fetch_all<'a>(
+    some: &[Unread<'a>],
+    [each_bytes, max_bytes]: [i32; 2],
+    reads_committed: bool,
+) -> Vec<(Unread<'a>, Fetched)> {
+    let wanted = some
+        .iter()
+        .map(|it| ((it.topic, Uuid::nil()), fetch::partition(it.number, it.start, each_bytes)));
+    let request = fetch::request(wanted, max_bytes, reads_committed).with_max_wait_ms(0);
+    let (Unread { session, leader, .. }, versions) = (some[0], FETCH_VERSION..=FETCH_VERSION);
+    let response = session.send(Some(leader), &request, versions, TIME_MAX).await;
+    let asked = BTreeMap::from_iter(some.iter().map(|it| ((it.topic, it.number), *it)));
+    let mut found = Vec::new();
+    for topic in response.map(|it| it.responses).unwrap_or_default() {
+        for data in topic.partitions.into_iter().filter(|it| it.error_code == 0) {
+            let unread = asked.get(&(topic.topic.as_str(), data.partition_index));
+            found.extend(unread.map(|it| (*it, Fetched::of(data))));
+        }
+    }
+    found
 }
 
 struct Fetched {
@@ -75,15 +108,33 @@ struct Fetched {
     last_stable_offset: i64,
 }
 
-impl Source<'_> {
-    async fn age_ms(&self, from: i64) -> Result<i64, Option<ErrorCode>> {
-        let (shard, mut search) = (self.session.shard(), Search::starting_at(from));
+impl Fetched {
+    fn of(data: PartitionData) -> Fetched {
+        let batches = Batches::new(data.records.unwrap_or_default()).map_while(Result::ok);
+        let aborted =
+            data.aborted_transactions.into_iter().flatten().map(|it| AbortedTransaction {
+                producer_id: it.producer_id.0,
+                first_offset: it.first_offset,
+                marker_offset: i64::MAX,
+            });
+        let last_stable_offset = data.last_stable_offset;
+        Fetched { batches: batches.collect(), aborted: aborted.collect(), last_stable_offset }
+    }
+}
+
+impl Unread<'_> {
+    /// `first` has committed batches from the start on, if they are fetched already.
+    async fn age_ms(&self, mut first: Option<Fetched>) -> Option<i64> {
+        let (shard, mut search) = (self.session.shard(), Search::starting_at(self.start));
         // A broker lists aborted transactions only below the last stable offset.
         let (mut stable, mut aborted_later) = (i64::MAX, Vec::new());
         while !search.is_over(self.end) {
             let is_stable = search.offset < stable;
-            let max_bytes = if search.offset == from { 1 } else { STEP_BYTES };
-            let mut fetched = self.fetch(search.offset, max_bytes, is_stable).await?;
+            let max_bytes = if search.offset == self.start { 1 } else { STEP_BYTES };
+            let mut fetched = match first.take() {
+                Some(first) => first,
+                None => self.fetch(search.offset, max_bytes, is_stable).await?,
+            };
             stable = fetched.last_stable_offset;
             fetched.aborted.extend_from_slice(&aborted_later);
             search.pass(shard, fetched.batches, fetched.aborted).await;
@@ -97,15 +148,15 @@ impl Source<'_> {
                 search.record = None;
             }
         }
-        search.age_ms(self.end, shard.wall_ms()).ok_or(None)
+        search.age_ms(self.end, shard.wall_ms())
     }
 
-    /// Reads on to the next marker of a producer. None if its transaction is committed or open.
+    /// Reads on to the next marker of a producer. The inner value is None if its transaction is committed or open.
     async fn abort_of(
         &self,
         producer_id: i64,
         mut offset: i64,
-    ) -> Result<Option<AbortedTransaction>, Option<ErrorCode>> {
+    ) -> Option<Option<AbortedTransaction>> {
         while offset < self.end {
             for Batch { header, bytes } in self.fetch(offset, STEP_BYTES, false).await?.batches {
                 let marker =
@@ -114,44 +165,20 @@ impl Source<'_> {
                     // The search has passed the producer's earlier transactions.
                     let (first_offset, marker_offset) = (0, header.base_offset);
                     let aborted = AbortedTransaction { producer_id, first_offset, marker_offset };
-                    return Ok((marker == Marker::Abort).then_some(aborted));
+                    return Some((marker == Marker::Abort).then_some(aborted));
                 }
                 offset = header.next_offset();
             }
         }
-        Ok(None)
+        Some(None)
     }
 
-    async fn fetch(
-        &self,
-        offset: i64,
-        max_bytes: i32,
-        reads_committed: bool,
-    ) -> Result<Fetched, Option<ErrorCode>> {
-        let wanted = ((self.topic, Uuid::nil()), fetch::partition(self.number, offset, max_bytes));
-        let request = fetch::request([wanted], max_bytes, reads_committed).with_max_wait_ms(0);
-        let versions = FETCH_VERSION..=FETCH_VERSION;
-        let response = self.session.send(Some(self.leader), &request, versions, TIME_MAX).await;
-        let topics = response.map_err(|_| None)?.responses;
-        let data = topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or(None)?;
-        if data.error_code != 0 {
-            return Err(ErrorCode::from_code(data.error_code));
-        }
-        let batches =
-            Vec::from_iter(Batches::new(data.records.unwrap_or_default()).map_while(Result::ok));
-        if batches.is_empty() && (offset < data.last_stable_offset || !reads_committed) {
+    async fn fetch(&self, start: i64, max_bytes: i32, reads_committed: bool) -> Option<Fetched> {
+        let from = [Unread { start, ..*self }];
+        let (_, fetched) = fetch_all(&from, [max_bytes; 2], reads_committed).await.pop()?;
+        if fetched.batches.is_empty() && (start < fetched.last_stable_offset || !reads_committed) {
             self.session.shard().sleep(LOADING_PAUSE).await;
         }
-        let aborted =
-            data.aborted_transactions.into_iter().flatten().map(|it| AbortedTransaction {
-                producer_id: it.producer_id.0,
-                first_offset: it.first_offset,
-                marker_offset: i64::MAX,
-            });
-        Ok(Fetched {
-            batches,
-            aborted: aborted.collect(),
-            last_stable_offset: data.last_stable_offset,
-        })
+        Some(fetched)
     }
 }

@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use admin::groups::{self, coordinator, Committed, Coordinated, Group, Member};
-use admin::offsets::{self, Offsets};
+use admin::offsets::{self, Outcomes};
 use admin::share_groups;
+use client::Leaders;
 use serde_json::{json, Value};
 use shards::coordinators::consumer_groups::share_protocol::SHARE;
 use shards::coordinators::consumer_groups::streams_protocol::STREAMS;
 use shards::coordinators::consumer_groups::types::lag;
 
 use super::ages::{self, Unread};
-use crate::cli::client::connect::{Session, EARLIEST, LATEST};
+use crate::cli::client::connect::Session;
 use crate::cli::output::or_dash;
 use crate::cli::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
@@ -106,36 +107,31 @@ async fn partitions(
     offsets: &Committed,
 ) -> Result<Vec<((String, i32), Value)>, Failure> {
     let owners = owners(members);
-    let topics: BTreeSet<String> =
-        offsets.keys().cloned().chain(owners.keys().map(|(topic, _)| topic.clone())).collect();
-    let mut rows = Vec::new();
-    let mut unread = Unread::new();
-    for topic in topics {
-        let [firsts, ends] = bounds(session, &topic).await?;
-        let committed = offsets.get(&topic);
-        let assigned = owners.keys().filter(|(name, _)| *name == topic).map(|(_, number)| *number);
-        let known = committed.into_iter().flatten().map(|(number, _)| *number);
-        let partitions: BTreeSet<i32> = assigned.chain(known).collect();
-        for number in partitions {
-            let offset = committed.and_then(|offsets| offsets.get(&number)).copied();
-            let (first, end) =
-                (firsts.get(&number).copied().unwrap_or(0), ends.get(&number).copied());
-            let owners = owners.get(&(topic.clone(), number)).map_or(&[][..], Vec::as_slice);
-            let mut row = member(owners.first().copied());
-            row["member_ids"] = owners.iter().map(|it| it.member_id.as_str()).collect();
-            row["topic"] = json!(topic);
-            row["partition"] = json!(number);
-            row["offset"] = json!(offset);
-            row["end_offset"] = json!(end);
-            row["lag"] = json!(offset.zip(end).map(|(offset, end)| lag(offset, first..end)));
-            let offsets = offset.zip(end).map(|(offset, end)| offset.max(first)..end);
-            row["lag_seconds"] =
-                json!(offsets.as_ref().is_some_and(Range::is_empty).then_some(0.0));
-            if let Some(offsets) = offsets.filter(|offsets| !offsets.is_empty()) {
-                unread.entry(topic.clone()).or_default().insert(number, offsets);
-            }
-            rows.push(((topic.clone(), number), row));
+    let committed = offsets.iter().flat_map(|(topic, it)| it.keys().map(|it| (topic.clone(), *it)));
+    let partitions = BTreeSet::from_iter(committed.chain(owners.keys().cloned()));
+    let leaders = leaders(session, &partitions).await?;
+    let [firsts, ends] = offsets::bounds(session, &leaders).await?;
+    let (mut rows, mut unread) = (Vec::new(), Vec::new());
+    for key @ (topic, number) in &partitions {
+        let bound = |all: &BTreeMap<String, Outcomes>| all.get(topic)?.get(number)?.ok();
+        let (first, end) = (bound(&firsts).unwrap_or(0), bound(&ends));
+        let offset = offsets.get(topic).and_then(|offsets| offsets.get(number)).copied();
+        let owners = owners.get(key).map_or(&[][..], Vec::as_slice);
+        let mut row = member(owners.first().copied());
+        row["member_ids"] = owners.iter().map(|it| it.member_id.as_str()).collect();
+        row["topic"] = json!(topic);
+        row["partition"] = json!(number);
+        row["offset"] = json!(offset);
+        row["end_offset"] = json!(end);
+        row["lag"] = json!(offset.zip(end).map(|(offset, end)| lag(offset, first..end)));
+        let offsets = offset.zip(end).map(|(offset, end)| offset.max(first)..end);
+        row["lag_seconds"] = json!(offsets.as_ref().is_some_and(Range::is_empty).then_some(0.0));
+        if let Some(Range { start, end }) = offsets.filter(|offsets| !offsets.is_empty())
+            && let Some(&Some(leader)) = leaders[topic].get(number)
+        {
+            unread.push(Unread { session, leader, topic, number: *number, start, end });
         }
+        rows.push((key.clone(), row));
     }
     let ages = ages::seconds(session, unread).await;
     for (partition, row) in &mut rows {
@@ -152,17 +148,18 @@ fn member(member: Option<&Member>) -> Value {
     })
 }
 
-/// The first and the end offsets of a topic, as far as brokers tell them; none if it was deleted since.
-async fn bounds(session: &Session, topic: &str) -> Result<[Offsets; 2], Failure> {
-    let response = session.metadata(Some(&[topic.to_owned()]), false).await?;
-    let leaders = response.topics.first().map(client::leaders_of).unwrap_or_default();
-    let at = async |timestamp| {
-        let found = offsets::each(session, topic, &leaders, timestamp, false).await?;
-        Ok::<_, Failure>(
-            found.into_iter().filter_map(|(number, it)| Some((number, it.ok()?))).collect(),
-        )
-    };
-    Ok([at(EARLIEST).await?, at(LATEST).await?])
+/// By topic. One that was deleted since has none.
+async fn leaders(
+    session: &Session,
+    partitions: &BTreeSet<(String, i32)>,
+) -> Result<BTreeMap<String, Leaders>, Failure> {
+    let mut names = Vec::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
+    names.dedup();
+    let topics = session.metadata(Some(&names), false).await?.topics;
+    Ok(topics
+        .iter()
+        .filter_map(|it| Some((it.name.as_ref()?.to_string(), client::leaders_of(it))))
+        .collect())
 }
 
 /// Who consumes which partition.

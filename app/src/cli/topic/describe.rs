@@ -2,10 +2,11 @@
 //!
 //! A partition whose offsets no broker tells is still shown, with the reason.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use admin::configs::{self, Scope, Source};
-use admin::offsets;
+use admin::configs::{self, Scope, Settings, Source};
+use admin::offsets::{self, Outcomes};
 use clap::{ArgMatches, Command};
 use client::spares::Spare;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -16,8 +17,11 @@ use serde_json::{json, Value};
 use super::flags::switch;
 use super::results::{table, Format, Results};
 use super::{names, topics};
-use crate::cli::client::connect::{checked, in_session, Session, EARLIEST, LATEST};
+use crate::cli::client::connect::{checked, in_session, Session};
 use crate::failure::Failure;
+
+/// Topics that share their requests.
+const TOPICS_AT_ONCE: usize = 250;
 
 /// Only a topic with spare replicas has the last two.
 const COLUMNS: [(&str, &str); 9] = [
@@ -51,17 +55,23 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, all, format) = (names(matches), matches.get_flag("all"), Format::of(matches));
     in_session(move |session| async move {
         let wanted = (!names.is_empty()).then_some(names.as_slice());
-        let mut results = Results::new(format);
-        for (place, topic) in sorted(&session, wanted).await?.iter().enumerate() {
-            if let Err(failure) =
-                checked(&format!("topic `{}`", name_of(topic)), topic.error_code, None)
-            {
-                results.fail(failure);
-                continue;
+        let (mut results, mut gap) = (Results::new(format), "");
+        let mut topics = sorted(&session, wanted).await?;
+        topics.retain(|topic| {
+            let known = checked(&format!("topic `{}`", name_of(topic)), topic.error_code, None);
+            known.map_err(|failure| results.fail(failure)).is_ok()
+        });
+        for some in topics.chunks(TOPICS_AT_ONCE) {
+            let names = Vec::from_iter(some.iter().map(name_of));
+            let settings = configs::describe_topics(&session, &names).await?;
+            let leaders = some.iter().map(|topic| (name_of(topic), client::leaders_of(topic)));
+            let bounds = offsets::bounds(&session, &BTreeMap::from_iter(leaders)).await?;
+            for ((topic, name), settings) in some.iter().zip(&names).zip(settings) {
+                let bounds = bounds.each_ref().map(|it| &it[name]);
+                let (text, item) = describe(topic, settings?, bounds, all);
+                format.text(std::mem::replace(&mut gap, "\n"));
+                results.add(&text, item);
             }
-            format.text(if place > 0 { "\n" } else { "" });
-            let (text, item) = describe(&session, topic, all).await?;
-            results.add(&text, item);
         }
         results.end("topics")
     })
@@ -99,25 +109,26 @@ fn summary(topic: &MetadataResponseTopic) -> Value {
 }
 
 /// One topic as text and as JSON.
-async fn describe(
-    session: &Session,
+fn describe(
     topic: &MetadataResponseTopic,
+    settings: Settings,
+    bounds: [&Outcomes; 2],
     all: bool,
-) -> Result<(String, Value), Failure> {
+) -> (String, Value) {
     let (name, mut item) = (name_of(topic), summary(topic));
     let mut out = format!(
         "topic {name}\n  id           {}\n  partitions   {}\n  replication  {}\n",
         topic.topic_id, item["partition_count"], item["replication_factor"],
     );
     let mut configs = Vec::new();
-    for (name, option) in configs::describe(session, Scope::Topic(&name), false).await? {
+    for (name, option) in settings {
         let (value, is_set) = (option.value.as_deref(), option.source == Source::Topic);
         if all || is_set {
             let _ = writeln!(out, "  {name} = {}", value.unwrap_or_default());
             configs.push(json!({ "name": name, "value": value, "set_on_topic": is_set }));
         }
     }
-    let partitions = partitions(session, topic).await?;
+    let partitions = partitions(topic, bounds);
     let has_spares = topic.partitions.iter().any(|partition| Spare::of(partition).is_some());
     let columns = if has_spares { &COLUMNS[..] } else { &COLUMNS[..COLUMNS.len() - 2] };
     out += &table(columns, &partitions);
@@ -131,16 +142,10 @@ async fn describe(
         }
     }
     (item["configs"], item["partitions"]) = (configs.into(), partitions.into());
-    Ok((out, item))
+    (out, item)
 }
 
-async fn partitions(
-    session: &Session,
-    topic: &MetadataResponseTopic,
-) -> Result<Vec<Value>, Failure> {
-    let (name, leaders) = (name_of(topic), client::leaders_of(topic));
-    let first = offsets::each(session, &name, &leaders, EARLIEST, false).await?;
-    let next = offsets::each(session, &name, &leaders, LATEST, false).await?;
+fn partitions(topic: &MetadataResponseTopic, [first, next]: [&Outcomes; 2]) -> Vec<Value> {
     let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let error = |code| ErrorCode::from_code(code).map_or("unknown error", ErrorCode::name);
     let mut partitions: Vec<_> = topic.partitions.iter().collect();
@@ -160,5 +165,5 @@ async fn partitions(
             "error": next.get(&number).and_then(|offset| offset.err()).map(error),
         })
     });
-    Ok(rows.collect())
+    rows.collect()
 }
