@@ -1,14 +1,16 @@
 //! The lag of the groups that this node coordinates, for each topic, in records and in seconds.
 //!
 //! Finding an age (`shard/lag`) may need another node and its disk, so a task measures it, and a
-//! scrape shows the last round. What that round could not measure has no series. On shard 0.
+//! scrape shows the last round. What that round could not measure has no series. The task runs only
+//! while somebody scrapes, so the first scrape after a pause waits for a round. On shard 0.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::types::Committed;
+use rt::{Instant, Notify, Shard};
 
 use super::monitoring::Monitoring;
 use super::{Labels, Samples};
@@ -21,12 +23,22 @@ const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_PER_OFFSET: Duration = Duration::from_millis(2);
 /// A round waits this long for new leaders and deferred ages. The other groups' values age meanwhile.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The rounds end after this time without a scrape. It exceeds the usual intervals of Prometheus.
+const UNASKED_MAX: Duration = Duration::from_secs(150);
+/// How long the next scrape waits for their first one. Prometheus gives up after ten seconds.
+const FIRST_ROUND_WAIT: Duration = Duration::from_secs(2);
 
 /// By group and topic.
 pub(super) type Measured = BTreeMap<(String, String), Lag>;
 
 #[derive(Default)]
-pub(super) struct Lags(RefCell<Arc<Measured>>);
+pub(super) struct Lags {
+    /// None while no rounds run, and during the first one.
+    last: RefCell<Option<Arc<Measured>>>,
+    scraped_at: Cell<Option<Instant>>,
+    scraped: Notify,
+    measured: Notify,
+}
 
 #[derive(Default)]
 pub(super) struct Lag {
@@ -37,16 +49,30 @@ pub(super) struct Lag {
 }
 
 impl Lags {
-    pub(crate) fn last(&self) -> Arc<Measured> {
-        self.0.borrow().clone()
+    pub(crate) async fn for_scrape(&self, shard: &Shard) -> Arc<Measured> {
+        self.scraped_at.set(Some(shard.now()));
+        if self.last.borrow().is_none() {
+            let measured = self.measured.notified();
+            self.scraped.notify_all();
+            let _ = shard.timeout(FIRST_ROUND_WAIT, measured).await;
+        }
+        self.last.borrow().clone().unwrap_or_default()
+    }
+
+    async fn wait_for_interest(&self, shard: &Shard) {
+        if self.scraped_at.get().is_none_or(|at| shard.now() > at + UNASKED_MAX) {
+            self.last.take();
+            self.scraped.notified().await;
+        }
     }
 }
 
 /// Runs for as long as the shard lives.
 pub(super) async fn follow(broker: Broker) {
-    let monitoring = Monitoring::of(&broker);
+    let lags = &Monitoring::of(&broker).lags;
     let max = broker.options().consumer_lag_series_max;
     while !broker.is_stopping() {
+        lags.wait_for_interest(broker.shard()).await;
         let of_shard = move |it: Broker| async move { it.coordinators().committed(max + 1).0 };
         let mut all = broker.call_all(of_shard).await.into_iter().flatten();
         let mut offsets = Vec::from_iter(all.by_ref().take(max as usize));
@@ -57,7 +83,8 @@ pub(super) async fn follow(broker: Broker) {
         drop(all);
         let pause = PAUSE_MIN + PAUSE_PER_OFFSET * offsets.len() as u32;
         let measured = measure(&broker, offsets).await;
-        monitoring.lags.0.replace(Arc::new(measured));
+        lags.last.replace(Some(Arc::new(measured)));
+        lags.measured.notify_all();
         broker.shard().sleep(pause).await;
     }
 }

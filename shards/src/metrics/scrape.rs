@@ -46,7 +46,8 @@ pub(crate) async fn in_detail(broker: &Broker, detail: Detail) -> String {
     let shards =
         broker.call_all(move |broker| async move { one_shard(&broker, detail).await }).await;
     let monitored = async |broker: Broker| {
-        (clients::samples(&broker).await, Monitoring::of(&broker).lags.last())
+        let lags = Monitoring::of(&broker).lags.for_scrape(broker.shard()).await;
+        (clients::samples(&broker).await, lags)
     };
     let (mut all, measured) = broker.call(META_SHARD, monitored).await;
     all.merge(super::expiry::gather(broker));

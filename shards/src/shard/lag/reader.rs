@@ -35,7 +35,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Of each generation of [`Searches`].
 const SEARCHES_MAX: usize = 20_000;
 
-/// Searches that have cost a read: the recent ones, and the generation before them.
+/// Searches that have begun: the recent ones, and the generation before them.
 #[derive(Default)]
 pub(crate) struct Searches(RefCell<[BTreeMap<Key, Search>; 2]>);
 
@@ -89,7 +89,7 @@ impl Reader<'_> {
         partition: &PartitionRef,
         committed: i64,
     ) -> Result<i64, NoAge> {
-        let (key, stable, end, is_in_memory) = {
+        let (key, stable, end) = {
             let it = partition.borrow();
             let key = Key {
                 group: it.identity().owner.group,
@@ -97,8 +97,7 @@ impl Reader<'_> {
                 swaps: it.log().compacted().swaps,
                 leader_epoch: it.leader_epoch(),
             };
-            let is_in_memory = it.log().is_in_memory(Offset(key.from));
-            (key, it.last_stable_offset(), it.high_watermark(), is_in_memory)
+            (key, it.last_stable_offset(), it.high_watermark())
         };
         if key.from >= end {
             return Ok(0);
@@ -112,12 +111,9 @@ impl Reader<'_> {
             let request = ReadRequest { from, up_to, max_bytes, at_least_one: true };
             outcome = Box::pin(self.advance(&mut search, partition, request)).await;
         }
-        if search.offset > key.from || !is_in_memory {
-            // A transaction that was open may yet be aborted.
-            let record =
-                search.record.filter(|it| it.transaction.is_none() || search.offset < stable);
-            searches.keep(key, Search { record, ..search });
-        }
+        // A transaction that was open may yet be aborted.
+        let record = search.record.filter(|it| it.transaction.is_none() || search.offset < stable);
+        searches.keep(key, Search { record, ..search });
         outcome.and(search.age_ms(end, shard.wall_ms()).ok_or(NoAge::Unknown))
     }
 
