@@ -29,9 +29,9 @@ pub use self::room::AcceptsRecords;
 pub use self::transfer::TransferOutcome;
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
-    Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
-    MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
-    ReadError, Status, TakeOver, TermsFetch, WalJournal,
+    Answer, Awaited, Broken, Call, Claim, Driver, DriverOptions, Effects, Fetch, Follower,
+    JournalError, MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing,
+    ProposeError, ReadError, Status, TakeOver, TermsFetch, WalJournal,
 };
 use crate::{
     payload_of, ArchiveRef, Descriptor, EntryKind, PayloadError, Proposal, StagingRef, Wanted,
@@ -392,6 +392,24 @@ impl Groups {
             self.wake();
         }
         answer.await.unwrap_or(Err(ReadError::Closed))
+    }
+
+    /// Begins a read that wakes no replica. The caller then asks the others for their [`Groups::witness`], until
+    /// [`Groups::is_confirmed`] gives the guarantee of [`Groups::read_index`].
+    pub fn claim(&self, group: GroupId) -> Option<Claim> {
+        self.inner.check_open().ok()?;
+        self.inner.driver.borrow().claim(group)
+    }
+
+    /// This shard's replica of the group, if it follows that leader in that term.
+    pub fn witness(&self, group: GroupId, leader: ReplicaId, term: Term) -> Option<ReplicaId> {
+        self.inner.check_open().ok()?;
+        self.inner.driver.borrow().witness(group, leader, term)
+    }
+
+    /// The witnesses must have been asked after the claim was made.
+    pub fn is_confirmed(&self, group: GroupId, claim: Claim, witnesses: &[ReplicaId]) -> bool {
+        self.inner.driver.borrow().is_confirmed(group, claim, witnesses)
     }
 
     /// Reports that messages to a replica were or will be lost.

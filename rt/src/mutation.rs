@@ -110,6 +110,8 @@ mutations! {
     ServeTiered,
     /// With write caching, acks=all is acknowledged when only the leader has the batch.
     SkipReceipts,
+    /// A leader returns end offsets without asking whether it still leads.
+    SkipWitnesses,
     /// The write-ahead log recycles a file that segments still need.
     RecycleKept,
     /// The link to a kept file is deleted before the filled hole is durable.

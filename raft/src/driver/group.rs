@@ -20,6 +20,7 @@
 
 mod archived;
 mod checksums;
+pub(super) mod claims;
 mod elections;
 mod install;
 mod membership;

@@ -42,6 +42,7 @@ pub use effects::{
     Answer, Awaited, Call, Effects, Fetch, MachineRef, Outgoing, OutgoingPayload, TakeOver,
     TermsFetch,
 };
+pub use group::claims::Claim;
 pub(crate) use group::Pending;
 use group::{Group, Load, Turn, WantedEntries};
 pub(crate) use journal::WalJournal;

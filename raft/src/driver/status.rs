@@ -1,9 +1,9 @@
 //! What the driver reports about its groups.
 
 use raft_rs::eraftpb::ConfState;
-use wal::{GroupId, Index, Owner, Term};
+use wal::{GroupId, Index, Owner, ReplicaId, Term};
 
-use super::{Driver, Follower, Group, Member, Status};
+use super::{Claim, Driver, Follower, Group, Member, Status};
 use crate::ArchiveRef;
 
 impl Driver {
@@ -59,6 +59,28 @@ impl Driver {
     /// group.
     pub fn followers(&self, group: GroupId) -> Vec<Follower> {
         self.group(group).map(Group::followers).unwrap_or_default()
+    }
+
+    pub(crate) fn claim(&self, group: GroupId) -> Option<Claim> {
+        self.group(group)?.claim()
+    }
+
+    pub(crate) fn witness(
+        &self,
+        group: GroupId,
+        leader: ReplicaId,
+        term: Term,
+    ) -> Option<ReplicaId> {
+        self.group(group)?.witness(leader, term)
+    }
+
+    pub(crate) fn is_confirmed(
+        &self,
+        group: GroupId,
+        claim: Claim,
+        witnesses: &[ReplicaId],
+    ) -> bool {
+        self.group(group).is_some_and(|group| group.is_confirmed(claim, witnesses))
     }
 
     /// The replicas of a group, as of the last entry that this replica has applied.

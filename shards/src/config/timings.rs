@@ -15,9 +15,6 @@ const CONNECTION_BYTES_PER_SECOND: u64 = 250_000_000;
 /// A shorter election timeout is refused: a few retransmissions in a row would cause an election.
 pub const ELECTION_MIN_ROUND_TRIPS: u32 = 10;
 
-/// [`Timings::confirmed_at_once`] in one datacentre.
-pub(crate) const CONFIRMED_AT_ONCE: usize = 64;
-
 /// Times and sizes that depend on the distance between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
@@ -38,8 +35,6 @@ pub struct Timings {
     pub markers_wait: Duration,
     /// A point of the backup does not wait for a commit whose markers take longer than this.
     pub cut_markers_wait: Duration,
-    /// For how many partitions a request has a majority confirm the leader at the same time.
-    pub confirmed_at_once: usize,
 }
 
 impl Timings {
@@ -59,7 +54,6 @@ impl Timings {
                 .clamp(log::PIECE_BYTES, log::PIECE_MAX_BYTES),
             markers_wait: at_least(100, 5),
             cut_markers_wait: at_least(400, 5),
-            confirmed_at_once: (CONFIRMED_AT_ONCE * ms).clamp(CONFIRMED_AT_ONCE, 1024),
         }
     }
 
@@ -85,7 +79,7 @@ mod tests {
         let (near, driver) = (Timings::for_round_trip(NEAR), DriverOptions::default());
         assert_eq!(near.messages_in_flight_max, driver.messages_in_flight_max);
         assert_eq!(near.catch_up_window_bytes, driver.catch_up_window_bytes);
-        assert_eq!((near.piece_bytes, near.confirmed_at_once), (512 << 10, 64));
+        assert_eq!(near.piece_bytes, 512 << 10);
         let times = [
             near.probe_wait,
             near.probe_period,

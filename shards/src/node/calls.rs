@@ -34,6 +34,7 @@
 //! call 70, 0x8015  for the metrics of clients (`metrics/telemetry/mod.rs`)
 //! call 71 to 73 how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
 //! call 74       what a node demands of its clients (`protection.rs`)
+//! call 75       which leaders the replicas of a node follow (`confirmation.rs`)
 //! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
@@ -57,7 +58,7 @@ use crate::shard::coordination::lost_markers;
 use crate::shard::disks::log_starts;
 use crate::shard::feature::{Call, Feature};
 use crate::shard::health::{self, Problem};
-use crate::shard::leaders::{hearsay, leader_moves, reach};
+use crate::shard::leaders::{confirmation, hearsay, leader_moves, reach};
 use crate::shard::nodes::addresses;
 use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
 use crate::shard::replicas::{compaction, follower_reads, source, survey};
@@ -85,6 +86,7 @@ impl Feature for Core {
             source::VERIFY, Any => source::answer(&broker, &body);
             quorum::QUORUM, Meta => quorum::answer(&broker);
             hearsay::HEARSAY, Any => hearsay::answer(&broker, &body);
+            confirmation::WITNESS, Any => confirmation::respond(&broker, &body).await;
             log_starts::LOG_STARTS, Any => log_starts::respond(&broker, &body);
             follower_reads::FOLLOWER_READS, Any => follower_reads::respond(&broker, &body);
             rebuild::BARRIER, Meta => rebuild::answer(&broker, &body).await;

@@ -72,6 +72,35 @@ fn settled(seed: u64) -> Cluster {
     cluster
 }
 
+#[test]
+fn end_offsets_wake_no_group() {
+    let cluster = settled(1);
+    cluster.client(|client| async move {
+        assert_eq!(client.create(1, "wide", 120, 3).await, 0);
+        client.in_sync(1, "wide", &[1, 2, 3]).await;
+    });
+    let steps_with = |time| {
+        cluster.world.run_for(SETTLE);
+        let asking = cluster.begin_client(move |client| async move {
+            let request = requests::list_offsets("wide", &Vec::from_iter(0..120), time);
+            for _ in 0..5 {
+                let mut found = 0;
+                for node in 1..=3 {
+                    let partitions = &client.call(node, &request, 5).await.topics[0].partitions;
+                    found += partitions.iter().filter(|it| it.error_code == 0).count();
+                }
+                assert_eq!(found, 120);
+                client.shard.sleep(WINDOW / 8).await;
+            }
+        });
+        let steps = steps(&cluster.world);
+        assert!(asking.get());
+        steps
+    };
+    let (starts, ends) = (steps_with(-2), steps_with(-1));
+    assert!(ends < starts + starts / 20, "{ends} steps instead of {starts}");
+}
+
 /// Groups that rest exchange nothing, and have new leaders at once when a node dies.
 #[test]
 fn idle_partitions_cost_next_to_nothing() {

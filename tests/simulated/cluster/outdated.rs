@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
+use rt::Mutation;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
@@ -26,7 +27,20 @@ impl ClusterClient {
 
 #[test]
 fn a_leader_that_was_replaced_denies_no_record() {
+    let codes = codes_of_replaced_leader(None);
+    assert!(codes.iter().all(|(_, code)| ![0, 1].contains(code)), "{codes:?}");
+}
+
+#[test]
+fn a_leader_that_asks_no_witness_is_caught() {
+    let codes = codes_of_replaced_leader(Some(Mutation::SkipWitnesses));
+    assert!(codes.contains(&(3, 0)), "{codes:?}");
+}
+
+/// The error code for each question.
+fn codes_of_replaced_leader(mutation: Option<Mutation>) -> Vec<(i32, i16)> {
     let cluster = with_records(8, 2);
+    mutation.into_iter().for_each(|it| cluster.world.mutate(it));
     cluster.world.pause(cluster.node(OLD));
     cluster.client(|client| async move {
         client.leaders_but(2, "spread", OLD).await;
@@ -38,14 +52,15 @@ fn a_leader_that_was_replaced_denies_no_record() {
     });
     let answers = Rc::new(RefCell::new(Vec::new()));
     let mut asked = Vec::new();
-    for question in 0..3 {
+    for question in 0..4 {
         let answers = answers.clone();
         asked.push(cluster.begin_client(move |client| async move {
             let code = match question {
                 0 => client.offset_at(OLD, 0, LATER).await.0,
                 1 => client.offset_at(OLD, 0, LARGEST_TIMESTAMP).await.0,
                 // Such a client knows no leader epochs.
-                _ => client.fetch(OLD, "spread", 0, 4, 8).await.code,
+                2 => client.fetch(OLD, "spread", 0, 4, 8).await.code,
+                _ => client.offset_at(OLD, 0, -1).await.0,
             };
             answers.borrow_mut().push((question, code));
         }));
@@ -55,8 +70,5 @@ fn a_leader_that_was_replaced_denies_no_record() {
     cluster.world.resume(cluster.node(OLD));
     let all = |_: &rt::sim::World| asked.iter().all(|flag: &Rc<Cell<bool>>| flag.get());
     assert!(cluster.world.run_until(all, Duration::from_secs(30)), "it does not answer");
-    println!("{:?}", answers.borrow());
-    for (question, code) in answers.borrow().iter() {
-        assert!(![0, 1].contains(code), "question {question}: {code}");
-    }
+    answers.take()
 }

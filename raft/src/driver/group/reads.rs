@@ -98,7 +98,7 @@ impl Group {
         }
     }
 
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         let raft = &self.raw.raft;
         self.announced.is_leader
             && raft.state == StateRole::Leader

@@ -19,8 +19,8 @@ use wal::GroupId;
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::steps::Steps;
 use crate::fetch::epoch_error;
-use crate::partition::confirm_leader;
 use crate::partition::write_caching::commit_cached_writes;
+use crate::shard::leaders::confirmation::{confirm, GROUPS_MAX};
 use crate::shard::replicas::time_search::{search, MAX_TIMESTAMP};
 use crate::shard::Broker;
 
@@ -152,13 +152,13 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
 async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
     let mut steps = Steps::default();
-    for some in asks.chunks(broker.timings().confirmed_at_once) {
-        steps.take(&broker, some.len()).await;
-        let confirmed = rt::join_all(some.iter().map(|ask| may_answer(&broker, ask))).await;
-        for (ask, is_confirmed) in some.iter().zip(confirmed) {
-            let found = match is_confirmed {
-                true => look_up_one(&broker, ask.group, &ask.what).await,
-                false => OffsetAnswer::failed(ErrorCode::OffsetNotAvailable),
+    for some in asks.chunks(GROUPS_MAX) {
+        let doubtful = doubtful(&broker, some).await;
+        for ask in some {
+            steps.take(&broker, 1).await;
+            let found = match doubtful.contains(&ask.group) {
+                false => look_up_one(&broker, ask.group, &ask.what).await,
+                true => OffsetAnswer::failed(ErrorCode::OffsetNotAvailable),
             };
             all.push((ask.slot, found));
         }
@@ -166,19 +166,19 @@ async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, Off
     all
 }
 
-/// False if this replica cannot know what the answer depends on. A leader that was paused or cut off may have
+/// The groups whose replica cannot know what the response depends on. A leader that was paused or cut off may have
 /// been replaced by one that has committed more: it would say that there are no such records.
-async fn may_answer(broker: &Broker, ask: &Ask<OffsetQuery>) -> bool {
-    let is_start = matches!(ask.what.timestamp, EARLIEST | EARLIEST_LOCAL | LATEST_TIERED);
-    let partition = broker.partition(ask.group).filter(|_| !is_start);
-    match partition.filter(|partition| partition.borrow().is_leader()) {
-        Some(partition) => {
-            commit_cached_writes(broker.shard(), &partition).await
-                && confirm_leader(&partition).await
-        }
-        // Whoever looks for the answer says what is wrong.
-        None => true,
-    }
+async fn doubtful(broker: &Broker, asks: &[Ask<OffsetQuery>]) -> BTreeSet<GroupId> {
+    let is_start = |time| matches!(time, EARLIEST | EARLIEST_LOCAL | LATEST_TIERED);
+    // For a replica that does not lead, the lookup says what is wrong.
+    let led = asks.iter().filter(|ask| !is_start(ask.what.timestamp)).filter_map(|ask| {
+        Some((ask.group, broker.partition(ask.group).filter(|it| it.borrow().is_leader())?))
+    });
+    let (groups, partitions): (Vec<_>, Vec<_>) = led.unzip();
+    let committing = partitions.iter().map(|it| commit_cached_writes(broker.shard(), it));
+    let committed = rt::join_all(committing).await;
+    let outcomes = committed.into_iter().zip(confirm(broker, &groups).await);
+    groups.iter().zip(outcomes).filter(|(_, it)| *it != (true, true)).map(|(it, _)| *it).collect()
 }
 
 async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> OffsetAnswer {

@@ -3,15 +3,18 @@
 //! KIP-101, KIP-279, KIP-320: returns where a leader epoch ends in the log, so that a consumer can
 //! check whether the records that it read before an election still exist.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, ResponseKind, TopicName};
 use net::{Answer, ErrorCode, Request};
+use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
-use crate::partition::confirm_leader;
+use crate::shard::leaders::confirmation::{confirm, GROUPS_MAX};
 use crate::shard::Broker;
 
 #[derive(Clone, Copy)]
@@ -66,14 +69,28 @@ pub(crate) async fn handle(
 
 async fn look_up(broker: Broker, asks: Vec<Ask<EpochQuery>>) -> Vec<(usize, EpochAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
-    for some in asks.chunks(broker.timings().confirmed_at_once) {
-        let found = rt::join_all(some.iter().map(|ask| look_up_one(&broker, ask))).await;
-        all.extend(some.iter().map(|ask| ask.slot).zip(found));
+    let needs_majority = |ask: &&Ask<EpochQuery>| {
+        let partition = broker.partition(ask.group);
+        partition.is_some_and(|it| {
+            epoch_error(&it.borrow(), ask.what.current_leader_epoch).is_none()
+                && !it.borrow().knows_end_of(ask.what.leader_epoch)
+        })
+    };
+    for some in asks.chunks(GROUPS_MAX) {
+        let groups = Vec::from_iter(some.iter().filter(needs_majority).map(|ask| ask.group));
+        let outcomes = groups.iter().zip(confirm(&broker, &groups).await);
+        let confirmed = BTreeSet::from_iter(outcomes.filter(|(_, it)| *it).map(|(it, _)| *it));
+        let found = |ask| look_up_one(&broker, ask, &confirmed);
+        all.extend(some.iter().map(|ask| (ask.slot, found(ask))));
     }
     all
 }
 
-async fn look_up_one(broker: &Broker, ask: &Ask<EpochQuery>) -> EpochAnswer {
+fn look_up_one(
+    broker: &Broker,
+    ask: &Ask<EpochQuery>,
+    confirmed: &BTreeSet<GroupId>,
+) -> EpochAnswer {
     let Some(partition) = broker.partition(ask.group) else {
         return (broker.absent(ask.group), -1, -1);
     };
@@ -82,8 +99,8 @@ async fn look_up_one(broker: &Broker, ask: &Ask<EpochQuery>) -> EpochAnswer {
         return (error, -1, -1);
     }
     let is_settled = partition.borrow().knows_end_of(ask.what.leader_epoch);
-    let may_respond = is_settled || confirm_leader(&partition).await;
     let partition = partition.borrow();
+    let may_respond = is_settled || (confirmed.contains(&ask.group) && partition.is_leader());
     if !may_respond {
         // Records that consumers have read may be missing from what it knows to be committed. After this
         // code, unlike after OFFSET_NOT_AVAILABLE, all clients refresh their metadata.

@@ -1,6 +1,7 @@
 //! Who leads a partition or `__meta`, and how leaderships move between nodes.
 
 pub(crate) mod announcements;
+pub(crate) mod confirmation;
 pub(crate) mod drain;
 pub(crate) mod failover;
 pub(crate) mod hand_over;

@@ -52,11 +52,8 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
             client.shard.now() - since
         })
     };
-    let far = Plan::new(FAR_MS);
-    let without = time(far.clone().without(|it| it.confirmed_at_once = near().confirmed_at_once));
-    let with = time(far);
-    println!("ListOffsets: {with:?}, and without the timing {without:?}");
-    assert!(with < ms(120) && without > ms(240));
+    let time = time(Plan::new(FAR_MS));
+    assert!(time < ms(120), "{time:?}");
 }
 
 /// The times of campaigns and the limit of a hand-over are those of one datacentre, and are enough.
