@@ -25,6 +25,7 @@ pub mod share_protocol;
 pub mod streams_protocol;
 pub mod subscription;
 mod sync;
+mod tally;
 #[cfg(test)]
 mod tests;
 pub mod types;

@@ -52,7 +52,7 @@ impl Assignor {
         // Topics with few subscribers leave least choice, so they come first.
         topics.sort_by_key(|topic| topic.subscribers.len());
         let free: Vec<_> = topics.iter().map(|topic| keep(topic, previous, &mut targets)).collect();
-        for (topic, free) in topics.iter().zip(free) {
+        for (topic, free) in topics.iter().zip(free).filter(|(_, free)| !free.is_empty()) {
             let mut loads = loads(topic, &targets);
             for number in free {
                 let (load, member) = loads.pop_first().expect("a topic has a subscriber");

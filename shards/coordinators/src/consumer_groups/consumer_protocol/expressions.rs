@@ -61,13 +61,12 @@ pub(super) struct Visibility {
 impl ConsumerGroup {
     /// Brings the matches of all expressions up to date.
     pub(super) fn match_expressions(&mut self, catalog: &dyn Catalog) {
-        let used = self.members.values().map(|it| &it.subscriber.regex);
-        let used: BTreeSet<&String> = used.filter(|it| !it.is_empty()).collect();
-        self.matches.retain(|expression, _| used.contains(expression));
+        let used = &self.totals.expressions;
+        self.matches.retain(|expression, _| used.count(expression) > 0);
         let version = catalog.version();
         let is_outdated =
             |it: &&String| self.matches.get(*it).is_none_or(|it| it.version != version);
-        for expression in Vec::from_iter(used.into_iter().filter(is_outdated).cloned()) {
+        for expression in Vec::from_iter(used.texts().filter(is_outdated).cloned()) {
             let matches = self.matches.entry(expression.clone()).or_default();
             matches.version = version;
             if !matches.update(&expression, catalog) {
@@ -76,8 +75,11 @@ impl ConsumerGroup {
             // Each member's ACLs apply to the new matches now. Otherwise it could be assigned a hidden
             // topic, and revoking that would take another epoch.
             let users = self.members.values_mut().filter(|it| it.subscriber.regex == expression);
-            for visibility in users.filter_map(|it| it.visibility.as_mut()) {
-                *visibility = Visibility::new(visibility.filter.take(), Some(matches));
+            for member in users {
+                self.totals.change(member, |it| {
+                    let known = it.visibility.take();
+                    it.visibility = known.map(|it| Visibility::new(it.filter, Some(matches)));
+                });
             }
         }
     }
@@ -89,7 +91,7 @@ impl ConsumerGroup {
         let matches = self.matches.get(&member.subscriber.regex);
         let visibility = Visibility::new(filter, matches);
         self.is_uncounted |= visibility.hidden_bytes != member.hidden_bytes();
-        let before = member.visibility.replace(visibility);
+        let before = self.totals.change(member, |it| it.visibility.replace(visibility));
         let (Some(matches), member) = (matches, &self.members[id]) else { return false };
         let sees_more = match before {
             Some(before) => before.hidden.iter().any(|name| member.sees(name)),

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::expressions::{names_bytes, Matches, Visibility};
 use super::records::{ConsumerRecord, Progress, Subscriber};
+use super::totals::Totals;
 use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, PartitionId, Partitions};
 use crate::consumer_groups::alarms::Alarm;
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
@@ -24,6 +25,7 @@ pub(crate) struct ConsumerGroup {
     /// Of the subscribed topics in this epoch.
     pub(super) topics_hash: i64,
     pub(super) members: BTreeMap<Rc<str>, Consumer>,
+    pub(super) totals: Totals,
     /// How many members hold a partition. More than one only while a compacted log is replayed.
     pub(super) held: BTreeMap<PartitionId, u32>,
     /// The version of the catalog from which `topics` come, and their hash; `None` if they are outdated.
@@ -70,23 +72,41 @@ impl ConsumerGroup {
             }
             ConsumerRecord::AssignmentEpoch(epoch) => self.assignment_epoch = epoch.unwrap_or(0),
             ConsumerRecord::Subscriber(id, Some(subscriber)) => {
-                self.members.entry(id.into()).or_default().subscriber = subscriber;
-                self.resolved = None;
+                self.set_subscriber(&id, subscriber)
             }
-            ConsumerRecord::Target(id, Some(target)) => {
-                self.members.entry(id.into()).or_default().target = target
-            }
+            ConsumerRecord::Target(id, Some(target)) => self.change(&id, |it| it.target = target),
             ConsumerRecord::Progress(id, Some(progress)) => self.set_progress(&id, progress),
-
-            ConsumerRecord::Target(id, None) => {
-                self.members.get_mut(id.as_str()).into_iter().for_each(|it| it.target.clear())
+            ConsumerRecord::Target(id, None) if self.members.contains_key(id.as_str()) => {
+                self.change(&id, |it| it.target.clear())
             }
+            ConsumerRecord::Target(_, None) => {}
             ConsumerRecord::Subscriber(id, None) | ConsumerRecord::Progress(id, None) => {
                 self.set_progress(&id, Progress::default());
-                self.members.remove(id.as_str());
-                self.resolved = None;
+                let member = self.members.remove(id.as_str()).expect("it has a progress");
+                self.totals.derived_bytes -= member.derived_bytes();
+                if self.totals.remove(&id, &member.subscriber) {
+                    self.resolved = None;
+                }
             }
         }
+    }
+
+    /// Changes anything but the subscriber of a member, which is added if it is missing.
+    pub(super) fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Consumer) -> T) -> T {
+        let member = self.members.entry(id.into()).or_insert_with(|| {
+            self.totals.add(id, &Subscriber::default());
+            Consumer::default()
+        });
+        self.totals.change(member, change)
+    }
+
+    fn set_subscriber(&mut self, id: &str, subscriber: Subscriber) {
+        let has_lost =
+            self.members.get(id).is_some_and(|it| self.totals.remove(id, &it.subscriber));
+        if self.totals.add(id, &subscriber) || has_lost {
+            self.resolved = None;
+        }
+        self.members.entry(id.into()).or_default().subscriber = subscriber;
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -95,15 +115,12 @@ impl ConsumerGroup {
 
     /// An estimate of its memory.
     pub(crate) fn kept_bytes(&self) -> usize {
-        let member = |(id, it): (&Rc<str>, &Consumer)| {
-            let partitions =
-                it.target.len() + it.progress.assigned.len() + it.progress.revoking.len();
-            it.subscriber.kept_bytes(id) + partitions * memory::ITEM_BYTES + it.hidden_bytes()
-        };
         let matches =
             self.matches.iter().map(|(text, it)| names_bytes(it.names.iter().chain([text])));
         // Its own maps take about as much as five members.
-        self.members.iter().map(member).chain(matches).sum::<usize>()
+        self.totals.kept_bytes
+            + self.totals.derived_bytes
+            + matches.sum::<usize>()
             + names_bytes(self.topics.keys())
             + 5 * memory::MEMBER_BYTES
     }
@@ -135,11 +152,12 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members.values().any(|member| {
+        let is_match = |member: &Consumer| {
             let matches = self.matches.get(&member.subscriber.regex);
-            member.subscriber.topics.contains(topic)
-                || matches.is_some_and(|it| it.names.contains(topic) && member.sees(topic))
-        })
+            matches.is_some_and(|it| it.names.contains(topic) && member.sees(topic))
+        };
+        self.totals.topics.count(topic) > 0
+            || (!self.matches.is_empty() && self.members.values().any(is_match))
     }
 
     /// A member may commit with an older epoch for partitions that it has held since (KIP-1251).
@@ -167,6 +185,12 @@ impl ConsumerGroup {
     /// The records that represent this state.
     #[cfg(test)]
     pub(crate) fn records(&self) -> Vec<ConsumerRecord> {
+        let mut totals = Totals::default();
+        for (id, member) in &self.members {
+            totals.add(id, &member.subscriber);
+            totals.derived_bytes += member.derived_bytes();
+        }
+        assert_eq!(totals, self.totals);
         let own = [
             ConsumerRecord::Epoch(Some((self.epoch, self.topics_hash))),
             ConsumerRecord::AssignmentEpoch(Some(self.assignment_epoch)),
@@ -192,11 +216,9 @@ impl ConsumerGroup {
     }
 
     pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<Rc<str>> {
-        instance_id?;
-        let mut members = self.members.iter();
-        members
-            .find(|(_, it)| it.subscriber.instance_id.as_deref() == instance_id)
-            .map(|(id, _)| id.clone())
+        let first = (instance_id?.to_owned(), Rc::from(""));
+        let (found, id) = self.totals.instances.range(&first..).next()?;
+        (*found == first.0).then(|| id.clone())
     }
 
     /// The names to which a member subscribes, directly or by its regular expression.
@@ -215,7 +237,7 @@ impl ConsumerGroup {
         }
         self.is_uncounted = true;
         self.match_expressions(catalog);
-        let named = self.members.values().flat_map(|it| &it.subscriber.topics);
+        let named = self.totals.topics.texts();
         let names: BTreeSet<&String> =
             named.chain(self.matches.values().flat_map(|it| &it.names)).collect();
         self.topics = names
@@ -235,15 +257,13 @@ impl ConsumerGroup {
 
     /// The one that most members name, or else the first of `offered`.
     pub(crate) fn assignor(&self, offered: &[Assignor]) -> Assignor {
-        let named = || self.members.values().filter_map(|it| it.subscriber.assignor.as_deref());
-        let votes = |assignor: &Assignor| named().filter(|name| *name == assignor.name()).count();
+        let votes = |assignor: &Assignor| self.totals.assignors.count(assignor.name());
         offered.iter().copied().rev().max_by_key(votes).unwrap_or(Assignor::Uniform)
     }
 
     fn set_progress(&mut self, id: &str, progress: Progress) {
         progress.held().for_each(|partition| *self.held.entry(*partition).or_default() += 1);
-        let before =
-            std::mem::replace(&mut self.members.entry(id.into()).or_default().progress, progress);
+        let before = self.change(id, |it| std::mem::replace(&mut it.progress, progress));
         for partition in before.held() {
             let others = self.held.remove(partition).expect("it was counted") - 1;
             self.held.extend((others > 0).then_some((*partition, others)));
@@ -258,6 +278,13 @@ impl Consumer {
             ConsumerRecord::Target(id.to_owned(), Some(self.target.clone())),
             ConsumerRecord::Progress(id.to_owned(), Some(self.progress.clone())),
         ]
+    }
+
+    /// An estimate of its memory beside the subscriber.
+    pub(super) fn derived_bytes(&self) -> usize {
+        let partitions =
+            self.target.len() + self.progress.assigned.len() + self.progress.revoking.len();
+        partitions * memory::ITEM_BYTES + self.hidden_bytes()
     }
 
     pub(crate) fn assigned(&self) -> Partitions {

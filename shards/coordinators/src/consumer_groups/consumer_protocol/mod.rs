@@ -19,6 +19,7 @@ mod heartbeat;
 mod migration;
 mod reconcile;
 pub mod records;
+mod totals;
 
 use std::collections::BTreeSet;
 

@@ -106,16 +106,16 @@ impl Turn<'_> {
         if max_bytes(&record.encode(&self.group.id)) > self.batch_max_bytes {
             return Err(GroupError::GroupTooLarge);
         }
-        let others = || group.members.iter().filter(|(other, _)| other.as_ref() != old_id);
-        let kept: usize = others().map(|(other, it)| it.subscriber.size_bytes(other)).sum();
-        let bytes = subscriber.size_bytes(id);
+        let (bytes, old_bytes) = (subscriber.size_bytes(id), known.map(|it| it.size_bytes(old_id)));
         // The limit may have been lowered. The members that are there can stay.
-        let grows = known.is_none_or(|it| bytes > it.size_bytes(old_id));
-        if grows && !self.may_keep(kept + bytes) {
+        let grows = old_bytes.is_none_or(|old| bytes > old);
+        if grows && !self.may_keep(group.totals.size_bytes - old_bytes.unwrap_or(0) + bytes) {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        let all = others().map(|(_, it)| &it.subscriber.regex).chain([&subscriber.regex]);
-        match all.filter(|it| !it.is_empty()).collect::<BTreeSet<_>>().len() <= EXPRESSIONS_MAX {
+        let (used, old) = (&group.totals.expressions, known.and_then(Subscriber::expression));
+        let of_others = used.texts().filter(|it| used.count(it) > usize::from(old == Some(it)));
+        match BTreeSet::from_iter(of_others.chain(subscriber.expression())).len() <= EXPRESSIONS_MAX
+        {
             true => Ok(()),
             false => Err(GroupError::InvalidRequest(TOO_MANY_EXPRESSIONS)),
         }

@@ -73,6 +73,10 @@ const UNRELEASED: u8 = 2;
 const MEMBER_BYTES: usize = 128;
 
 impl Subscriber {
+    pub(super) fn expression(&self) -> Option<&String> {
+        Some(&self.regex).filter(|it| !it.is_empty())
+    }
+
     /// What the member with this id counts towards the size of its group.
     pub(super) fn size_bytes(&self, id: &str) -> usize {
         let optional = [&self.instance_id, &self.rack, &self.assignor].into_iter().flatten();

@@ -17,6 +17,7 @@ use crate::consumer_groups::consumer_protocol::{Catalog, PartitionId, Partitions
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator, Turn};
 use crate::consumer_groups::group::Group;
 use crate::consumer_groups::memory::{ITEM_BYTES, MEMBER_BYTES};
+use crate::consumer_groups::tally::Tally;
 use crate::consumer_groups::types::GroupError;
 
 const WINDOW_BYTES: usize = 384;
@@ -26,6 +27,10 @@ pub(crate) struct ShareGroup {
     /// Rises whenever the assignor runs.
     pub(super) epoch: i32,
     pub(super) members: BTreeMap<Rc<str>, ShareMember>,
+    /// The topics that they name.
+    pub(super) subscribed: Tally,
+    /// The sum of [`ShareMember::kept_bytes`].
+    pub(super) members_bytes: usize,
     pub(super) windows: BTreeMap<PartitionId, StoredWindow>,
     /// How many keys of changes have no tombstone. They can outlast their window.
     pub(super) change_keys: BTreeMap<PartitionId, u32>,
@@ -66,6 +71,12 @@ impl Subscription {
     }
 }
 
+impl ShareMember {
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.subscription.kept_bytes() + self.assigned.len() * ITEM_BYTES
+    }
+}
+
 impl Group {
     /// Applies a record. Compaction removes records one by one, so any of the earlier ones may be missing.
     pub(crate) fn replay_share(&mut self, record: ShareRecord) {
@@ -78,10 +89,7 @@ impl Group {
         let group = self.share_group.get_or_insert_default();
         match record {
             ShareRecord::Epoch(epoch) => group.epoch = epoch.unwrap_or(0),
-            ShareRecord::Member(id, Some(subscription)) => {
-                group.members.entry(id.into()).or_default().subscription = subscription
-            }
-            ShareRecord::Member(id, None) => drop(group.members.remove(id.as_str())),
+            ShareRecord::Member(id, subscription) => group.set_member(&id, subscription),
             ShareRecord::Window(partition, new) => {
                 let bytes = |it: &StoredWindow| window_bytes(&self.id) + it.bytes();
                 let has_letters = new.as_ref().is_some_and(|it| it.window.has_dead_letters());
@@ -138,9 +146,24 @@ impl ShareGroup {
     }
 
     pub(crate) fn members_bytes(&self) -> usize {
-        let member =
-            |it: &ShareMember| it.subscription.kept_bytes() + it.assigned.len() * ITEM_BYTES;
-        MEMBER_BYTES + self.members.values().map(member).sum::<usize>()
+        MEMBER_BYTES + self.members_bytes
+    }
+
+    fn set_member(&mut self, id: &str, subscription: Option<Subscription>) {
+        let old = self.members.remove(id);
+        let mut has_other_topics = subscription.iter().any(|it| self.subscribed.add(&it.topics));
+        if let Some(old) = &old {
+            has_other_topics |= self.subscribed.remove(&old.subscription.topics);
+            self.members_bytes -= old.kept_bytes();
+        }
+        if let Some(subscription) = subscription {
+            let member = ShareMember { subscription, ..old.unwrap_or_default() };
+            self.members_bytes += member.kept_bytes();
+            self.members.insert(id.into(), member);
+        }
+        if has_other_topics {
+            self.catalog_version = None;
+        }
     }
 
     /// For each partition that has a start offset, the committed offset that would give the same lag.

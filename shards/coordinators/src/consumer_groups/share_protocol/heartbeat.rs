@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::assignor::assign;
-use super::group::{window_bytes, ShareGroup};
+use super::group::{window_bytes, ShareGroup, ShareMember};
 use super::records::ShareRecord;
 use super::{ShareHeartbeat, Subscription, Window, MEMBER_ID_MAX_BYTES};
 use crate::consumer_groups::alarms::AlarmKey;
@@ -145,7 +145,7 @@ impl Turn<'_> {
         let Some(why) = why else { return };
         self.because(why, Some(id));
         let group = self.share_group();
-        (group.is_assigned, group.catalog_version) = (false, None);
+        group.is_assigned = false;
         if why == Why::SubscriptionChanged {
             // A member must not keep a topic that it has left until the next assignment is due.
             group.assigned_at = None;
@@ -156,7 +156,7 @@ impl Turn<'_> {
         self.because(why, Some(id));
         let group = self.group.share_group.as_mut().expect("it is a share group");
         group.members.get_mut(id).into_iter().for_each(|it| self.alarms.cancel(&mut it.session));
-        (group.is_assigned, group.catalog_version) = (false, None);
+        group.is_assigned = false;
         self.write_share(ShareRecord::Member(id.to_owned(), None));
         if self.share_group().members.is_empty() {
             self.update_assignments(0);
@@ -169,7 +169,7 @@ impl Turn<'_> {
         let group = self.share_group();
         if group.catalog_version.replace(catalog.version()) != Some(catalog.version()) {
             let mut topics = BTreeMap::new();
-            for name in group.members.values().flat_map(|it| &it.subscription.topics) {
+            for name in group.subscribed.texts() {
                 topics.extend(catalog.topic(name).map(|topic| (name.clone(), topic)));
             }
             if std::mem::replace(&mut group.topics, topics) != group.topics && group.is_assigned {
@@ -236,5 +236,6 @@ impl ShareGroup {
             member.is_told &= member.assigned == target;
             member.assigned = target;
         }
+        self.members_bytes = self.members.values().map(ShareMember::kept_bytes).sum();
     }
 }
