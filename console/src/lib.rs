@@ -59,6 +59,7 @@ struct State {
     slots: nodes::Slots,
     polls: observe::polls::Polls,
     observed: observe::Observed,
+    pages: api::records::pages::Pages,
 }
 
 impl Console {

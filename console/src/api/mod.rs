@@ -5,7 +5,7 @@
 mod cluster;
 mod groups;
 mod paging;
-mod records;
+pub(crate) mod records;
 pub(crate) mod routes;
 mod schemas;
 mod security;

@@ -30,6 +30,12 @@ impl Query {
         self.0.get(name).map(String::as_str)
     }
 
+    /// The parameters that this list, which is separated by spaces, does not name.
+    pub(crate) fn except(&self, names: &str) -> Vec<(String, String)> {
+        let others = self.0.iter().filter(|(name, _)| !names.split(' ').any(|it| it == *name));
+        others.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
     pub(crate) fn number(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let number = text.trim().parse().ok().filter(|number| range.contains(number));

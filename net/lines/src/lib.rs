@@ -11,3 +11,4 @@ pub mod resume;
 pub mod schema;
 pub mod splitter;
 pub mod template;
+pub mod unread;

@@ -4,15 +4,16 @@
 
 use std::io::{self, BufWriter, Write};
 
+use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use net::batch::{Batch, BatchError, Batches};
+use net::batch::{Batch, BatchError};
 use net::compress::DECOMPRESSED_MAX_BYTES;
-use net::decompress::decompressed_max_bytes;
-use net::records::{DecompressedRecords, Record};
+use net::records::Record;
 
 use crate::json;
 use crate::schema::Decode;
 use crate::template::Template;
+use crate::unread::Unread;
 
 /// Prints records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub struct Period {
 /// What a Fetch has returned of one partition.
 pub struct Fetched {
     pub partition: i32,
-    pub records: bytes::Bytes,
+    pub records: Bytes,
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -86,7 +87,7 @@ impl Printer {
             }
             write(&shown, Some(&decoded)).map(Ok)
         };
-        let printed = each_record(fetched, self.period, any_size, &mut reached, left, print);
+        let printed = Unread::new(fetched, any_size).each(self.period, &mut reached, left, print);
         if !matches!(printed, Err(Problem::Output(_))) {
             out.flush()?;
             *place = reached;
@@ -101,19 +102,7 @@ pub fn pass(
     place: &mut Place,
     left: &mut Option<u64>,
 ) -> Result<Result<(), Enough>, Problem> {
-    each_record(fetched, Period::default(), any_size, place, left, |_| Ok(Ok(())))
-}
-
-/// Gives the records from `place` on to `take`, and advances it up to the one that is refused. This
-/// runs in a broker, so the broker's limit of decompression holds.
-pub fn visit(
-    fetched: Fetched,
-    place: &mut Place,
-    take: &mut dyn FnMut(&Record<'_>) -> Result<(), Enough>,
-) -> Result<(), Problem> {
-    let take = |record: &Record<'_>| Ok(take(record));
-    each_record(fetched, Period::default(), decompressed_max_bytes, place, &mut None, take)
-        .map(drop)
+    Unread::new(fetched, any_size).each(Period::default(), place, left, |_| Ok(Ok(())))
 }
 
 fn any_size(_: &Batch) -> usize {
@@ -160,68 +149,6 @@ pub enum Problem {
     Batch(#[from] BatchError),
     #[error("a record cannot be read: {0}")]
     Record(#[from] net::records::RecordError),
-}
-
-/// Prints the records from the given place on, and advances it. A fetch returns complete batches,
-/// so it may begin with records before the place, and may end within a batch. Leaves out the
-/// `aborted` transactions, each of which ends at the next marker of its producer.
-fn each_record(
-    Fetched { records, mut aborted, .. }: Fetched,
-    period: Period,
-    max_bytes: fn(&Batch) -> usize,
-    place: &mut Place,
-    left: &mut Option<u64>,
-    mut print: impl FnMut(&Record<'_>) -> Result<Result<(), Enough>, Problem>,
-) -> Result<Result<(), Enough>, Problem> {
-    for batch in Batches::new(records) {
-        let batch = match batch {
-            Ok(batch) => batch,
-            Err(BatchError::Truncated) => break,
-            Err(error) => return Err(error.into()),
-        };
-        batch.check_crc()?;
-        let header = &batch.header;
-        let has_batch = |it: &AbortedTransaction| {
-            header.is_transactional()
-                && *it.producer_id == header.producer_id
-                && it.first_offset <= header.base_offset
-        };
-        if header.is_control() {
-            aborted.retain(|it| !has_batch(it));
-        } else if !aborted.iter().any(has_batch) {
-            for record in &DecompressedRecords::new(&batch, max_bytes(&batch))? {
-                let record = record?;
-                let wanted =
-                    record.offset >= place.next && place.end.is_none_or(|end| record.offset < end);
-                if !wanted {
-                    continue;
-                }
-                if period.until_ms.is_some_and(|until_ms| record.timestamp >= until_ms) {
-                    place.end = Some(record.offset);
-                    break;
-                }
-                if period.from_ms.is_some_and(|from_ms| (0..from_ms).contains(&record.timestamp)) {
-                    continue;
-                }
-                if print(&record)?.is_err() {
-                    return Ok(Err(Enough));
-                }
-                place.next = record.offset + 1;
-                if let Some(left) = left {
-                    *left -= 1;
-                    if *left == 0 {
-                        return Ok(Err(Enough));
-                    }
-                }
-            }
-        }
-        // A group commits the place, so it must not pass the records behind the end.
-        place.next = place.next.max(header.next_offset().min(place.end.unwrap_or(i64::MAX)));
-        if place.is_done() {
-            break;
-        }
-    }
-    Ok(Ok(()))
 }
 
 #[cfg(test)]

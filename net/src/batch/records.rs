@@ -163,6 +163,19 @@ impl DecompressedRecords {
         Records::new(self.header, &self.records)
     }
 
+    /// Those of the whole batch.
+    pub fn offsets(&self) -> std::ops::Range<i64> {
+        self.header.base_offset..self.header.next_offset()
+    }
+
+    /// Later iterations begin at this offset, or at a malformed record before it.
+    pub fn skip_to(&mut self, offset: i64) {
+        let passed = self.encoded().map_while(Result::ok).take_while(|(at, _)| *at < offset);
+        let (count, bytes) = passed.fold((0, 0), |sum, (_, it)| (sum.0 + 1, sum.1 + it.len()));
+        self.header.record_count -= count;
+        self.records = self.records.slice(bytes..);
+    }
+
     /// The offset of each record, and its bytes in the batch.
     pub(super) fn encoded(&self) -> impl Iterator<Item = Result<(i64, &[u8]), RecordError>> {
         let mut records = self.iter();

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use lines::output::Place;
+use lines::unread::Unread;
 
 /// Of the records of an answer, unless it has only one. With its other fields, an answer then fits
 /// into the body of a request, so it can be written to a topic as it is.
@@ -23,6 +24,7 @@ pub(crate) struct Found {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub json: Vec<u8>,
+    pub lacks_headers: bool,
 }
 
 /// The result of scanning some offsets of a lane.
@@ -54,6 +56,8 @@ pub(crate) struct Lane {
     pub is_starved: bool,
     pub fetches: usize,
     pub has_failed: bool,
+    /// Forwards, the fetched batches from `place` on. Backwards, the earliest ones that were fetched.
+    pub held: Option<Unread>,
     /// In the order in which the answer takes them.
     ready: VecDeque<Found>,
     window: Option<Window>,
@@ -78,6 +82,7 @@ impl Lane {
             is_starved: false,
             fetches: 0,
             has_failed: false,
+            held: None,
             ready,
             window: None,
         }
@@ -101,6 +106,33 @@ impl Lane {
     /// Whether the merge must wait for a Fetch of this lane.
     pub(crate) fn is_hungry(&self) -> bool {
         self.ready.is_empty() && !self.place.is_done() && !self.has_failed
+    }
+
+    /// The held batches, if they have the next offset to scan.
+    pub(crate) fn usable(&self) -> Option<&Unread> {
+        let has_next =
+            |it: &&Unread| it.open_offsets().is_some_and(|it| it.contains(&self.place.next));
+        self.held.as_ref().filter(|it| !self.is_backwards() || has_next(it))
+    }
+
+    /// About the memory that it takes between two pages.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        let ready = self.ready.iter().map(|it| size_of::<Found>() + it.json.len());
+        size_of::<Lane>() + self.held_bytes() + ready.sum::<usize>()
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.held.as_ref().map_or(0, Unread::size_bytes)
+    }
+
+    /// Takes over from the lane of the previous page, which has ended where this one begins.
+    pub(crate) fn resume(&mut self, previous: Lane) {
+        if self.is_backwards() {
+            self.held = previous.held;
+        } else if !previous.has_failed && self.place.end >= Some(previous.place.next) {
+            let place = Place { next: previous.place.next, ..self.place };
+            *self = Lane { place, ..previous };
+        }
     }
 
     /// Forwards: where the next request continues.
@@ -162,7 +194,7 @@ pub(crate) fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
 
 /// The records of an answer.
 pub(crate) struct Merge {
-    pub records: Vec<Vec<u8>>,
+    pub records: Vec<Found>,
     limit: usize,
     bytes: usize,
 }
@@ -196,7 +228,7 @@ impl Merge {
             }
             self.bytes += found.json.len();
             if self.bytes <= ANSWER_MAX_BYTES || self.records.is_empty() {
-                self.records.extend(lanes[at].ready.pop_front().map(|found| found.json));
+                self.records.extend(lanes[at].ready.pop_front());
             }
         }
     }
@@ -219,7 +251,8 @@ mod tests {
                 let found = |offset: i64| Found {
                     offset,
                     timestamp_ms: offset,
-                    json: offset.to_le_bytes().into(),
+                    json: Vec::new(),
+                    lacks_headers: false,
                 };
                 let (bytes, first_ms) = (some.len(), some.first().copied());
                 let found = some.into_iter().map(found).collect();
@@ -228,7 +261,7 @@ mod tests {
             }
             merge.take(lanes, false);
         }
-        merge.records.into_iter().map(|it| i64::from_le_bytes(it.try_into().unwrap())).collect()
+        merge.records.into_iter().map(|it| it.offset).collect()
     }
 
     #[test]

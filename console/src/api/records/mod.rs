@@ -1,11 +1,12 @@
 //! `/topics/{name}/records`: producing and consuming over HTTP.
 //!
 //! Records pass through Produce and Fetch at the leader of each partition. Other threads than the
-//! shard's decode, search and encode them. The server keeps nothing between two requests.
+//! shard's decode, search and encode them. A cursor has all the state of a reader.
 
 mod cursor;
 mod decode;
 mod lane;
+pub(crate) mod pages;
 mod read;
 mod scan;
 mod search;

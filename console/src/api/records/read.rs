@@ -11,6 +11,8 @@ use client::fetch;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::FetchRequest;
 use lines::output::Fetched;
+use lines::unread::Unread;
+use net::batch::BatchHeader;
 use net::text::counted;
 use net::{ApiKey, ErrorCode};
 use rt::Instant;
@@ -19,7 +21,8 @@ use shards::metadata::{NodeId, Topic};
 
 use super::decode::Decoding;
 use super::lane::{lag_limit, Demand, Lane, Merge};
-use super::scan::{unreadable, Scan};
+use super::pages::{self, Continuation, RANGE_PARAMETERS};
+use super::scan::Scan;
 use super::start::{Direction, Start};
 use super::{check_partition, leader_of, LATEST};
 use crate::api::Call;
@@ -42,6 +45,8 @@ const FETCH_MAX_BYTES: usize = 2 << 20;
 const PARTITION_BYTES: usize = 32 << 10;
 /// What the windows of all lanes should hold together.
 const WINDOWS_BYTES: usize = 4 << 20;
+/// The batches that all lanes hold on to. Beyond that, a lane fetches its batch again.
+const HELD_MAX_BYTES: usize = 24 << 20;
 
 struct Reading {
     start: Start,
@@ -49,6 +54,9 @@ struct Reading {
     scan: Scan,
     merge: Merge,
     lanes: Vec<Lane>,
+    held_bytes: usize,
+    /// The largest first batch of a Fetch so far.
+    batch_max_bytes: usize,
     /// The readable offsets of each partition that has a lane.
     logs: BTreeMap<i32, Range<i64>>,
     /// The number of offsets that `max_lag` has passed.
@@ -70,6 +78,8 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
         is_committed_only: isolation == "read_committed",
         scan,
         lanes: Vec::new(),
+        held_bytes: 0,
+        batch_max_bytes: 0,
         logs: BTreeMap::new(),
         skipped: 0,
         notes: BTreeSet::new(),
@@ -84,7 +94,7 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
         reading.skip_ahead(max_lag);
     }
     if !reading.is_hungry() {
-        return reading.answer();
+        return Ok(reading.answer()?.reply);
     }
     // If the limits end every request early, each partition is still the first one at times.
     let first = shard.random() as usize % reading.lanes.len();
@@ -92,17 +102,43 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
     reading.scan.decoding = Decoding::of(&call).await;
     let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;
-    let topic = reading.start.topic.clone();
+    let (topic, is_backwards) = (reading.start.topic.clone(), reading.lanes[0].is_backwards());
+    let continuation = |offsets| Continuation {
+        user: call.context.user().to_owned(),
+        topic: topic.id,
+        parameters: query.except(RANGE_PARAMETERS),
+        is_backwards,
+        offsets,
+    };
+    reading.resume(pages::take(console, &continuation(reading.start.offsets.clone())));
     let until = shard.now() + if reading.lists_newest() { NEWEST_TIME } else { READING_TIME };
     let _timer = reading.scan.decoding.as_ref().map(|it| it.end_at(shard, until + OVERTIME));
     while reading.is_hungry() && !reading.scan.is_exhausted() && shard.now() < until {
         let fetched = reading.fetch(&call, &topic).await;
         reading = console.aside(move || reading.digest(fetched)).await?;
     }
-    console.aside(move || reading.answer()).await?
+    let Page { reply, offsets, lanes } = console.aside(move || reading.answer()).await??;
+    pages::keep(console, continuation(offsets), lanes);
+    Ok(reply)
+}
+
+/// A response, and where the next request in its direction begins.
+struct Page {
+    reply: Reply,
+    offsets: BTreeMap<i32, i64>,
+    lanes: Vec<Lane>,
 }
 
 impl Reading {
+    fn resume(&mut self, previous: Vec<Lane>) {
+        let mut previous = BTreeMap::from_iter(previous.into_iter().map(|it| (it.partition, it)));
+        for lane in &mut self.lanes {
+            previous.remove(&lane.partition).into_iter().for_each(|it| lane.resume(it));
+            self.held_bytes += lane.held_bytes();
+        }
+        self.merge.take(&mut self.lanes, false);
+    }
+
     fn is_hungry(&self) -> bool {
         self.merge.wanted() > 0 && self.lanes.iter().any(Lane::is_hungry)
     }
@@ -223,7 +259,8 @@ impl Reading {
         // Only the first partition of a Fetch is sure to get a batch.
         self.lanes.sort_by_key(|lane| lane.fetches);
         let (mut by_leader, mut all) = (BTreeMap::<NodeId, Vec<usize>>::new(), Vec::new());
-        for (at, lane) in self.lanes.iter().enumerate().filter(|(_, lane)| lane.is_hungry()) {
+        let needs_fetch = |(_, lane): &(usize, &Lane)| lane.is_hungry() && lane.usable().is_none();
+        for (at, lane) in self.lanes.iter().enumerate().filter(needs_fetch) {
             match leader_of(call, topic, lane.partition) {
                 Ok(node) => by_leader.entry(node).or_default().push(at),
                 Err(error) => all.push((at, Err(error))),
@@ -251,57 +288,83 @@ impl Reading {
     fn request(&self, topic: &Topic, lanes: &[usize]) -> FetchRequest {
         let partitions = lanes.iter().map(|at| &self.lanes[*at]).map(|lane| {
             let share = (FETCH_MAX_BYTES / lanes.len()).max(PARTITION_BYTES);
-            let max_bytes = match (lane.is_starved, self.scan.searches()) {
-                (true, _) => FETCH_MAX_BYTES,
-                (false, true) => share,
-                (false, false) => share.min(PARTITION_BYTES << lane.fetches.min(6)),
+            let usual = match self.scan.searches() {
+                true => share,
+                false => share.min(PARTITION_BYTES << lane.fetches.min(6)),
             };
+            let max_bytes = usual.max(usize::from(lane.is_starved) * self.batch_max_bytes * 3 / 2);
             (("", topic.id.0), fetch::partition(lane.partition, lane.place.next, max_bytes as i32))
         });
         fetch::request(partitions, FETCH_MAX_BYTES as i32, self.is_committed_only)
     }
 
     fn digest(mut self, fetched: Vec<(usize, Result<PartitionData>)>) -> Reading {
-        let wanted = self.merge.wanted();
+        let (wanted, lanes) = (self.merge.wanted(), self.lanes.len());
         let hungry = self.lanes.iter().filter(|lane| lane.is_hungry()).count();
-        let demand = Demand {
-            wanted,
-            share: (4 * wanted).div_ceil(fetched.len().max(4)),
-            window_bytes: (WINDOWS_BYTES / hungry.max(1)).max(PARTITION_BYTES),
-        };
+        let window_bytes = (WINDOWS_BYTES / hungry.max(1)).max(PARTITION_BYTES);
+        // A lane that holds its batch gets more records cheaply, so it takes few at a time.
+        let held = Demand { wanted, share: wanted.div_ceil(lanes), window_bytes };
+        let dropped = Demand { share: (4 * wanted).div_ceil(fetched.len().max(4)), ..held };
         for (at, data) in fetched {
             if self.scan.is_exhausted() {
                 break;
             }
-            let (partition, lane) = (self.lanes[at].partition, &mut self.lanes[at]);
-            let outcome = data.and_then(|data| {
-                let records = data.records.unwrap_or_default();
-                lane.is_starved |= records.is_empty();
-                lane.fetches += usize::from(!records.is_empty());
-                let aborted = data.aborted_transactions.unwrap_or_default();
-                let fetched = Fetched { partition, records: records.clone(), aborted };
-                let fed = self.scan.feed(lane, fetched, demand);
-                fed.map_err(|problem| unreadable(&problem, records, lane))
-            });
-            if let Err(error) = outcome {
-                lane.has_failed = true;
-                self.note(format!("Partition {partition} cannot be read. {}", error.message));
-                self.failure = Some(error);
-            }
+            let unread = data.map(|data| self.unread(at, data));
+            self.feed(at, unread, [held, dropped]);
         }
         self.merge.take(&mut self.lanes, false);
+        let can_go_on = |lane: &Lane| lane.is_hungry() && lane.usable().is_some();
+        while let Some(at) = self.lanes.iter().position(can_go_on)
+            && self.merge.wanted() > 0
+            && !self.scan.is_exhausted()
+        {
+            let unread = self.lanes[at].usable().expect("it can go on").clone();
+            self.feed(at, Ok(unread), [held, dropped]);
+            self.merge.take(&mut self.lanes, false);
+        }
         self
     }
 
-    fn answer(mut self) -> Result<Reply> {
+    fn unread(&mut self, at: usize, data: PartitionData) -> Unread {
+        let (lane, records) = (&mut self.lanes[at], data.records.unwrap_or_default());
+        lane.is_starved |= records.is_empty();
+        lane.fetches += usize::from(!records.is_empty());
+        let first_bytes = BatchHeader::parse(&records).map_or(0, |it| it.size_bytes());
+        self.batch_max_bytes = self.batch_max_bytes.max(first_bytes);
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        Unread::in_broker(Fetched { partition: lane.partition, records, aborted })
+    }
+
+    /// The second demand applies if there is no room to hold the batches.
+    fn feed(&mut self, at: usize, unread: Result<Unread>, [held, dropped]: [Demand; 2]) {
+        let lane = &mut self.lanes[at];
+        self.held_bytes -= lane.held_bytes();
+        let mut outcome = unread.and_then(|unread| self.scan.feed(lane, unread, held));
+        if self.held_bytes + lane.held_bytes() > HELD_MAX_BYTES {
+            if let Some(unread) = lane.held.take().filter(|_| !lane.is_backwards()) {
+                outcome = outcome.and_then(|()| self.scan.feed(lane, unread, dropped));
+            }
+            lane.held = None;
+        }
+        self.held_bytes += lane.held_bytes();
+        if let Err(error) = outcome {
+            lane.has_failed = true;
+            let partition = lane.partition;
+            self.note(format!("Partition {partition} cannot be read. {}", error.message));
+            self.failure = Some(error);
+        }
+    }
+
+    fn answer(mut self) -> Result<Page> {
+        self.finish_merge();
         // Without any progress, a caller that just asks again would spin.
-        if let Some(failure) = self.failure.take().filter(|_| self.scan.records == 0) {
+        let has_progress = self.scan.records > 0 || !self.merge.records.is_empty();
+        if let Some(failure) = self.failure.take().filter(|_| !has_progress) {
             return Err(failure);
         }
-        if self.scan.lacks_headers {
+        if self.merge.records.iter().any(|it| it.lacks_headers) {
             self.note("Some headers are left out: they are malformed, or exceed a limit.".into());
         }
-        self.finish_merge();
         let (mut before, mut remaining, mut remaining_before) = (self.start.offsets.clone(), 0, 0);
         for lane in &self.lanes {
             let (log, start) = (&self.logs[&lane.partition], self.start.offsets[&lane.partition]);
@@ -327,10 +390,12 @@ impl Reading {
         // The records are JSON already, and become the first field.
         let rest = rest.to_string();
         let mut pieces = vec![&b"{\"records\":["[..]];
-        pieces.extend(self.merge.records.iter().flat_map(|it| [&b","[..], it]).skip(1));
+        pieces.extend(self.merge.records.iter().flat_map(|it| [&b","[..], &it.json]).skip(1));
         pieces.extend([&b"],"[..], &rest.as_bytes()[1..], b"\n"]);
-        let body = pieces.concat();
-        Ok(Reply::of("application/json", body.into()))
+        let reply = Reply::of("application/json", pieces.concat().into());
+        let is_forwards = self.start.direction == Direction::Forwards;
+        let offsets = if is_forwards { self.start.offsets } else { before };
+        Ok(Page { reply, offsets, lanes: self.lanes })
     }
 
     /// Takes the records that wait for other lanes, or leaves them to the next request. Afterwards

@@ -6,7 +6,8 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use lines::output::{visit, Enough, Fetched, Problem};
+use lines::output::{Enough, Problem};
+use lines::unread::Unread;
 use net::batch::Batches;
 use net::compress::CompressError;
 use net::records::{Record, RecordError};
@@ -34,7 +35,6 @@ pub(crate) struct Scan {
     pub bytes: usize,
     /// Of all JSON that was made.
     kept_bytes: usize,
-    pub lacks_headers: bool,
 }
 
 #[derive(Serialize)]
@@ -78,7 +78,6 @@ impl Scan {
             records: 0,
             bytes: 0,
             kept_bytes: 0,
-            lacks_headers: false,
         })
     }
 
@@ -91,18 +90,37 @@ impl Scan {
             || self.decoding.as_ref().is_some_and(|it| it.is_exhausted() && self.records > 0)
     }
 
-    /// Gives a lane its next records.
+    /// Gives a lane its next records. It holds on to the batches that it may need again.
     pub(crate) fn feed(
         &mut self,
         lane: &mut Lane,
-        fetched: Fetched,
+        mut unread: Unread,
+        demand: Demand,
+    ) -> Result<()> {
+        let opened = unread.open(&mut lane.place);
+        let start = |it: &Unread| it.open_offsets().map_or(i64::MAX, |it| it.start);
+        if lane.is_backwards() && start(&unread) < lane.held.as_ref().map_or(i64::MAX, start) {
+            lane.held = Some(unread.clone());
+        }
+        let outcome = opened.and_then(|()| self.scan(lane, &mut unread, demand));
+        let outcome = outcome.map_err(|problem| unreadable(&problem, unread.batches(), lane));
+        if !lane.is_backwards() {
+            lane.held = Some(unread).filter(|it| it.open_offsets().is_some() && outcome.is_ok());
+        }
+        outcome
+    }
+
+    fn scan(
+        &mut self,
+        lane: &mut Lane,
+        unread: &mut Unread,
         demand: Demand,
     ) -> std::result::Result<(), Problem> {
         let (partition, is_backwards, mut found) =
             (lane.partition, lane.is_backwards(), Vec::new());
         let (earlier_bytes, mut first_ms) = (self.bytes, None);
         let kept_max_bytes = self.kept_bytes + ANSWER_MAX_BYTES;
-        let outcome = visit(fetched, &mut lane.place, &mut |record| {
+        let outcome = unread.visit(&mut lane.place, &mut |record| {
             let has_enough = found.len() >= demand.share || self.kept_bytes >= kept_max_bytes;
             if self.is_exhausted() || (has_enough && !is_backwards) {
                 return Err(Enough);
@@ -122,9 +140,9 @@ impl Scan {
             let texts = decoded.each_ref().map(|it| Some(it.as_ref()?.json.as_ref()?.as_bytes()));
             self.bytes += length(texts[0]) + length(texts[1]);
             if self.search.as_mut().is_none_or(|search| search.matches(record, texts)) {
-                let json = self.json(partition, record, decoded);
-                self.kept_bytes += json.len();
-                found.push(Found { offset: record.offset, timestamp_ms: record.timestamp, json });
+                let one = self.show(partition, record, decoded);
+                self.kept_bytes += one.json.len();
+                found.push(one);
             }
             Ok(())
         });
@@ -132,12 +150,7 @@ impl Scan {
         outcome
     }
 
-    fn json(
-        &mut self,
-        partition: i32,
-        record: &Record<'_>,
-        decoded: [Option<Decoded>; 2],
-    ) -> Vec<u8> {
+    fn show(&self, partition: i32, record: &Record<'_>, decoded: [Option<Decoded>; 2]) -> Found {
         let [key_decoded, value_decoded] = decoded.map(|it| Some(it?.cut(self.field_max_bytes)));
         let data = |bytes| Data::of(bytes, self.field_max_bytes);
         let readable = record
@@ -151,7 +164,6 @@ impl Scan {
         // A name that is not UTF-8 is shown with replacement characters.
         let headers_incomplete = record.headers().nth(headers.len()).is_some()
             || headers.iter().any(|it| matches!(it.key, Cow::Owned(_)));
-        self.lacks_headers |= headers_incomplete;
         let shown = Shown {
             partition,
             offset: record.offset,
@@ -163,12 +175,14 @@ impl Scan {
             headers,
             headers_incomplete,
         };
-        serde_json::to_vec(&shown).expect("all keys are strings")
+        let json = serde_json::to_vec(&shown).expect("all keys are strings");
+        let (offset, timestamp_ms) = (record.offset, record.timestamp);
+        Found { offset, timestamp_ms, json, lacks_headers: headers_incomplete }
     }
 }
 
 /// Says why the scan of a lane has stopped in these batches, and how to get past that place.
-pub(crate) fn unreadable(problem: &Problem, batches: Bytes, lane: &Lane) -> Error {
+fn unreadable(problem: &Problem, batches: Bytes, lane: &Lane) -> Error {
     let (partition, offset) = (lane.partition, lane.place.next);
     let mut headers = Batches::new(batches).map_while(|it| Some(it.ok()?.header));
     let next = match (headers.find(|it| it.next_offset() > offset), lane.is_backwards()) {

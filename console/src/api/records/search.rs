@@ -4,6 +4,8 @@
 //! and dotless I of Turkish count as `i`. Bytes that are not UTF-8 are compared as they are.
 //! A field with JSON escapes is searched twice: as it is written, and with the escapes resolved.
 
+use std::sync::LazyLock;
+
 use memchr::memmem::Finder;
 use net::records::Record;
 
@@ -14,6 +16,12 @@ const SEARCH_MAX_BYTES: usize = 1024;
 /// A field is folded in pieces of this size, because folding can triple its length.
 const PIECE_BYTES: usize = 64 << 10;
 const DOT_ABOVE: char = '\u{307}';
+
+/// By code point, for the alphabets: what a character becomes, if that is always one character.
+static SIMPLE_FOLDS: LazyLock<Vec<Option<char>>> = LazyLock::new(|| {
+    let simple = |it| folded(it).next().filter(|_| folded(it).count() == 1 && it != DOT_ABOVE);
+    ('\0'..'\u{2e00}').map(simple).collect()
+});
 
 pub(crate) struct Search {
     /// Folded, and not empty.
@@ -91,20 +99,23 @@ fn fold(bytes: &[u8], out: &mut Vec<u8>) {
                 '\0'..='\x7f' => out.push(character.to_ascii_lowercase() as u8),
                 // These ranges have the scripts of East Asia, which have no case.
                 '\u{2e00}'..='\u{a63f}' | '\u{ac00}'..='\u{faff}' => push(character, out),
-                // The way through upper case joins `ß` with `ss`, and `ς` with `σ`.
-                _ => character
-                    .to_lowercase()
-                    .flat_map(char::to_uppercase)
-                    .flat_map(char::to_lowercase)
-                    .for_each(|folded| {
+                _ => match SIMPLE_FOLDS.get(character as usize) {
+                    Some(Some(folded)) => push(*folded, out),
+                    _ => folded(character).for_each(|folded| {
                         if folded != DOT_ABOVE || out.last() != Some(&b'i') {
                             push(folded, out);
                         }
                     }),
+                },
             }
         }
         out.extend_from_slice(chunk.invalid());
     }
+}
+
+/// The way through upper case joins `ß` with `ss`, and `ς` with `σ`.
+fn folded(character: char) -> impl Iterator<Item = char> {
+    character.to_lowercase().flat_map(char::to_uppercase).flat_map(char::to_lowercase)
 }
 
 fn push(character: char, out: &mut Vec<u8>) {
