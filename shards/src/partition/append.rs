@@ -205,6 +205,9 @@ impl Partition {
                 Verdict::Reject(Reject::FencedEpoch) => return Err(AppendError::FencedProducer),
             }
         }
+        if !batch.header.is_control() && !self.identity.is_internal() {
+            self.record_validation(term)?;
+        }
         self.propose_batch(batch, term, info)
     }
 

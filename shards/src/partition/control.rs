@@ -5,8 +5,8 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | kind: 1 = log start, 2 = expiry of producers, 3 = local start (from format level 4 on) |
-//! | 8 | log start or local start: the new offset |
+//! | 1 | kind: 1 = log start, 2 = expiry of producers, 3 = local start (from format level 4 on), 4 = validated batches (from level 13 on) |
+//! | 8 | log start or local start: the new offset; validated batches: their first offset, or -1 |
 //!
 //! or, for an expiry:
 //!
@@ -23,6 +23,7 @@ use super::producers::Expiry;
 const LOG_START: u8 = 1;
 const EXPIRY: u8 = 2;
 const LOCAL_START: u8 = 3;
+const VALIDATED_FROM: u8 = 4;
 /// The longest payload of a control entry.
 const CONTROL_MAX_BYTES: usize = 17;
 
@@ -38,6 +39,8 @@ pub enum Control {
     Expiry(Expiry),
     /// Records below this offset are only in the bucket.
     LocalStart(i64),
+    /// From this offset on, each batch's header has the largest timestamp of its records. None withdraws that.
+    ValidatedFrom(Option<i64>),
 }
 
 /// The payload of a control entry is not one that this version knows.
@@ -55,6 +58,7 @@ impl Control {
             Control::LogStart(_) => LOG_START,
             Control::Expiry(_) => EXPIRY,
             Control::LocalStart(_) => LOCAL_START,
+            Control::ValidatedFrom(_) => VALIDATED_FROM,
         }
     }
 
@@ -63,6 +67,9 @@ impl Control {
         match self {
             Control::LogStart(offset) | Control::LocalStart(offset) => {
                 bytes.extend_from_slice(&offset.to_be_bytes())
+            }
+            Control::ValidatedFrom(offset) => {
+                bytes.extend_from_slice(&offset.unwrap_or(-1).to_be_bytes())
             }
             Control::Expiry(Expiry { leader_ms, up_to }) => {
                 bytes.extend_from_slice(&leader_ms.to_be_bytes());
@@ -81,6 +88,9 @@ impl Control {
         match (kind, rest) {
             (LOG_START, []) => Ok(Control::LogStart(first)),
             (LOCAL_START, []) => Ok(Control::LocalStart(first)),
+            (VALIDATED_FROM, []) if first >= -1 => {
+                Ok(Control::ValidatedFrom((first >= 0).then_some(first)))
+            }
             (EXPIRY, _) => {
                 let up_to = rest.try_into().map_err(|_| unknown())?;
                 let up_to = Index(u64::from_be_bytes(up_to));

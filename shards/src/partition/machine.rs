@@ -55,6 +55,7 @@ impl Machine for Partition {
             // with a snapshot and reflect those entries, whose indexes are now used again.
             self.producers = self.producers.reset(self.committed_index, self.high_watermark());
             self.log.replace_producers();
+            self.log.set_validated_from(None);
         }
         if led && !change.is_leader {
             // Waiting requests of an isolated leader are ended by whoever knows the other nodes.
@@ -163,6 +164,11 @@ impl Partition {
                 // The expiry is applied in order, between the batches before and after it.
                 Ok(Control::Expiry(expiry)) => {
                     self.producers.expired(entry.index, expiry);
+                    Ok(None)
+                }
+                Ok(Control::ValidatedFrom(offset)) => {
+                    self.producers.validated(entry.index, offset);
+                    self.log.set_validated_from(self.producers.validated_from().map(Offset));
                     Ok(None)
                 }
                 Err(unknown) => Err(format!("{unknown}; a newer version of Chronik wrote it")),

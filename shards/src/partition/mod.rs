@@ -31,12 +31,13 @@ mod traffic;
 mod transaction_ages;
 mod transactions;
 mod unreadable;
+pub(crate) mod validated;
 pub(crate) mod validation;
 mod waiters;
 pub(crate) mod watch;
 pub(crate) mod write_caching;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -148,6 +149,9 @@ pub struct Partition {
     leads_since: rt::Instant,
     /// Tiering was switched off while this replica was open, with consent to delete the remote records.
     ends_tiering: bool,
+    /// The same for all partitions of a shard.
+    pub(crate) validation: Rc<Cell<validated::Validation>>,
+    proposed_validated_from: Option<(Term, Option<i64>)>,
 }
 
 /// Whether this replica is the leader.
@@ -212,6 +216,8 @@ impl Partition {
             reader: None,
             leads_since: groups.shard().now(),
             ends_tiering: false,
+            validation: Rc::default(),
+            proposed_validated_from: None,
             identity,
             log,
         }
@@ -228,6 +234,7 @@ impl Partition {
         self.count_producers();
         let (log, group) = (self.log.clone(), self.identity.owner.group);
         self.configure(self.config.clone());
+        log.set_validated_from(self.producers.validated_from().map(Offset));
         log.resume();
         self.groups.set_staging(group, Rc::new(LogStaging(log.clone())));
         let archive = LogArchive { log, successors: successors.clone() };

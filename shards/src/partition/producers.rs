@@ -13,7 +13,8 @@
 //! timestamps of records: a producer expires when the leader has committed that ([`Expiry`]).
 //! Deleting the records of a producer does not make the partition forget it.
 //!
-//! It also knows which transactions are open and which were aborted (`transactions`).
+//! It also knows which transactions are open and which were aborted (`transactions`), and from which
+//! offset on the batches were validated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -152,6 +153,8 @@ pub struct ProducerStates {
     aborted: AbortedList,
     /// Ascending, at most TIME_MARKS_MAX.
     marks: VecDeque<TimeMark>,
+    /// As of `committed_index`.
+    validated_from: Option<i64>,
     /// committed_index <= last_index.
     committed_index: Index,
     /// The last entry that was reported by `appended` or `committed` and not truncated.
@@ -244,6 +247,7 @@ impl ProducerStates {
             open: BTreeSet::new(),
             aborted: AbortedList::default(),
             marks: VecDeque::new(),
+            validated_from: None,
             committed_index: first_index,
             last_index: first_index,
             producers_max: PRODUCERS_MAX,
@@ -448,6 +452,18 @@ impl ProducerStates {
         let before_ms = self.marks.back().map_or(i64::MIN, |mark| mark.leader_ms);
         let leader_ms = expiry.leader_ms.max(before_ms);
         self.marks.push_back(TimeMark { index, leader_ms });
+    }
+
+    /// The committed entry at `index` says from which offset on the batches were validated.
+    pub(crate) fn validated(&mut self, index: Index, from: Option<i64>) {
+        if index > self.committed_index {
+            self.committed(index);
+            self.validated_from = from;
+        }
+    }
+
+    pub(crate) fn validated_from(&self) -> Option<i64> {
+        self.validated_from
     }
 
     /// The last entries of the producers that may be forgotten, oldest first. An open transaction keeps

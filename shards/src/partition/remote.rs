@@ -110,12 +110,17 @@ impl Partition {
     ///
     /// # Panics
     /// If it does not have the next offset.
-    pub(crate) fn append_restored(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
+    pub(crate) fn append_restored(
+        &mut self,
+        batch: &Batch,
+        validated_from: Option<i64>,
+    ) -> Result<Appended, AppendError> {
         let term = self.check_open()?;
         assert_eq!(
             batch.header.base_offset, self.next_offset,
             "a restored record keeps its offset"
         );
+        self.record_validated_from(term, validated_from)?;
         self.propose_batch(batch, term, None)
     }
 }

@@ -114,6 +114,7 @@ pub(super) struct Inner {
     /// Notified once for each new image, for the one task that waits.
     pub(super) installed: Notify,
     pub(super) searches: super::lag::reader::Searches,
+    pub(super) validation: Rc<std::cell::Cell<crate::partition::validated::Validation>>,
 }
 
 impl Broker {
@@ -169,6 +170,7 @@ impl Broker {
             level_raised: Notify::new(),
             installed: Notify::new(),
             searches: Default::default(),
+            validation: Rc::default(),
             parts,
         };
         Broker { inner: Rc::new(inner) }

@@ -17,8 +17,8 @@ pub use point::{Changes, Deleted, PartitionState, Quality, Span, Summary, TopicC
 
 pub const HEADER_BYTES: usize = 16;
 const VERSION: u16 = 1;
-/// Of a point in which a partition has damaged offsets. Older releases must not take it for a corrupt one.
-const VERSION_WITH_DAMAGE: u16 = 2;
+/// Of a point in which a partition has damaged or validated offsets. Older releases must not take it for a corrupt one.
+const VERSION_OF_LEVEL_13: u16 = 2;
 
 /// Why bytes are not the object that they should be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,7 +84,7 @@ impl Kind {
         }
         match version {
             VERSION => Ok((head, crc)),
-            VERSION_WITH_DAMAGE if self == Kind::Point => Ok((head, crc)),
+            VERSION_OF_LEVEL_13 if self == Kind::Point => Ok((head, crc)),
             other => Err(FormatError::Version(other)),
         }
     }

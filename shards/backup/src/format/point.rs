@@ -8,7 +8,7 @@ use wal::{FieldError, Fields};
 
 use super::{
     read_all, require, write_list, write_text, FormatError, Kind, Reference, HEADER_BYTES, VERSION,
-    VERSION_WITH_DAMAGE,
+    VERSION_OF_LEVEL_13,
 };
 
 /// A read of this length has the header and the summary of any point.
@@ -17,6 +17,7 @@ const REASON_MAX_BYTES: usize = 600;
 /// The flags of a [`PartitionState`].
 const HAS_MANIFEST: u8 = 1;
 const HAS_DAMAGE: u8 = 2;
+const HAS_VALIDATION: u8 = 4;
 
 /// Whether a point can be restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,8 +85,8 @@ impl Summary {
         let cut = (0..=REASON_MAX_BYTES).rev().find_map(|length| self.reason.get(..length));
         write_text(&mut out, cut.unwrap_or_default());
         let mut states = changes.topics.iter().flat_map(|topic| &topic.partitions);
-        let has_damage = states.any(|(_, state)| state.damaged.is_some());
-        let version = if has_damage { VERSION_WITH_DAMAGE } else { VERSION };
+        let needs_level = states.any(|(_, it)| it.damaged.is_some() || it.validated_from.is_some());
+        let version = if needs_level { VERSION_OF_LEVEL_13 } else { VERSION };
         let (head, crc) = Kind::Point.seal_as(version, &out);
         assert!(head.len() as u64 <= SUMMARY_MAX_BYTES, "a summary has {} bytes", head.len());
         (vec![head, body.into()], crc)
@@ -165,6 +166,8 @@ pub struct PartitionState {
     pub swept: u64,
     /// These offsets include all remote segments that are known to be missing or corrupt (format level 13).
     pub damaged: Option<Span>,
+    /// The batches from this offset on were validated (format level 13).
+    pub validated_from: Option<i64>,
 }
 
 /// Some offsets of a partition: `base < end`.
@@ -214,13 +217,16 @@ impl PartitionState {
         let numbers = [self.sealed_bytes, self.packed_bytes, self.packed_since, self.swept];
         numbers.into_iter().for_each(|it| out.put_u64_le(it));
         out.put_u8(
-            self.manifest.map_or(0, |_| HAS_MANIFEST) | self.damaged.map_or(0, |_| HAS_DAMAGE),
+            self.manifest.map_or(0, |_| HAS_MANIFEST)
+                | self.damaged.map_or(0, |_| HAS_DAMAGE)
+                | self.validated_from.map_or(0, |_| HAS_VALIDATION),
         );
         self.manifest.iter().for_each(|it| it.write(out));
         if let Some(damaged) = self.damaged {
             out.put_i64_le(damaged.base);
             out.put_i64_le(damaged.end);
         }
+        self.validated_from.into_iter().for_each(|it| out.put_i64_le(it));
     }
 
     pub fn read(fields: &mut Fields<'_>) -> Result<PartitionState, FormatError> {
@@ -233,7 +239,8 @@ impl PartitionState {
         let (sealed_bytes, packed_bytes) = (fields.u64()?, fields.u64()?);
         let (packed_since, swept) = (fields.u64()?, fields.u64()?);
         let flags = fields.u8()?;
-        require(flags & !(HAS_MANIFEST | HAS_DAMAGE) == 0, "a partition has unknown flags")?;
+        let known = HAS_MANIFEST | HAS_DAMAGE | HAS_VALIDATION;
+        require(flags & !known == 0, "a partition has unknown flags")?;
         let manifest = match flags & HAS_MANIFEST {
             0 => None,
             _ => Some(Reference::read(Kind::Manifest, fields)?),
@@ -243,6 +250,7 @@ impl PartitionState {
             _ => Some(Span { base: fields.i64()?, end: fields.i64()? }),
         };
         require(damaged.is_none_or(|it| it.base < it.end), "the damaged offsets do not rise")?;
+        let validated_from = (flags & HAS_VALIDATION != 0).then(|| fields.i64()).transpose()?;
         Ok(PartitionState {
             start,
             sealed,
@@ -254,6 +262,7 @@ impl PartitionState {
             packed_since,
             swept,
             damaged,
+            validated_from,
         })
     }
 }

@@ -165,6 +165,7 @@ fn changes() -> Changes {
         packed_since: 3,
         swept: 4,
         damaged: None,
+        validated_from: None,
     };
     let partitions = vec![(0, state), (2, PartitionState::empty(7))];
     Changes {

@@ -407,8 +407,14 @@ impl Mirrored {
                 && self.is_verified()
         };
         let (partition, term) = (&self.partition, self.term);
-        let import =
-            Import { broker, partition, term, goes_on: &goes_on, patience: APPEND_PATIENCE };
+        let import = Import {
+            broker,
+            partition,
+            term,
+            goes_on: &goes_on,
+            patience: APPEND_PATIENCE,
+            validated_from: None,
+        };
         let start = data.log_start_offset;
         if asked.offset > import.log_end().max(start) {
             // This leader has records that the earlier response has called deleted.

@@ -132,7 +132,14 @@ async fn settle(
     (partition, term): (&PartitionRef, Term),
 ) -> Result<bool, String> {
     let goes_on = |partition: &Partition| is_at_attempt(broker, partition, mirror);
-    let import = Import { broker, partition, term, goes_on: &goes_on, patience: STEP_PATIENCE };
+    let import = Import {
+        broker,
+        partition,
+        term,
+        goes_on: &goes_on,
+        patience: STEP_PATIENCE,
+        validated_from: None,
+    };
     let settling = async {
         if mirror.stage == Stage::Closing {
             import.abort_open(i64::MAX).await?;

@@ -1,8 +1,8 @@
 //! Reads the timestamps of records where the headers of their batches cannot be trusted.
 //!
-//! The largest timestamps in maps and indexes come from batch headers. Earlier releases stored the
-//! header of a compressed batch as the producer wrote it, so it may *understate* the time of its
-//! records, and nothing on disk tells which batches were validated. A second witness is the time of
+//! The largest timestamps in maps and indexes come from batch headers. The header of a compressed
+//! batch that was not validated is as the producer wrote it, so it may *understate* the time of its
+//! records. For batches that are not known to be validated, a second witness is the time of
 //! a segment's last write: its records are usually not newer than that. Records are read only where
 //! the two disagree about a decision, and the results stay in memory. Belongs to one shard.
 
@@ -46,6 +46,7 @@ pub(crate) struct RecordTimes {
     spans: BTreeMap<Offset, Span>,
     /// The base offsets of segments in which an understating header was seen.
     pub understating: BTreeSet<Offset>,
+    validated_from: Option<Offset>,
 }
 
 /// Consecutive batches whose records were read.
@@ -75,13 +76,24 @@ impl SegmentTimes {
 }
 
 impl PartitionLog {
+    /// The headers of the batches from this offset on have the largest timestamps of their records.
+    pub fn set_validated_from(&self, offset: Option<Offset>) {
+        self.inner.record_times.borrow_mut().validated_from = offset;
+    }
+
+    /// The offset below which headers may understate.
+    fn doubtful_end(&self) -> Offset {
+        self.inner.record_times.borrow().validated_from.unwrap_or(Offset(i64::MAX))
+    }
+
     /// A time for the newest record of a segment that is on the correct side of `threshold_ms`. If the
     /// records are needed and cannot be read, the segment counts as new.
     pub(crate) async fn checked_newest_ms(&self, segment: &SegmentTimes, threshold_ms: i64) -> i64 {
-        if (segment.newest_ms() < threshold_ms) == (segment.written_ms < threshold_ms) {
+        let (mut from, mut max_timestamp) = (segment.offsets.start.max(self.log_start()), -1);
+        let agrees = (segment.newest_ms() < threshold_ms) == (segment.written_ms < threshold_ms);
+        if agrees || from >= self.doubtful_end() {
             return segment.newest_ms();
         }
-        let (mut from, mut max_timestamp) = (segment.offsets.start.max(self.log_start()), -1);
         while from < segment.offsets.end && max_timestamp < threshold_ms.max(0) {
             let Ok(span) = self.span(from..segment.offsets.end).await else {
                 return segment.latest_ms();
@@ -199,7 +211,7 @@ struct Understated<'a> {
 
 impl<'a> Understated<'a> {
     async fn new(log: &'a PartitionLog, timestamp: i64, up_to: Offset) -> Understated<'a> {
-        let mut segments = Vec::new();
+        let (mut segments, up_to) = (Vec::new(), up_to.min(log.doubtful_end()));
         for (_, times) in log.segment_times(up_to).await.unwrap_or_default().into_iter().rev() {
             if times.written_ms.saturating_add(CLOCK_SKEW_MS) >= timestamp {
                 segments.push(times);

@@ -119,6 +119,24 @@ fn a_search_finds_every_record_whatever_the_headers_say() {
 }
 
 #[test]
+fn only_the_headers_of_validated_batches_are_trusted() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, partition) = open(&shard).await;
+        let (old, young) = (shard.wall_ms() - 2 * HOUR_MS, shard.wall_ms() - HOUR_MS / 2);
+        // A wrong header shows whether the records are read.
+        (0..4).for_each(|_| store(&partition, &[old, young], old));
+        bench.flusher.round().await.unwrap();
+        let (log, end) = (&partition.log, Offset(8));
+        for (from, hit, start) in [(0, None, Some(end)), (4, Some(Offset(1)), None)] {
+            log.set_validated_from(Some(Offset(from)));
+            let found = log.first_at_or_after(young, end, &Records).await.unwrap();
+            assert_eq!(found.map(|it| it.offset), hit);
+            assert_eq!(log.retention(&AN_HOUR).await.unwrap(), start);
+        }
+    });
+}
+
+#[test]
 fn compaction_waits_for_the_lag_of_the_records_and_corrects_their_header() {
     rt::sim::run(1, |shard| async move {
         let (bench, partition) = open(&shard).await;

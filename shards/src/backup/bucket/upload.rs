@@ -168,6 +168,9 @@ pub(super) async fn run(
         job.keep_only_copies(catalog);
         let stored = catalog.partition(job.key).and_then(|it| it.damaged);
         upload.store_findings(&mut job, stored);
+        // After a fault, the bucket may have other batches than this log.
+        let validated_from = job.partition.borrow().producers().validated_from();
+        job.state.validated_from = validated_from.filter(|_| job.fault.is_none());
         job.fault =
             job.fault.or_else(|| Some(format!("an upload has failed: {}", failure.as_ref()?)));
         if catalog.partition(job.key) != Some(&job.state) {

@@ -13,7 +13,8 @@
 //! per aborted transaction, ascending over all pieces:
 //!   index of its marker u64 · producer id i64 · first offset i64 · offset of its marker i64
 //! ```
-//! Version 2 is read too; it lacks the last five lines.
+//! Version 2 is read too; it lacks the last five lines. Version 4, from format level 13 on, is written while batches are
+//! known to be validated. It ends with their first offset as i64, and that of the last piece counts.
 //! The newest entry of a producer counts; it is forgotten if its last batch is at or below
 //! `forgotten up to` of the last piece. The caller adds a checksum. Decoding trusts nothing
 //! nevertheless: nothing is allocated from a count that exceeds the bytes left.
@@ -30,14 +31,17 @@ use super::{PRODUCERS_MAX, TIME_MARKS_MAX, WINDOW_BATCHES};
 
 const VERSION: u16 = 3;
 const WITHOUT_TRANSACTIONS: u16 = 2;
+const WITH_VALIDATION: u16 = 4;
 const ABORTED_BYTES: usize = 4 * 8;
 const HEAD_BYTES: usize = 2 + 2 + 8 + 8 + 4 + 8 + 4;
+const VALIDATION_BYTES: usize = 8;
 const MARK_BYTES: usize = 8 + 8;
 const PRODUCER_BYTES: usize = 8 + 2 + 1 + 8 + 8 + 4 + 8;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8 + 8;
 
 /// A piece with less room may not have room for a single producer.
 pub(crate) const PIECE_MIN_BYTES: usize = HEAD_BYTES
+    + VALIDATION_BYTES
     + TIME_MARKS_MAX * MARK_BYTES
     + PRODUCER_BYTES
     + WINDOW_BATCHES * BATCH_BYTES
@@ -66,19 +70,27 @@ pub struct Changes {
 }
 
 pub(super) fn state_bytes(states: &ProducerStates) -> usize {
-    HEAD_BYTES
-        + states.marks.len() * MARK_BYTES
+    head_bytes(states)
         + states.by_last_use.len() * PRODUCER_BYTES
         + states.batches * BATCH_BYTES
         + states.aborted.entries.len() * ABORTED_BYTES
 }
 
+/// What every piece has.
+fn head_bytes(states: &ProducerStates) -> usize {
+    HEAD_BYTES
+        + states.marks.len() * MARK_BYTES
+        + states.validated_from.map_or(0, |_| VALIDATION_BYTES)
+}
+
 pub(super) fn encode(states: &ProducerStates, after: Index, bytes_max: usize) -> Changes {
-    let head_bytes = HEAD_BYTES + states.marks.len() * MARK_BYTES;
+    let head_bytes = head_bytes(states);
     let (Changed { producers, count, aborted }, last) =
         changed(states, after, bytes_max.saturating_sub(head_bytes));
     let mut bytes = Vec::with_capacity(head_bytes + producers.len() + aborted.len());
-    bytes.extend_from_slice(&VERSION.to_le_bytes());
+    bytes.extend_from_slice(
+        &states.validated_from.map_or(VERSION, |_| WITH_VALIDATION).to_le_bytes(),
+    );
     bytes.extend_from_slice(&(states.marks.len() as u16).to_le_bytes());
     bytes.extend_from_slice(&states.committed_index.0.to_le_bytes());
     bytes.extend_from_slice(&states.forgotten.0.to_le_bytes());
@@ -91,6 +103,7 @@ pub(super) fn encode(states: &ProducerStates, after: Index, bytes_max: usize) ->
     bytes.extend_from_slice(&states.aborted.floor.to_le_bytes());
     bytes.extend_from_slice(&((aborted.len() / ABORTED_BYTES) as u32).to_le_bytes());
     bytes.extend_from_slice(&aborted);
+    bytes.extend(states.validated_from.into_iter().flat_map(i64::to_le_bytes));
     Changes { bytes, up_to: last.unwrap_or(states.committed_index), complete: last.is_none() }
 }
 
@@ -166,6 +179,7 @@ struct Pieces {
     marks: VecDeque<TimeMark>,
     producers: BTreeMap<i64, Committed>,
     aborted: AbortedList,
+    validated_from: Option<i64>,
     /// The last batch of the producer read last.
     last: Index,
 }
@@ -182,6 +196,7 @@ pub(super) fn decode<B: AsRef<[u8]>>(pieces: &[B]) -> Result<ProducerStates, Sna
     states.forgotten = read.forgotten;
     states.marks = read.marks;
     states.aborted = read.aborted;
+    states.validated_from = read.validated_from;
     states.forget_aborted(0);
     for (id, committed) in read.producers {
         let last = committed.status.index;
@@ -202,7 +217,7 @@ pub(super) fn decode<B: AsRef<[u8]>>(pieces: &[B]) -> Result<ProducerStates, Sna
 impl Pieces {
     fn add(&mut self, mut fields: Fields<'_>) -> Result<(), SnapshotError> {
         let version = fields.u16()?;
-        if version != VERSION && version != WITHOUT_TRANSACTIONS {
+        if !(WITHOUT_TRANSACTIONS..=WITH_VALIDATION).contains(&version) {
             return Err(SnapshotError::Version(version));
         }
         let marks = usize::from(fields.u16()?);
@@ -224,6 +239,7 @@ impl Pieces {
         if version != WITHOUT_TRANSACTIONS {
             self.add_aborted(&mut fields)?;
         }
+        self.validated_from = (version == WITH_VALIDATION).then(|| fields.i64()).transpose()?;
         Ok(fields.end()?)
     }
 

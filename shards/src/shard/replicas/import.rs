@@ -30,6 +30,8 @@ pub struct Import<'a> {
     pub goes_on: &'a dyn Fn(&Partition) -> bool,
     /// How long an entry waits for room in the log.
     pub patience: Duration,
+    /// From which offset on the batches of the other log are known to be validated.
+    pub validated_from: Option<i64>,
 }
 
 impl Import<'_> {
@@ -43,7 +45,7 @@ impl Import<'_> {
             _ if self.broker.is_disk_full() || partition.lacks_space() => Err(AppendError::NoSpace),
             end if end == batch.header.base_offset => {
                 partition.verify_waited(batch)?;
-                partition.append_restored(batch).map(drop)
+                partition.append_restored(batch, self.validated_from).map(drop)
             }
             // Another import has come between.
             _ => Err(AppendError::NotLeader),

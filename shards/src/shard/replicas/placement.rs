@@ -30,6 +30,7 @@ use super::set_aside::{self, Reason};
 use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
 use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
+use crate::partition::validated::Validation;
 use crate::partition::{Identity, Partition, PartitionRef};
 use crate::shard::controller::rebuild;
 use crate::shard::leaders::leaderships::campaign_in_turn;
@@ -180,6 +181,7 @@ impl Broker {
         }
         self.partition_table().storage().keeper.configure(&self.options().settings, &image);
         self.partition_table().storage().context().cordon(self.cordoned_directories(&image));
+        self.inner.validation.set(Validation::of(self.options(), &image));
         self.inner.image.replace(image.clone());
         self.inner.routes.borrow_mut().clear();
         self.inner.installed.notify_one();
@@ -577,6 +579,7 @@ impl PartitionTable {
         let elections = is_clustered.then(|| inner.elections.clone());
         let mut partition =
             Partition::new(&inner.groups, identity, config, log, producers, alarm, elections);
+        partition.validation = broker.inner.validation.clone();
         partition.use_bucket(broker.archive().map(|archive| archive.reader().clone()));
         let partition = Rc::new(RefCell::new(partition));
         let opened = partition.clone();

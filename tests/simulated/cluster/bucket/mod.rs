@@ -9,6 +9,7 @@ mod slow_stores;
 mod stops;
 mod strangers;
 mod tiering;
+mod validated;
 
 use std::sync::Arc;
 use std::time::Duration;
