@@ -47,3 +47,4 @@ mod strict;
 mod support;
 mod tools;
 mod versions;
+mod waste;
