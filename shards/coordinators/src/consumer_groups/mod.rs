@@ -7,6 +7,7 @@
 //! [`share_protocol`] or [`streams_protocol`].
 
 mod alarms;
+mod audiences;
 pub mod consumer_protocol;
 pub mod coordinator;
 pub mod copies;

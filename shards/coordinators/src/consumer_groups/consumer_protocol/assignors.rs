@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::Partitions;
+use crate::consumer_groups::audiences::Audiences;
 
 /// How often `uniform` goes through all topics to balance the members.
 const ROUNDS_MAX: usize = 16;
@@ -16,14 +17,6 @@ pub enum Assignor {
     Uniform,
     /// Cuts each topic into contiguous pieces, so that equal topics line up for joins.
     Range,
-}
-
-/// A topic to be assigned.
-pub(super) struct Topic {
-    pub id: Uuid,
-    pub partitions: i32,
-    /// Numbers of members, ascending; at least one.
-    pub subscribers: Vec<usize>,
 }
 
 impl Assignor {
@@ -39,31 +32,31 @@ impl Assignor {
     }
 
     /// The new target of each member, from its previous one.
-    pub(super) fn assign(
-        self,
-        mut topics: Vec<Topic>,
-        previous: &[&Partitions],
-    ) -> Vec<Partitions> {
+    pub(super) fn assign(self, audiences: &Audiences, previous: &[&Partitions]) -> Vec<Partitions> {
         let mut targets = vec![Partitions::new(); previous.len()];
         if self == Assignor::Range {
-            topics.iter().for_each(|topic| cut(topic, &mut targets));
+            for (members, topics) in audiences {
+                topics.iter().for_each(|topic| cut(*topic, members, &mut targets));
+            }
             return targets;
         }
+        let kept = keep(audiences, previous, &mut targets);
         // Topics with few subscribers leave least choice, so they come first.
-        topics.sort_by_key(|topic| topic.subscribers.len());
-        let free: Vec<_> = topics.iter().map(|topic| keep(topic, previous, &mut targets)).collect();
-        for (topic, free) in topics.iter().zip(free).filter(|(_, free)| !free.is_empty()) {
-            let mut loads = loads(topic, &targets);
-            for number in free {
+        let mut by_size = Vec::from_iter(audiences);
+        by_size.sort_by_key(|(members, _)| members.len());
+        for (members, topics) in by_size {
+            let all = topics.iter().flat_map(|&(id, count)| (0..count).map(move |it| (id, it)));
+            let mut loads = None;
+            for partition in all.filter(|it| !kept.contains(it)) {
+                let loads = loads.get_or_insert_with(|| loads_of(members, &targets));
                 let (load, member) = loads.pop_first().expect("a topic has a subscriber");
-                targets[member].insert((topic.id, number));
+                targets[member].insert(partition);
                 loads.insert((load + 1, member));
             }
         }
-        let mut alike: BTreeMap<&[usize], Vec<&Topic>> = BTreeMap::new();
-        topics.iter().for_each(|topic| alike.entry(&topic.subscribers).or_default().push(topic));
         for _ in 0..ROUNDS_MAX {
-            if alike.values().map(|topics| balance(topics, &mut targets)).sum::<usize>() == 0 {
+            let moves = audiences.iter().map(|(members, it)| balance(members, it, &mut targets));
+            if moves.sum::<usize>() == 0 {
                 break;
             }
         }
@@ -71,30 +64,39 @@ impl Assignor {
     }
 }
 
-fn cut(topic: &Topic, targets: &mut [Partitions]) {
-    let (partitions, members) = (topic.partitions as usize, topic.subscribers.len());
-    let mut rest = (0..topic.partitions).map(|number| (topic.id, number));
-    for (place, member) in topic.subscribers.iter().enumerate() {
-        let share = partitions / members + usize::from(place < partitions % members);
+fn cut((id, count): (Uuid, i32), members: &[usize], targets: &mut [Partitions]) {
+    let (partitions, mut rest) = (count as usize, (0..count).map(|number| (id, number)));
+    for (place, member) in members.iter().enumerate().take(partitions) {
+        let share = partitions / members.len() + usize::from(place < partitions % members.len());
         targets[*member].extend(rest.by_ref().take(share));
     }
 }
 
-/// Lets subscribers keep what they had. Returns the other partitions.
-fn keep(topic: &Topic, previous: &[&Partitions], targets: &mut [Partitions]) -> BTreeSet<i32> {
-    let mut free: BTreeSet<i32> = (0..topic.partitions).collect();
-    for &member in &topic.subscribers {
-        let had = previous[member].range((topic.id, 0)..(topic.id, topic.partitions));
-        targets[member].extend(had.filter(|(_, number)| free.remove(number)));
+/// Lets subscribers keep what they had. Returns those partitions.
+fn keep(audiences: &Audiences, previous: &[&Partitions], targets: &mut [Partitions]) -> Partitions {
+    let topics = audiences.iter().flat_map(|(members, topics)| {
+        topics.iter().map(move |(id, count)| (*id, (0..*count, members)))
+    });
+    let (topics, mut kept) = (BTreeMap::from_iter(topics), Partitions::new());
+    for (member, had) in previous.iter().enumerate() {
+        let may_keep = |(id, number): &&(Uuid, i32)| {
+            let topic = topics.get(id).filter(|(numbers, _)| numbers.contains(number));
+            topic.is_some_and(|(_, members)| members.binary_search(&member).is_ok())
+        };
+        targets[member].extend(had.iter().filter(may_keep).filter(|it| kept.insert(**it)));
     }
-    free
+    kept
 }
 
 /// Moves partitions of topics with the same subscribers from the busiest ones to the least busy.
 /// Returns the number of moves.
-fn balance(topics: &[&Topic], targets: &mut [Partitions]) -> usize {
-    let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
-    let (mut loads, mut moves) = (loads(topics[0], targets), 0);
+fn balance(members: &[usize], topics: &[(Uuid, i32)], targets: &mut [Partitions]) -> usize {
+    let sizes = || members.iter().map(|member| targets[*member].len());
+    if sizes().max() < sizes().min().map(|least| least + 2) {
+        return 0;
+    }
+    let ids: BTreeSet<Uuid> = topics.iter().map(|(id, _)| *id).collect();
+    let (mut loads, mut moves) = (loads_of(members, targets), 0);
     while let Some((most, giver)) = loads.pop_last() {
         let Some(&(least, taker)) = loads.first().filter(|(least, _)| most >= least + 2) else {
             break;
@@ -111,9 +113,9 @@ fn balance(topics: &[&Topic], targets: &mut [Partitions]) -> usize {
     moves
 }
 
-/// The subscribers of a topic, ordered by how many partitions of all topics they have.
-fn loads(topic: &Topic, targets: &[Partitions]) -> BTreeSet<(usize, usize)> {
-    topic.subscribers.iter().map(|member| (targets[*member].len(), *member)).collect()
+/// These members, ordered by how many partitions of all topics they have.
+fn loads_of(members: &[usize], targets: &[Partitions]) -> BTreeSet<(usize, usize)> {
+    members.iter().map(|member| (targets[*member].len(), *member)).collect()
 }
 
 #[cfg(test)]
@@ -125,13 +127,11 @@ mod tests {
         topics: &[(i32, &[usize])],
         previous: &[Partitions],
     ) -> Vec<Partitions> {
-        let topic = |(id, (partitions, members)): (u128, &(i32, &[usize]))| Topic {
-            id: Uuid::from_u128(id),
-            partitions: *partitions,
-            subscribers: members.to_vec(),
-        };
-        assignor
-            .assign((0..).zip(topics).map(topic).collect(), &previous.iter().collect::<Vec<_>>())
+        let mut audiences = Audiences::new();
+        for (id, (partitions, members)) in (0..).zip(topics) {
+            audiences.entry(members.to_vec()).or_default().push((Uuid::from_u128(id), *partitions));
+        }
+        assignor.assign(&audiences, &previous.iter().collect::<Vec<_>>())
     }
 
     #[test]

@@ -122,6 +122,11 @@ impl Consumer {
         self.visibility.as_ref().map_or(0, |it| it.hidden_bytes)
     }
 
+    /// The matches of its expression that it may not see, if there are any.
+    pub(crate) fn hidden(&self) -> Option<&BTreeSet<String>> {
+        self.visibility.as_ref().map(|it| &it.hidden).filter(|it| !it.is_empty())
+    }
+
     /// Whether it may see a match of its expression, as far as this coordinator knows.
     pub(crate) fn sees(&self, topic: &str) -> bool {
         self.visibility.as_ref().is_none_or(|it| !it.hidden.contains(topic))

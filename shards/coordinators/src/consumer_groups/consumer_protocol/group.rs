@@ -12,6 +12,7 @@ use super::records::{ConsumerRecord, Progress, Subscriber};
 use super::totals::Totals;
 use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, PartitionId, Partitions};
 use crate::consumer_groups::alarms::Alarm;
+use crate::consumer_groups::audiences::fingerprint;
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
 use crate::consumer_groups::group::Group;
 use crate::consumer_groups::memory;
@@ -43,6 +44,8 @@ pub(crate) struct ConsumerGroup {
 #[derive(Debug, Default)]
 pub(super) struct Consumer {
     pub subscriber: Subscriber,
+    /// Of its topics and its expression.
+    pub fingerprint: u64,
     pub target: Partitions,
     pub progress: Progress,
     pub session: Alarm,
@@ -106,7 +109,9 @@ impl ConsumerGroup {
         if self.totals.add(id, &subscriber) || has_lost {
             self.resolved = None;
         }
-        self.members.entry(id.into()).or_default().subscriber = subscriber;
+        let member = self.members.entry(id.into()).or_default();
+        member.fingerprint = fingerprint((&subscriber.topics, &subscriber.regex));
+        member.subscriber = subscriber;
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -224,8 +229,8 @@ impl ConsumerGroup {
     /// The names to which a member subscribes, directly or by its regular expression.
     pub(super) fn names_of<'a>(&'a self, member: &'a Consumer) -> impl Iterator<Item = &'a String> {
         let Subscriber { topics, regex, .. } = &member.subscriber;
-        let matches =
-            self.matches.get(regex).into_iter().flat_map(|it| it.names.difference(topics));
+        let matches = std::iter::once(regex).filter_map(|it| self.matches.get(it));
+        let matches = matches.flat_map(|it| it.names.difference(topics));
         topics.iter().chain(matches.filter(|name| member.sees(name)))
     }
 

@@ -1,15 +1,15 @@
 //! The steps that members of both protocols share in a consumer group: a new epoch, a new target
 //! assignment, the way of a member to its target, and its removal. Part of the coordinator; pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::assignors::Topic;
 use super::expressions::{EXPRESSIONS_MAX, TOO_MANY_EXPRESSIONS};
 use super::group::{Consumer, ConsumerGroup};
 use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
 use super::{Partitions, TopicFilter, JOIN};
 use crate::consumer_groups::alarms::AlarmKey;
+use crate::consumer_groups::audiences::audiences;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::duration;
 use crate::consumer_groups::history::Why;
@@ -155,22 +155,11 @@ impl Turn<'_> {
         members.sort_by_key(|(_, it)| {
             (it.subscriber.instance_id.is_none(), &it.subscriber.instance_id)
         });
-        let mut topics = BTreeMap::new();
-        for (number, (_, member)) in members.iter().enumerate() {
-            for &(id, partitions) in
-                group.names_of(member).filter_map(|name| group.topics.get(name))
-            {
-                topics
-                    .entry(id)
-                    .or_insert(Topic { id, partitions, subscribers: Vec::new() })
-                    .subscribers
-                    .push(number);
-            }
-        }
+        let names =
+            members.iter().map(|(_, it)| ((it.fingerprint, it.hidden()), group.names_of(it)));
+        let audiences = audiences(names, &group.topics);
         let previous: Vec<&Partitions> = members.iter().map(|(_, member)| &member.target).collect();
-        let targets = group
-            .assignor(&self.config.consumer.assignors)
-            .assign(topics.into_values().collect(), &previous);
+        let targets = group.assignor(&self.config.consumer.assignors).assign(&audiences, &previous);
         let changed =
             members.iter().zip(targets).filter(|((_, member), target)| member.target != *target);
         let mut records: Vec<_> = changed

@@ -13,6 +13,7 @@ use super::records::ShareRecord;
 use super::{DescribedShareMember, ShareDescription, Subscription};
 use crate::by_topic;
 use crate::consumer_groups::alarms::Alarm;
+use crate::consumer_groups::audiences::fingerprint;
 use crate::consumer_groups::consumer_protocol::{Catalog, PartitionId, Partitions};
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator, Turn};
 use crate::consumer_groups::group::Group;
@@ -51,6 +52,8 @@ pub(crate) struct ShareGroup {
 #[derive(Debug, Default)]
 pub(super) struct ShareMember {
     pub subscription: Subscription,
+    /// Of its topics.
+    pub fingerprint: u64,
     pub assigned: Partitions,
     /// Whether a response has carried `assigned`.
     pub is_told: bool,
@@ -72,7 +75,7 @@ impl Subscription {
 }
 
 impl ShareMember {
-    pub(super) fn kept_bytes(&self) -> usize {
+    fn kept_bytes(&self) -> usize {
         self.subscription.kept_bytes() + self.assigned.len() * ITEM_BYTES
     }
 }
@@ -157,7 +160,8 @@ impl ShareGroup {
             self.members_bytes -= old.kept_bytes();
         }
         if let Some(subscription) = subscription {
-            let member = ShareMember { subscription, ..old.unwrap_or_default() };
+            let fingerprint = fingerprint(&subscription.topics);
+            let member = ShareMember { subscription, fingerprint, ..old.unwrap_or_default() };
             self.members_bytes += member.kept_bytes();
             self.members.insert(id.into(), member);
         }

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::assignor::assign;
-use super::group::{window_bytes, ShareGroup, ShareMember};
+use super::group::{window_bytes, ShareGroup};
 use super::records::ShareRecord;
 use super::{ShareHeartbeat, Subscription, Window, MEMBER_ID_MAX_BYTES};
 use crate::consumer_groups::alarms::AlarmKey;
+use crate::consumer_groups::audiences::audiences;
 use crate::consumer_groups::consumer_protocol::{Partitions, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
 use crate::consumer_groups::group::duration;
 use crate::consumer_groups::history::Why;
+use crate::consumer_groups::memory::ITEM_BYTES;
 use crate::consumer_groups::types::{GroupError, Now};
 use crate::journal::max_bytes;
 
@@ -223,19 +225,19 @@ impl Turn<'_> {
 
 impl ShareGroup {
     fn assign(&mut self) {
-        let mut subscribed = BTreeMap::<Vec<usize>, Vec<_>>::new();
-        for (name, (id, count)) in &self.topics {
-            let members = self.members.values().enumerate();
-            let subscribers = members.filter(|(_, it)| it.subscription.topics.contains(name));
-            let partitions = subscribed.entry(subscribers.map(|(at, _)| at).collect()).or_default();
-            partitions.extend((0..*count).map(|number| (*id, number)));
-        }
+        let names = self.members.values().map(|it| (it.fingerprint, it.subscription.topics.iter()));
+        let partitions = |(id, count)| (0..count).map(move |number| (id, number));
+        let subscribed = audiences(names, &self.topics)
+            .into_iter()
+            .map(|(members, topics)| (members, topics.into_iter().flat_map(partitions).collect()));
+        let subscribed = BTreeMap::from_iter(subscribed);
         let targets =
             assign(&subscribed, &Vec::from_iter(self.members.values().map(|it| &it.assigned)));
         for (member, target) in self.members.values_mut().zip(targets) {
             member.is_told &= member.assigned == target;
+            self.members_bytes += target.len() * ITEM_BYTES;
+            self.members_bytes -= member.assigned.len() * ITEM_BYTES;
             member.assigned = target;
         }
-        self.members_bytes = self.members.values().map(ShareMember::kept_bytes).sum();
     }
 }
