@@ -62,7 +62,7 @@ pub(crate) struct Gather {
     frame_max_bytes: u64,
     /// The next frame that is begun must have this much room.
     expected_bytes: u64,
-    buffers: FrameBuffers,
+    pub buffers: FrameBuffers,
     salts: Salts,
     /// The records of the frames that the writer has taken, for inventories.
     history: History,

@@ -63,6 +63,7 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
         return Next::Done;
     }
     let now = core.shard.now();
+    let buffers_expire = state.gather.buffers.expire(now);
     let mut is_empty_due = false;
     if state.gather.is_empty() {
         let room = state.has_room_for_empty(&core.options);
@@ -97,7 +98,7 @@ fn next(core: &Core, commits: &mut Commits, confirm_at: Instant) -> Next {
             state.stop = Stop::Done;
             Next::Done
         }
-        None => Next::Wait,
+        None => buffers_expire.map_or(Next::Wait, Next::WaitUntil),
     }
 }
 
