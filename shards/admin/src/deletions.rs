@@ -128,7 +128,7 @@ async fn all_offsets<C: Cluster>(
     leaders: &Leaders,
     timestamp: i64,
 ) -> Option<Offsets> {
-    let found = offsets::each(cluster, topic, leaders, timestamp, false).await.ok()?;
+    let found = offsets::each(cluster, topic, leaders, timestamp).await.ok()?;
     leaders.keys().map(|partition| Some((*partition, (*found.get(partition)?).ok()?))).collect()
 }
 

@@ -29,7 +29,7 @@ pub async fn of<C: Cluster>(
         let leaders = cluster.leaders(topic).await?;
         let wanted =
             partitions.iter().map(|number| (*number, leaders.get(number).copied().flatten()));
-        let mut found = each(cluster, topic, &wanted.collect(), timestamp, false).await?;
+        let mut found = each(cluster, topic, &wanted.collect(), timestamp).await?;
         let offset = |number: &i32| {
             let what = format!("partition {number} of topic `{topic}`");
             let offset = found.remove(number).ok_or_else(|| Error::Missing(what.clone()))?;
@@ -41,21 +41,20 @@ pub async fn of<C: Cluster>(
     with_retries(cluster, attempt).await
 }
 
-/// Asks once. With `reads_committed`, a partition ends at its last stable offset (KIP-98).
-pub async fn each<C: Cluster>(
+/// Asks once about one topic.
+pub(crate) async fn each<C: Cluster>(
     cluster: &C,
     topic: &str,
     leaders: &Leaders,
     timestamp: i64,
-    reads_committed: bool,
 ) -> Result<Outcomes, C::Error> {
     let topics = BTreeMap::from([(topic.to_owned(), leaders.clone())]);
-    let mut found = of_topics(cluster, &topics, timestamp, reads_committed).await?;
-    Ok(found.remove(topic).unwrap_or_default())
+    Ok(of_topics(cluster, &topics, timestamp, false).await?.remove(topic).unwrap_or_default())
 }
 
-/// The same for several topics, with one request to each leader. The result has every topic.
-async fn of_topics<C: Cluster>(
+/// Asks once, with one request to each leader. The result has every topic. With `reads_committed`, a partition ends at its
+/// last stable offset (KIP-98).
+pub async fn of_topics<C: Cluster>(
     cluster: &C,
     topics: &BTreeMap<String, Leaders>,
     timestamp: i64,

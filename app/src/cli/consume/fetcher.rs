@@ -53,18 +53,16 @@ impl Fetcher {
 
     async fn ask_offsets(&self, partitions: &[Partition], time: i64) -> Result<Offsets, Error> {
         let Fetcher { metadata, records: fetch::Fetcher { reads_committed, .. }, .. } = self;
+        let led = grouped(partitions.iter().map(|it| (it.0.clone(), (it.1, metadata.leader(it)))));
+        let leaders = led.into_iter().map(|(name, it)| (name, it.into_iter().collect())).collect();
+        let found =
+            admin::offsets::of_topics(&metadata.session, &leaders, time, *reads_committed).await?;
         let mut offsets = Offsets::new();
-        for (name, wanted) in grouped(partitions.iter().map(|it| (&it.0, it))) {
-            let leaders = wanted.iter().map(|it| (it.1, metadata.leader(it))).collect();
-            let found =
-                admin::offsets::each(&metadata.session, name, &leaders, time, *reads_committed)
-                    .await?;
-            for partition in wanted {
-                let what = format!("partition {} of topic `{name}`", partition.1);
-                let offset = found.get(&partition.1).ok_or_else(|| Error::Missing(what.clone()))?;
-                checked(&what, offset.err().unwrap_or(0), None)?;
-                offsets.insert(partition.clone(), offset.unwrap_or(-1));
-            }
+        for partition @ (name, number) in partitions {
+            let what = format!("partition {number} of topic `{name}`");
+            let offset = found[name].get(number).ok_or_else(|| Error::Missing(what.clone()))?;
+            checked(&what, offset.err().unwrap_or(0), None)?;
+            offsets.insert(partition.clone(), offset.unwrap_or(-1));
         }
         Ok(offsets)
     }
