@@ -38,6 +38,7 @@ briefly() {
 CHRONIK_WAL_BUDGET_BYTES=128MiB briefly --built "$tools" --server "$binary" --work "$work" --out "$work/results" \
     --no-kafka --rounds 1 --scale 0.02 production production-16k production-one-node
 briefly console.py --server "$binary" --loadgen "$loadgen" --rounds 1 --seconds 3
+briefly jobs.py "$binary"
 briefly links.py "$binary" promotion
 briefly ordering.py "$binary" turns
 briefly ordering.py "$binary" backlog

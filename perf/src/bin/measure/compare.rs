@@ -23,9 +23,12 @@ use crate::session::Session;
 /// Both binaries run as this subject, so the rows treat them alike and skip fio's measurements.
 const RUNS_AS: Subject = Subject::ChronikOther;
 /// The rows whose load comes from Kafka's tools.
-const KAFKA_ROWS: [&str; 17] = [
+const KAFKA_ROWS: [&str; 20] = [
     "small-records",
     "defaults",
+    "one-partition",
+    "six-partitions",
+    "random-keys",
     "hundred-partitions",
     "first-run",
     "load-curve",

@@ -47,6 +47,8 @@ pub(crate) struct Load {
     pub records: u64,
     pub record_bytes: u64,
     pub from_file: bool,
+    /// Further flags of the tool.
+    pub flags: &'static [&'static str],
     pub properties: &'static [&'static str],
     pub processes: u64,
     /// The length of its transactions, if it has any.
@@ -62,6 +64,7 @@ pub(crate) const BIG: Load = Load {
     records: 4_000_000,
     record_bytes: 1_024,
     from_file: true,
+    flags: &[],
     properties: &["acks=all", "batch.size=1000000", "linger.ms=10"],
     processes: 1,
     transaction_ms: None,
@@ -72,6 +75,22 @@ pub(crate) const DEFAULTS: Load =
     Load { records: 1_500_000, from_file: false, properties: &["acks=all"], ..BIG };
 
 pub(crate) const SHORT: Load = Load { records: 500_000, ..DEFAULTS };
+
+/// The tool then needs no CPU time to generate records, so the broker sets the rate.
+const FROM_FILE: Load = Load { from_file: true, properties: &[], ..DEFAULTS };
+
+pub(crate) fn six_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    measure(turn, &FROM_FILE)
+}
+
+pub(crate) fn one_partition(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    measure(turn, &Load { partitions: 1, records: 750_000, ..FROM_FILE })
+}
+
+pub(crate) fn random_keys(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let flags = &["--key-distribution", "random", "--record-key-range", "100000"];
+    measure(turn, &Load { partitions: 100, records: 750_000, flags, ..FROM_FILE })
+}
 
 pub(crate) fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let properties = &["acks=1", "batch.size=8196"];
@@ -193,6 +212,7 @@ fn run(
     if let Some(ms) = load.transaction_ms {
         arguments.extend(["--transaction-duration-ms".to_owned(), ms.to_string()]);
     }
+    arguments.extend(load.flags.iter().map(|flag| flag.to_string()));
     arguments.push("--producer-props".to_owned());
     arguments.extend(load.properties.iter().map(|property| property.to_string()));
     match load.config_file {

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Times everyday jobs on a small input and on one that is ten times larger, and prints a table.
+
+    perf/jobs.py BINARY
+
+Each size gets a new node. A job runs once, through a command, the HTTP API or Kafka's protocol. SCALE=0.02 shortens it, to try the script.
+"""
+
+import contextlib
+import json
+import random
+import re
+import struct
+import sys
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+
+from queues import PORT, SCALE, Lab, text, varint
+from wire import Connection
+
+REGISTRY_PORT = PORT + 4
+RECORDS_PER_ITEM = 400
+type Job = tuple[str, Callable[[], object]]
+
+
+def get(path: str, body: object = None, port: int = PORT) -> bytes:
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", None if body is None else json.dumps(body).encode(), {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return bytes(response.read())
+
+
+def cpu_ms(pid: int) -> float:
+    """The number of the clock is that of clock_getcpuclockid(3)."""
+    return 1000 * time.clock_gettime(~pid << 3 | 2)
+
+
+def string(value: str) -> bytes:
+    return struct.pack(">h", len(value)) + value.encode()
+
+
+def commit(connection: Connection, group: str, topics: list[str]) -> None:
+    """Commits offset 0 in partition 0 of each topic, as soon as the group has a coordinator."""
+    offsets = b"".join(string(topic) + struct.pack(">iiqh", 1, 0, 0, 0) for topic in topics)
+    for _ in range(600):
+        connection.send(8, 2, string(group) + struct.pack(">ihqi", -1, 0, -1, len(topics)) + offsets)
+        if connection.receive()[-2:] == bytes(2):
+            return
+        connection.send(10, 0, string(group))
+        connection.receive()
+        time.sleep(0.1)
+    sys.exit(f"error: group {group} takes no commit")
+
+
+def join(connection: Connection, is_share_group: bool, members: int, topics: list[str]) -> None:
+    names = varint(len(topics) + 1) + b"".join(map(text, topics))
+    rest = b"\0" + names + b"\0" if is_share_group else b"\0\0" + struct.pack(">i", 60_000) + names + b"\0\0\1\0"
+    for member in range(members):
+        connection.send(76 if is_share_group else 68, 1, b"\0" + text(f"joining-{is_share_group}") + text(f"member-{member}") + bytes(4) + rest)
+        if code := int.from_bytes(connection.receive()[5:7], "big"):
+            sys.exit(f"error: a member is refused with {code}")
+
+
+def pages(start: str, cursor: str, remaining: str, query: str = "") -> None:
+    while True:
+        page = json.loads(get(f"/api/v1/topics/wide/records?limit=1000&{start}{query}"))
+        if not page[remaining]:
+            return
+        start = f"{cursor}={page[cursor]}"
+
+
+def jobs(lab: Lab, count: int) -> Iterator[Job]:
+    """Each needs the ones before it."""
+    connection, topics = Connection(PORT, ""), [f"topic-{number}" for number in range(count)]
+    words = ["заказ", "оплата", "order", "payment", "shipped", "invoice", "refund"]
+    values = (json.dumps({"id": random.getrandbits(64), "note": " ".join(random.choices(words, k=20))}, ensure_ascii=False) for _ in range(count * RECORDS_PER_ITEM))
+    records = "".join(f"key-{number}|{value}\n" for number, value in enumerate(values)).encode()
+    schemas = [json.dumps({"type": "record", "name": f"R{number}", "fields": [{"name": "id", "type": "long"}]}) for number in range(count)]
+    each = " ".join(f"--topic {topic}" for topic in topics)
+
+    def command(name: str, line: str, given: bytes = b"") -> Job:
+        return name, lambda: lab.command(PORT, line, given)
+
+    def api(path: str) -> Job:
+        return f"`GET {path}`", lambda: get(path)
+
+    yield command("`topic create`", f"topic create {' '.join(topics)} --partitions 2")
+    yield command("`topic describe`", "topic describe")
+    yield "a Produce request for each topic", lambda: [Connection(PORT, topic).produce([0], 4) for topic in topics]
+    lab.command(PORT, "topic create wide --partitions 30")
+    commit(connection, "all", topics)
+    yield "a commit for each group", lambda: [commit(connection, f"group-{topic}", [topic]) for topic in topics]
+    yield command("`group list`", "group list")
+    yield command("`group describe`", "group describe all")
+    yield command("`group reset-offsets`", "group reset-offsets all --all-topics --to-earliest")
+    yield from map(api, ["/metrics", "/metrics/kafka-exporter", "/health", "/api/v1/topics", "/api/v1/groups", "/api/v1/groups/all/offsets"])
+    yield command("`cluster status`", "cluster status")
+    yield command("`consume` of all topics", f"consume {' '.join(topics)} --from-beginning -e -f %o")
+    yield "joining a consumer group", lambda: join(connection, False, count, topics[:20])
+    yield "joining a share group", lambda: join(connection, True, count, topics[:20])
+    yield command("`produce` with keys and zstd", "produce wide -k | -z zstd", records)
+    yield command("`consume` as JSON", "consume wide --from-beginning -e --output json")
+    yield command("`consume --last`", f"consume wide --last {count} -e")
+    yield "pages of records, forwards", lambda: pages("from=oldest", "cursor", "remaining")
+    yield "pages of records, backwards", lambda: pages("from=newest", "before", "remaining_before")
+    yield "a search in records", lambda: pages("from=oldest", "cursor", "remaining", "&search=absent")
+    yield command("`acl create`", f"acl create --principal User:app --operation Read {each}")
+    yield command("`acl list`", "acl list")
+    yield command("`acl delete`", f"acl delete --principal User:app --operation Read {each} --yes")
+    yield "registering schemas", lambda: [get(f"/subjects/s{number}/versions", {"schema": it}, REGISTRY_PORT) for number, it in enumerate(schemas)]
+    yield command("`schema list`", f"schema list --schema-registry http://127.0.0.1:{REGISTRY_PORT}")
+    yield command("`broker config set`", "broker config set log.retention.ms=1d --yes")
+    yield command("`group delete`", f"group delete {' '.join(f'group-{topic}' for topic in topics)}")
+    yield command("`topic delete`", f"topic delete {' '.join(topics)} --yes")
+
+
+def requests() -> int:
+    return int(sum(map(float, re.findall(r"^chronik_requests_total\S* (\S+)", get("/metrics/topics").decode(), re.MULTILINE))))
+
+
+def measure(binary: str, count: int) -> dict[str, tuple[float, float, int]]:
+    """For each job: its time and the broker's CPU time in ms, and the number of Kafka requests."""
+    with contextlib.ExitStack() as stack:
+        lab, results = Lab(binary, stack), {}
+        flags = "--wal-budget-bytes 128MiB --acls-enabled=true --super-users User:ANONYMOUS --group-share-max-size 1000"
+        node = lab.node(0, f"--kafka-port {PORT} --advertised-addr 127.0.0.1 --schema-registry-port {REGISTRY_PORT} {flags}")
+        lab.command(PORT, "topic list")
+        for name, job in jobs(lab, count):
+            asked, cpu, began = requests(), cpu_ms(node.pid), time.monotonic()
+            job()
+            results[name] = (1000 * (time.monotonic() - began), cpu_ms(node.pid) - cpu, requests() - asked)
+        return results
+
+
+def main() -> None:
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
+        print(__doc__)
+        sys.exit(0 if "--help" in sys.argv else 2)
+    count = max(1, int(50 * SCALE))
+    small, large = (measure(sys.argv[1], size) for size in (count, 10 * count))
+    print(f"| {count} and {10 * count} items | ms | the broker's CPU-ms | growth | requests |\n|---|---:|---:|---:|---:|")
+    for (name, (ms, cpu, asked)), (more_ms, more_cpu, more_asked) in zip(small.items(), large.values(), strict=True):
+        print(f"| {name} | {ms:,.0f}; {more_ms:,.0f} | {cpu:,.1f}; {more_cpu:,.0f} | {more_cpu / cpu:.1f} | {asked:,}; {more_asked:,} |")
+
+
+if __name__ == "__main__":
+    main()
