@@ -26,6 +26,8 @@ use crate::{checked, text, Cluster, Error, Session, BACKOFF, OUTAGE_LIMIT};
 pub const ACKS_ALL: i16 = -1;
 /// These address a topic by name, so a producer continues with a topic that is created again.
 const VERSIONS: RangeInclusive<i16> = 9..=12;
+/// Of a request with several batches. A slow line or a quota would make a much longer one time out.
+const REQUEST_BYTES: usize = 512 << 10;
 /// Brokers close idle connections, by default after 10 minutes. Older ones than this are replaced.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// How often a new topic's leaders and a producer id are requested.
@@ -162,7 +164,13 @@ impl Producer {
         let mut is_reported = false;
         loop {
             let errors = self.send_once(batches).await.into_iter();
-            let Some(error) = errors.min_by_key(|it| self.may_retry(it)) else { return Ok(()) };
+            let Some(error) = errors.min_by_key(|it| self.may_retry(it)) else {
+                self.used_at = shard.now();
+                match batches.is_empty() {
+                    true => return Ok(()),
+                    false => continue,
+                }
+            };
             let waited = shard.now().saturating_since(self.used_at);
             if !self.may_retry(&error) || waited >= OUTAGE_LIMIT {
                 return Err(error);
@@ -185,9 +193,19 @@ impl Producer {
         is_moved || is_in(&REJECTED) || is_in_doubt && self.identity.is_some()
     }
 
+    /// Sends one request to each leader.
     async fn send_once(&mut self, batches: &mut Batches) -> Vec<Error> {
         let leaders = self.metadata.leaders();
-        let led = grouped(batches.keys().map(|it| (leaders.get(it).copied().flatten(), *it)));
+        let mut led = grouped(batches.keys().map(|it| (leaders.get(it).copied().flatten(), *it)));
+        for numbers in led.values_mut() {
+            let mut bytes = 0;
+            let is_beyond = |number: &i32| {
+                bytes += batches[number].bytes.len();
+                bytes > REQUEST_BYTES
+            };
+            let fitting = numbers.iter().position(is_beyond).unwrap_or(numbers.len());
+            numbers.truncate(fitting.max(1));
+        }
         let sending = led.iter().map(|(leader, numbers)| self.send_to(*leader, numbers, batches));
         let mut errors = Vec::new();
         for (numbers, response) in led.values().zip(rt::join_all(sending).await) {
