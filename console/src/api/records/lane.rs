@@ -115,6 +115,11 @@ impl Lane {
         self.held.as_ref().filter(|it| !self.is_backwards() || has_next(it))
     }
 
+    /// Whether it has anything that the next page could use.
+    pub(crate) fn has_leftovers(&self) -> bool {
+        self.held.is_some() || !(self.is_backwards() || self.ready.is_empty())
+    }
+
     /// About the memory that it takes between two pages.
     pub(crate) fn kept_bytes(&self) -> usize {
         let ready = self.ready.iter().map(|it| size_of::<Found>() + it.json.len());

@@ -47,7 +47,7 @@ pub(super) fn take(console: &Console, continuation: &Continuation) -> Vec<Lane> 
 }
 
 pub(super) fn keep(console: &Console, continuation: Continuation, mut lanes: Vec<Lane>) {
-    lanes.retain(|lane| lane.held.is_some());
+    lanes.retain(Lane::has_leftovers);
     if lanes.is_empty() {
         return;
     }

@@ -4,8 +4,6 @@
 //! and dotless I of Turkish count as `i`. Bytes that are not UTF-8 are compared as they are.
 //! A field with JSON escapes is searched twice: as it is written, and with the escapes resolved.
 
-use std::sync::LazyLock;
-
 use memchr::memmem::Finder;
 use net::records::Record;
 
@@ -17,11 +15,8 @@ const SEARCH_MAX_BYTES: usize = 1024;
 const PIECE_BYTES: usize = 64 << 10;
 const DOT_ABOVE: char = '\u{307}';
 
-/// By code point, for the alphabets: what a character becomes, if that is always one character.
-static SIMPLE_FOLDS: LazyLock<Vec<Option<char>>> = LazyLock::new(|| {
-    let simple = |it| folded(it).next().filter(|_| folded(it).count() == 1 && it != DOT_ABOVE);
-    ('\0'..'\u{2e00}').map(simple).collect()
-});
+/// Recent characters that fold to a single one, each with that one, by their lowest bits.
+type Known = [(char, char); 512];
 
 pub(crate) struct Search {
     /// Folded, and not empty.
@@ -30,6 +25,7 @@ pub(crate) struct Search {
     in_values: bool,
     in_headers: bool,
     folded: Vec<u8>,
+    known: Box<Known>,
 }
 
 impl Search {
@@ -44,14 +40,15 @@ impl Search {
     }
 
     fn new(text: &str, within: &str) -> Search {
-        let mut needle = Vec::new();
-        fold(text.as_bytes(), &mut needle);
+        let (mut needle, mut known) = (Vec::new(), Box::new([('\0', '\0'); _]));
+        fold(text.as_bytes(), &mut known, &mut needle);
         Search {
             needle: Finder::new(&needle).into_owned(),
             in_keys: matches!(within, "key" | "both" | "all"),
             in_values: matches!(within, "value" | "both" | "all"),
             in_headers: matches!(within, "headers" | "all"),
             folded: Vec::new(),
+            known,
         }
     }
 
@@ -77,7 +74,7 @@ impl Search {
             let piece;
             (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES + continuation.count()));
             self.folded.drain(..self.folded.len().saturating_sub(self.needle.needle().len()));
-            fold(piece, &mut self.folded);
+            fold(piece, &mut self.known, &mut self.folded);
             if self.needle.find(&self.folded).is_some() {
                 return true;
             }
@@ -87,7 +84,7 @@ impl Search {
 }
 
 /// Appends the folded bytes.
-fn fold(bytes: &[u8], out: &mut Vec<u8>) {
+fn fold(bytes: &[u8], known: &mut Known, out: &mut Vec<u8>) {
     if bytes.is_ascii() {
         let start = out.len();
         out.extend_from_slice(bytes);
@@ -99,23 +96,26 @@ fn fold(bytes: &[u8], out: &mut Vec<u8>) {
                 '\0'..='\x7f' => out.push(character.to_ascii_lowercase() as u8),
                 // These ranges have the scripts of East Asia, which have no case.
                 '\u{2e00}'..='\u{a63f}' | '\u{ac00}'..='\u{faff}' => push(character, out),
-                _ => match SIMPLE_FOLDS.get(character as usize) {
-                    Some(Some(folded)) => push(*folded, out),
-                    _ => folded(character).for_each(|folded| {
-                        if folded != DOT_ABOVE || out.last() != Some(&b'i') {
-                            push(folded, out);
-                        }
-                    }),
-                },
+                _ => fold_letter(character, known, out),
             }
         }
         out.extend_from_slice(chunk.invalid());
     }
 }
 
-/// The way through upper case joins `ß` with `ss`, and `ς` with `σ`.
-fn folded(character: char) -> impl Iterator<Item = char> {
-    character.to_lowercase().flat_map(char::to_uppercase).flat_map(char::to_lowercase)
+fn fold_letter(character: char, known: &mut Known, out: &mut Vec<u8>) {
+    let known = &mut known[character as usize % known.len()];
+    if known.0 == character {
+        return push(known.1, out);
+    }
+    // The way through upper case joins `ß` with `ss`, and `ς` with `σ`.
+    let all = character.to_lowercase().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
+    for (place, folded) in all.enumerate() {
+        *known = if place == 0 && folded != DOT_ABOVE { (character, folded) } else { ('\0', '\0') };
+        if folded != DOT_ABOVE || out.last() != Some(&b'i') {
+            push(folded, out);
+        }
+    }
 }
 
 fn push(character: char, out: &mut Vec<u8>) {
@@ -157,7 +157,7 @@ mod tests {
     fn every_character_is_folded_as_its_other_cases_are() {
         let folded = |text: String| {
             let mut out = Vec::new();
-            fold(text.as_bytes(), &mut out);
+            fold(text.as_bytes(), &mut [('\0', '\0'); _], &mut out);
             out
         };
         for character in '\0'..='\u{1ffff}' {
