@@ -27,20 +27,28 @@ impl ClusterClient {
 
 #[test]
 fn a_leader_that_was_replaced_denies_no_record() {
-    let codes = codes_of_replaced_leader(None);
-    assert!(codes.iter().all(|(_, code)| ![0, 1].contains(code)), "{codes:?}");
+    for hears_of_successor in [true, false] {
+        let codes = codes_of_replaced_leader(hears_of_successor, None);
+        assert!(codes.iter().all(|(_, code)| ![0, 1].contains(code)), "{codes:?}");
+    }
 }
 
 #[test]
 fn a_leader_that_asks_no_witness_is_caught() {
-    let codes = codes_of_replaced_leader(Some(Mutation::SkipWitnesses));
+    let codes = codes_of_replaced_leader(false, Some(Mutation::SkipWitnesses));
     assert!(codes.contains(&(3, 0)), "{codes:?}");
 }
 
 /// The error code for each question.
-fn codes_of_replaced_leader(mutation: Option<Mutation>) -> Vec<(i32, i16)> {
+fn codes_of_replaced_leader(
+    hears_of_successor: bool,
+    mutation: Option<Mutation>,
+) -> Vec<(i32, i16)> {
     let cluster = with_records(8, 2);
     mutation.into_iter().for_each(|it| cluster.world.mutate(it));
+    if !hears_of_successor {
+        cluster.isolate(OLD);
+    }
     cluster.world.pause(cluster.node(OLD));
     cluster.client(|client| async move {
         client.leaders_but(2, "spread", OLD).await;
