@@ -5,12 +5,14 @@ use std::fmt::Write as _;
 use net::batch::HEADER_BYTES;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
+use shards::partition::control::Control;
 
 use crate::bombs::offset_at;
 use crate::commands::{printed, Subject};
 use crate::hostile::{create, produce};
 use crate::kept::create_topic;
 use crate::metrics::{commit_to, scrape, value};
+use crate::repair::{files, repair};
 use crate::support::http::get;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, Broker};
@@ -42,7 +44,30 @@ fn read_bytes(broker: &Broker) -> u64 {
 
 #[test]
 fn a_search_by_time_trusts_validated_batches_until_a_leader_validates_none() {
-    let flags = ["--heal-scan-rate-bytes", "0"];
+    search_after_unvalidated_batch(|_| {});
+}
+
+#[test]
+fn a_repair_that_loses_the_withdrawal_withdraws_the_record_again() {
+    search_after_unvalidated_batch(|broker| {
+        let withdrawal = Control::ValidatedFrom(None).encode();
+        let mut flipped = 0;
+        for path in files(&broker.data_dir().join("wal"), ".wal") {
+            let mut bytes = std::fs::read(&path).unwrap();
+            if let Some(at) = bytes.windows(withdrawal.len()).position(|it| it == withdrawal) {
+                bytes[at + 3] ^= 1;
+                std::fs::write(&path, bytes).unwrap();
+                flipped += 1;
+            }
+        }
+        assert!(flipped > 0);
+        let (code, said) = repair(broker, &["--yes"]);
+        assert_eq!(code, Some(0), "{said}");
+    });
+}
+
+fn search_after_unvalidated_batch(while_down: impl FnOnce(&Broker)) {
+    let flags = ["--heal-scan-rate-bytes", "0", "--shards", "1", "--wal-budget-bytes", "64MiB"];
     let mut broker = Broker::start_with(&flags);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "t", &[("retention.ms", "-1")]);
@@ -59,7 +84,10 @@ fn a_search_by_time_trusts_validated_batches_until_a_leader_validates_none() {
     understated.header.set_create_time(TIME_MS + 30);
     let bytes = [&understated.header.encode(), &understated.bytes[HEADER_BYTES..]].concat();
     assert_eq!(produce(&mut wire, "t", bytes), (0, 30));
+    // A later frame shows that damage of this one is no torn write.
+    assert_eq!(produce(&mut wire, "t", noise([TIME_MS + 31], 10).bytes.into()).0, 0);
     broker.kill();
+    while_down(&broker);
     broker.restart_with(&flags);
     let mut wire = Wire::connect(broker.port());
     assert_eq!(produce(&mut wire, "t", noise([TIME_MS + 100], 10).bytes.into()).0, 0);
@@ -97,7 +125,7 @@ fn pages_over_http_fetch_each_batch_about_once() {
 
 #[test]
 fn produce_fills_the_batches_of_many_partitions() {
-    let subject = Subject::open(&[]);
+    let subject = Subject::open(&["--socket-request-max-bytes", "2MiB"]);
     subject.run(&["topic", "create", "t", "--partitions", "100"]);
     let mut input = String::new();
     (0..20_000).for_each(|nth| writeln!(input, "key-{nth}\t{nth:0200}").unwrap());

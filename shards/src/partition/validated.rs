@@ -12,31 +12,30 @@ use super::{AppendError, Partition};
 use crate::config::Options;
 
 /// What a node does with the compressed batches of its clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Validation {
-    Off,
-    /// The format level has no record of it.
-    #[default]
-    Unrecorded,
-    Recorded,
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Validation {
+    is_on: bool,
+    /// Whether the format level has the record.
+    is_recorded: bool,
 }
 
 impl Validation {
     pub(crate) fn of(options: &Options, image: &Image) -> Validation {
-        match options.validate_compressed_batches {
-            false => Validation::Off,
-            true if image.format_level() < SAFE_DEFAULTS_LEVEL => Validation::Unrecorded,
-            true => Validation::Recorded,
-        }
+        let is_recorded = image.format_level() >= SAFE_DEFAULTS_LEVEL;
+        Validation { is_on: options.validate_compressed_batches, is_recorded }
     }
 }
 
 impl Partition {
     /// To be called before a client's batch is proposed.
     pub(super) fn record_validation(&mut self, term: Term) -> Result<(), AppendError> {
+        let Validation { is_on, is_recorded } = self.validation.get();
+        if !is_on && is_recorded && self.proposed_validated_from != Some((term, None)) {
+            // After a repair or a recovery, this replica may lack a record that others have.
+            return self.propose_validated_from(term, None);
+        }
         let from = self.validated_from_in(term).unwrap_or(self.next_offset);
-        let from = (self.validation.get() != Validation::Off).then_some(from);
-        self.record_validated_from(term, from)
+        self.record_validated_from(term, is_on.then_some(from))
     }
 
     /// The same before a batch of another log, with the record of that log.
@@ -46,11 +45,15 @@ impl Partition {
         from: Option<i64>,
     ) -> Result<(), AppendError> {
         let known = self.validated_from_in(term);
-        let from = from.filter(|_| from == known || self.validation.get() == Validation::Recorded);
-        if from != known {
-            self.propose_control(Control::ValidatedFrom(from))?;
-            self.proposed_validated_from = Some((term, from));
+        match from.filter(|_| from == known || self.validation.get().is_recorded) {
+            from if from == known => Ok(()),
+            from => self.propose_validated_from(term, from),
         }
+    }
+
+    fn propose_validated_from(&mut self, term: Term, from: Option<i64>) -> Result<(), AppendError> {
+        self.propose_control(Control::ValidatedFrom(from))?;
+        self.proposed_validated_from = Some((term, from));
         Ok(())
     }
 

@@ -64,6 +64,8 @@ pub(super) enum Content {
     ForgetProducers,
     /// Deletes the records below this offset again: the new checkpoint passes the entry that did.
     LogStart(i64),
+    /// Withdraws the record of validated batches, because a lost entry may have done that.
+    Unvalidated,
 }
 
 /// What is to be done, and what it means for the records.
@@ -79,6 +81,17 @@ pub(super) struct Mended {
 }
 
 impl Mended {
+    /// Adds an entry after the surviving and the restated ones, unless there are none.
+    pub(crate) fn append(&mut self, entries: &[Entry], content: Content) {
+        let surviving = entries.last().map(|it| (it.index, it.term));
+        let last = surviving.max(self.restated.last().map(|it| (it.index, it.term)));
+        self.restated.extend(last.map(|(index, term)| Restated {
+            index: index.next(),
+            term,
+            content,
+        }));
+    }
+
     /// The log holds other entries than before, or will.
     pub(crate) fn changes_entries(&self) -> bool {
         !self.restated.is_empty()

@@ -31,7 +31,7 @@ use super::{AbortedRecords, RepairError, Site};
 use crate::partition::control::Control;
 use crate::partition::log_archive::changes;
 use crate::partition::log_staging::staged_at;
-use crate::partition::producers::Expiry;
+use crate::partition::producers::{Expiry, ProducerStates};
 use crate::shard::replicas::storage::FIRST_INDEX;
 
 /// So much is written to the log before its durability is awaited.
@@ -419,9 +419,13 @@ impl Site {
         if needs_checkpoint || may_be_resumed || mended.changes_entries() {
             mended.restate_staged(&entries);
         }
-        if let Some((start, last)) = log_start.zip(mended.restated.last()) {
-            let (index, term) = (last.index.next(), last.term);
-            mended.restated.push(Restated { index, term, content: Content::LogStart(start) });
+        if let Some(start) = log_start.filter(|_| mended.changes_entries()) {
+            mended.append(&entries, Content::LogStart(start));
+        }
+        if mended.changes_entries()
+            && records_validation(segments.as_ref(), &surviving.replica.entries)
+        {
+            mended.append(&entries, Content::Unvalidated);
         }
         let loss = loss(segments.as_ref(), &mended);
         let own = surviving.replica.hard_state.term;
@@ -561,6 +565,7 @@ impl Site {
                 return Ok(control_body(Control::Expiry(Expiry { leader_ms, up_to: index })));
             }
             Content::LogStart(start) => return Ok(control_body(Control::LogStart(*start))),
+            Content::Unvalidated => return Ok(control_body(Control::ValidatedFrom(None))),
             Content::Placeholder(offsets) => {
                 let offsets = Offset(offsets.start)..Offset(offsets.end);
                 placeholder(identity, &offsets, crate::partition::epoch_of(term))
@@ -636,11 +641,20 @@ fn control_body(control: Control) -> Bytes {
 
 /// The offset below which an entry deletes records, if it does.
 fn log_start_of(entry: &RecoveredEntry) -> Option<i64> {
+    let Control::LogStart(start) = control_of(entry)? else { return None };
+    Some(start)
+}
+
+fn control_of(entry: &RecoveredEntry) -> Option<Control> {
     let (EntryKind::Control(_), _) = raft::head_of(entry)? else { return None };
-    match Control::decode(&entry.prefix[HEAD_BYTES..]) {
-        Ok(Control::LogStart(start)) => Some(start),
-        _ => None,
-    }
+    Control::decode(&entry.prefix[HEAD_BYTES..]).ok()
+}
+
+/// Whether the checkpoint or an entry says that batches were validated. Otherwise the format level may lack that record.
+fn records_validation(segments: Option<&LogSurvey>, entries: &[RecoveredEntry]) -> bool {
+    let stored = segments.and_then(|it| ProducerStates::restore(it.producers()?).ok());
+    stored.is_some_and(|states| states.validated_from().is_some())
+        || entries.iter().any(|it| matches!(control_of(it), Some(Control::ValidatedFrom(Some(_)))))
 }
 
 /// Whether an entry carries records.

@@ -379,7 +379,7 @@ fn nonsense_is_refused_without_allocating_for_its_counts() {
         bytes[position] = value;
         restore(&bytes).unwrap_err()
     };
-    assert_eq!(with(0, 4), SnapshotError::Version(4));
+    assert_eq!(with(0, 5), SnapshotError::Version(5));
     assert_eq!(with(3, 9), SnapshotError::Malformed("too many times"));
     assert_eq!(with(23, 0xff), SnapshotError::Field(FieldError::Short));
     assert_eq!(with(4, 7), SnapshotError::Malformed("times do not ascend"));
