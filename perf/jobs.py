@@ -84,12 +84,20 @@ def jobs(lab: Lab, count: int) -> Iterator[Job]:
     def api(path: str) -> Job:
         return f"`GET {path}`", lambda: get(path)
 
+    def produce_to_each() -> None:
+        for topic in topics:
+            Connection(PORT, topic).produce([0], 4)
+
+    def commit_for_each() -> None:
+        for topic in topics:
+            commit(connection, f"group-{topic}", [topic])
+
     yield command("`topic create`", f"topic create {' '.join(topics)} --partitions 2")
     yield command("`topic describe`", "topic describe")
-    yield "a Produce request for each topic", lambda: [Connection(PORT, topic).produce([0], 4) for topic in topics]
+    yield "a Produce request for each topic", produce_to_each
     lab.command(PORT, "topic create wide --partitions 30")
     commit(connection, "all", topics)
-    yield "a commit for each group", lambda: [commit(connection, f"group-{topic}", [topic]) for topic in topics]
+    yield "a commit for each group", commit_for_each
     yield command("`group list`", "group list")
     yield command("`group describe`", "group describe all")
     yield command("`group reset-offsets`", "group reset-offsets all --all-topics --to-earliest")
