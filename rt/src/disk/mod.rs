@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::shard::Backend;
 use crate::{Buf, File, Instant, Mutation, Shard};
 pub use commits::{Commit, Commits};
 use frame_rate::FrameRate;
@@ -194,6 +195,9 @@ impl Disk {
     /// To be held while a frame or a staged batch is written and synced.
     pub fn begin_commit(&self) -> Committing<'_> {
         self.device.meter.begin_commit();
+        if let Backend::Uring(host) = &self.shard.0.backend {
+            host.hurry_commit();
+        }
         Committing(self)
     }
 

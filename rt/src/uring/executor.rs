@@ -5,7 +5,8 @@
 //! waits for completions, other threads or the next timer.
 //!
 //! A time slice limits how long tasks run before completions are checked. It ends early if a
-//! wake-up or a deferred write has waited for [`URGENT_DELAY`]. Before the thread sleeps, it
+//! wake-up or a deferred write has waited for [`URGENT_DELAY`], and when a commit begins: the disk then
+//! writes the next frame while the shard responds for the last one. Before the thread sleeps, it
 //! announces that and checks once more for mail from other threads. It also checks for mail after
 //! every poll.
 
@@ -223,6 +224,7 @@ impl Loop {
     fn is_slice_over(&self, start: u64, now: u64) -> bool {
         now.wrapping_sub(start) > self.slice_ticks
             || self.ring.urgent_since().is_some_and(|at| now.wrapping_sub(at) > self.urgent_ticks)
+            || (self.ring.has_unsubmitted_commit.get() && !self.core.queue.is_idle())
     }
 
     /// No task can run: sleeps until there is work. False if there is work before the ring was used.

@@ -40,6 +40,11 @@ impl Host {
         self.ring.wal_device.set(Some(device));
     }
 
+    /// What the running task writes is submitted before other tasks run.
+    pub(crate) fn hurry_commit(&self) {
+        self.ring.has_unsubmitted_commit.set(self.ring.backend() == super::IoBackend::IoUring);
+    }
+
     /// How often the shard's loop has checked for completions.
     pub(crate) fn turns(&self) -> u64 {
         self.turns.get()

@@ -66,6 +66,7 @@ pub(crate) struct Ring {
     busy: Cell<u64>,
     /// The disk of the shard's WAL, once it has one.
     pub(super) wal_device: Cell<Option<u64>>,
+    pub(super) has_unsubmitted_commit: Cell<bool>,
     pub(super) pending_io: crate::PendingIo,
     /// All shards that this ring has woken so far.
     bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
@@ -100,6 +101,7 @@ impl Ring {
             ops: RefCell::default(),
             busy: Cell::new(0),
             wal_device: Cell::new(None),
+            has_unsubmitted_commit: Cell::new(false),
             pending_io: crate::PendingIo::default(),
             bells: RefCell::default(),
             unsubmitted_wakes: RefCell::default(),
@@ -347,6 +349,7 @@ impl Ring {
 
     fn exchange_with(&self, queues: &Queues, mut wait: Option<Duration>) {
         self.urgent_since.set(None);
+        self.has_unsubmitted_commit.set(false);
         // These go first, because the kernel takes about 20 us to submit a write to a file.
         self.queue_wakes(queues);
         self.queue_sends(queues);
