@@ -21,8 +21,9 @@ const ROOM_MIN_DIVISOR: usize = 16;
 const ROOM_MIN_BYTES: usize = 16 << 10;
 /// Frames up to this length are copied.
 const SHORT_BYTES: usize = 12 << 10;
-/// An allocation can be reused for so long after its first frame, and only if it is among so many recent ones.
+/// The shard keeps an allocation for reuse until this time after its first frame.
 const RECENT_TIME: Duration = Duration::from_secs(20);
+/// The maximum number of allocations that it keeps.
 const RECENT_MAX: usize = 128;
 
 pub(crate) struct FrameBuffers {

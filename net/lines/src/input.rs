@@ -35,7 +35,7 @@ impl Spread {
     }
 }
 
-/// How much of the input is sent together, if it is spread over so many partitions.
+/// Returns how many bytes of input to collect for this number of partitions.
 pub fn block_bytes(partitions: usize) -> usize {
     partitions.saturating_mul(PARTITION_BYTES).clamp(BATCH_BYTES, BLOCK_MAX_BYTES)
 }

@@ -19,8 +19,9 @@ use crate::cli::{output, progress};
 use crate::failure::{Exit, Failure};
 
 const PIECE_BYTES: usize = 256 * 1024;
-/// Lines of a pipe wait for more of them until it pauses for the first time, and at most for the second.
+/// The command sends the lines that it has once a pipe is silent for this time.
 const PAUSE: Duration = Duration::from_millis(5);
+/// The maximum time for which it collects the lines of a pipe.
 const LINGER: Duration = Duration::from_millis(250);
 /// A pipe that has sent a CR and no LF for so long ends its lines with CR.
 const LINE_FEED_WAIT: Duration = Duration::from_secs(1);
