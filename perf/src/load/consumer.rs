@@ -67,14 +67,14 @@ impl Consumed {
         self.records += other.records;
         self.bytes += other.bytes;
         for (second, bytes) in other.bytes_by_second.iter().enumerate() {
-            self.read(second, *bytes);
+            self.read_in(second, *bytes);
         }
         self.records_total += other.records_total;
         self.fetches += other.fetches;
         self.last_data_ns = self.last_data_ns.max(other.last_data_ns);
     }
 
-    fn read(&mut self, second: usize, bytes: u64) {
+    fn read_in(&mut self, second: usize, bytes: u64) {
         if self.bytes_by_second.len() <= second {
             self.bytes_by_second.resize(second + 1, 0);
         }
@@ -158,7 +158,7 @@ impl<'a> Consumer<'a> {
             self.consumed.records += records;
             self.consumed.bytes += bytes;
             let second = (now_ns - self.plan.measure_from_ns) / 1_000_000_000;
-            self.consumed.read(second as usize, bytes);
+            self.consumed.read_in(second as usize, bytes);
         }
         if records > 0 {
             self.consumed.last_data_ns = now_ns;
