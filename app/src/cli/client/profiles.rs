@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::cli::certs::files;
 use crate::failure::{Exit, Failure};
 use crate::input::{path, text};
 
@@ -124,17 +125,9 @@ fn is_name(name: &str) -> bool {
 }
 
 fn replace(file: &Path, text: &str) -> Result<(), Failure> {
-    let new = file.with_file_name(format!(".new-{}", std::process::id()));
-    let write = || {
-        std::fs::create_dir_all(file.with_file_name(""))?;
-        std::fs::write(&new, text)?;
-        std::fs::File::open(&new)?.sync_all()?;
-        std::fs::rename(&new, file)
-    };
-    write().map_err(|error| {
-        let _ = std::fs::remove_file(&new);
-        failed(file, &error)
-    })
+    std::fs::create_dir_all(file.with_file_name(""))
+        .and_then(|()| files::write(file, 0o666, text))
+        .map_err(|error| failed(file, &error))
 }
 
 fn unknown(name: &str) -> Failure {
