@@ -3,7 +3,7 @@
 //! A page takes only a few records of each partition's batch. Without this, each page would fetch and decompress all those
 //! batches again. It is only a cache: a cursor says everything that a request needs. On shard 0.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -29,9 +29,12 @@ pub(super) struct Continuation {
     pub offsets: BTreeMap<i32, i64>,
 }
 
-/// The oldest first.
 #[derive(Default)]
-pub(crate) struct Pages(RefCell<VecDeque<Page>>);
+pub(crate) struct Pages {
+    /// The oldest first.
+    kept: RefCell<VecDeque<Page>>,
+    is_expiring: Cell<bool>,
+}
 
 struct Page {
     continuation: Continuation,
@@ -41,7 +44,7 @@ struct Page {
 }
 
 pub(super) fn take(console: &Console, continuation: &Continuation) -> Vec<Lane> {
-    let mut pages = console.pages.0.borrow_mut();
+    let mut pages = console.pages.kept.borrow_mut();
     let at = pages.iter().position(|page| page.continuation == *continuation);
     at.and_then(|at| pages.remove(at)).map(|page| page.lanes).unwrap_or_default()
 }
@@ -52,17 +55,25 @@ pub(super) fn keep(console: &Console, continuation: Continuation, mut lanes: Vec
         return;
     }
     let size_bytes = lanes.iter().map(Lane::kept_bytes).sum();
-    let (mut pages, until) = (console.pages.0.borrow_mut(), console.shard().now() + KEPT_TIME);
+    let (mut pages, until) = (console.pages.kept.borrow_mut(), console.shard().now() + KEPT_TIME);
     pages.push_back(Page { continuation, lanes, size_bytes, until });
     while pages.len() > PAGES_MAX
         || pages.iter().map(|it| it.size_bytes).sum::<usize>() > KEPT_MAX_BYTES
     {
         pages.pop_front();
     }
-    let owner = console.clone();
-    let expire = async move {
-        owner.shard().sleep_until(until).await;
-        owner.pages.0.borrow_mut().retain(|page| page.until > until);
-    };
-    console.shard().spawn(expire).detach();
+    if !console.pages.is_expiring.replace(true) {
+        console.shard().spawn(expire(console.clone())).detach();
+    }
+}
+
+/// Runs while there are pages.
+async fn expire(console: Console) {
+    let Pages { kept, is_expiring } = &console.pages;
+    let oldest = || kept.borrow().front().map(|page| page.until);
+    while let Some(until) = oldest() {
+        console.shard().sleep_until(until).await;
+        kept.borrow_mut().retain(|page| page.until > until);
+    }
+    is_expiring.set(false);
 }
