@@ -136,7 +136,7 @@ fn produce_fills_the_batches_of_many_partitions() {
 }
 
 #[test]
-fn describing_many_topics_takes_few_requests() {
+fn describing_or_resetting_many_topics_takes_few_requests() {
     let subject = Subject::open(&[]);
     let (broker, mut wire) = (&subject.broker, Wire::connect(subject.broker.port()));
     for nth in 0..60 {
@@ -155,6 +155,12 @@ fn describing_many_topics_takes_few_requests() {
         assert_eq!(subject.run(&["topic", "describe"]).matches("retention.ms = -1").count(), 60);
     });
     assert!(requests < 30.0, "{requests}");
+    let requests = growth(broker, "chronik_requests_total", || {
+        let reset = subject.json(&["group", "reset-offsets", "g", "--to-latest"]);
+        let partitions = reset["partitions"].as_array().unwrap();
+        assert_eq!(partitions.iter().filter(|it| it["new_offset"] == 1).count(), 60);
+    });
+    assert!(requests < 15.0, "{requests}");
 }
 
 #[test]

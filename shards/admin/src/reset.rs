@@ -2,7 +2,7 @@
 
 use client::Cluster;
 
-use crate::offsets::{self, Offsets, EARLIEST, LATEST};
+use crate::offsets::{self, Offsets, Outcomes, EARLIEST, LATEST};
 use crate::untimed::{self, Boundaries, Purpose};
 
 /// The offset at which a group will continue.
@@ -24,15 +24,24 @@ pub struct Planned {
 }
 
 /// In the order of the partitions' numbers. `committed` are the group's offsets in this topic.
+/// `bounds` are the topic's part of [`offsets::bounds`]. If they lack a partition, the topic is asked again.
 pub async fn plan<C: Cluster>(
     cluster: &C,
     (topic, partitions): (&str, &[i32]),
+    bounds: [Option<&Outcomes>; 2],
     committed: &Offsets,
     target: Target,
 ) -> Result<(Vec<Planned>, Vec<String>), C::Error> {
-    let firsts = offsets::of(cluster, topic, partitions, EARLIEST).await?;
+    let bound = async |known: Option<&Outcomes>, timestamp| {
+        let known = partitions.iter().map(|it| Some((*it, known?.get(it)?.ok()?)));
+        match known.collect::<Option<Offsets>>() {
+            Some(all) => Ok(all),
+            None => offsets::of(cluster, topic, partitions, timestamp).await,
+        }
+    };
+    let firsts = bound(bounds[0], EARLIEST).await?;
     // The ends come before the times, so that a record between the two is not passed.
-    let ends = offsets::of(cluster, topic, partitions, LATEST).await?;
+    let ends = bound(bounds[1], LATEST).await?;
     let Boundaries { offsets: known, warnings } = match target {
         Target::Timestamp(ms) => {
             untimed::search(cluster, topic, &ends, ms, Purpose::Reading).await?

@@ -2,10 +2,14 @@
 //!
 //! All new offsets are found first and then committed with one request, so a wrong topic or partition changes nothing.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
 use admin::groups::{self, coordinator, Committed, Coordinated};
-use admin::offsets::Offsets;
+use admin::offsets::{self, Offsets, Outcomes};
 use admin::reset::{self, Target};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::json;
 
 use super::{names, one_group, target};
@@ -94,11 +98,17 @@ async fn reset_offsets(session: Session, reset: Reset) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Failed, format!("group `{group}` has no offsets"))
             .hint("--topic names the topics to set offsets for"));
     }
+    let described = describe(&session, topics.iter().map(|(name, _)| name)).await?;
+    let leaders = described.iter().map(|(name, topic)| (name.clone(), client::leaders_of(topic)));
+    // After a lost connection, each topic is asked with retries.
+    let bounds = offsets::bounds(&session, &leaders.collect()).await.unwrap_or_default();
     let (mut after, mut rows, none) = (Committed::new(), Vec::new(), Offsets::new());
     for (name, own) in topics {
         let old = before.get(&name).unwrap_or(&none);
         let named = if own.is_empty() { &reset.partitions } else { &own };
-        for (number, offset) in new_offsets(&session, &name, named, old, reset.to).await? {
+        let bounds = bounds.each_ref().map(|it| it.get(&name));
+        let topic = (name.as_str(), &described[&name]);
+        for (number, offset) in new_offsets(&session, topic, named, bounds, old, reset.to).await? {
             if after.entry(name.clone()).or_default().insert(number, offset).is_none() {
                 let old = old.get(&number);
                 rows.push(json!({ "topic": name, "partition": number, "offset": old, "new_offset": offset }));
@@ -118,17 +128,37 @@ async fn reset_offsets(session: Session, reset: Reset) -> Result<(), Failure> {
     Ok(())
 }
 
+/// All these topics, with one request.
+async fn describe(
+    session: &Session,
+    names: impl Iterator<Item = &String>,
+) -> Result<BTreeMap<String, MetadataResponseTopic>, Failure> {
+    let names = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
+    let found = session.metadata(Some(&names), false).await?.topics.into_iter();
+    let found = found.filter(|it| it.error_code == 0);
+    let mut topics =
+        BTreeMap::from_iter(found.filter_map(|it| Some((it.name.as_ref()?.to_string(), it))));
+    for name in names {
+        if let Entry::Vacant(lacking) = topics.entry(name) {
+            let topic = session.topic(lacking.key()).await?;
+            lacking.insert(topic);
+        }
+    }
+    Ok(topics)
+}
+
 /// The new offsets of the `named` partitions of a topic, or of all.
 async fn new_offsets(
     session: &Session,
-    name: &str,
+    (name, topic): (&str, &MetadataResponseTopic),
     named: &[i32],
+    bounds: [Option<&Outcomes>; 2],
     old: &Offsets,
     to: Target,
 ) -> Result<Offsets, Failure> {
-    let wanted = Vec::from_iter(chosen(&session.topic(name).await?, named)?);
+    let wanted = Vec::from_iter(chosen(topic, named)?);
     let (mut new, mut unshifted) = (Offsets::new(), Vec::new());
-    let (plan, warnings) = reset::plan(session, (name, &wanted), old, to).await?;
+    let (plan, warnings) = reset::plan(session, (name, &wanted), bounds, old, to).await?;
     warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     for planned in plan {
         match planned.offset {

@@ -84,7 +84,7 @@ pub(crate) async fn preview(call: Call) -> Result<Reply> {
         let topic = call.topic(ApiKey::ListOffsets, name)?;
         numbers.iter().try_for_each(|number| check_partition(&topic, *number).map(drop))?;
         let current = current.get(name).unwrap_or(&none);
-        for it in reset::plan(&call.client, (name, &numbers), current, target).await?.0 {
+        for it in reset::plan(&call.client, (name, &numbers), [None; 2], current, target).await?.0 {
             let unshifted = || {
                 Error::invalid(format!(
                     "The group has no offset to shift in {name}-{}.",
