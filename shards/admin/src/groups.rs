@@ -207,7 +207,6 @@ pub async fn commit<C: Cluster>(
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.collect());
     let topics = cluster.request(Some(broker), request).await?.topics;
-    let what = format!("the offsets of group `{group}` were not set");
     if topics
         .iter()
         .flat_map(|it| &it.partitions)
@@ -215,9 +214,13 @@ pub async fn commit<C: Cluster>(
     {
         return share_groups::reset(cluster, broker, group, offsets).await;
     }
-    Ok(topics
-        .iter()
-        .flat_map(|it| &it.partitions)
-        .map(|it| checked(&what, it.error_code, None))
-        .collect())
+    let outcomes = topics.iter().flat_map(|topic| {
+        let what = not_set(group, &topic.name);
+        topic.partitions.iter().map(move |it| checked(&what, it.error_code, None))
+    });
+    Ok(outcomes.collect())
+}
+
+pub(crate) fn not_set(group: &str, topic: &str) -> String {
+    format!("the offsets of group `{group}` were not set for topic `{topic}`")
 }

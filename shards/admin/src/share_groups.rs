@@ -151,6 +151,12 @@ pub async fn reset<C: Cluster>(
         format!("the offsets of group `{group}` were not set"),
     );
     checked(&what, response.error_code, response.error_message.as_ref())?;
-    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
-    Ok(partitions.map(|it| checked(&what, it.error_code, it.error_message.as_ref())).collect())
+    let outcomes = response.responses.iter().flat_map(|topic| {
+        let what = crate::groups::not_set(group, &topic.topic_name);
+        topic
+            .partitions
+            .iter()
+            .map(move |it| checked(&what, it.error_code, it.error_message.as_ref()))
+    });
+    Ok(outcomes.collect())
 }

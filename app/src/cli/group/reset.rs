@@ -1,6 +1,7 @@
 //! `group reset-offsets`: sets the offsets at which a group without consumers continues.
 //!
 //! All new offsets are found first and then committed with one request, so a wrong topic or partition changes nothing.
+//! The coordinator may still refuse some of them, such as those of a topic that the user may not read.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,6 +121,13 @@ async fn reset_offsets(session: Session, reset: Reset) -> Result<(), Failure> {
             true => admin::share_groups::reset(&session, node, group, &after).await?,
             false => groups::commit(&session, node, group, &after).await?,
         };
+        let set = outcomes.iter().filter(|it| it.is_ok()).count();
+        if (1..outcomes.len()).contains(&set) {
+            note(&format!(
+                "warning: only {set} of the {} offsets were set; `group describe` shows them",
+                outcomes.len()
+            ));
+        }
         outcomes.into_iter().try_for_each(|outcome| outcome)?;
     }
     let remark = if reset.dry_run { "dry run: no offsets were set\n" } else { "" };

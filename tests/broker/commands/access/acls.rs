@@ -130,6 +130,15 @@ fn acls_are_enforced(subject: &Subject) {
         let (_, errors) = refusal(as_alice(line));
         assert!(errors.contains("AUTHORIZATION_FAILED"), "{line}: {errors}");
     }
+    let rights = [
+        "--user alice --group resets --operation read",
+        "--user alice --topic other --operation describe",
+    ];
+    rights.iter().for_each(|it| drop(subject.text_of(&format!("acl create {it}"))));
+    let line = "group reset-offsets resets --topic shop-orders --topic other --to-latest";
+    let (_, errors) = refusal(as_alice(line));
+    assert!(errors.contains("only 1 of the 2") && errors.contains("topic `other`"), "{errors}");
+    rights.iter().for_each(|it| drop(subject.text_of(&format!("acl delete {it} --yes"))));
 }
 
 fn deletions_are_confirmed(subject: &Subject) {
