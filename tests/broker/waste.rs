@@ -136,7 +136,7 @@ fn produce_fills_the_batches_of_many_partitions() {
 }
 
 #[test]
-fn describing_or_resetting_many_topics_takes_few_requests() {
+fn commands_about_many_topics_take_few_requests() {
     let subject = Subject::open(&[]);
     let (broker, mut wire) = (&subject.broker, Wire::connect(subject.broker.port()));
     for nth in 0..60 {
@@ -161,6 +161,12 @@ fn describing_or_resetting_many_topics_takes_few_requests() {
         assert_eq!(partitions.iter().filter(|it| it["new_offset"] == 1).count(), 60);
     });
     assert!(requests < 15.0, "{requests}");
+    let requests = growth(broker, "chronik_requests_total", || {
+        let refused = subject.feed(&["broker", "config", "set", "log.cleanup.policy=compact"], b"");
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(said.contains("may lose records") && !said.contains("This deletes"), "{said}");
+    });
+    assert!(requests < 25.0, "{requests}");
 }
 
 #[test]

@@ -91,9 +91,12 @@ pub async fn describe_resource<C: Cluster>(
 pub async fn describe_topics<C: Cluster>(
     cluster: &C,
     names: &[String],
+    with_synonyms: bool,
 ) -> Result<Vec<Result<Settings, Error>>, C::Error> {
     let resources = names.iter().map(|name| all_keys_of(Scope::Topic(name).resource().0, name));
-    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+    let request = DescribeConfigsRequest::default()
+        .with_resources(resources.collect())
+        .with_include_synonyms(with_synonyms);
     let results = cluster.request(None, request).await?.results;
     let by_name = BTreeMap::from_iter(results.iter().map(|it| (it.resource_name.as_str(), it)));
     let settings = |name: &String| {

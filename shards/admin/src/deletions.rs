@@ -3,14 +3,17 @@
 //! It counts offsets, which transaction markers and compacted records have too. Retention deletes whole
 //! segments, so some of the records may stay a little longer. It changes nothing.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use client::{by_leader, Cluster, Leaders};
 use net::text::counted;
 
-use crate::configs::{self, Changes, Scope, Settings, Source};
-use crate::offsets::{self, Offsets, EARLIEST, EARLIEST_LOCAL, LATEST};
+use crate::configs::{self, Changes, Settings, Source};
+use crate::offsets::{self, Offsets, Outcomes, EARLIEST, EARLIEST_LOCAL, LATEST};
 use crate::replicas;
+use crate::topics::TOPICS_AT_ONCE;
 
 /// The configurations of a topic that can delete records, each with Kafka's default.
 const RULES: [(&str, &str); 7] = [
@@ -59,24 +62,59 @@ pub async fn forecast<C: Cluster>(
     source: Source,
     changes: &Changes,
 ) -> Option<Deletion> {
-    if !changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name)) {
+    if !may_delete(changes) {
         return None;
     }
-    let unknown = Deletion { records: 0, certainty: Certainty::Unknown };
-    let Ok(settings) = configs::describe(cluster, Scope::Topic(topic), false).await else {
-        return Some(unknown);
-    };
-    let rules = Rules::of(&settings, source, changes).beyond(Rules::of(&settings, source, &[]));
-    if rules == Rules::default() {
-        return None;
-    }
-    let deletion = count(cluster, topic, rules).await.unwrap_or(unknown);
-    Some(deletion).filter(|it| it.records > 0 || it.certainty == Certainty::Unknown)
+    let leaders = cluster.leaders(topic).await.unwrap_or_default();
+    forecast_all(cluster, &[(topic.to_owned(), leaders)], source, changes).await
 }
 
-async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Deletion> {
-    let leaders = cluster.leaders(topic).await.ok()?;
-    let at = async |timestamp| all_offsets(cluster, topic, &leaders, timestamp).await;
+/// The sum of [`forecast`] over these topics, which share their requests. A topic without partitions counts as unknown.
+pub async fn forecast_all<C: Cluster>(
+    cluster: &C,
+    topics: &[(String, Leaders)],
+    source: Source,
+    changes: &Changes,
+) -> Option<Deletion> {
+    if !may_delete(changes) {
+        return None;
+    }
+    let (unknown, mut all) = (Deletion { records: 0, certainty: Certainty::Unknown }, Vec::new());
+    for some in topics.chunks(TOPICS_AT_ONCE) {
+        let names = Vec::from_iter(some.iter().map(|(name, _)| name.clone()));
+        let Ok(described) = configs::describe_topics(cluster, &names, true).await else {
+            all.push(unknown);
+            continue;
+        };
+        let (mut stricter, mut leaders) = (Vec::new(), BTreeMap::new());
+        for ((name, own), settings) in some.iter().zip(described) {
+            let rules = |it| Rules::of(&it, source, changes).beyond(Rules::of(&it, source, &[]));
+            match settings.map(rules) {
+                Ok(rules) if rules == Rules::default() => {}
+                Ok(rules) if !own.is_empty() => {
+                    stricter.push((name, rules));
+                    leaders.insert(name.clone(), own.clone());
+                }
+                _ => all.push(unknown),
+            }
+        }
+        let now_ms = cluster.shard().wall_ms();
+        let logs = Logs { cluster, leaders, now_ms, found: RefCell::default() };
+        for (name, rules) in stricter {
+            all.push(count(&logs, name, rules).await.unwrap_or(unknown));
+        }
+    }
+    all.retain(|it| it.records > 0 || it.certainty == Certainty::Unknown);
+    all.into_iter().reduce(Deletion::and)
+}
+
+fn may_delete(changes: &Changes) -> bool {
+    changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name))
+}
+
+async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, rules: Rules) -> Option<Deletion> {
+    let (cluster, leaders) = (logs.cluster, &logs.leaders[topic]);
+    let at = async |timestamp| logs.offsets(topic, timestamp).await;
     let (firsts, ends) = (at(EARLIEST).await?, at(LATEST).await?);
     let (mut kept, mut certainty) = (firsts.clone(), Certainty::Exact);
     let mut raise = |partition: i32, offset: i64, how: Certainty| {
@@ -85,7 +123,7 @@ async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Del
         }
     };
     if let Some(age_ms) = rules.age_max_ms {
-        let since_ms = cluster.shard().wall_ms().saturating_sub_unsigned(age_ms).max(0);
+        let since_ms = logs.now_ms.saturating_sub_unsigned(age_ms).max(0);
         for (partition, offset) in at(since_ms).await? {
             raise(partition, if offset < 0 { ends[&partition] } else { offset }, Certainty::Exact);
         }
@@ -99,7 +137,7 @@ async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Del
     if let Some(size_max) = rules.size_max_bytes {
         // A broker tells only the size of what its disks have.
         let locals = at(EARLIEST_LOCAL).await.unwrap_or_else(|| firsts.clone());
-        for (leader, partitions) in by_leader(&leaders) {
+        for (leader, partitions) in by_leader(leaders) {
             let sizes = replicas::sizes(cluster, leader, topic, partitions.clone()).await.ok()?;
             for partition in partitions {
                 let (size, end) = (*sizes.get(&partition)?, ends[&partition]);
@@ -121,15 +159,26 @@ async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Del
     Some(Deletion { records: records.fold(0, u64::saturating_add), certainty })
 }
 
-/// None unless every partition has one.
-async fn all_offsets<C: Cluster>(
-    cluster: &C,
-    topic: &str,
-    leaders: &Leaders,
-    timestamp: i64,
-) -> Option<Offsets> {
-    let found = offsets::each(cluster, topic, leaders, timestamp).await.ok()?;
-    leaders.keys().map(|partition| Some((*partition, (*found.get(partition)?).ok()?))).collect()
+/// The offsets of several topics. The first question about a time asks about all of them.
+struct Logs<'a, C> {
+    cluster: &'a C,
+    leaders: BTreeMap<String, Leaders>,
+    now_ms: i64,
+    /// By timestamp and topic.
+    found: RefCell<BTreeMap<i64, BTreeMap<String, Outcomes>>>,
+}
+
+impl<C: Cluster> Logs<'_, C> {
+    /// None unless every partition has one.
+    async fn offsets(&self, topic: &str, timestamp: i64) -> Option<Offsets> {
+        if !self.found.borrow().contains_key(&timestamp) {
+            let all = offsets::of_topics(self.cluster, &self.leaders, timestamp, false).await;
+            self.found.borrow_mut().insert(timestamp, all.unwrap_or_default());
+        }
+        let found = self.found.borrow();
+        let found = found[&timestamp].get(topic)?;
+        self.leaders[topic].keys().map(|it| Some((*it, (*found.get(it)?).ok()?))).collect()
+    }
 }
 
 impl Rules {
@@ -172,7 +221,7 @@ impl Rules {
 }
 
 impl Deletion {
-    pub fn and(self, other: Deletion) -> Deletion {
+    fn and(self, other: Deletion) -> Deletion {
         Deletion {
             records: self.records.saturating_add(other.records),
             certainty: self.certainty.max(other.certainty),

@@ -42,7 +42,7 @@ pub async fn of<C: Cluster>(
 }
 
 /// Asks once about one topic.
-pub(crate) async fn each<C: Cluster>(
+async fn each<C: Cluster>(
     cluster: &C,
     topic: &str,
     leaders: &Leaders,

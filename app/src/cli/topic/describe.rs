@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 
 use admin::configs::{self, Scope, Settings, Source};
 use admin::offsets::{self, Outcomes};
+use admin::topics::TOPICS_AT_ONCE;
 use clap::{ArgMatches, Command};
 use client::spares::Spare;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -19,9 +20,6 @@ use super::results::{table, Format, Results};
 use super::{names, topics};
 use crate::cli::client::connect::{checked, in_session, Session};
 use crate::failure::Failure;
-
-/// Topics that share their requests.
-const TOPICS_AT_ONCE: usize = 250;
 
 /// Only a topic with spare replicas has the last two.
 const COLUMNS: [(&str, &str); 9] = [
@@ -63,7 +61,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         });
         for some in topics.chunks(TOPICS_AT_ONCE) {
             let names = Vec::from_iter(some.iter().map(name_of));
-            let settings = configs::describe_topics(&session, &names).await?;
+            let settings = configs::describe_topics(&session, &names, false).await?;
             let leaders = some.iter().map(|topic| (name_of(topic), client::leaders_of(topic)));
             let bounds = offsets::bounds(&session, &BTreeMap::from_iter(leaders)).await?;
             for ((topic, name), settings) in some.iter().zip(&names).zip(settings) {

@@ -132,11 +132,12 @@ impl Change {
             let name = name.strip_prefix("log.cleaner.").or(name.strip_prefix("log."))?;
             Some((name.to_owned(), value.clone()))
         });
-        let (changes, mut all) = (Vec::from_iter(of_topics), Vec::new());
-        for topic in session.metadata(None, false).await.ok()?.topics {
-            all.extend(deletions::forecast(session, &topic.name?, self.source(), &changes).await);
-        }
-        all.into_iter().reduce(Deletion::and)
+        let changes = Vec::from_iter(of_topics);
+        let topics = session.metadata(None, false).await.ok()?.topics;
+        let topics = topics
+            .iter()
+            .filter_map(|it| Some((it.name.as_ref()?.to_string(), client::leaders_of(it))));
+        deletions::forecast_all(session, &Vec::from_iter(topics), self.source(), &changes).await
     }
 
     /// A line for each setting whose change needs a confirmation.
