@@ -212,7 +212,7 @@ paths:
       operationId: records
       summary: Reads or searches records.
       description: One request scans at most about 16 MiB or one second, and returns at most about 4 MiB. To read on, to search on or to follow the topic,
-        repeat it with the cursor of the answer. To page backwards, repeat it with the before of the answer. The server keeps nothing between requests.
+        repeat it with the cursor of the answer. To page backwards, repeat it with the before of the answer. A cursor has all that a request needs, so any node accepts it.
         An answer without max_field_bytes is also an export. POST on this path and `chronik-server produce --input json` read it back unchanged.
       parameters:
       - {$ref: '#/components/parameters/name'}
