@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chronik_perf::null::{serve, When};
-use clap::{value_parser, Arg, Command};
+use clap::{value_parser, Arg, ArgAction, Command};
 
 #[global_allocator]
 static ALLOCATOR: rt::Allocator = rt::Allocator;
@@ -48,12 +48,21 @@ fn main() -> ExitCode {
                 .conflicts_with("delay-us")
                 .help("Writes each Produce to a file in here, durably, before it is answered"),
         )
+        .arg(
+            Arg::new("twice")
+                .long("twice")
+                .action(ArgAction::SetTrue)
+                .requires("durable")
+                .help("Also appends as many bytes to a second file, in the background"),
+        )
         .get_matches();
     let port: u16 = *matches.get_one("port").expect("it has a default");
     let partitions: i32 = *matches.get_one("partitions").expect("it has a default");
     let delay_us: u64 = *matches.get_one("delay-us").expect("it has a default");
     let when = match matches.get_one::<PathBuf>("durable") {
-        Some(folder) => When::Durable(folder.clone()),
+        Some(folder) => {
+            When::Durable { folder: folder.clone(), writes_twice: matches.get_flag("twice") }
+        }
         None => When::After(Duration::from_micros(delay_us)),
     };
     let served = TcpListener::bind(("127.0.0.1", port)).and_then(|listener| {

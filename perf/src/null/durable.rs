@@ -12,7 +12,7 @@ use std::path::Path;
 
 use rustix::fs::OFlags;
 
-const BLOCK_BYTES: usize = 4096;
+pub(super) const BLOCK_BYTES: usize = 4096;
 /// More than the largest write: a frame of 1 MB batches for a dozen partitions.
 const FILE_BYTES: u64 = 64 << 20;
 /// A write takes no further frame from here on.
@@ -76,7 +76,7 @@ impl Log {
 }
 
 /// Where the first block of a buffer begins.
-fn aligned(buffer: &[u8]) -> usize {
+pub(super) fn aligned(buffer: &[u8]) -> usize {
     match buffer.is_empty() {
         true => 0,
         false => buffer.as_ptr().align_offset(BLOCK_BYTES),

@@ -10,6 +10,7 @@
 mod answers;
 pub(crate) mod durable;
 mod produce;
+mod second_write;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -25,6 +26,7 @@ use kafka_protocol::messages::ApiKey;
 use net::header::{self, HeaderError};
 
 use self::durable::Log;
+use self::second_write::SecondWrite;
 use crate::frames::Frames;
 
 /// When a request is answered.
@@ -33,7 +35,7 @@ pub enum When {
     /// So long after it was read; requests do not wait for the answers before them.
     After(Duration),
     /// A Produce when its bytes are durable in a file in this folder.
-    Durable(PathBuf),
+    Durable { folder: PathBuf, writes_twice: bool },
 }
 
 /// What the connections share: the partitions of the topics that somebody created.
@@ -68,15 +70,18 @@ pub fn serve(listener: TcpListener, default_partitions: i32, when: &When) -> io:
         thread::spawn(move || {
             let served = stream.set_nodelay(true).and_then(|()| match when {
                 When::After(delay) => serve_connection(stream, &topics, port, delay),
-                When::Durable(folder) => {
+                When::Durable { folder, writes_twice } => {
                     let path = folder.join(format!("connection-{number}"));
                     let mut log = None;
                     let spare = || logs.lock().expect("no holder panics").pop();
                     let open = || spare().map_or_else(|| Log::create(&path), Ok);
-                    let served = serve_durably(stream, &topics, port, &mut log, open);
+                    let copy =
+                        writes_twice.then(|| SecondWrite::start(&path.with_extension("copy")));
+                    let mut copy = copy.transpose()?;
+                    let served = serve_durably(stream, &topics, port, (&mut log, &mut copy), open);
                     // Creating a file would delay the first answers of the next load.
                     logs.lock().expect("no holder panics").extend(log);
-                    served
+                    copy.map(SecondWrite::finish).transpose().and(served)
                 }
             });
             if let Err(error) = served {
@@ -108,7 +113,7 @@ fn serve_durably(
     mut stream: TcpStream,
     topics: &Topics,
     port: u16,
-    log: &mut Option<Log>,
+    (log, copy): (&mut Option<Log>, &mut Option<SecondWrite>),
     open: impl Fn() -> io::Result<Log>,
 ) -> io::Result<()> {
     let mut frames = Frames::new(stream.try_clone()?);
@@ -120,6 +125,7 @@ fn serve_durably(
                 none => none.insert(open()?),
             };
             log.gather(frame);
+            copy.iter_mut().try_for_each(|copy| copy.follow(frame.len()))?;
         }
         let enough = log.as_ref().is_some_and(Log::is_full);
         if enough || !frames.has_another() {

@@ -94,6 +94,7 @@ pub(super) fn colour(subject: Subject) -> &'static str {
     match subject {
         Subject::Null => "#b8b8b8",
         Subject::NullDurable => "#8c8c8c",
+        Subject::NullTwice => "#595959",
         Subject::Chronik => "#2166ac",
         Subject::ChronikRelaxed => "#92c5de",
         Subject::ChronikEpoll => "#4393c3",

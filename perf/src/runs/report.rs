@@ -8,7 +8,7 @@ use std::path::Path;
 use super::record::{self, Record, Spread};
 use super::rows::{self, Row};
 use super::subject::Subject::{
-    self, Chronik, ChronikOther, ChronikRelaxed, Kafka, Null, NullDurable,
+    self, Chronik, ChronikOther, ChronikRelaxed, Kafka, KafkaFlush, Null, NullDurable, NullTwice,
 };
 use super::table::shown;
 use super::{curve, paired};
@@ -23,7 +23,7 @@ struct Line {
     row: &'static str,
     figure: &'static str,
     title: &'static str,
-    /// Ours, then Kafka, and then the matching null broker, as far as the line has them.
+    /// Ours, then Kafka, and then the matching null brokers, as far as the line has them.
     subjects: &'static [Subject],
 }
 
@@ -39,10 +39,12 @@ const fn line(
 const ALONE: &[Subject] = &[Chronik];
 const BOTH: &[Subject] = &[Chronik, Kafka];
 const DURABLE: &[Subject] = &[Chronik, Kafka, NullDurable];
-const COLUMNS: [&str; 5] = ["Chronik", "Kafka", "ratio", "null broker", "ratio"];
+const TWICE: &[Subject] = &[Chronik, Kafka, NullDurable, NullTwice];
+const COLUMNS: [&str; 7] =
+    ["Chronik", "Kafka", "ratio", "null broker", "ratio", "writing twice", "ratio"];
 
 #[rustfmt::skip]
-static TABLES: [&[Line]; 7] = [
+static TABLES: [&[Line]; 8] = [
     &[
         line("production", "mb_s", "three nodes at full speed, MiB/s", ALONE),
         line("production", "cpu_us_per_batch", "CPU time per batch, µs", ALONE),
@@ -54,6 +56,15 @@ static TABLES: [&[Line]; 7] = [
         line("production-one-node", "mb_s", "one node at full speed, MiB/s", BOTH),
         line("production-one-node", "cpu_us_per_batch", "CPU time per batch, µs", BOTH),
         line("production-one-node", "paced_p99_ms", "p99 at 10 MiB/s, ms", BOTH),
+    ],
+    &[
+        line("one-partition", "mb_s", "one partition, MiB/s", TWICE),
+        line("one-partition", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", TWICE),
+        line("six-partitions", "mb_s", "six partitions, MiB/s", TWICE),
+        line("six-partitions", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", TWICE),
+        line("random-keys", "mb_s", "random keys on 100 partitions, MiB/s", TWICE),
+        line("random-keys", "cpu_s_per_gb", "the broker's CPU-seconds per GiB", TWICE),
+        line("both-fsync", "mb_s", "six partitions, Kafka with `flush.messages=1`, MiB/s", &[Chronik, KafkaFlush]),
     ],
     &[
         line("defaults", "mb_s", "default settings, MiB/s", DURABLE),

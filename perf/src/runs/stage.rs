@@ -171,7 +171,8 @@ impl Stage {
         *self.worked.entry(subject).or_default() += took;
         let node = self.nodes.get(&subject).map(|node| &**node as &dyn Brokers);
         let cluster = self.clusters.get(&subject).map(|cluster| &**cluster as &dyn Brokers);
-        let has_records = !matches!(subject, Subject::Null | Subject::NullDurable);
+        let has_records =
+            !matches!(subject, Subject::Null | Subject::NullDurable | Subject::NullTwice);
         if let Some(brokers) = node.or(cluster).filter(|_| has_records) {
             topics::delete_all(&brokers.address())?;
             brokers.rest(REST_AFTER_TURN)?;

@@ -36,6 +36,8 @@ pub enum Subject {
     Null,
     /// The same, but that it writes each Produce once, durably, before it answers.
     NullDurable,
+    /// The same, and it writes as many bytes again in the background.
+    NullTwice,
     /// As it comes: every acknowledged record durable.
     Chronik,
     /// `flush=relaxed`.
@@ -51,9 +53,10 @@ pub enum Subject {
 }
 
 impl Subject {
-    pub const ALL: [Subject; 8] = [
+    pub const ALL: [Subject; 9] = [
         Subject::Null,
         Subject::NullDurable,
+        Subject::NullTwice,
         Subject::Chronik,
         Subject::ChronikRelaxed,
         Subject::ChronikEpoll,
@@ -72,6 +75,7 @@ impl Subject {
         match self {
             Subject::Null => "null",
             Subject::NullDurable => "null-durable",
+            Subject::NullTwice => "null-twice",
             Subject::Chronik => "chronik",
             Subject::ChronikRelaxed => "chronik-relaxed",
             Subject::ChronikEpoll => "chronik-epoll",
@@ -86,6 +90,7 @@ impl Subject {
         match self {
             Subject::Null => "null broker",
             Subject::NullDurable => "null broker, durable",
+            Subject::NullTwice => "null broker, writing twice",
             Subject::Chronik => "Chronik",
             Subject::ChronikRelaxed => "Chronik, write.caching",
             Subject::ChronikEpoll => "Chronik on epoll",
@@ -305,10 +310,13 @@ fn spawn(
     extra: &[String],
 ) -> Result<Child, PerfError> {
     let mut command = match subject {
-        Subject::Null | Subject::NullDurable => {
+        Subject::Null | Subject::NullDurable | Subject::NullTwice => {
             let mut command = Command::new(&tools.null_broker);
             command.args(["--port", &seat.port().to_string()]);
-            if subject == Subject::NullDurable {
+            if subject == Subject::NullTwice {
+                command.arg("--twice");
+            }
+            if subject != Subject::Null {
                 command.arg("--durable").arg(folder);
             }
             command

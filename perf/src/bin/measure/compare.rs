@@ -23,12 +23,13 @@ use crate::session::Session;
 /// Both binaries run as this subject, so the rows treat them alike and skip fio's measurements.
 const RUNS_AS: Subject = Subject::ChronikOther;
 /// The rows whose load comes from Kafka's tools.
-const KAFKA_ROWS: [&str; 20] = [
+const KAFKA_ROWS: [&str; 21] = [
     "small-records",
     "defaults",
     "one-partition",
     "six-partitions",
     "random-keys",
+    "both-fsync",
     "hundred-partitions",
     "first-run",
     "load-curve",

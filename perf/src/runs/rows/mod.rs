@@ -54,6 +54,8 @@ pub struct Row {
 
 const EVERY: &[Subject] =
     &[Subject::Null, Subject::NullDurable, Subject::Chronik, Subject::Kafka, Subject::KafkaFlush];
+const BETWEEN_FLOORS: &[Subject] =
+    &[Subject::NullDurable, Subject::NullTwice, Subject::Chronik, Subject::Kafka];
 const STORING: &[Subject] = &[Subject::Chronik, Subject::Kafka, Subject::KafkaFlush];
 const BESIDE: &[Subject] = &[Subject::Chronik, Subject::Kafka];
 const OURS: &[Subject] = &[Subject::Chronik];
@@ -100,7 +102,7 @@ pub static ROWS: &[Row] = &[
         how: "kafka-producer-perf-test with its defaults and --payload-file, 1 KB, one partition",
         target: ">= 0.9 x null-durable at 1.8 x its CPU time",
         setup: Setup::Node,
-        subjects: EVERY,
+        subjects: BETWEEN_FLOORS,
         figures: peak::FIGURES,
         run: peak::one_partition,
     },
@@ -111,7 +113,7 @@ pub static ROWS: &[Row] = &[
         how: "as one-partition, with six partitions",
         target: ">= 0.9 x null-durable at 1.8 x its CPU time",
         setup: Setup::Node,
-        subjects: EVERY,
+        subjects: BETWEEN_FLOORS,
         figures: peak::FIGURES,
         run: peak::six_partitions,
     },
@@ -122,9 +124,20 @@ pub static ROWS: &[Row] = &[
         how: "as one-partition, with Kafka 4.4's --key-distribution random and 100 partitions",
         target: ">= 0.8 x null-durable",
         setup: Setup::Node,
-        subjects: EVERY,
+        subjects: BETWEEN_FLOORS,
         figures: peak::FIGURES,
         run: peak::random_keys,
+    },
+    Row {
+        name: "both-fsync",
+        alias: None,
+        title: "beside a Kafka that fsyncs",
+        how: "as six-partitions, with a quarter of the records",
+        target: "none",
+        setup: Setup::Node,
+        subjects: &[Subject::Chronik, Subject::KafkaFlush],
+        figures: peak::FIGURES,
+        run: peak::six_partitions_briefly,
     },
     Row {
         name: "hundred-partitions",

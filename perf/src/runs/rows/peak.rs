@@ -83,6 +83,10 @@ pub(crate) fn six_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> 
     measure(turn, &FROM_FILE)
 }
 
+pub(crate) fn six_partitions_briefly(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    measure(turn, &Load { records: FROM_FILE.records / 4, ..FROM_FILE })
+}
+
 pub(crate) fn one_partition(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &Load { partitions: 1, records: 750_000, ..FROM_FILE })
 }
