@@ -144,6 +144,10 @@ def jobs(lab: Lab, count: int) -> Iterator[Job]:
         for topic in topics:
             Connection(PORT, topic).produce([0], 4)
 
+    def transact_for_each() -> None:
+        for topic in topics:
+            transact(connection, topic, [topic])
+
     def commit_for_each() -> None:
         for topic in topics:
             commit(connection, f"group-{topic}", [topic])
@@ -163,7 +167,7 @@ def jobs(lab: Lab, count: int) -> Iterator[Job]:
     for kind in ("consumer", "share", "streams"):
         yield f"joining a {kind} group", functools.partial(join, connection, kind, count, topics[:20])
     transact(connection, "first", topics[:1])
-    yield "a transaction for each topic", lambda: [transact(connection, topic, [topic]) for topic in topics]
+    yield "a transaction for each topic", transact_for_each
     yield "a transaction with all topics", lambda: transact(connection, "all", topics)
     yield command("`transaction list`", "transaction list")
     yield command("`produce` with keys and zstd", "produce wide -k | -z zstd", records)
