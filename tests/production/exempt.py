@@ -35,6 +35,7 @@ RECIPES = {
     },
     "It repeats a published measurement, on brokers that were started for it.": {
         "performance#The producer tool": 1,
+        "performance#Generated records": 1,
         "performance#The consumer tool": 1,
         "performance#Latency": 1,
         "performance#A capped volume": 1,
