@@ -52,7 +52,8 @@ fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
         ("org.apache.unmeasured", &[], f64::NAN),
         ("org.apache.escaped", &[("a", &"\x01".repeat(300))], 1.0),
     ]);
-    assert_eq!(push(1, &vec![0; 2 << 20], |_| ()), 118);
+    assert_eq!(given.push_interval_ms, 20 * 60_000);
+    assert_eq!(push(1, &vec![0; 17 << 20], |_| ()), 118);
     assert_eq!(push(1, &[0xff], |_| ()), 87);
     assert_eq!(push(1, &message, |it| it.subscription_id ^= 1), 117);
     assert_eq!([push(1, &message, |_| ()), push(1, &message, |_| ())], [0, 89]);

@@ -32,13 +32,14 @@ pub(in crate::api) async fn subscriptions(
     };
     let client = client(request, instance);
     let wanted = broker.call(META_SHARD, async move |it| telemetry::wanted(&it, &client)).await;
+    let requested = wanted.prefixes.iter().map(String::as_str).chain(wanted.ignored);
     GetTelemetrySubscriptionsResponse::default()
         .with_client_instance_id(instance)
         .with_subscription_id(wanted.id())
         .with_accepted_compression_types(vec![Codec::Gzip as i8])
         .with_push_interval_ms(wanted.interval_ms)
         .with_telemetry_max_bytes(PUSH_MAX_BYTES as i32)
-        .with_requested_metrics(wanted.prefixes.into_iter().map(StrBytes::from_string).collect())
+        .with_requested_metrics(requested.map(|it| StrBytes::from_string(it.to_owned())).collect())
 }
 
 pub(in crate::api) async fn push(

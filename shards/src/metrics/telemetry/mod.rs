@@ -9,6 +9,7 @@
 //! ```
 
 mod export;
+mod known_clients;
 pub mod otlp;
 mod subscriptions;
 mod table;
@@ -34,8 +35,10 @@ use table::Table;
 
 pub(super) const MOVED: u16 = 70;
 pub(super) const SUMMARIES: u16 = 0x8015;
-/// For one push, before and after decompression.
+/// For one push as it is sent.
 pub(crate) const PUSH_MAX_BYTES: usize = 1 << 20;
+/// A Java consumer reports about 1.5 KiB for each partition.
+const DECOMPRESSED_MAX_BYTES: usize = 16 << 20;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A push delays the later responses of its connection, so it waits no longer for its turn.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -103,17 +106,20 @@ async fn take(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCo
         (Monitoring::of(broker), Duration::from_millis(wanted.interval_ms as u64));
     let turn = shard.timeout(PATIENCE, monitoring.telemetry.decoder.acquire(1)).await;
     let _turn = turn.map_err(|_| ErrorCode::ThrottlingQuotaExceeded)?;
-    let decode =
-        move || match net::decompress::decompress(push.codec, &push.metrics, PUSH_MAX_BYTES) {
-            Ok(message) => {
-                let decoded = otlp::decode(&message, |name| wanted.has(name));
-                (message.len(), decoded.map_err(|_| ErrorCode::InvalidRecord))
-            }
-            Err(CompressError::TooLarge { .. }) => {
-                (PUSH_MAX_BYTES, Err(ErrorCode::TelemetryTooLarge))
-            }
-            Err(_) => (PUSH_MAX_BYTES, Err(ErrorCode::InvalidRecord)),
-        };
+    let decode = move || match net::decompress::decompress(
+        push.codec,
+        &push.metrics,
+        DECOMPRESSED_MAX_BYTES,
+    ) {
+        Ok(message) => {
+            let decoded = otlp::decode(&message, |name| wanted.has(name));
+            (message.len(), decoded.map_err(|_| ErrorCode::InvalidRecord))
+        }
+        Err(CompressError::TooLarge { .. }) => {
+            (DECOMPRESSED_MAX_BYTES, Err(ErrorCode::TelemetryTooLarge))
+        }
+        Err(_) => (DECOMPRESSED_MAX_BYTES, Err(ErrorCode::InvalidRecord)),
+    };
     // Calls to a hanging disk can occupy all threads.
     let decoded = shard.timeout(DECODE_TIMEOUT, shard.blocking(decode)).await;
     let (bytes, pushed) =

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use metadata::{Configs, Image};
 use regex_automata::meta::Regex;
 
+use super::known_clients;
 use crate::config::client_metrics::{selectors, INTERVAL_DEFAULT_MS};
 use crate::config::definition::elements;
 
-/// Its place among the fields of a client.
+/// Their places among the fields of a client.
+const SOFTWARE_NAME: usize = 2;
 const SOFTWARE_VERSION: usize = 3;
 
 /// The subscriptions of one version of the metadata, with their patterns compiled.
@@ -27,6 +29,8 @@ struct Subscription {
 pub(crate) struct Wanted {
     /// Sorted. Only `*` stands for all metrics.
     pub prefixes: Vec<String>,
+    /// The client is asked for this prefix too, and last, but its metrics are not exported.
+    pub ignored: Option<&'static str>,
     pub interval_ms: i32,
 }
 
@@ -58,13 +62,12 @@ impl Subscriptions {
         if prefixes.iter().any(|it| it == "*") {
             prefixes = vec!["*".to_owned()];
         }
-        // librdkafka 2.5.0 aborts its application if no metric matches.
-        if prefixes != ["*"] && fields[SOFTWARE_VERSION].split('-').any(|it| it == "2.5.0") {
-            prefixes.clear();
-        }
         prefixes.sort();
         prefixes.dedup();
-        Wanted { prefixes, interval_ms: interval_ms.unwrap_or(INTERVAL_DEFAULT_MS) }
+        let interval_ms = interval_ms.unwrap_or(INTERVAL_DEFAULT_MS);
+        let mut wanted = Wanted { prefixes, ignored: None, interval_ms };
+        known_clients::spare(&fields[SOFTWARE_NAME], &fields[SOFTWARE_VERSION], &mut wanted);
+        wanted
     }
 }
 
