@@ -553,10 +553,32 @@ groups:
           summary: "Producers send records that violate the schemas of the topic {{ $labels.topic }}."
           action: The console's tab Violations names the clients and their reasons. Rejected records are not retried.
 
+      # The second part finds a client whose first scrape already has rejections.
+      - alert: ChronikBatchesRejected
+        expr: |
+          sum by (job, user, client_id) (
+            increase(chronik_client_rejected_batches_total[10m]) > 0
+            or
+            (chronik_client_rejected_batches_total > 0 unless last_over_time(chronik_client_rejected_batches_total[1h] offset 10m))
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "Batches of the client {{ $labels.client_id }} of {{ $labels.user }} were rejected."
+          action: Read the producer's log. Its records are too large or invalid, or it may not write to the topic.
+
       # The next four need a subscription to client metrics, and a scrape of /metrics/clients.
+      # A producer's counter continues on whichever node it pushes to, and may have failures at its first push.
       - alert: ChronikProducerFails
         expr: |
-          sum by (job, user, client_id) (increase(kafka_client_producer_record_error_total[10m])) > 0
+          count by (job, user, client_id) (
+            (max by (job, user, client_id, client_instance_id) (max_over_time(kafka_client_producer_record_error_total[10m])) > 0)
+            unless
+            (
+              max by (job, user, client_id, client_instance_id) (max_over_time(kafka_client_producer_record_error_total[10m]))
+              <= max by (job, user, client_id, client_instance_id) (max_over_time(kafka_client_producer_record_error_total[1h] offset 10m))
+            )
+          )
         labels:
           severity: warning
         annotations:
@@ -583,9 +605,16 @@ groups:
           summary: "The client {{ $labels.client_id }} of {{ $labels.user }} has a nearly full buffer."
           action: Check its quota and the latency of requests, or raise buffer.memory.
 
+      # The first part knows only polls that have happened. A consumer that fetches or has no partitions may be within a long poll.
       - alert: ChronikConsumerPollsLate
         expr: |
           max by (job, user, client_id) (kafka_client_consumer_time_between_poll_max) > 240000
+          or
+          max by (job, user, client_id) (
+            min by (job, user, client_id, client_instance_id) (kafka_client_consumer_last_poll_seconds_ago) > 240
+            unless on (job, user, client_id, client_instance_id)
+            (kafka_client_consumer_fetch_manager_fetch_rate > 0 or on (job, client_instance_id) kafka_client_consumer_coordinator_assigned_partitions == 0)
+          )
         labels:
           severity: warning
         annotations:

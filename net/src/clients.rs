@@ -31,6 +31,8 @@ pub struct Usage {
     pub received_bytes: u64,
     pub sent_bytes: u64,
     pub errors: u64,
+    /// Those of the errors after which a producer does not send the same batch again.
+    pub rejected_batches: u64,
     pub throttled: Duration,
 }
 
@@ -40,6 +42,7 @@ impl AddAssign for Usage {
         self.received_bytes += other.received_bytes;
         self.sent_bytes += other.sent_bytes;
         self.errors += other.errors;
+        self.rejected_batches += other.rejected_batches;
         self.throttled += other.throttled;
     }
 }

@@ -13,7 +13,7 @@ use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
@@ -144,6 +144,7 @@ pub struct ConnectionContext {
     /// The topics of which the audit log shows a read, and a write.
     audited_topics: RefCell<[BTreeSet<Arc<str>>; 2]>,
     retry_order: Arc<RetryOrder>,
+    presence: OnceCell<Arc<()>>,
     /// Whether others need the request memory, and this connection holds more than its share. Its
     /// batches then do not wait for a stalled partition, on whichever shard that is.
     pub must_yield: Arc<AtomicBool>,
@@ -166,6 +167,7 @@ pub(crate) struct Client {
     groups: RefCell<Arc<[String]>>,
     audited_topics: RefCell<[BTreeSet<Arc<str>>; 2]>,
     retry_order: Arc<RetryOrder>,
+    presence: OnceCell<Arc<()>>,
 }
 
 impl ConnectionContext {
@@ -188,6 +190,7 @@ impl ConnectionContext {
             holder: OnceCell::new(),
             audited_topics: RefCell::default(),
             retry_order: Arc::default(),
+            presence: OnceCell::new(),
             must_yield: Arc::default(),
             was_refused: Cell::new(false),
             affinity: RefCell::default(),
@@ -195,6 +198,11 @@ impl ConnectionContext {
             sessions: AssertUnwindSafe::default(),
             account: AssertUnwindSafe::default(),
         }
+    }
+
+    /// It can be upgraded while the connection is open, on whichever shard.
+    pub fn presence(&self) -> Weak<()> {
+        Arc::downgrade(self.presence.get_or_init(Arc::default))
     }
 
     /// The broker's sessions that end with this connection. Only a fetch may open one, because they do not move.
@@ -251,6 +259,7 @@ impl ConnectionContext {
             groups,
             audited_topics,
             retry_order,
+            presence,
             software,
             muted_until,
             has_delegation_token,
@@ -266,6 +275,7 @@ impl ConnectionContext {
             groups: groups.clone(),
             audited_topics: audited_topics.clone(),
             retry_order: retry_order.clone(),
+            presence: presence.clone(),
         }
     }
 
@@ -279,6 +289,7 @@ impl ConnectionContext {
             groups,
             audited_topics,
             retry_order,
+            presence,
         } = client;
         ConnectionContext {
             software: software.into(),
@@ -289,6 +300,7 @@ impl ConnectionContext {
             groups,
             audited_topics,
             retry_order,
+            presence,
             ..self
         }
     }

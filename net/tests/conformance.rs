@@ -81,7 +81,7 @@ fn note(key: ApiKey) -> &'static str {
         }
         K::GetTelemetrySubscriptions => "Sums are requested as cumulative. It is never throttled.",
         K::PushTelemetry => {
-            "A push may come after half of its interval. The last one only ends the client's series."
+            "A push may come after half of its interval. The last one may come at any time."
         }
         K::DescribeGroups | K::DescribeProducers => {
             "Entries that the request repeats are deduplicated in the response."

@@ -159,6 +159,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikShareKeyStuck, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikShareRecordsSkipped, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikSchemaViolations, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikBatchesRejected, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikProducerFails, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikProducerRetries, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikProducerBufferFull, exp_alerts: []}
@@ -1015,6 +1016,31 @@ tests:
             exp_annotations:
               summary: "The client cart of shop has taken more than four minutes between two polls."
               action: "Lower max.poll.records, or raise max.poll.interval.ms, after which it leaves its group."
+
+  - name: a job fails before its first scrape, and its series then move to another node
+    interval: 1m
+    input_series:
+      - {series: 'chronik_client_rejected_batches_total{job="chronik",instance="node1:9092",user="shop",client_id="cart"}', values: '5x40'}
+      - {series: 'kafka_client_producer_record_error_total{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '5x15 stale'}
+      - {series: 'kafka_client_producer_record_error_total{job="kafka-clients",instance="node2:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '_x20 5x20'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ChronikBatchesRejected
+        exp_alerts:
+          - exp_labels: {job: chronik, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "Batches of the client cart of shop were rejected."
+              action: "Read the producer's log. Its records are too large or invalid, or it may not write to the topic."
+      - eval_time: 2m
+        alertname: ChronikProducerFails
+        exp_alerts:
+          - exp_labels: {job: kafka-clients, user: shop, client_id: cart, severity: warning}
+            exp_annotations:
+              summary: "The client cart of shop has given up records."
+              action: "Read the producer's log. These records are lost unless the application sends them again."
+      - {eval_time: 12m, alertname: ChronikBatchesRejected, exp_alerts: []}
+      - {eval_time: 12m, alertname: ChronikProducerFails, exp_alerts: []}
+      - {eval_time: 22m, alertname: ChronikProducerFails, exp_alerts: []}
 
   - name: a share group loses one record, and the copy of another
     interval: 1m

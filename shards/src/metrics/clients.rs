@@ -124,6 +124,8 @@ pub(super) async fn samples(broker: &Broker) -> Samples {
         counter("chronik_client_bytes_out_total", help, total.sent_bytes);
         let help = "Errors in responses, by user and client id.";
         counter("chronik_client_errors_total", help, total.errors);
+        let help = "Produced batches that were rejected for good, by user and client id.";
+        counter("chronik_client_rejected_batches_total", help, total.rejected_batches);
         let help = "Time for which quotas have throttled connections, by user and client id.";
         let seconds = total.throttled.as_secs_f64();
         samples.add(

@@ -18,6 +18,16 @@ use crate::partition::refusals::Refusals;
 use crate::shard::disks::backlog::Backlog;
 use crate::shard::health::{Cache, Failures};
 
+/// No retry of the same batch can succeed. Clients recover from the other errors that Kafka calls final, such as a wrong sequence.
+const REJECTIONS: [ErrorCode; 6] = [
+    ErrorCode::MessageTooLarge,
+    ErrorCode::RecordListTooLarge,
+    ErrorCode::InvalidRecord,
+    ErrorCode::InvalidTimestamp,
+    ErrorCode::TopicAuthorizationFailed,
+    ErrorCode::UnsupportedCompressionType,
+];
+
 /// Totals since the start.
 #[derive(Debug)]
 pub struct Stats {
@@ -134,7 +144,12 @@ impl Stats {
     pub(crate) fn count_error(&self, context: &ConnectionContext, api: ApiKey, code: i16) {
         if code != ErrorCode::None.code() {
             self.told(api, code);
-            context.count(|usage| usage.errors += 1);
+            let is_rejection =
+                api == ApiKey::Produce && REJECTIONS.iter().any(|it| it.code() == code);
+            context.count(|usage| {
+                usage.errors += 1;
+                usage.rejected_batches += u64::from(is_rejection);
+            });
         }
     }
 

@@ -22,7 +22,7 @@ fn read(file: &Path) -> (String, Value) {
 }
 
 #[test]
-fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
+fn the_series_of_a_client_follow_it_to_another_node_and_its_failures_outlast_it() {
     let cluster = Cluster::start();
     let series = |node| http::get(cluster.port(node), "/metrics/clients").body;
     let ask = |node| {
@@ -75,7 +75,10 @@ fn the_series_of_a_client_follow_it_to_another_node_and_end_with_it() {
         [&shown["clients"][0]["instances"], &shown["clients"][0]["failed_records"]],
         [1.0, 3.0]
     );
-    assert_eq!((push(2, &message, |it| it.terminating = true), series(2)), (0, String::new()));
+    let mut last = vec![("org.apache.kafka.producer.record.error.total", &[][..], 8.0)];
+    last.resize(50_000, ("org.apache.wide", &[], 1.0));
+    assert_eq!(push(2, &metrics(&last), |it| it.terminating = true), 0);
+    assert_eq!(series(2), failed.replace(" 3.0", " 8.0\n"));
     // Older versions of librdkafka push null if no metric matches.
     let (id, subscription) = (given.client_instance_id, given.subscription_id.to_be_bytes());
     let null = [id.as_bytes(), &subscription[..], &[0; 4]].concat();

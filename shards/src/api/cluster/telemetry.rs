@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions (key 71) and PushTelemetry (key 72), version 0. KIP-714.
 //!
 //! Departures: sums are cumulative. Asking for subscriptions is never throttled, because it leaves no
-//! state. A push may come after half of its interval, and the last one only ends the client's series.
+//! state. A push may come after half of its interval, and the last one at any time.
 //! Only gzip is offered: Java's `poll` throws if another codec cannot unpack its native library.
 
 use bytes::Bytes;
@@ -80,5 +80,5 @@ fn client(request: &Request, instance: Uuid) -> Client {
         context.peer.ip().to_canonical().to_string(),
         context.peer.port().to_string(),
     ];
-    Client { user: context.user().to_owned(), instance, fields }
+    Client { user: context.user().to_owned(), instance, fields, connection: context.presence() }
 }

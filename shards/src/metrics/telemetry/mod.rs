@@ -15,6 +15,7 @@ mod subscriptions;
 mod table;
 
 use std::cell::{Cell, RefCell};
+use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,6 +60,7 @@ pub(crate) struct Client {
     pub instance: Uuid,
     /// What selectors can match. The first is the client id.
     pub fields: [String; 6],
+    pub connection: Weak<()>,
 }
 
 pub(crate) struct Push {
@@ -83,23 +85,25 @@ pub(crate) fn wanted(broker: &Broker, client: &Client) -> Wanted {
 }
 
 pub(crate) async fn push(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCode> {
-    let pushed = take(broker, client, push).await;
-    with_table(broker, |table| table.refused += u64::from(pushed.is_err()));
+    let (is_last, key) = (push.is_last, (&*client.user, client.instance));
+    let pushed =
+        take(broker, &client, push).await.or_else(|code| is_last.then_some(()).ok_or(code));
+    with_table(broker, |table| match pushed {
+        Ok(()) if is_last => table.end(key, broker.shard().now()),
+        Ok(()) => {}
+        Err(_) => table.note_refusal(key),
+    });
     pushed
 }
 
-async fn take(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCode> {
+async fn take(broker: &Broker, client: &Client, push: Push) -> Result<(), ErrorCode> {
     let (shard, wanted, key) =
-        (broker.shard(), wanted(broker, &client), (&*client.user, client.instance));
-    if push.is_last {
-        forget(broker, key.0, key.1);
-        return Ok(());
-    }
+        (broker.shard(), wanted(broker, client), (&*client.user, client.instance));
     if wanted.id() != push.subscription_id || wanted.prefixes.is_empty() {
         forget(broker, key.0, key.1);
         return Err(ErrorCode::UnknownSubscriptionId);
     }
-    if !with_table(broker, |table| table.admits(key, shard.now())) {
+    if !with_table(broker, |table| table.admits(key, push.is_last, shard.now())) {
         return Err(ErrorCode::ThrottlingQuotaExceeded);
     }
     let (monitoring, interval) =
@@ -125,9 +129,10 @@ async fn take(broker: &Broker, client: Client, push: Push) -> Result<(), ErrorCo
     let (bytes, pushed) =
         decoded.ok().and_then(Result::ok).ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
     with_table(broker, |table| table.charge(key.0, bytes, shard.now()));
-    let (pushed, terms) = (pushed?, (client.fields[0].clone(), interval));
+    let (pushed, terms) =
+        (pushed?, (client.fields[0].clone(), interval, client.connection.clone()));
     if with_table(broker, |table| table.put(key, terms, pushed, shard.now())) {
-        shard.spawn(announce(broker.clone(), client)).detach();
+        shard.spawn(announce(broker.clone(), client.clone())).detach();
     }
     Ok(())
 }
