@@ -63,6 +63,7 @@ fn unused(set: &Security) -> impl Iterator<Item = String> + use<> {
         ),
         ("sasl_oauthbearer_expected_issuer", !set.issuer.is_empty(), oauth),
         ("sasl_oauthbearer_expected_audience", !set.audiences.is_empty(), oauth),
+        ("sasl_oauthbearer_allow_unverified_audience", set.allows_any_audience, oauth),
         ("sasl_oauthbearer_sub_claim_name", set.user_claim != "sub", oauth),
         ("delegation_token_secret_key_file", set.delegation_key_file.is_some(), scram),
         (

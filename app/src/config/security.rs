@@ -36,6 +36,7 @@ pub(crate) struct Security {
     pub issuer: String,
     pub user_claim: String,
     pub audiences: Vec<String>,
+    pub allows_any_audience: bool,
     pub delegation_key_file: Option<PathBuf>,
     pub reauth_ms: u64,
     pub initial_user: String,
@@ -229,6 +230,7 @@ fn incomplete_listener(listener: &Listener, own: &Security) -> Option<String> {
 }
 
 fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
+    const AUDIENCE: &str = "sasl_oauthbearer_expected_audience, or sasl_oauthbearer_allow_unverified_audience for tokens without one";
     let (has_tls, asks) = (set.listeners.iter().any(Listener::has_tls), set.client_auth != "none");
     let has_ssl =
         set.asks_for_certificates() || set.listeners.iter().any(|it| it.protocol == "SSL");
@@ -246,7 +248,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (url, oauth),
         (url, (is_safe, "https:// or file: at its beginning")),
         (oauth, option("sasl_oauthbearer_expected_issuer")),
-        (oauth, option("sasl_oauthbearer_expected_audience")),
+        (oauth, (!set.audiences.is_empty() || set.allows_any_audience, AUDIENCE)),
         (oauth, sasl),
         (option("ssl_keystore_location"), tls),
         (certificates, (has_ssl, "a listener with the protocol SSL")),

@@ -28,7 +28,7 @@ const NO_KEY: &str = "it must be a JSON web key set with a public signing key";
 #[derive(Clone, Debug)]
 pub struct Issuer {
     pub name: String,
-    /// A token must be meant for one of these.
+    /// A token must be meant for one of these. Without any, its audience is not checked.
     pub audiences: Vec<String>,
     pub keys: Reloadable<KeySet>,
     /// The claim that names the user.
@@ -38,8 +38,15 @@ pub struct Issuer {
 /// Public keys with their ids (RFC 7517).
 #[derive(Clone, Default)]
 pub struct KeySet {
-    keys: Arc<[(Option<String>, DecodingKey)]>,
+    keys: Arc<[Key]>,
     unread: Arc<[String]>,
+}
+
+struct Key {
+    id: Option<String>,
+    /// The only one for which the issuer uses it.
+    algorithm: Option<String>,
+    public: DecodingKey,
 }
 
 impl KeySet {
@@ -63,7 +70,7 @@ impl KeySet {
         let (mut keys, mut unread) = (Vec::new(), Vec::new());
         // Issuers publish their keys for encryption in the same set.
         for (place, key) in all.iter().enumerate().filter(|(_, key)| is_for_signatures(key)) {
-            let jwk = serde_json::from_value(key.clone()).ok().filter(|_| key["kty"] != "oct");
+            let jwk = serde_json::from_value(unpadded(key)).ok().filter(|_| key["kty"] != "oct");
             let read = jwk.and_then(|jwk| Some((DecodingKey::from_jwk(&jwk).ok()?, jwk.common)));
             if !read.as_ref().is_some_and(|(public, _)| can_verify(key, public)) {
                 let name = key["kid"].as_str().map(|id| format!("{:.100}", format!("{id:?}")));
@@ -73,7 +80,8 @@ impl KeySet {
                     name.unwrap_or_else(|| format!("number {}", place + 1))
                 ));
             }
-            keys.extend(read.map(|(public, common)| (common.key_id, public)));
+            let algorithm = key["alg"].as_str().map(str::to_owned);
+            keys.extend(read.map(|(public, common)| Key { id: common.key_id, algorithm, public }));
         }
         Ok(KeySet { keys: keys.into(), unread: unread.into() })
     }
@@ -82,6 +90,22 @@ impl KeySet {
     pub fn unread(&self) -> &[String] {
         &self.unread
     }
+}
+
+/// Some issuers write the numbers of a key in ordinary Base64, which Kafka accepts.
+fn unpadded(key: &Value) -> Value {
+    let mut key = key.clone();
+    for name in ["n", "e", "x", "y"] {
+        if let Some(Value::String(text)) = key.get_mut(name) {
+            *text = text.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        }
+    }
+    key
+}
+
+/// Some issuers write a number with a sign byte, or in a fixed length.
+fn significant(number: &[u8]) -> &[u8] {
+    &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 fn is_for_signatures(key: &Value) -> bool {
@@ -94,7 +118,7 @@ fn can_verify(key: &Value, public: &DecodingKey) -> bool {
     match public.kind() {
         DecodingKeyKind::RsaModulusExponent { n, .. } => {
             let is_known = |name| ["RS256", "RS384", "RS512", "PS256"].contains(&name);
-            (256..=1025).contains(&n.len()) && key["alg"].as_str().is_none_or(is_known)
+            (256..=1024).contains(&significant(n).len()) && key["alg"].as_str().is_none_or(is_known)
         }
         DecodingKeyKind::SecretOrDer(_) => key["crv"] == "P-256" || key["crv"] == "P-384",
     }
@@ -116,12 +140,11 @@ impl Issuer {
         let (authorization_id, token) = parts(message).ok_or("the message has no bearer token")?;
         let claims = self.claims(token)?;
         let ahead_ms = |name: &str| claims[name].as_f64().map(|time| time * 1e3 - now_ms as f64);
-        let is_past =
-            |name: &str| claims[name].is_null() || ahead_ms(name).is_some_and(|ms| ms <= SKEW_MS);
-        if claims["iat"].is_null() {
+        // As in Kafka, it may be in the future: only `nbf` says from when the token is valid.
+        if !claims["iat"].is_number() {
             return Err("the token has no `iat` claim".into());
         }
-        if !is_past("nbf") || !is_past("iat") {
+        if !claims["nbf"].is_null() && ahead_ms("nbf").is_none_or(|ms| ms > SKEW_MS) {
             return Err("the token is not valid yet; check the clocks".into());
         }
         let left_ms = ahead_ms("exp").map(|ms| ms + SKEW_MS).filter(|ms| *ms >= 1.0);
@@ -158,34 +181,39 @@ impl Issuer {
             return Err("the token's header `crit` demands an extension that is unknown".into());
         }
         let mut rules = Validation::new(header.alg);
-        rules.set_required_spec_claims(&["iss", "aud"]);
+        rules.validate_aud = !self.audiences.is_empty();
+        rules.set_required_spec_claims(if rules.validate_aud { &["iss", "aud"] } else { &["iss"] });
         rules.set_issuer(&[&self.name]);
         rules.set_audience(&self.audiences);
         // The library would read the clock.
         rules.validate_exp = false;
         let keys = self.keys.current();
         // Without an id on both sides, any key may be meant.
-        let meant = keys
-            .keys
-            .iter()
-            .filter(|(id, _)| id.is_none() || header.kid.is_none() || *id == header.kid);
-        for (id, key) in meant.take(KEYS_TRIED_MAX) {
-            let error = match jsonwebtoken::decode(token, key, &rules) {
-                Ok(token) => return Ok(token.claims),
-                Err(error) => error,
+        let meant = |key: &&Key| key.id.is_none() || header.kid.is_none() || key.id == header.kid;
+        let (used, mut refusal) = (format!("{:?}", header.alg), Issuer::UNKNOWN_KEY.to_owned());
+        // Keys of different types may share an id (RFC 7517, section 4.5).
+        for Key { id, algorithm, public } in keys.keys.iter().filter(meant).take(KEYS_TRIED_MAX) {
+            let reason = match algorithm.as_ref().filter(|it| **it != used) {
+                Some(own) => format!("it is signed with {used}, but its key is only for {own:.20}"),
+                None => match jsonwebtoken::decode(token, public, &rules) {
+                    Ok(token) => return Ok(token.claims),
+                    Err(error) if is_of_other_key(error.kind()) => error.to_string(),
+                    Err(error) => return Err(format!("the token is refused: {error}")),
+                },
             };
-            let is_other_key = matches!(
-                error.kind(),
-                ErrorKind::InvalidSignature
-                    | ErrorKind::InvalidAlgorithm
-                    | ErrorKind::InvalidKeyFormat
-            );
-            if !is_other_key || id.is_some() && header.kid.is_some() {
-                return Err(format!("the token is refused: {error}"));
+            if id.is_some() && header.kid.is_some() {
+                refusal = format!("the token is refused: {reason}");
             }
         }
-        Err(Issuer::UNKNOWN_KEY.into())
+        Err(refusal)
     }
+}
+
+fn is_of_other_key(error: &ErrorKind) -> bool {
+    matches!(
+        error,
+        ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm | ErrorKind::InvalidKeyFormat
+    )
 }
 
 /// The field of the authorization id, and the token.
@@ -221,8 +249,7 @@ impl signature::Verifier<Vec<u8>> for Verifier {
                     Algorithm::PS256 => &schemes::RSA_PSS_2048_8192_SHA256,
                     _ => return Err(signature::Error::new()),
                 };
-                // Some issuers write the modulus with a sign byte.
-                let n = n.strip_prefix(&[0]).unwrap_or(n);
+                let (n, e) = (significant(n), significant(e));
                 schemes::RsaPublicKeyComponents { n, e }.verify(scheme, message, signed)
             }
             DecodingKeyKind::SecretOrDer(point) => {
@@ -250,6 +277,7 @@ mod tests {
         let n = BASE64.encode(&[255; 256]);
         let set = json!({"keys": [
             {"kid": "good", "kty": "RSA", "n": n, "e": "AQAB"},
+            {"kid": "padded", "kty": "RSA", "n": data_encoding::BASE64.encode(&[&[0; 3][..], &[255; 256]].concat()), "e": "AQAB"},
             {"kid": "encrypts", "kty": "RSA", "n": n, "e": "AQAB", "key_ops": ["wrapKey"]},
             {"kid": "pss", "kty": "RSA", "n": n, "e": "AQAB", "alg": "PS512"},
             {"kid": "short", "kty": "RSA", "n": "AQAB", "e": "AQAB"},
@@ -260,7 +288,7 @@ mod tests {
         let set = KeySet::parse(set.to_string().as_bytes()).unwrap();
         let named = Vec::from_iter(set.unread().iter().filter_map(|it| it.split('"').nth(1)));
         assert_eq!(named, ["pss", "short", "edwards", "shared", "cut"]);
-        assert!(set.keys.iter().all(|(id, _)| id.as_deref() != Some("encrypts")));
+        assert!(set.keys.iter().all(|key| key.id.as_deref() != Some("encrypts")));
     }
 
     #[test]
@@ -270,7 +298,11 @@ mod tests {
         let key = EcdsaKeyPair::from_pkcs8(&ES256, private.as_ref(), &random).unwrap();
         let point = key.public_key().as_ref();
         let (x, y) = (BASE64.encode(&point[1..33]), BASE64.encode(&point[33..]));
-        let set = json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y}]});
+        let set = json!({"keys": [
+            {"kty": "RSA", "kid": "k", "n": BASE64.encode(&[255; 256]), "e": "AQAB"},
+            {"kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y},
+            {"kty": "EC", "crv": "P-256", "kid": "limited", "alg": "ES384", "x": x, "y": y},
+        ]});
         let keys = Reloadable::new(KeySet::parse(set.to_string().as_bytes()).unwrap());
         let issuer = Issuer {
             name: "idp".into(),
@@ -289,8 +321,9 @@ mod tests {
             let message = format!("n,a=al,\x01auth=Bearer {text}.{signed}\x01\x01");
             issuer.verify(message.as_bytes(), 1_000_000, None).map(|(user, left, _)| (user, left))
         };
-        assert_eq!(verify("iat", json!(1020), &sign), Ok(("al".into(), Duration::from_secs(130))));
+        assert_eq!(verify("iat", json!(1045), &sign), Ok(("al".into(), Duration::from_secs(130))));
         assert!(verify("kid", json!(null), &sign).is_ok());
+        assert!(verify("kid", json!("limited"), &sign).unwrap_err().contains("only for ES384"));
         assert_eq!(verify("kid", json!("new"), &sign), Err(Issuer::UNKNOWN_KEY.into()));
         assert_eq!(verify("kid", json!(null), &|_| sign(b"")), Err(Issuer::UNKNOWN_KEY.into()));
         for field in ["sub", "iss", "aud", "exp", "alg"] {

@@ -94,7 +94,7 @@ const ROWS: &[Row] = &[
         "the tolerance is always 30 seconds, so remove it",
     ),
     harmless("sasl.oauthbearer.jwks.*", "the keys of the issuer are refreshed every minute"),
-    harmless("sasl.oauthbearer.allow.*", "the issuer and the audience of a token are always verified"),
+    harmless("sasl.oauthbearer.allow.unverified.issuer", "the issuer of a token is always verified"),
     harmless("sasl.oauthbearer.scope.claim.name", "ACLs, not scopes, authorize requests"),
     harmless("sasl.server.max.receive.size", "requests before authentication are limited to 12 KiB, or 64 KiB with OAuth or Kerberos"),
     row(

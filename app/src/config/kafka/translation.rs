@@ -35,7 +35,8 @@ const OF_IMAGES: [(&str, &str); 5] = [
 const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Kafka has these for each listener. A node has one issuer, so here they apply to all.
-pub(super) const OF_ISSUER: [&str; 5] = [
+pub(super) const OF_ISSUER: [&str; 6] = [
+    "sasl_oauthbearer_allow_unverified_audience",
     "sasl_oauthbearer_groups_claim_name",
     "sasl_oauthbearer_jwks_endpoint_url",
     "sasl_oauthbearer_sub_claim_name",

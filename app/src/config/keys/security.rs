@@ -264,13 +264,22 @@ pub(crate) const KEYS: &[Key] = &[
         Section::Security,
         "sasl_oauthbearer_expected_audience",
         Kind::Text,
-        Default::Unset("OAUTHBEARER cannot be enabled"),
+        Default::Unset("OAUTHBEARER needs sasl_oauthbearer_allow_unverified_audience"),
         "A comma-separated list of accepted audiences. The `aud` claim of an OAUTHBEARER token \
          must contain one of them.",
         |config, value| {
             config.security.audiences =
                 crate::config::listeners::entries(&value.text()).map(Into::into).collect()
         },
+    ),
+    key(
+        Section::Security,
+        "sasl_oauthbearer_allow_unverified_audience",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether OAUTHBEARER works without sasl_oauthbearer_expected_audience, for tokens that have no \
+         `aud` claim. The issuer's tokens for any other service are then accepted too.",
+        |config, value| config.security.allows_any_audience = value.flag(),
     ),
     key(
         Section::Security,
