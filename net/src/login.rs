@@ -132,9 +132,22 @@ impl Login {
         !(self.is_authenticated() && self.mechanism == kerberos::MECHANISM)
     }
 
-    /// Logs why the connection ends in the middle of an exchange.
+    /// Logs why the connection ends before or during an exchange.
     pub(crate) fn note_end(&mut self, ended: &Ended) {
         match ended {
+            _ if matches!(self.step, Step::Handshake) => {
+                self.step = Step::Failed;
+                // Load balancers connect to check the port, and say nothing.
+                let is_reported = match ended {
+                    Ended::Eof | Ended::CutFrame | Ended::Io(_) => false,
+                    Ended::Stopped(_) | Ended::Idle => self.version_requests > 0,
+                    _ => true,
+                };
+                if is_reported && self.network.refusal_lines.allows(self.shard.now()) {
+                    let ConnectionContext { peer, listener, .. } = &*self.context;
+                    tracing::warn!(target: "audit", %peer, "a connection to {listener} has ended before its login: {ended}");
+                }
+            }
             // After a refused bearer token, the reason is logged already.
             _ if !self.is_exchanging() || matches!(self.step, Step::Confirmation) => {}
             Ended::BadLength(bytes @ 1..) => self.fail(&format!(
