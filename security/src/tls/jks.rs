@@ -33,7 +33,12 @@ pub(super) fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreErr
         is_encrypted: !keys.is_empty(),
         unopened_keys: entries.keys.len() - keys.len(),
         keys: keys.into_iter().map(|key| PrivatePkcs8KeyDer::from(key).into()).collect(),
-        certificates: entries.certificates.iter().map(|it| it.to_vec().into()).collect(),
+        certificates: entries
+            .of_keys
+            .iter()
+            .chain(&entries.trusted)
+            .map(|it| it.to_vec().into())
+            .collect(),
         ..Store::default()
     })
 }
@@ -42,7 +47,8 @@ pub(super) fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreErr
 struct Entries<'a> {
     /// Each is an EncryptedPrivateKeyInfo of PKCS#8.
     keys: Vec<&'a [u8]>,
-    certificates: Vec<&'a [u8]>,
+    of_keys: Vec<&'a [u8]>,
+    trusted: Vec<&'a [u8]>,
 }
 
 impl<'a> Entries<'a> {
@@ -63,7 +69,9 @@ impl<'a> Entries<'a> {
                 if version == 2 {
                     let _certificate_type = fields.text()?;
                 }
-                entries.certificates.push(fields.bytes()?);
+                let list =
+                    if kind == KEY_ENTRY { &mut entries.of_keys } else { &mut entries.trusted };
+                list.push(fields.bytes()?);
             }
         }
         fields.0.is_empty().then_some(entries)

@@ -1,11 +1,11 @@
 //! A private key with its chain of certificates, made from the contents of files. Cheap to clone.
 //!
-//! An error tells an operator what to change; the caller adds the name of the file. Pure.
+//! An error tells an operator what to change; the caller adds the name of the file.
 
 use std::io;
 use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use x509_cert::der::Decode;
 
@@ -60,11 +60,11 @@ impl Keystore {
         let key = all.keys.into_iter().next().ok_or_else(|| {
             io::Error::other("it contains no private key: append the key, or name its file")
         })?;
-        let key = certified(key, all.certificates)?;
+        let mut key = certified(key, all.certificates)?;
         let first = x509_cert::Certificate::from_der(&key.cert[0])
             .map_err(|error| io::Error::other(format!("its certificate is malformed: {error}")))?;
         let expires_s = first.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
-        unread.extend(outside_chain(&key.cert));
+        unread.extend(keep_chain(&mut key.cert));
         let (key, unread) = (Arc::new(key), unread.into());
         Ok(Keystore { key, unread, expires_s, is_encrypted: all.is_encrypted })
     }
@@ -92,25 +92,44 @@ impl Keystore {
     }
 }
 
-/// Names the certificates that are neither the first nor above it, such as its renewal if that was appended.
-fn outside_chain(chain: &[CertificateDer<'_>]) -> Vec<Unread> {
-    let others = chain.iter().filter(|it| **it != chain[0]);
-    let mut left = Vec::from_iter(others.filter_map(|der| Certificate::parse(der)));
-    let mut issuers = Vec::from_iter(Certificate::parse(&chain[0]).map(|it| it.issuer));
-    while let Some(index) = left.iter().position(|it| issuers.contains(&it.subject)) {
-        issuers.push(left.remove(index).issuer);
+fn is_current(certificate: &Certificate<'_>) -> bool {
+    (certificate.validity_s.0..=certificate.validity_s.1).contains(&UnixTime::now().as_secs())
+}
+
+/// Leaves the first certificate and those above it, in that order, and names the others. Java refuses more than ten.
+fn keep_chain(all: &mut Vec<CertificateDer<'static>>) -> Vec<Unread> {
+    let mut left = all.split_off(1);
+    let mut next = 0;
+    while let Some(below) = all.get(next).cloned() {
+        next += 1;
+        left.retain(|it| !all.contains(it));
+        let Some(below) =
+            Certificate::parse(&below).filter(|it| it.subject != it.issuer || !it.signed.is_by(it))
+        else {
+            continue;
+        };
+        // An authority may have several certificates, such as one from each of two roots.
+        let parsed = left.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
+        let issuers = Vec::from_iter(
+            parsed.filter(|(_, it)| it.subject == below.issuer && it.key != below.key),
+        );
+        let rank = |it: &Certificate<'_>| (below.signed.is_by(it), is_current(it));
+        let best = issuers.iter().map(|(_, it)| rank(it)).max();
+        for (der, issuer) in &issuers {
+            all.extend((Some(rank(issuer)) == best && !all.contains(der)).then(|| (*der).clone()));
+        }
     }
     let unread = |it: Certificate<'_>| Unread {
         doubt: Doubt::None,
         text: format!(
-            "a certificate of {:?} is not in the chain of its key; remove what is not needed",
+            "a certificate of {:?} is not in the chain of its key, and is not sent",
             it.shown()
         ),
     };
-    left.into_iter().map(unread).collect()
+    left.iter().filter_map(|der| Certificate::parse(der)).map(unread).collect()
 }
 
-/// The key with its own certificate first.
+/// The key with its own certificate first. Of several, that is the first that is valid now.
 fn certified(
     key: PrivateKeyDer<'static>,
     mut chain: Vec<CertificateDer<'static>>,
@@ -128,7 +147,11 @@ fn certified(
         let readable = vec![readable(certificate).into_owned()];
         CertifiedKey::new(readable, key.clone()).keys_match().is_ok()
     };
-    let own = chain.iter().position(is_own).ok_or_else(|| match chain.is_empty() {
+    let is_valid = |it: &CertificateDer<'_>| {
+        is_own(it) && Certificate::parse(it).is_some_and(|it| is_current(&it))
+    };
+    let own = chain.iter().position(is_valid).or_else(|| chain.iter().position(is_own));
+    let own = own.ok_or_else(|| match chain.is_empty() {
         true => io::Error::other("it contains no certificate: append that of its key"),
         false => io::Error::other("its private key belongs to none of its certificates"),
     })?;

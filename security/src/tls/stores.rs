@@ -36,6 +36,11 @@ pub enum StoreError {
          PKCS#12 with `openssl pkcs12 -legacy -nodes -in FILE`"
     )]
     Encryption,
+    #[error(
+        "it is PKCS#12 with indefinite lengths, as Bouncy Castle and NSS write it: convert it with `keytool \
+         -importkeystore -srckeystore FILE -destkeystore NEW.p12 -deststoretype PKCS12`"
+    )]
+    Ber,
     #[error("it is not PEM, PKCS#12 or JKS, or it is damaged")]
     Format,
 }
@@ -74,6 +79,9 @@ impl Store {
         }
         if bytes.starts_with(JCEKS_MAGIC) {
             return Err(StoreError::Jks);
+        }
+        if bytes.starts_with(&[SEQUENCE, 0x80, INTEGER, 1, 3]) {
+            return Err(StoreError::Ber);
         }
         match unwrap_sequence(bytes) {
             // Keys and PKCS#12 begin with their versions.
@@ -140,7 +148,9 @@ impl Store {
     fn of_pkcs12(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
         for password in passwords.iter().map(Secret::reveal).chain([""]) {
             match Pkcs12Archive::from_pkcs12(bytes, password) {
-                Ok(Pkcs12Archive { keys, certs, .. }) => {
+                Ok(Pkcs12Archive { keys, mut certs, .. }) => {
+                    // A key's own certificate goes before a trusted copy.
+                    certs.sort_by_key(|it| it.local_key_id.is_none());
                     let key = |der: &[u8]| PrivatePkcs8KeyDer::from(der.to_vec()).into();
                     return Ok(Store {
                         keys: keys.iter().map(|bag| key(bag.key.as_der())).collect(),
