@@ -89,8 +89,7 @@ pub(super) fn listener_tls(
     };
     let name = format!("the listener {}", listener.name);
     let path = stores.certificates.clone();
-    let opened =
-        set.tls_policy().and_then(|it| Port::open(name, stores, reloader, acceptor(it, mode)));
+    let opened = open_acceptor(name, set, stores, mode, reloader);
     if let (Ok(tls), Some(host)) = (opened.clone(), host) {
         let warning =
             format!("clients will refuse {}: add the advertised name {host} to it", path.display());
@@ -115,8 +114,26 @@ fn http_tls(
     reloader: &mut Reloader,
 ) -> Opened<Acceptor> {
     let stores = Stores::of(set, own, set.admin_truststore.clone())?;
-    let make = set.tls_policy().map(|policy| acceptor(policy, ClientAuth::Requested));
-    Some(make.and_then(|make| Port::open(name.into(), stores, reloader, make)))
+    Some(open_acceptor(name.into(), set, stores, ClientAuth::Requested, reloader))
+}
+
+fn open_acceptor(
+    name: String,
+    set: &Security,
+    stores: Stores,
+    mode: fn(Authorities) -> ClientAuth,
+    reloader: &mut Reloader,
+) -> Result<Reloadable<Acceptor>, String> {
+    let warning = format!(
+        "ssl_cipher_suites: no suite of TLS 1.2 fits the key of {name}, so such clients cannot connect; an RSA key \
+         needs one with ECDHE_RSA, and any other key one with ECDHE_ECDSA"
+    );
+    let policy = set.tls_policy()?;
+    let opened = Port::open(name, stores, reloader, acceptor(policy.clone(), mode))?;
+    let tls = opened.clone();
+    let lacks_suite = move || policy.lacks_suite_for(&tls.current().keystore);
+    reloader.report(move || Vec::from_iter(lacks_suite().then(|| warning.clone())));
+    Ok(opened)
 }
 
 fn acceptor(

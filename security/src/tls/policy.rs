@@ -8,7 +8,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::config::provider;
-use super::Revocations;
+use super::{Keystore, Revocations};
 
 /// Kafka's files often list these too. They are never offered.
 const OLD_VERSIONS: [&str; 4] = ["TLSv1", "TLSv1.1", "SSLv2Hello", "SSLv3"];
@@ -72,6 +72,13 @@ impl Policy {
     /// The suites that were named, and are left out.
     pub fn unused_suites(&self) -> &[String] {
         &self.unused_suites
+    }
+
+    /// Whether TLS 1.2 is enabled, but none of its suites can be used with this key.
+    pub fn lacks_suite_for(&self, keystore: &Keystore) -> bool {
+        let mut suites = self.suites.iter().filter(|it| it.version() == &TLS12).peekable();
+        let algorithm = keystore.key.key.algorithm();
+        suites.peek().is_some() && !suites.any(|it| it.usable_for_signature_algorithm(algorithm))
     }
 
     pub(super) fn restrict(&self, provider: &CryptoProvider) -> Arc<CryptoProvider> {
