@@ -19,7 +19,7 @@ use super::{Authorities, Revocations};
 
 /// Tools draw 8 to 20 bytes, of which the first may be zero. Such numbers do not collide.
 const RANDOM_SERIAL_MIN_BYTES: usize = 6;
-const ANY_PURPOSE: &[u8] = b"\x55\x1d\x25\x00";
+pub(super) const ANY_PURPOSE: &[u8] = b"\x55\x1d\x25\x00";
 
 /// Whose certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ impl Anchors {
 }
 
 /// As in Java: an authority, or a certificate of version 1, which cannot say what it is.
-fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+pub(super) fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
     let fields = parsed.tbs_certificate();
     fields.version() == x509_cert::Version::V1

@@ -1,6 +1,6 @@
 //! Verifies the certificates of clients: as webpki does, and also what only Java would accept.
 //!
-//! That is version 1 of X.509, and a certificate which is itself in the truststore. The length of a chain is limited:
+//! That is version 1 of X.509, all of RFC 5280's constraints, and a certificate which is itself in the truststore. The length of a chain is limited:
 //! rustls keeps all of it until the client has proved that it has the key, and the verifier
 //! ignores certificates that it does not need. An empty one takes 3 bytes to send and 24 to keep.
 
@@ -12,15 +12,16 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use x509_cert::der::Decode;
 
-use super::anchors::Anchors;
+use super::anchors::{Anchors, Side};
 use super::failure::{Refusal, Rejected};
+use super::relaxed::{copy_of, reconsider};
 use super::version_one::readable;
 
 /// The longest chain, including the client's own certificate.
 pub(super) const CERTIFICATES_MAX: usize = 10;
 
 /// An RSA key of 2,048 bits with its exponent is longer than this, and a key on a curve is shorter than the other.
-const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
+pub(super) const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
 
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
@@ -75,7 +76,17 @@ impl ClientVerifier {
         self.anchors.check(own, intermediates, || {
             match is_pinned(own, &self.anchors.trusted, now)? {
                 true => Ok(ClientCertVerified::assertion()),
-                false => self.usual.verify_client_cert(&readable(own), intermediates, now),
+                false => self.usual.verify_client_cert(&readable(own), intermediates, now).or_else(
+                    |refusal| {
+                        reconsider(
+                            refusal,
+                            (own, intermediates),
+                            (&self.anchors.trusted, Side::Client),
+                            now,
+                        )
+                        .map(|()| ClientCertVerified::assertion())
+                    },
+                ),
             }
         })
     }
@@ -109,7 +120,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, &readable(certificate), signature)
+        self.usual.verify_tls12_signature(message, &copy_of(certificate), signature)
     }
 
     fn verify_tls13_signature(
@@ -118,7 +129,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, &readable(certificate), signature)
+        self.usual.verify_tls13_signature(message, &copy_of(certificate), signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -6,7 +6,9 @@ use rustls::{AlertDescription as Alert, CertificateError as Certificate, Error, 
 
 use super::chain::CERTIFICATES_MAX;
 
-/// Why a certificate is refused before webpki sees it.
+const NOT_FOR_THIS_SIDE: &str = "its certificate is not for this side of a connection; issue it with extendedKeyUsage=serverAuth,clientAuth";
+
+/// Why a certificate is refused, if the reason is not one of webpki's.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("its chain has more than {CERTIFICATES_MAX} certificates")]
@@ -24,6 +26,14 @@ pub(super) enum Refusal {
          rejected in the truststore; have another authority issue a new one"
     )]
     ExcludedAuthority,
+    #[error("its certificate has a name outside the name constraints of an authority; issue it with permitted names")]
+    OutsideConstraints,
+    #[error("its chain has a constraint that cannot be enforced, such as a policy mapping, or one on a URI without a host name; issue it without that")]
+    UnknownConstraint,
+    #[error("its chain lacks a certificate policy that an authority requires; issue it with that policy")]
+    LacksPolicy,
+    #[error("its chain has a wrong keyUsage; an authority needs keyCertSign, and any other certificate digitalSignature")]
+    KeyUsage,
 }
 
 /// Any refusal of a certificate, with its subject. The client has not proved that it has its key.
@@ -119,11 +129,9 @@ fn of_certificate(fault: &Certificate) -> &'static str {
             "its certificate is signed with SHA-1, MD5 or an unsupported key; sign it with \
              `openssl x509 -req -sha256` and a key of RSA, P-256, P-384, P-521 or Ed25519",
         ),
-        (
-            "InvalidPurpose",
-            "its certificate is not for this side of a connection; issue it with \
-             extendedKeyUsage=serverAuth,clientAuth",
-        ),
+        ("InvalidPurpose", NOT_FOR_THIS_SIDE),
+        ("RequiredEkuNotFound", NOT_FOR_THIS_SIDE),
+        ("NameConstraint", "its certificate has a name outside the name constraints of an authority, or a constrained one of an unsupported kind, such as otherName; issue it with permitted names"),
         (
             "CriticalExtension",
             "its certificate has an unknown critical extension; issue it without that",

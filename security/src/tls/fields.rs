@@ -8,6 +8,8 @@ use x509_cert::der::Decode;
 
 use super::der::{wrap, Values, BITS, FIRST, INTEGER, OCTETS, OID, SEQUENCE, SET};
 
+/// The field of a certificate that has its extensions.
+pub(super) const EXTENSIONS: u8 = FIRST + 3;
 const BOOLEAN: u8 = 0x01;
 const TIMES: [u8; 2] = [0x17, 0x18];
 /// RFC 5280 suggests 64 characters for each attribute of a name.
@@ -30,6 +32,15 @@ impl Name {
             attributes
         };
         Name(Values(contents).each(SET).map(part).collect())
+    }
+
+    pub(crate) fn starts_with(&self, base: &Name) -> bool {
+        self.0.starts_with(&base.0)
+    }
+
+    /// Those of one kind of attribute, in lower case.
+    pub(crate) fn values(&self, kind: &[u8]) -> impl Iterator<Item = &str> {
+        self.0.iter().flatten().filter(move |it| it.0 == kind).map(|it| it.1.as_str())
     }
 
     /// For messages and labels.
@@ -88,10 +99,12 @@ pub(super) struct Certificate<'a> {
     pub serial: &'a [u8],
     pub issuer: Name,
     pub subject: Name,
-    encoded_subject: &'a [u8],
+    pub encoded_subject: &'a [u8],
     /// When it becomes valid and when it expires, in Unix seconds.
     pub validity_s: (u64, u64),
     pub key: &'a [u8],
+    pub key_algorithm: &'a [u8],
+    after_key: Values<'a>,
 }
 
 impl<'a> Certificate<'a> {
@@ -102,7 +115,7 @@ impl<'a> Certificate<'a> {
         let (serial, _algorithm) = (take_serial(&mut fields)?, fields.take(SEQUENCE)?);
         let (issuer, mut validity) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
         let (subject, mut key) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
-        let _algorithm = key.take(SEQUENCE)?;
+        let key_algorithm = key.take(SEQUENCE)?;
         Some(Certificate {
             signed,
             serial,
@@ -111,7 +124,17 @@ impl<'a> Certificate<'a> {
             encoded_subject: subject,
             validity_s: (take_time(&mut validity)?, take_time(&mut validity)?),
             key: key.take(BITS)?.get(1..)?,
+            key_algorithm,
+            after_key: fields,
         })
+    }
+
+    /// None if they are malformed.
+    pub(crate) fn extensions(&self) -> Option<Vec<Extension<'a>>> {
+        let mut fields = self.after_key;
+        let _unique_ids = [0x81, 0x82].map(|tag| fields.take(tag));
+        let all = take_extensions(&mut Values(fields.take(EXTENSIONS).unwrap_or_default()))?;
+        fields.0.is_empty().then_some(all)
     }
 
     pub(crate) fn shown(&self) -> String {

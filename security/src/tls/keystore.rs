@@ -13,9 +13,9 @@ use super::config::provider;
 use super::fields::Certificate;
 use super::p521;
 use super::parts::{Doubt, Unread};
+use super::relaxed::copy_of;
 use super::server::check_name;
 use super::stores::{with_public_key, Store};
-use super::version_one::readable;
 use crate::Secret;
 
 /// A private key with its chain of certificates.
@@ -144,7 +144,7 @@ fn certified(
         )
     })?;
     let is_own = |certificate: &CertificateDer<'_>| {
-        let readable = vec![readable(certificate).into_owned()];
+        let readable = vec![copy_of(certificate).into_owned()];
         CertifiedKey::new(readable, key.clone()).keys_match().is_ok()
     };
     let is_valid = |it: &CertificateDer<'_>| {

@@ -50,7 +50,7 @@ pub(super) fn added_to(usual: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgor
         };
         let mapping = usual.mapping.iter().map(extended).chain([(SCHEME, &VERIFIERS[..1])]);
         WebPkiSupportedAlgorithms {
-            all: [usual.all, &VERIFIERS].concat().leak(),
+            all: [usual.all, &VERIFIERS, &super::sha512::VERIFIERS].concat().leak(),
             mapping: Vec::from_iter(mapping).leak(),
         }
     })

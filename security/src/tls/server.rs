@@ -14,9 +14,10 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::anchors::Anchors;
-use super::chain::is_pinned;
+use super::anchors::{Anchors, Side};
+use super::chain::{is_pinned, CERTIFICATES_MAX};
 use super::failure::Rejected;
+use super::relaxed::{copy_of, reconsider};
 use super::version_one::{algorithms, readable};
 
 #[derive(Debug)]
@@ -48,7 +49,7 @@ pub(super) fn check_name(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Res
     };
     match is_common_name() {
         Some(true) => Ok(()),
-        _ => verify_server_name(&ParsedCertificate::try_from(&readable(own))?, name),
+        _ => verify_server_name(&ParsedCertificate::try_from(&copy_of(own))?, name),
     }
 }
 
@@ -66,15 +67,20 @@ impl ServerCertVerifier for BrokerVerifier {
                 if is_pinned(own, &anchors.trusted, now)? {
                     return Ok(());
                 }
-                let (own, all) = (readable(own), algorithms().all);
-                let own = ParsedCertificate::try_from(&own)?;
-                verify_server_cert_signed_by_trust_anchor(
-                    &own,
-                    &self.roots,
-                    intermediates,
-                    now,
-                    all,
-                )
+                let (copy, all) = (readable(own), algorithms().all);
+                let verified = ParsedCertificate::try_from(&copy).and_then(|it| {
+                    verify_server_cert_signed_by_trust_anchor(
+                        &it,
+                        &self.roots,
+                        intermediates,
+                        now,
+                        all,
+                    )
+                });
+                let first = &intermediates[..intermediates.len().min(CERTIFICATES_MAX)];
+                verified.or_else(|refusal| {
+                    reconsider(refusal, (own, first), (&anchors.trusted, Side::Server), now)
+                })
             });
             verified.map_err(|cause| Rejected::if_refusal(own, cause))?;
         }
@@ -90,7 +96,7 @@ impl ServerCertVerifier for BrokerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &readable(certificate), signature, &algorithms())
+        verify_tls12_signature(message, &copy_of(certificate), signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -99,7 +105,7 @@ impl ServerCertVerifier for BrokerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &readable(certificate), signature, &algorithms())
+        verify_tls13_signature(message, &copy_of(certificate), signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

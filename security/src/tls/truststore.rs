@@ -12,6 +12,8 @@ use rustls::RootCertStore;
 use x509_cert::der::Decode;
 
 use super::anchors::{Anchors, Side};
+use super::chain::WEAK_RSA_BYTES;
+use super::config::provider;
 use super::fields::Certificate;
 use super::parts::{Content, Doubt, Part, Unread};
 use super::server::BrokerVerifier;
@@ -107,8 +109,16 @@ impl Authorities {
         let excluded = anchors.excluded.iter().map(|(_, name)| {
             format!("{name:?} is not trusted, because it or its issuer is revoked, or marked as rejected for clients")
         });
+        let unusable = self.parsed().filter(|it| !has_usable_key(it)).map(|it| {
+            format!("{:?} can verify no certificate or handshake, because its key is not RSA with 2,048 bits or more, P-256, P-384, P-521 or Ed25519; replace it", it.shown())
+        });
         let unread = self.unread.iter().map(Unread::to_string);
-        unread.chain(excluded).chain(spared).chain(self.revocations.doubts(&[self])).collect()
+        unread
+            .chain(unusable)
+            .chain(excluded)
+            .chain(spared)
+            .chain(self.revocations.doubts(&[self]))
+            .collect()
     }
 
     /// Whether a server with this certificate is accepted now, whatever its name.
@@ -136,6 +146,12 @@ impl Authorities {
             are_of_machine,
         })
     }
+}
+
+fn has_usable_key(certificate: &Certificate<'_>) -> bool {
+    let all = provider().signature_verification_algorithms.all;
+    all.iter().any(|it| *it.public_key_alg_id() == *certificate.key_algorithm)
+        && !WEAK_RSA_BYTES.contains(&certificate.key.len())
 }
 
 pub(super) fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
