@@ -8,7 +8,7 @@ use std::task::{ready, Poll};
 
 use crate::error::shorten;
 use crate::json::Json;
-use crate::json_schema::{Rules, Workspace};
+use crate::json_schema::{Validator, Workspace};
 use crate::walk::Budget;
 use crate::{avro, protobuf, Body, DataError, Framed, Schema};
 
@@ -27,7 +27,7 @@ pub struct Checker {
 
 enum Form {
     Avro(avro::Layout),
-    Json(Rules),
+    Json(Validator),
     Protobuf(protobuf::Layout),
 }
 
@@ -41,8 +41,8 @@ impl Checker {
             Body::Json(json) => {
                 let root = Json::parse(&schema.text).ok();
                 let title = root.as_ref().and_then(|it| it.get("title")?.as_str());
-                let size_bytes = json.rules.size_bytes + title.map_or(0, str::len);
-                (title.map(str::to_owned), size_bytes, Form::Json(json.rules))
+                let size_bytes = json.validator.size_bytes() + title.map_or(0, str::len);
+                (title.map(str::to_owned), size_bytes, Form::Json(json.validator))
             }
             Body::Protobuf(protobuf) => {
                 let layout = protobuf::Layout::new(&protobuf);
@@ -84,7 +84,7 @@ impl Checker {
         let (payload, steps) = (record.payload, record.payload.len() / STEP_BYTES);
         let checked = match &self.form {
             Form::Avro(layout) => budget.spend(steps).and_then(|()| layout.check(payload, budget)),
-            Form::Json(rules) => ready!(rules.poll(payload, budget, workspace)),
+            Form::Json(validator) => ready!(validator.poll(payload, budget, workspace)),
             Form::Protobuf(layout) => {
                 budget.spend(steps).and_then(|()| layout.check(record, budget))
             }

@@ -241,7 +241,7 @@ impl Schema {
             Body::Avro(avro) => avro.encode(&json),
             Body::Json(schema) => {
                 let record = json.compact(false).into_bytes();
-                schema.rules.validate(&record).map(|()| record)
+                schema.validator.validate(&record).map(|()| record)
             }
             Body::Protobuf(protobuf) => protobuf.encode(&json, message),
         }

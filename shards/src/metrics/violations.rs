@@ -131,8 +131,11 @@ pub(crate) fn note(
         })
     });
     totals.records.fetch_add(batch.header.record_count as u64, Relaxed);
+    if let Ok(Findings { by_other_reading: count @ 1.., .. }) = judged {
+        totals.by_other_reading.fetch_add(*count, Relaxed);
+    }
     let (invalid, unchecked, reason) = match judged {
-        Ok(Findings { count, unchecked, named }) => match named.first() {
+        Ok(Findings { count, unchecked, named, .. }) => match named.first() {
             Some((_, reason)) => (*count, *unchecked, reason),
             None => return,
         },
@@ -180,7 +183,7 @@ pub(super) fn totals_of_node(broker: &Broker, topic: &str) -> Totals {
     let totals = with_table(broker, |table| table.totals.get(&id?).cloned()).unwrap_or_default();
     let [records, unchecked] =
         [&totals.records, &totals.unchecked].map(|it| it.load(Relaxed).into());
-    Totals { records, unchecked }
+    Totals { records, unchecked, ..Totals::default() }
 }
 
 pub(super) fn of_node(broker: &Broker, topic: &str) -> Vec<Violator> {
@@ -203,6 +206,9 @@ pub(super) fn add_samples(broker: &Broker, samples: &mut Samples) {
         let (labels, records) =
             (Labels::of(&[("topic", &topic.name)]), totals.records.load(Relaxed));
         samples.counter("chronik_schema_records_total", help, &labels, records);
+        let help = "Produced records that only another reading of their JSON schema admits.";
+        let records = totals.by_other_reading.load(Relaxed);
+        samples.counter("chronik_schema_other_reading_records_total", help, &labels, records);
     }
     for (topic, rows) in topics {
         let Some(topic) = broker.validators().of(topic) else { continue };

@@ -43,7 +43,9 @@ pub struct Findings {
     pub count: u64,
     /// The records after the one at which the check has given up.
     pub unchecked: u64,
-    /// The first of them: (place in the batch, reason).
+    /// The valid records that the default reading of their JSON schema would have refused.
+    pub by_other_reading: u64,
+    /// The first of the invalid ones: (place in the batch, reason).
     pub named: Vec<(i32, String)>,
 }
 
@@ -64,6 +66,7 @@ pub enum Confirmation {
 pub(crate) struct Totals {
     pub records: AtomicU64,
     pub unchecked: AtomicU64,
+    pub by_other_reading: AtomicU64,
 }
 
 pub(crate) struct ValidatedTopic {

@@ -58,6 +58,15 @@ fn keyword(name: &str, draft: Draft) -> Option<(&'static str, Shape)> {
     known.find_map(|(_, shape, names)| Some((*names.iter().find(|it| **it == name)?, *shape)))
 }
 
+/// Whether draft 7 ignores a keyword of this subschema that a later draft applies.
+fn has_later_keyword(json: &Json) -> bool {
+    let has_reference = json.get("$ref").is_some();
+    json.as_object().into_iter().flatten().any(|(name, _)| {
+        ["dependentRequired", "$recursiveRef", "$dynamicRef"].contains(&name.as_str())
+            || keyword(name, V2020_12).is_some() && (has_reference || keyword(name, V7).is_none())
+    })
+}
+
 type Built<T> = Result<T, SchemaError>;
 
 pub(super) struct Graph<'a> {
@@ -73,6 +82,8 @@ pub(super) struct Graph<'a> {
     pub(super) dynamic: BTreeMap<usize, Option<Vec<(usize, usize)>>>,
     /// The nodes that refer to a metaschema, which is not here.
     pub(super) unchecked: BTreeSet<usize>,
+    /// Whether the readings with a later draft apply other keywords.
+    pub(super) depends_on_default: bool,
     follows_anchors: bool,
     /// The numbers of the resources.
     numbers: BTreeMap<Rc<Url>, usize>,
@@ -83,8 +94,13 @@ pub(super) struct Graph<'a> {
 }
 
 impl<'a> Graph<'a> {
-    /// Without `follows_anchors`, it lacks the subschemas that only a dynamic reference reaches.
-    pub(super) fn build(resources: &Resources<'a>, follows_anchors: bool) -> Built<Graph<'a>> {
+    /// Without `follows_anchors`, it lacks the subschemas that only a dynamic reference reaches. `patterns` are
+    /// those that are compiled already.
+    pub(super) fn build(
+        resources: &Resources<'a>,
+        follows_anchors: bool,
+        patterns: Patterns,
+    ) -> Built<Graph<'a>> {
         let nothing = Node {
             children: [("not", [(String::new(), ANYTHING)].into())].into(),
             ..Node::default()
@@ -92,11 +108,12 @@ impl<'a> Graph<'a> {
         let mut graph = Graph {
             root: ANYTHING,
             nodes: vec![Node::default(), nothing],
-            patterns: Patterns::default(),
+            patterns,
             places: vec![(resources.root.clone(), 0); 2],
             resources: vec![usize::MAX; 2],
             dynamic: BTreeMap::new(),
             unchecked: BTreeSet::new(),
+            depends_on_default: false,
             follows_anchors,
             numbers: BTreeMap::new(),
             known: BTreeMap::new(),
@@ -146,8 +163,17 @@ struct Builder<'a, 'b> {
 impl<'a> Builder<'a, '_> {
     fn build(mut self, resources: &Resources<'a>) -> Built<Node> {
         let (json, draft) = (self.place.json, self.place.draft);
+        self.graph.depends_on_default |= !self.place.names_draft && has_later_keyword(json);
+        // Draft 2019-09 has replaced this keyword. Some validators still apply it, but Python's does not.
+        self.graph.depends_on_default |=
+            json.get("dependencies").is_some() && (draft >= V2019_09 || !self.place.names_draft);
+        let is_dropped = |name: &str| {
+            name == "dependencies" && draft >= V2019_09 && resources.default == V2020_12
+        };
         if draft >= V2019_09 || json.get("$ref").is_none() {
-            for (name, value) in json.as_object().into_iter().flatten() {
+            for (name, value) in
+                json.as_object().into_iter().flatten().filter(|it| !is_dropped(it.0))
+            {
                 self.member(name, value, resources.is_modern)?;
             }
         }

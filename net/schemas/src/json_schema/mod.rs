@@ -10,6 +10,7 @@ mod graph;
 mod inclusion;
 mod keywords;
 mod pattern;
+mod reading;
 mod resources;
 mod validation;
 
@@ -20,8 +21,12 @@ use serde_json::{Map, Value};
 
 use crate::json::{self, Json};
 use crate::{Format, Import, SchemaError};
+use draft::Draft;
+use graph::Graph;
 use pattern::Patterns;
-pub(crate) use validation::Rules;
+use resources::Resources;
+use validation::Rules;
+pub(crate) use validation::Validator;
 pub use validation::Workspace;
 
 /// The nodes of the schemas `true` and `false`.
@@ -36,7 +41,7 @@ pub(crate) struct JsonSchema {
     nodes: Vec<Node>,
     root: usize,
     patterns: Patterns,
-    pub(crate) rules: Rules,
+    pub(crate) validator: Validator,
 }
 
 /// A subschema without its annotations. A `$ref` is a member of `allOf`.
@@ -71,28 +76,61 @@ impl JsonSchema {
         let parse = |it: &Import| Json::parse(it.text).map_err(|error| error.in_import(it.name));
         let imported = imports.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         let files = imports.iter().map(|import| import.name).zip(&imported);
-        let resources = resources::Resources::new(json, files)?;
-        let build = |follows_anchors| {
-            let graph = graph::Graph::build(&resources, follows_anchors)?;
-            Rules::new(&graph).map(|rules| (graph, rules))
+        let read = |draft, follows_embedded, patterns: &Patterns| {
+            let resources = Resources::new(json, files.clone(), draft, follows_embedded)?;
+            build(&resources, patterns).map(|built| (built, resources.is_modern))
         };
-        // Stored schemas may have flaws that only a dynamic reference reaches.
-        let (graph, rules) = match build(true) {
-            Err(_) if !resources.dynamic.is_empty() => build(false)?,
-            built => built?,
+        // Stored schemas may have flaws that only the draft of an embedded resource reveals.
+        let read = |draft, patterns: &Patterns| {
+            read(draft, true, patterns).or_else(|error| {
+                match has_embedded_draft(json, 0)
+                    || imported.iter().any(|it| has_embedded_draft(it, 0))
+                {
+                    true => read(draft, false, patterns),
+                    false => Err(error),
+                }
+            })
         };
+        let ((graph, usual), is_modern) = read(Draft::V7, &Patterns::default())?;
+        // A serializer accepts no record of a schema that is invalid in its draft.
+        let other = |draft| Some((draft, read(draft, &graph.patterns).ok()?.0 .1));
+        let others =
+            [Draft::V2019_09, Draft::V2020_12].into_iter().filter(|_| graph.depends_on_default);
+        let validator = Validator { usual, others: others.filter_map(other).collect() };
         let mut identity = json.clone();
         identity.replace_numbers(|it| json::Value::Number(scientific(it).unwrap_or(it.into())));
         let fingerprint = crate::fingerprint(Format::Json, &identity.compact(true));
         Ok(JsonSchema {
             fingerprint,
-            is_modern: resources.is_modern,
+            is_modern,
             root: graph.root,
             nodes: graph.nodes,
             patterns: graph.patterns,
-            rules,
+            validator,
         })
     }
+}
+
+fn build<'a>(
+    resources: &Resources<'a>,
+    patterns: &Patterns,
+) -> Result<(Graph<'a>, Rules), SchemaError> {
+    let build = |follows_anchors| {
+        let graph = Graph::build(resources, follows_anchors, patterns.clone())?;
+        Rules::new(&graph).map(|rules| (graph, rules))
+    };
+    // Stored schemas may have flaws that only a dynamic reference reaches.
+    match build(true) {
+        Err(_) if !resources.dynamic.is_empty() => build(false),
+        built => built,
+    }
+}
+
+fn has_embedded_draft(json: &Json, depth: usize) -> bool {
+    let members = json.as_object().into_iter().flatten().map(|(_, it)| it);
+    let mut inner = members.chain(json.as_array().into_iter().flatten());
+    (depth > 0 && json.get("$schema").is_some())
+        || inner.any(|it| has_embedded_draft(it, depth + 1))
 }
 
 /// Normalizes a number, because clients reformat it: Java sends `1e3` as `1E+3`.

@@ -27,6 +27,8 @@ pub(super) struct Place<'a> {
     pub(super) draft: Draft,
     /// Otherwise its file has the default.
     pub(super) names_draft: bool,
+    /// Whether a resource within it may name another draft.
+    follows_embedded: bool,
     /// The name of the import, or `None` in the root.
     file: Option<&'a str>,
     /// The URL of the resource that it belongs to.
@@ -39,6 +41,10 @@ impl<'a> Place<'a> {
     /// A value within this one.
     pub(super) fn inner(&self, json: &'a Json) -> Place<'a> {
         let mut place = Place { json, outer_base: self.base.clone(), ..self.clone() };
+        let has_id = json.get("$id").or(json.get("id")).is_some_and(|it| it.as_str().is_some());
+        if let Some(own) = draft(json).filter(|_| has_id && self.follows_embedded) {
+            (place.draft, place.names_draft) = (own, true);
+        }
         if let Some(url) = place.id().and_then(|id| self.join(id.split('#').next()?)) {
             place.base = Rc::new(url);
         }
@@ -73,6 +79,8 @@ pub(super) struct Resources<'a> {
     pub(super) root: Place<'a>,
     /// Whether the root names draft 2019-09 or 2020-12, and not just the latest draft.
     pub(super) is_modern: bool,
+    /// The draft of the files that name none.
+    pub(super) default: Draft,
     by_name: BTreeMap<&'a str, Place<'a>>,
     /// The URL of an anchor has a fragment.
     by_url: BTreeMap<String, Place<'a>>,
@@ -85,12 +93,15 @@ impl<'a> Resources<'a> {
     pub(super) fn new(
         json: &'a Json,
         imports: impl Iterator<Item = (&'a str, &'a Json)>,
+        default: Draft,
+        follows_embedded: bool,
     ) -> Result<Resources<'a>, SchemaError> {
         let base = Rc::new(Url::parse(BASE).expect("the constant is a URL"));
         let outside = Place {
             json,
-            draft: draft(json).unwrap_or(Draft::V7),
+            draft: draft(json).unwrap_or(default),
             names_draft: draft(json).is_some(),
+            follows_embedded,
             file: None,
             outer_base: base.clone(),
             base,
@@ -98,7 +109,10 @@ impl<'a> Resources<'a> {
         let root = outside.inner(json);
         let dialect = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut resources = Resources {
-            is_modern: root.draft >= Draft::V2019_09 && dialect.contains("/draft/"),
+            is_modern: root.names_draft
+                && root.draft >= Draft::V2019_09
+                && dialect.contains("/draft/"),
+            default,
             root: root.clone(),
             by_name: BTreeMap::new(),
             by_url: BTreeMap::new(),
@@ -112,7 +126,7 @@ impl<'a> Resources<'a> {
             let base = root.join(name).or(outside.join(name)).map_or(outside.base.clone(), Rc::new);
             let file = Place {
                 json,
-                draft: draft(json).unwrap_or(Draft::V7),
+                draft: draft(json).unwrap_or(default),
                 names_draft: draft(json).is_some(),
                 file: Some(name),
                 base: base.clone(),

@@ -80,6 +80,48 @@ fn a_schema_that_names_no_draft_may_mean_another_dialect() {
 }
 
 #[test]
+fn a_record_is_valid_if_one_reading_accepts_the_whole_of_it() {
+    let (word, vin) = (json!({"pattern": r"^[\w ]+$"}), json!({"pattern": "^[A-Z&&[^IOQ]]{3}$"}));
+    let kind = |name| json!({"$ref": "#/$defs/any", "const": name});
+    let embedded = json!({"$id": "inner", "$schema": "https://json-schema.org/draft/2020-12/schema", "prefixItems": [{"type": "null"}]});
+    let rows = [
+        (word.clone(), json!("José"), json!("José!")),
+        (word.clone(), json!("a\n"), json!("a\nb")),
+        (json!({"pattern": r"^\w{1,200}$"}), json!("é"), json!("e!")),
+        (
+            json!({"dependencies": {"a": ["b"]}, "maxProperties": 1}),
+            json!({"a": 1}),
+            json!({"a": 1, "b": 2}),
+        ),
+        (vin.clone(), json!("ABC"), json!("ABI")),
+        (json!({"pattern": "^[[:alpha:]]+$"}), json!("xyz"), json!("x1")),
+        (json!({"pattern": r"^\S+$"}), json!("a\u{a0}b"), json!("a b")),
+        (
+            json!({"properties": {"a": word, "b": vin}}),
+            json!({"a": "e", "b": "ABC"}),
+            json!({"a": "é", "b": "ABC"}),
+        ),
+        (json!({"$defs": {"any": {}}, "oneOf": [kind("a"), kind("b")]}), json!("a"), json!("c")),
+        (
+            json!({"contains": {"const": 1}, "minContains": 0, "items": {"type": "number"}}),
+            json!([2]),
+            json!(["a"]),
+        ),
+        (json!({"prefixItems": [{"type": "number"}], "items": false}), json!([1]), json!(["a"])),
+        (
+            json!({"$schema": "http://json-schema.org/draft-07/schema#", "allOf": [embedded]}),
+            json!([null]),
+            json!([1]),
+        ),
+    ];
+    for (schema, good, bad) in rows {
+        let checker = checker(Format::Json, &schema.to_string());
+        assert!(accepts(&checker, &good), "{schema}: {good}");
+        assert!(!accepts(&checker, &bad), "{schema}: {bad}");
+    }
+}
+
+#[test]
 fn patterns_have_the_meaning_of_ecmascript() {
     let rows = [
         (r"^[!#-\[\]-~]+$", "orders:read", "two words"),

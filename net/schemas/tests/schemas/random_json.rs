@@ -146,11 +146,15 @@ fn json_records_are_validated_by_the_schemas_draft() {
     for seed in 0..short_or_long(100, 10_000) {
         let mut generator = Generator { random: Rng::with_seed(seed), is_2020: seed % 2 == 0 };
         let mut text = generator.schema(0);
-        if generator.is_2020 {
-            text["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
-        }
+        let draft = if generator.is_2020 { "draft/2020-12" } else { "draft-07" };
+        let scheme = if generator.is_2020 { "https" } else { "http" };
+        text["$schema"] = json!(format!("{scheme}://json-schema.org/{draft}/schema"));
         let schema = parse(Format::Json, &text.to_string());
-        let is_valid = judge(&text);
+        // Python's validator does not know this keyword in draft 2020-12.
+        let in_python = text.to_string().replace(r#""dependencies""#, r#""unknown""#);
+        let in_python: Value = serde_json::from_str(&in_python).unwrap();
+        let judges = [judge(&text), judge(&in_python)];
+        let is_valid = |value: &Value| judges[0](value) || generator.is_2020 && judges[1](value);
         for _ in 0..60 {
             let value = random_value(&mut generator.random, 0);
             let is_encoded = schema.encode(&value.to_string(), None).is_ok();

@@ -148,7 +148,7 @@ fn json_records_are_validated_through_references() {
     let schema = parse_with(Format::Json, text, &[("zip.json", zip), ("address.json", address)]);
     assert_eq!(round_trip(&schema, "{ \"to\": {},\n\"n\": 1.50 }"), r#"{"to":{},"n":1.50}"#);
     assert!(
-        rejection(&schema, r#"{"to":{},"next":{"to":{"zip":"٣"}}}"#).starts_with("/next/to/zip: ")
+        rejection(&schema, r#"{"to":{},"next":{"to":{"zip":"三"}}}"#).starts_with("/next/to/zip: ")
     );
     assert!(rejection(&schema, r#"{"to":{},"from":"x"}"#).starts_with("/from: "));
     assert!(rejection(&schema, "{}").contains("'to'"));

@@ -183,8 +183,12 @@ impl<'a> Pass<'a> {
                     Poll::Ready(checked) => break checked,
                 }
             };
+            let other_readings = self.workspace.take_other_readings();
             match checked {
-                Ok(()) => self.checked += 1,
+                Ok(()) => {
+                    self.checked += 1;
+                    self.findings.by_other_reading += other_readings.min(1);
+                }
                 Err(Failure::Stop(stop)) => return Err(stop),
                 Err(Failure::Violation(why)) => self.note(format_args!("{}: {why}", PARTS[part])),
                 Err(Failure::TooExpensive) => {

@@ -1,6 +1,8 @@
-//! Translates a pattern of ECMAScript to the syntax of the regex crate.
+//! Translates a pattern of one dialect to the syntax of the regex crate.
 //!
 //! It rewrites what the two read differently, and leaves all errors to the crate's parser.
+
+use crate::json_schema::reading::Dialect;
 
 /// A character, in any spelling, or a class of them.
 struct Atom {
@@ -9,15 +11,16 @@ struct Atom {
 }
 
 /// `None` if the pattern has something that the crate would misread.
-pub(super) fn translate(pattern: &str) -> Option<String> {
+pub(super) fn translate(pattern: &str, dialect: Dialect) -> Option<String> {
     let (mut translated, mut rest) = (String::new(), pattern);
     while let Some(next) = take(&mut rest) {
         match next {
             '\\' if rest.starts_with(['b', 'B']) => {
-                translated += &format!("(?-u:\\{})", take(&mut rest)?);
+                let flags = if dialect == Dialect::Python { "" } else { "-u" };
+                translated += &format!("(?{flags}:\\{})", take(&mut rest)?);
             }
-            '\\' => translated += &escape(&mut rest)?.text,
-            '[' => translated += &class(&mut rest)?,
+            '\\' => translated += &escape(&mut rest, dialect)?.text,
+            '[' => translated += &class(&mut rest, dialect, 0)?,
             // ECMAScript has no flags within a pattern, and folding the case of a class is slow.
             '(' if rest.strip_prefix('?').is_some_and(|it| !it.starts_with([':', '<'])) => {
                 return None;
@@ -29,7 +32,7 @@ pub(super) fn translate(pattern: &str) -> Option<String> {
 }
 
 /// Reads what follows an opening bracket.
-fn class(rest: &mut &str) -> Option<String> {
+fn class(rest: &mut &str, dialect: Dialect, depth: usize) -> Option<String> {
     let mut translated = String::from("[");
     if let Some(after) = rest.strip_prefix('^') {
         (translated, *rest) = ("[^".to_owned(), after);
@@ -39,12 +42,16 @@ fn class(rest: &mut &str) -> Option<String> {
         return None;
     }
     while !rest.is_empty() && !rest.starts_with(']') {
-        let first = atom(rest)?;
+        if let Some(part) = set_syntax(rest, dialect, depth) {
+            translated += &part?;
+            continue;
+        }
+        let first = atom(rest, dialect)?;
         translated += &first.text;
         let end = rest.strip_prefix('-').filter(|it| !it.is_empty() && !it.starts_with(']'));
         if let Some(end) = end {
             *rest = end;
-            let last = atom(rest)?;
+            let last = atom(rest, dialect)?;
             translated += if first.is_class || last.is_class { "\\-" } else { "-" };
             translated += &last.text;
         }
@@ -53,9 +60,26 @@ fn class(rest: &mut &str) -> Option<String> {
     Some(translated)
 }
 
-fn atom(rest: &mut &str) -> Option<Atom> {
+/// Reads an intersection or a nested class of Java, or a POSIX class of Go, if one follows. The crate has them too.
+fn set_syntax(rest: &mut &str, dialect: Dialect, depth: usize) -> Option<Option<String>> {
+    const DEPTH_MAX: usize = 16;
+    let length = match dialect {
+        Dialect::Java if rest.starts_with('[') => {
+            take(rest);
+            return Some((depth < DEPTH_MAX).then(|| class(rest, dialect, depth + 1)).flatten());
+        }
+        Dialect::Java if rest.starts_with("&&") => 2,
+        Dialect::Go if rest.starts_with("[:") => rest[2..].find(":]")? + 4,
+        _ => return None,
+    };
+    let part;
+    (part, *rest) = rest.split_at(length);
+    Some(Some(part.to_owned()))
+}
+
+fn atom(rest: &mut &str, dialect: Dialect) -> Option<Atom> {
     let text = match take(rest)? {
-        '\\' => return escape(rest),
+        '\\' => return escape(rest, dialect),
         special @ ('[' | '&' | '~' | '-' | '^') => format!("\\{special}"),
         plain => plain.to_string(),
     };
@@ -63,15 +87,12 @@ fn atom(rest: &mut &str) -> Option<Atom> {
 }
 
 /// Reads what follows a backslash.
-fn escape(rest: &mut &str) -> Option<Atom> {
+fn escape(rest: &mut &str, dialect: Dialect) -> Option<Atom> {
     let letter = take(rest)?;
     let text = match letter {
-        'd' => "[0-9]".to_owned(),
-        'D' => "[^0-9]".to_owned(),
-        'w' => "[0-9A-Za-z_]".to_owned(),
-        'W' => "[^0-9A-Za-z_]".to_owned(),
-        's' => r"[\t-\r\p{Z}\x{feff}]".to_owned(),
-        'S' => r"[^\t-\r\p{Z}\x{feff}]".to_owned(),
+        'd' | 'w' | 's' => format!("[{}]", members(letter, dialect)),
+        'D' | 'W' | 'S' => format!("[^{}]", members(letter.to_ascii_lowercase(), dialect)),
+        'v' if dialect == Dialect::Java => r"[\n-\r\x85\u2028\u2029]".to_owned(),
         'a' | 'b' | 'B' | 'c' => return None,
         '<' | '>' => letter.to_string(),
         // Java's class of this name has more characters than Unicode's.
@@ -90,6 +111,20 @@ fn escape(rest: &mut &str) -> Option<Atom> {
         }
     };
     Some(Atom { text, is_class: "dDwWsSpP".contains(letter) })
+}
+
+/// Of the class `\d`, `\w` or `\s`.
+fn members(letter: char, dialect: Dialect) -> &'static str {
+    match (letter, dialect) {
+        ('d', Dialect::Python) => r"\p{Nd}",
+        ('d', _) => "0-9",
+        ('w', Dialect::Python) => r"\p{L}\p{N}_",
+        ('w', _) => "0-9A-Za-z_",
+        (_, Dialect::EcmaScript) => r"\t-\r\p{Z}\x{feff}",
+        (_, Dialect::Java) => r"\t-\r\x20",
+        (_, Dialect::Python) => r"\t-\r\x1c-\x1f\x85\p{Z}",
+        (_, Dialect::Go) => r"\t\n\f\r\x20",
+    }
 }
 
 fn take(rest: &mut &str) -> Option<char> {

@@ -12,6 +12,7 @@ use indexmap::IndexSet;
 use super::document::{Document, Kind, STEP_BYTES};
 use super::rules::{Check, Names, Rules, INTEGER};
 use crate::json_schema::pattern::Search;
+use crate::json_schema::reading::Dialect;
 use crate::limits::at_most;
 use crate::walk::{Budget, Walked, PAUSE_STEPS};
 use crate::DataError;
@@ -58,10 +59,14 @@ pub(super) struct State {
     search: Search,
     /// The last value whose identity was needed.
     identity: Option<(u32, u128)>,
+    dialect: Dialect,
+    /// The bits of those in which a search so far may have had another result.
+    pub other_dialects: u8,
 }
 
 impl State {
-    pub(crate) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self, dialect: Dialect) {
+        (self.dialect, self.other_dialects) = (dialect, 0);
         self.frames.clear();
         self.marks.clear();
         self.remembered.clear();
@@ -278,7 +283,16 @@ impl Machine<'_> {
             }),
             Check::Pattern(pattern) => {
                 let text = self.document.bytes(value);
-                let (found, steps) = pattern.search(text, &mut self.state.search, PAUSE_STEPS);
+                let State { search, dialect, other_dialects, .. } = &mut *self.state;
+                if !search.has_begun() {
+                    self.budget.spend(text.len() / STEP_BYTES)?;
+                    *other_dialects |= pattern.other_dialects(text);
+                    if !pattern.prepare(text, *dialect, search) {
+                        search.reset();
+                        return Ok(frame.conclude(None));
+                    }
+                }
+                let (found, steps) = pattern.search(text, *dialect, search, PAUSE_STEPS);
                 self.budget.spend(steps)?;
                 let Some(found) = found else { return Ok(Step::Again) };
                 self.budget.spend(usize::from(found) * text.len() / STEP_BYTES)?;

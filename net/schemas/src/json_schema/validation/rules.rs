@@ -28,11 +28,11 @@ pub(super) const ANY_TYPE: u8 = 0x7f;
 /// Longer chains of references are followed during validation.
 const ALIASES_MAX: usize = 16;
 
-pub(crate) struct Rules {
+pub(in crate::json_schema) struct Rules {
     pub(super) list: Vec<Rule>,
     pub(super) root: usize,
     /// An estimate of its memory.
-    pub(crate) size_bytes: usize,
+    pub(super) size_bytes: usize,
 }
 
 #[derive(Default)]
@@ -232,12 +232,7 @@ impl Builder<'_> {
         let mut checks = Vec::from_iter(is_unique.then_some(Check::Unique));
         let (first, rest) = (self.listed(node, "prefixItems"), self.child(node, "items"));
         let place = &self.graph.places[id].0;
-        // Pydantic and OpenAPI 3.1 mean draft 2020-12 without naming it. There, `items` skips the prefix.
-        match !place.names_draft && place.json.get("prefixItems").is_some() {
-            true => checks.push(Check::Unknown),
-            false => checks
-                .extend((!first.is_empty() || rest.is_some()).then_some(Check::Items(first, rest))),
-        }
+        checks.extend((!first.is_empty() || rest.is_some()).then_some(Check::Items(first, rest)));
         let matches = counts(node, ["minContains", "maxContains"], 1)?;
         let evaluates = place.draft >= Draft::V2020_12;
         checks
