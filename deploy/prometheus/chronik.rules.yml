@@ -585,9 +585,10 @@ groups:
           summary: "The client {{ $labels.client_id }} of {{ $labels.user }} has given up records."
           action: Read the producer's log. These records are lost unless the application sends them again.
 
+      # A producer that is stuck on one record retries it once a second.
       - alert: ChronikProducerRetries
         expr: |
-          sum by (job, user, client_id) (rate(kafka_client_producer_record_retry_total[5m])) > 1
+          sum by (job, user, client_id) (rate(kafka_client_producer_record_retry_total[5m])) > 0.5
         for: 15m
         labels:
           severity: warning
