@@ -87,8 +87,8 @@ def check(binary: str, directory: Path, stack: contextlib.ExitStack) -> None:
     assert "ProducerFails early" not in firing(f"{int(time.monotonic() - moved_at)}s")
     start(home)
     wait_until("all have ended again", lambda: not firing())
-    # The last push of a client that closes is not always sent.
-    assert firing("10m") - {"ProducerFails closing"} == failures | hangs | stuck, firing("10m")
+    # The last push of a client that closes is not always sent. What precedes a client's first scrape also counts as (other).
+    assert firing("10m") - {"ProducerFails closing", "BatchesRejected (other)"} == failures | hangs | stuck, firing("10m")
 
 
 def main() -> None:
