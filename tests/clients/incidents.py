@@ -69,7 +69,7 @@ def check(binary: str, directory: Path, stack: contextlib.ExitStack) -> None:
     java = stack.enter_context(Process(command, directory / "java.log", stdin=subprocess.PIPE))
     wait_until("Prometheus scrapes", lambda: len(query("up == 1")) == 6, OSError)
 
-    tell("early", "closing", "assigned", "member", "waiting")
+    tell("early", "closing", "stuck", "assigned", "member", "waiting")
     failures, hangs = {"ProducerFails early", "BatchesRejected closing"}, {"ConsumerPollsLate assigned", "ConsumerPollsLate member"}
     wait_until("the failures have fired", lambda: failures <= firing("10m"))
     wait_until("the hanging consumers fire", lambda: hangs <= firing())
@@ -79,7 +79,6 @@ def check(binary: str, directory: Path, stack: contextlib.ExitStack) -> None:
     (home,) = home_of("early")
     nodes[home].kill()
     moved_at = time.monotonic()
-    tell("stuck")
     stuck = {"ProducerRetries stuck", "ProducerBufferFull stuck"}
     wait_until("the series have moved", lambda: home_of("early") - {home})
     for alert in stuck:
