@@ -1,6 +1,6 @@
 //! Verifies the certificates of clients: as webpki does, and also what only Java would accept.
 //!
-//! That is version 1 of X.509, all of RFC 5280's constraints, and a certificate which is itself in the truststore. The length of a chain is limited:
+//! That is version 1 of X.509, the constraints of `constraints.rs`, and a certificate which is itself in the truststore. The length of a chain is limited:
 //! rustls keeps all of it until the client has proved that it has the key, and the verifier
 //! ignores certificates that it does not need. An empty one takes 3 bytes to send and 24 to keep.
 

@@ -1,6 +1,6 @@
 //! The constraints of RFC 5280 that webpki lacks: those on directory names, mail addresses and URIs, on policies, and on key usage.
 //!
-//! Each authority's are enforced by themselves. Whatever is malformed or not implemented refuses the path. Pure.
+//! The constraints of each authority are checked separately. A malformed or unsupported constraint makes the path invalid. No I/O.
 
 use super::der::{wrap, Values, BITS, FIRST, OID, SEQUENCE};
 use super::failure::Refusal;
@@ -113,7 +113,7 @@ fn permits(
     while !others.0.is_empty() {
         names.push(others.take_any()?);
     }
-    // As in OpenSSL, a common name that looks like a host name stands in for a missing DNS name.
+    // As in OpenSSL, if the certificate has no DNS name, a common name that looks like a host name is checked as one.
     let lacks_host = is_own && names.iter().all(|it| it.0 != DNS);
     names.retain(|it| [MAIL, DIRECTORY, URI].contains(&it.0));
     let hosts = certificate
