@@ -184,7 +184,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // The empty message that a getter of an absent field refers to: a constant in all but type.
     ("raft/proto/src/accessors.rs", "OnceLock"),
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
-    ("security/src/tls/version_one.rs", "LazyLock"),
     ("security/src/tls/p521.rs", "OnceLock"),
     // The audit log belongs to the process, as the text log does. No result depends on it.
     ("net/src/audit.rs", "OnceLock"),
