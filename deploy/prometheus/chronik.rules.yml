@@ -191,6 +191,19 @@ groups:
           summary: "{{ $labels.instance }} cannot read all records of partition {{ $labels.partition }} of {{ $labels.topic }}."
           action: Check the disk. The log of {{ $labels.instance }} says what is damaged, and how to repair it.
 
+      # ChronikPartitionDamaged misses a replica that is re-replicated between two scrapes.
+      - alert: ChronikReplicaCorrupt
+        expr: |
+          sum by (job, instance) (
+            increase(chronik_replicas_refilled_total[1h]) > 0
+            or (chronik_replicas_refilled_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found a corrupt replica, and copies it again from the other nodes."
+          action: Check the disk. The log of {{ $labels.instance }} names the partition and the damage.
+
       - alert: ChronikCompactionBlocked
         expr: |
           sum by (job, instance) (chronik_compaction_failed_partitions + chronik_compaction_waiting_partitions) > 0
@@ -540,12 +553,15 @@ groups:
           summary: "A share group on {{ $labels.instance }} has skipped records that no worker has finished."
           action: The log of {{ $labels.instance }} names the group. Give it a dead-letter topic, more workers or a longer retention.
 
-      # A series begins with its first violation, which is no increase.
+      # A series begins with its first violation, which is no increase. The second term finds that, unless the series was
+      # absent only because a scrape failed. The third finds a series that has reached its old value after a restart.
       - alert: ChronikSchemaViolations
         expr: |
           sum by (job, topic) (
             increase(chronik_schema_invalid_records_total[15m]) > 0
             or (chronik_schema_invalid_records_total > 0 unless chronik_schema_invalid_records_total offset 15m)
+              and on (job, instance) up offset 15m == 1
+            or chronik_schema_invalid_records_total > 0 and on (job, instance) time() - process_start_time_seconds < 900
           )
         labels:
           severity: warning
@@ -553,13 +569,14 @@ groups:
           summary: "Producers send records that violate the schemas of the topic {{ $labels.topic }}."
           action: The console's tab Violations names the clients and their reasons. Rejected records are not retried.
 
-      # The second part finds a client whose first scrape already has rejections.
+      # The terms are those of ChronikSchemaViolations: a client may have rejections at its first scrape.
       - alert: ChronikBatchesRejected
         expr: |
           sum by (job, user, client_id) (
             increase(chronik_client_rejected_batches_total[10m]) > 0
-            or
-            (chronik_client_rejected_batches_total > 0 unless last_over_time(chronik_client_rejected_batches_total[1h] offset 10m))
+            or (chronik_client_rejected_batches_total > 0 unless chronik_client_rejected_batches_total offset 10m)
+              and on (job, instance) up offset 10m == 1
+            or chronik_client_rejected_batches_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
           )
         labels:
           severity: warning

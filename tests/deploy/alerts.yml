@@ -128,6 +128,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikPartitionsRefuseWrites, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikPartitionsUnderReplicated, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikPartitionDamaged, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikReplicaCorrupt, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikCompactionBlocked, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLeadersUnstable, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFull, exp_alerts: []}
@@ -460,6 +461,21 @@ tests:
             exp_annotations:
               summary: 'node1:9092 cannot read all records of partition 0 of orders.'
               action: 'Check the disk. The log of node1:9092 says what is damaged, and how to repair it.'
+
+  - name: a corrupt replica is re-replicated
+    interval: 1m
+    input_series:
+      - {series: 'chronik_replicas_refilled_total{job="chronik",instance="node1:9092",shard="0"}', values: '0x5 1x80'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ChronikReplicaCorrupt, exp_alerts: []}
+      - eval_time: 7m
+        alertname: ChronikReplicaCorrupt
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
+            exp_annotations:
+              summary: 'node1:9092 has found a corrupt replica, and copies it again from the other nodes.'
+              action: 'Check the disk. The log of node1:9092 names the partition and the damage.'
+      - {eval_time: 70m, alertname: ChronikReplicaCorrupt, exp_alerts: []}
 
   - name: compaction waits for a node that is down
     interval: 1m
@@ -962,6 +978,8 @@ tests:
   - name: a producer violates a schema once, and again much later
     interval: 1m
     input_series:
+      - {series: 'process_start_time_seconds{job="chronik",instance="node1:9092"}', values: '0x45'}
+      - {series: 'up{job="chronik",instance="node1:9092"}', values: '1x45'}
       - {series: 'chronik_schema_invalid_records_total{job="chronik",instance="node1:9092",topic="orders",user="shop",client_id="a"}', values: '_x4 1x30 2x10'}
       - {series: 'chronik_schema_invalid_records_total{job="chronik",instance="node1:9092",topic="unchecked",user="shop",client_id="a"}', values: '_x4 0x40'}
     alert_rule_test:
@@ -972,6 +990,7 @@ tests:
             exp_annotations:
               summary: 'Producers send records that violate the schemas of the topic orders.'
               action: "The console's tab Violations names the clients and their reasons. Rejected records are not retried."
+      - {eval_time: 17m, alertname: ChronikSchemaViolations, exp_alerts: *violations}
       - {eval_time: 30m, alertname: ChronikSchemaViolations, exp_alerts: []}
       - {eval_time: 40m, alertname: ChronikSchemaViolations, exp_alerts: *violations}
 
@@ -1020,6 +1039,7 @@ tests:
   - name: a job fails before its first scrape, and its series then move to another node
     interval: 1m
     input_series:
+      - {series: 'process_start_time_seconds{job="chronik",instance="node1:9092"}', values: '0x40'}
       - {series: 'chronik_client_rejected_batches_total{job="chronik",instance="node1:9092",user="shop",client_id="cart"}', values: '5x40'}
       - {series: 'kafka_client_producer_record_error_total{job="kafka-clients",instance="node1:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '5x15 stale'}
       - {series: 'kafka_client_producer_record_error_total{job="kafka-clients",instance="node2:9092",user="shop",client_id="cart",client_instance_id="a"}', values: '_x20 5x20'}
