@@ -32,6 +32,7 @@ enum Form {
 }
 
 impl Checker {
+    /// For JSON, it builds the other readings, which can take as long as parsing.
     pub fn new(schema: Schema) -> Checker {
         let (name, size_bytes, form) = match schema.body {
             Body::Avro(avro) => {
@@ -41,8 +42,9 @@ impl Checker {
             Body::Json(json) => {
                 let root = Json::parse(&schema.text).ok();
                 let title = root.as_ref().and_then(|it| it.get("title")?.as_str());
-                let size_bytes = json.validator.size_bytes() + title.map_or(0, str::len);
-                (title.map(str::to_owned), size_bytes, Form::Json(json.validator))
+                let validator = json.new_validator();
+                let size_bytes = validator.size_bytes() + title.map_or(0, str::len);
+                (title.map(str::to_owned), size_bytes, Form::Json(validator))
             }
             Body::Protobuf(protobuf) => {
                 let layout = protobuf::Layout::new(&protobuf);

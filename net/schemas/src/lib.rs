@@ -97,7 +97,7 @@ impl Schema {
             }
             Format::Json => {
                 let json = Json::parse(text)?;
-                (json.compact(false), Body::Json(Box::new(JsonSchema::parse(&json, imports)?)))
+                (json.compact(false), Body::Json(Box::new(JsonSchema::parse(json, imports)?)))
             }
             Format::Protobuf => {
                 let (text, protobuf) = Protobuf::parse(text, imports)?;
@@ -241,7 +241,7 @@ impl Schema {
             Body::Avro(avro) => avro.encode(&json),
             Body::Json(schema) => {
                 let record = json.compact(false).into_bytes();
-                schema.validator.validate(&record).map(|()| record)
+                schema.validate(&record).map(|()| record)
             }
             Body::Protobuf(protobuf) => protobuf.encode(&json, message),
         }

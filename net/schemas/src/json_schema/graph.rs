@@ -63,6 +63,7 @@ fn has_later_keyword(json: &Json) -> bool {
     let has_reference = json.get("$ref").is_some();
     json.as_object().into_iter().flatten().any(|(name, _)| {
         ["dependentRequired", "$recursiveRef", "$dynamicRef"].contains(&name.as_str())
+            || has_reference && name == "dependencies"
             || keyword(name, V2020_12).is_some() && (has_reference || keyword(name, V7).is_none())
     })
 }
@@ -84,6 +85,8 @@ pub(super) struct Graph<'a> {
     pub(super) unchecked: BTreeSet<usize>,
     /// Whether the readings with a later draft apply other keywords.
     pub(super) depends_on_default: bool,
+    /// Whether it has `dependencies` where a reading may drop it.
+    pub(super) has_dependencies: bool,
     follows_anchors: bool,
     /// The numbers of the resources.
     numbers: BTreeMap<Rc<Url>, usize>,
@@ -114,6 +117,7 @@ impl<'a> Graph<'a> {
             dynamic: BTreeMap::new(),
             unchecked: BTreeSet::new(),
             depends_on_default: false,
+            has_dependencies: false,
             follows_anchors,
             numbers: BTreeMap::new(),
             known: BTreeMap::new(),
@@ -164,11 +168,10 @@ impl<'a> Builder<'a, '_> {
     fn build(mut self, resources: &Resources<'a>) -> Built<Node> {
         let (json, draft) = (self.place.json, self.place.draft);
         self.graph.depends_on_default |= !self.place.names_draft && has_later_keyword(json);
-        // Draft 2019-09 has replaced this keyword. Some validators still apply it, but Python's does not.
-        self.graph.depends_on_default |=
+        self.graph.has_dependencies |=
             json.get("dependencies").is_some() && (draft >= V2019_09 || !self.place.names_draft);
         let is_dropped = |name: &str| {
-            name == "dependencies" && draft >= V2019_09 && resources.default == V2020_12
+            name == "dependencies" && draft >= V2019_09 && resources.drops_dependencies
         };
         if draft >= V2019_09 || json.get("$ref").is_none() {
             for (name, value) in

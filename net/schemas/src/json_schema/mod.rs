@@ -15,15 +15,16 @@ mod resources;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use crate::json::{self, Json};
-use crate::{Format, Import, SchemaError};
-use draft::Draft;
+use crate::{DataError, Format, Import, SchemaError};
 use graph::Graph;
-use pattern::Patterns;
+use pattern::{Patterns, Variants};
+use reading::Keywords;
 use resources::Resources;
 use validation::Rules;
 pub(crate) use validation::Validator;
@@ -41,7 +42,21 @@ pub(crate) struct JsonSchema {
     nodes: Vec<Node>,
     root: usize,
     patterns: Patterns,
-    pub(crate) validator: Validator,
+    /// Those of the default reading.
+    rules: Arc<Rules>,
+    /// As in [`Graph`].
+    depends_on_default: bool,
+    has_dependencies: bool,
+    /// They are kept only if one of those two is set.
+    files: Option<Files>,
+    /// Most schemas are parsed only to be stored or compared, and never need it.
+    validator: OnceLock<Validator>,
+}
+
+struct Files {
+    root: Json,
+    /// Each with the name of its reference.
+    imports: Vec<(String, Json)>,
 }
 
 /// A subschema without its annotations. A `$ref` is a member of `allOf`.
@@ -72,52 +87,85 @@ struct Node {
 }
 
 impl JsonSchema {
-    pub(crate) fn parse(json: &Json, imports: &[Import]) -> Result<JsonSchema, SchemaError> {
-        let parse = |it: &Import| Json::parse(it.text).map_err(|error| error.in_import(it.name));
-        let imported = imports.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let files = imports.iter().map(|import| import.name).zip(&imported);
-        let read = |draft, follows_embedded, patterns: &Patterns| {
-            let resources = Resources::new(json, files.clone(), draft, follows_embedded)?;
-            build(&resources, patterns).map(|built| (built, resources.is_modern))
+    pub(crate) fn parse(json: Json, imports: &[Import]) -> Result<JsonSchema, SchemaError> {
+        let parse = |it: &Import| match Json::parse(it.text) {
+            Ok(json) => Ok((it.name.to_owned(), json)),
+            Err(error) => Err(error.in_import(it.name)),
         };
-        // Stored schemas may have flaws that only the draft of an embedded resource reveals.
-        let read = |draft, patterns: &Patterns| {
-            read(draft, true, patterns).or_else(|error| {
-                match has_embedded_draft(json, 0)
-                    || imported.iter().any(|it| has_embedded_draft(it, 0))
-                {
-                    true => read(draft, false, patterns),
-                    false => Err(error),
-                }
-            })
-        };
-        let ((graph, usual), is_modern) = read(Draft::V7, &Patterns::default())?;
-        // A serializer accepts no record of a schema that is invalid in its draft.
-        let other = |draft| Some((draft, read(draft, &graph.patterns).ok()?.0 .1));
-        let others =
-            [Draft::V2019_09, Draft::V2020_12].into_iter().filter(|_| graph.depends_on_default);
-        let validator = Validator { usual, others: others.filter_map(other).collect() };
+        let imports = imports.iter().map(parse).collect::<Result<_, _>>()?;
         let mut identity = json.clone();
         identity.replace_numbers(|it| json::Value::Number(scientific(it).unwrap_or(it.into())));
         let fingerprint = crate::fingerprint(Format::Json, &identity.compact(true));
+        let files = Files { root: json, imports };
+        let Read { graph, rules, is_modern } = files.read(Keywords::USUAL, &Patterns::default())?;
+        let Graph { root, nodes, patterns, depends_on_default, has_dependencies, .. } = graph;
         Ok(JsonSchema {
             fingerprint,
             is_modern,
-            root: graph.root,
-            nodes: graph.nodes,
-            patterns: graph.patterns,
-            validator,
+            root,
+            nodes,
+            patterns,
+            rules: Arc::new(rules),
+            depends_on_default,
+            has_dependencies,
+            files: (depends_on_default || has_dependencies).then_some(files),
+            validator: OnceLock::new(),
         })
+    }
+
+    /// The first call builds the other readings.
+    pub(crate) fn validate(&self, record: &[u8]) -> Result<(), DataError> {
+        self.validator.get_or_init(|| self.new_validator()).validate(record)
+    }
+
+    pub(crate) fn new_validator(&self) -> Validator {
+        let (mut patterns, mut others) = (self.patterns.clone(), Vec::new());
+        let mut has_dependencies = self.has_dependencies;
+        // Python's comes last, because only a later draft may reach a `dependencies`.
+        for keywords in [Keywords::JAVASCRIPT, Keywords::GO, Keywords::PYTHON] {
+            let differs = match keywords.drops_dependencies {
+                true => has_dependencies,
+                false => self.depends_on_default,
+            };
+            let Some(files) = self.files.as_ref().filter(|_| differs) else { continue };
+            // A serializer accepts no record of a schema that is invalid in its draft.
+            let Ok(Read { graph, rules, .. }) = files.read(keywords, &patterns) else { continue };
+            has_dependencies |= graph.has_dependencies;
+            patterns = graph.patterns;
+            others.push((keywords, rules));
+        }
+        let (variants, patterns_bytes) = (Variants::new(&patterns), patterns.size_bytes());
+        Validator { usual: self.rules.clone(), others, variants, patterns_bytes }
     }
 }
 
-fn build<'a>(
-    resources: &Resources<'a>,
-    patterns: &Patterns,
-) -> Result<(Graph<'a>, Rules), SchemaError> {
+struct Read<'a> {
+    graph: Graph<'a>,
+    rules: Rules,
+    is_modern: bool,
+}
+
+impl Files {
+    /// `patterns` are those that are compiled already.
+    fn read(&self, keywords: Keywords, patterns: &Patterns) -> Result<Read<'_>, SchemaError> {
+        let imports = self.imports.iter().map(|(name, json)| (name.as_str(), json));
+        let read = |follows_embedded| {
+            let resources = Resources::new(&self.root, imports.clone(), keywords, follows_embedded);
+            build(&resources?, patterns)
+        };
+        let mut files = imports.clone().map(|it| it.1).chain([&self.root]);
+        // Stored schemas may have flaws that only the draft of an embedded resource reveals.
+        match read(true) {
+            Err(_) if files.any(|it| has_embedded_draft(it, 0)) => read(false),
+            read => read,
+        }
+    }
+}
+
+fn build<'a>(resources: &Resources<'a>, patterns: &Patterns) -> Result<Read<'a>, SchemaError> {
     let build = |follows_anchors| {
         let graph = Graph::build(resources, follows_anchors, patterns.clone())?;
-        Rules::new(&graph).map(|rules| (graph, rules))
+        Rules::new(&graph).map(|rules| Read { graph, rules, is_modern: resources.is_modern })
     };
     // Stored schemas may have flaws that only a dynamic reference reaches.
     match build(true) {

@@ -12,14 +12,29 @@ pub(super) enum Dialect {
     Go,
 }
 
-/// Each has the draft of files that name none. The first is the default, and the second to fifth are those of
-/// the serializers for Java, JavaScript, Python and Go.
-pub(super) const READINGS: [(Draft, Dialect); 5] = [
-    (Draft::V7, Dialect::EcmaScript),
-    (Draft::V7, Dialect::Java),
-    (Draft::V2019_09, Dialect::EcmaScript),
-    (Draft::V2020_12, Dialect::Python),
-    (Draft::V2020_12, Dialect::Go),
+/// The keywords that a validator applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Keywords {
+    /// The draft of the files that name none.
+    pub default: Draft,
+    /// Whether it ignores `dependencies` from draft 2019-09 on, which has replaced that keyword.
+    pub drops_dependencies: bool,
+}
+
+impl Keywords {
+    pub(super) const USUAL: Keywords = Keywords { default: Draft::V7, drops_dependencies: false };
+    pub(super) const JAVASCRIPT: Keywords = Keywords { default: Draft::V2019_09, ..Self::USUAL };
+    pub(super) const GO: Keywords = Keywords { default: Draft::V2020_12, ..Self::USUAL };
+    pub(super) const PYTHON: Keywords = Keywords { drops_dependencies: true, ..Self::GO };
+}
+
+/// The default, and those of the serializers for Java, JavaScript, Python and Go.
+pub(super) const READINGS: [(Keywords, Dialect); 5] = [
+    (Keywords::USUAL, Dialect::EcmaScript),
+    (Keywords::USUAL, Dialect::Java),
+    (Keywords::JAVASCRIPT, Dialect::EcmaScript),
+    (Keywords::PYTHON, Dialect::Python),
+    (Keywords::GO, Dialect::Go),
 ];
 
 impl Dialect {

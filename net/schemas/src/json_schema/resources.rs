@@ -10,6 +10,7 @@ use percent_encoding::percent_decode_str;
 use url::Url;
 
 use super::draft::Draft;
+use super::reading::Keywords;
 use crate::json::{Json, Value};
 use crate::limits::{at_most, check_name, NAME_MAX_BYTES};
 use crate::SchemaError;
@@ -79,8 +80,7 @@ pub(super) struct Resources<'a> {
     pub(super) root: Place<'a>,
     /// Whether the root names draft 2019-09 or 2020-12, and not just the latest draft.
     pub(super) is_modern: bool,
-    /// The draft of the files that name none.
-    pub(super) default: Draft,
+    pub(super) drops_dependencies: bool,
     by_name: BTreeMap<&'a str, Place<'a>>,
     /// The URL of an anchor has a fragment.
     by_url: BTreeMap<String, Place<'a>>,
@@ -93,7 +93,7 @@ impl<'a> Resources<'a> {
     pub(super) fn new(
         json: &'a Json,
         imports: impl Iterator<Item = (&'a str, &'a Json)>,
-        default: Draft,
+        Keywords { default, drops_dependencies }: Keywords,
         follows_embedded: bool,
     ) -> Result<Resources<'a>, SchemaError> {
         let base = Rc::new(Url::parse(BASE).expect("the constant is a URL"));
@@ -109,10 +109,8 @@ impl<'a> Resources<'a> {
         let root = outside.inner(json);
         let dialect = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut resources = Resources {
-            is_modern: root.names_draft
-                && root.draft >= Draft::V2019_09
-                && dialect.contains("/draft/"),
-            default,
+            is_modern: draft(json) >= Some(Draft::V2019_09) && dialect.contains("/draft/"),
+            drops_dependencies,
             root: root.clone(),
             by_name: BTreeMap::new(),
             by_url: BTreeMap::new(),

@@ -95,6 +95,23 @@ fn a_record_is_valid_if_one_reading_accepts_the_whole_of_it() {
         ),
         (vin.clone(), json!("ABC"), json!("ABI")),
         (json!({"pattern": "^[[:alpha:]]+$"}), json!("xyz"), json!("x1")),
+        // Go applies `dependencies`, and Python has no POSIX classes.
+        (
+            json!({"dependencies": {"a": ["b"]}, "properties": {"a": {"pattern": "^[[:alpha:]]+$"}}}),
+            json!({"a": "xyz", "b": 1}),
+            json!({"a": "xyz"}),
+        ),
+        // In Python, `²` is part of a word, and a combining mark is not.
+        (json!({"pattern": r"^\b.$"}), json!("²"), json!("\u{301}")),
+        (json!({"pattern": r"^a\B.$"}), json!("a²"), json!("a\u{301}")),
+        // In Java, a dot does not match U+0085.
+        (json!({"not": {"pattern": "a.b"}}), json!("a\u{85}b"), json!("aéb")),
+        (json!({"propertyNames": word}), json!({"é": 1}), json!({"é!": 1})),
+        (
+            json!({"dependentSchemas": {"a": {"dependencies": {"a": ["b"]}}}, "$defs": {"any": {}}, "properties": {"a": {"oneOf": [kind("a"), kind("b")]}}}),
+            json!({"a": "a"}),
+            json!({"a": "c"}),
+        ),
         (json!({"pattern": r"^\S+$"}), json!("a\u{a0}b"), json!("a b")),
         (
             json!({"properties": {"a": word, "b": vin}}),
@@ -119,6 +136,49 @@ fn a_record_is_valid_if_one_reading_accepts_the_whole_of_it() {
         assert!(accepts(&checker, &good), "{schema}: {good}");
         assert!(!accepts(&checker, &bad), "{schema}: {bad}");
     }
+}
+
+/// Every reading differs for the first schema. The second means the same in all of them.
+fn with_and_without_other_readings() -> [Checker; 2] {
+    let object = |pattern| {
+        let name = json!({"type": "string", "pattern": pattern});
+        json!({"items": {"properties": {"name": name}, "required": ["name"]}})
+    };
+    let (mut open, mut named) = (object(r"^[\w\[ ]+$"), object(r"^[0-9A-Za-z_\x5b ]+$"));
+    open["dependencies"] = json!({"a": ["b"]});
+    open["prefixItems"] = json!([true]);
+    open["items"]["properties"]["unused"] = json!({"pattern": "[a&&b][[:alpha:]]"});
+    named["dependencies"] = json!({"a": ["b"]});
+    named["items"]["properties"]["unused"] = json!({"pattern": "a"});
+    named["$schema"] = json!("http://json-schema.org/draft-07/schema#");
+    [open, named].map(|it| checker(Format::Json, &it.to_string()))
+}
+
+#[test]
+fn other_readings_add_no_work_for_a_valid_record() {
+    let record = json!(vec![json!({"name": "Ada King of Lovelace", "town": "Zürich"}); 1000]);
+    let record = record.to_string();
+    let [with, without] = with_and_without_other_readings().map(|it| work(&it, &record));
+    assert_eq!(with, without);
+}
+
+#[test]
+fn an_invalid_record_is_read_again_only_where_that_can_change_the_verdict() {
+    let passes = |mut schema: Value, last: &str| {
+        schema["items"] = json!({"pattern": r"^\w+$"});
+        let checker = checker(Format::Json, &schema.to_string());
+        let mut items = vec!["abcdefghij"; 100];
+        let (valid, _) = work(&checker, &json!(items).to_string());
+        items.push(last);
+        let mut budget = Budget::new(1 << 20);
+        assert!(check(&checker, json!(items).to_string().as_bytes(), &mut budget).0.is_err());
+        (((1 << 20) - budget.left()) as f64 / valid as f64).round() as usize
+    };
+    assert_eq!(passes(json!({}), "!"), 1);
+    assert_eq!(passes(json!({}), "é!"), 2, "Python");
+    assert_eq!(passes(json!({}), "!\n"), 3, "Java and Python");
+    assert_eq!(passes(json!({"dependencies": {}}), "!"), 2, "Python");
+    assert_eq!(passes(json!({"minContains": 1}), "!"), 3, "drafts 2019-09 and 2020-12");
 }
 
 #[test]

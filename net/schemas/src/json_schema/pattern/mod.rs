@@ -6,6 +6,7 @@
 
 mod search;
 mod syntax;
+mod variants;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +18,13 @@ use super::reading::Dialect;
 use super::resources::Place;
 use crate::limits::{at_most, Exceeded, Steps};
 use crate::SchemaError;
-use search::Variant;
 pub(super) use search::{Pattern, Search};
+pub(super) use variants::Variants;
 
 const PATTERN_MAX_BYTES: usize = 4096;
 const COMPILED_MAX_BYTES: usize = 1 << 20;
 /// For all patterns together.
 const TOTAL_MAX_BYTES: usize = 32 << 20;
-/// The same for their variants in other dialects. Those beyond it are not compiled.
-const VARIANTS_MAX_BYTES: usize = 8 << 20;
 /// The least that a compilation is charged.
 const USE_BYTES: usize = 10_000;
 /// The states that a search visits in one step of a comparison.
@@ -36,7 +35,6 @@ pub(super) struct Patterns {
     /// `None` for a pattern that cannot be run.
     compiled: BTreeMap<String, Option<Arc<Pattern>>>,
     total_bytes: usize,
-    variant_bytes: usize,
 }
 
 impl Patterns {
@@ -45,17 +43,8 @@ impl Patterns {
             return Ok(());
         }
         at_most(pattern.len(), PATTERN_MAX_BYTES, "bytes in a pattern")?;
-        // A Unicode class has up to a thousand ranges, even where it is never compiled.
-        let classes = pattern.matches("\\p").count() + pattern.matches("\\P").count();
-        self.charge(USE_BYTES * (1 + classes) + 100 * pattern.len())?;
-        let automaton = self.compile(pattern, place)?;
-        self.charge(automaton.as_ref().map_or(0, NFA::memory_usage))?;
-        let has_dot = pattern.replace("\\\\", "").replace("\\.", "").contains('.');
-        let compiled = automaton.map(|automaton| {
-            let variants = Dialect::OTHERS.into_iter();
-            let variants = variants.filter_map(|it| self.variant(pattern, it, classes)).collect();
-            Arc::new(Pattern { text: pattern.into(), automaton, variants, has_dot })
-        });
+        self.charge(compilation_bytes(pattern, unicode_classes(pattern)))?;
+        let compiled = self.compile(pattern, place)?.map(Arc::new);
         self.compiled.insert(pattern.to_string(), compiled);
         Ok(())
     }
@@ -82,8 +71,8 @@ impl Patterns {
         };
         steps.spend(pattern.automaton.states().len() / (16 * STEP_STATES))?;
         loop {
-            let (found, states) =
-                pattern.search(text.as_bytes(), Dialect::EcmaScript, &mut search, STEP_STATES);
+            let input = (text.as_bytes(), Dialect::EcmaScript);
+            let (found, states) = search.run(&pattern.automaton, input, STEP_STATES);
             steps.spend(states / STEP_STATES)?;
             if found.is_some() {
                 return Ok(found);
@@ -91,7 +80,7 @@ impl Patterns {
         }
     }
 
-    fn compile(&mut self, pattern: &str, place: &Place) -> Result<Option<NFA>, SchemaError> {
+    fn compile(&mut self, pattern: &str, place: &Place) -> Result<Option<Pattern>, SchemaError> {
         let Some(translated) = syntax::translate(pattern, Dialect::EcmaScript) else {
             return Ok(None);
         };
@@ -102,27 +91,15 @@ impl Patterns {
             }
             Err(_) => return Ok(None),
         };
-        match automaton_of(&tree) {
-            Some(automaton) => Ok(Some(automaton)),
-            None => Ok(self.charge(COMPILED_MAX_BYTES).map(|()| None)?),
-        }
-    }
-
-    /// `None` if the dialect reads the pattern as ECMAScript does, or cannot read it.
-    fn variant(&mut self, pattern: &str, dialect: Dialect, classes: usize) -> Option<Variant> {
-        let translated = syntax::translate(pattern, dialect)?;
-        if Some(&translated) == syntax::translate(pattern, Dialect::EcmaScript).as_ref() {
-            return None;
-        }
-        let has_sets = dialect != Dialect::Python && has_sets(pattern);
-        let shorthands = translated.matches("\\p").count();
-        self.variant_bytes += USE_BYTES * (1 + classes.max(shorthands)) + 100 * pattern.len();
-        if self.variant_bytes > VARIANTS_MAX_BYTES {
-            return Some(Variant { dialect, has_sets, automaton: None });
-        }
-        let automaton = automaton_of(&parser().parse(&translated).ok()?);
-        self.variant_bytes += automaton.as_ref().map_or(COMPILED_MAX_BYTES, NFA::memory_usage);
-        Some(Variant { dialect, has_sets, automaton })
+        let automaton = automaton_of(&tree);
+        self.charge(automaton.as_ref().map_or(COMPILED_MAX_BYTES, NFA::memory_usage))?;
+        Ok(automaton.map(|automaton| Pattern {
+            text: pattern.into(),
+            translated,
+            number: self.compiled.len(),
+            automaton,
+            has_dot: pattern.replace("\\\\", "").replace("\\.", "").contains('.'),
+        }))
     }
 
     fn charge(&mut self, bytes: usize) -> Result<(), Exceeded> {
@@ -141,10 +118,13 @@ fn automaton_of(tree: &regex_syntax::hir::Hir) -> Option<NFA> {
     NFA::compiler().configure(config).build_from_hir(tree).ok()
 }
 
-/// Whether a class has a bracket or an intersection in it.
-fn has_sets(pattern: &str) -> bool {
-    syntax::translate(pattern, Dialect::EcmaScript)
-        .is_some_and(|it| it.contains("\\[") || it.contains("\\&\\&"))
+/// A Unicode class has up to a thousand ranges, even where it is never compiled.
+fn compilation_bytes(pattern: &str, unicode_classes: usize) -> usize {
+    USE_BYTES * (1 + unicode_classes) + 100 * pattern.len()
+}
+
+fn unicode_classes(pattern: &str) -> usize {
+    pattern.matches("\\p").count() + pattern.matches("\\P").count()
 }
 
 /// Whether no dialect accepts the pattern.

@@ -114,7 +114,7 @@ fn escape(rest: &mut &str, dialect: Dialect) -> Option<Atom> {
 }
 
 /// Of the class `\d`, `\w` or `\s`.
-fn members(letter: char, dialect: Dialect) -> &'static str {
+pub(super) fn members(letter: char, dialect: Dialect) -> &'static str {
     match (letter, dialect) {
         ('d', Dialect::Python) => r"\p{Nd}",
         ('d', _) => "0-9",

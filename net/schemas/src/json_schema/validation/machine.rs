@@ -11,7 +11,7 @@ use indexmap::IndexSet;
 
 use super::document::{Document, Kind, STEP_BYTES};
 use super::rules::{Check, Names, Rules, INTEGER};
-use crate::json_schema::pattern::Search;
+use crate::json_schema::pattern::{Pattern, Search, Variants};
 use crate::json_schema::reading::Dialect;
 use crate::limits::at_most;
 use crate::walk::{Budget, Walked, PAUSE_STEPS};
@@ -60,13 +60,11 @@ pub(super) struct State {
     /// The last value whose identity was needed.
     identity: Option<(u32, u128)>,
     dialect: Dialect,
-    /// The bits of those in which a search so far may have had another result.
-    pub other_dialects: u8,
 }
 
 impl State {
     pub(crate) fn reset(&mut self, dialect: Dialect) {
-        (self.dialect, self.other_dialects) = (dialect, 0);
+        self.dialect = dialect;
         self.frames.clear();
         self.marks.clear();
         self.remembered.clear();
@@ -124,6 +122,7 @@ enum Step {
 
 pub(super) struct Machine<'a> {
     pub rules: &'a Rules,
+    pub variants: &'a Variants,
     pub document: Document<'a>,
     pub state: &'a mut State,
     pub budget: &'a mut Budget,
@@ -281,23 +280,7 @@ impl Machine<'_> {
                 self.mark(frame, item, true);
                 Some(Step::Call(rule, item))
             }),
-            Check::Pattern(pattern) => {
-                let text = self.document.bytes(value);
-                let State { search, dialect, other_dialects, .. } = &mut *self.state;
-                if !search.has_begun() {
-                    self.budget.spend(text.len() / STEP_BYTES)?;
-                    *other_dialects |= pattern.other_dialects(text);
-                    if !pattern.prepare(text, *dialect, search) {
-                        search.reset();
-                        return Ok(frame.conclude(None));
-                    }
-                }
-                let (found, steps) = pattern.search(text, *dialect, search, PAUSE_STEPS);
-                self.budget.spend(steps)?;
-                let Some(found) = found else { return Ok(Step::Again) };
-                self.budget.spend(usize::from(found) * text.len() / STEP_BYTES)?;
-                return Ok(frame.conclude((!found || !pattern.is_in_doubt(text)).then_some(found)));
-            }
+            Check::Pattern(pattern) => return self.pattern(frame, pattern),
             Check::Unknown if frame.keeps_marks => {
                 self.budget.spend(self.document.token(value).len as usize)?;
                 self.state.marks.extend(self.document.children(value).map(|it| 2 * it + 1));
@@ -306,6 +289,22 @@ impl Machine<'_> {
             _ => return Ok(frame.conclude(self.assertion(check, value)?)),
         };
         Ok(next.unwrap_or(Step::Done(Verdict::Valid)))
+    }
+
+    fn pattern(&mut self, frame: &Frame, pattern: &Pattern) -> Walked<Step> {
+        let (text, dialect) = (self.document.bytes(frame.value), self.state.dialect);
+        let search = &mut self.state.search;
+        if !search.has_begun() {
+            self.budget.spend(text.len() / STEP_BYTES)?;
+        }
+        let Some(automaton) = self.variants.automaton(pattern, (text, dialect), search) else {
+            return Ok(frame.conclude(None));
+        };
+        let (found, steps) = search.run(automaton, (text, dialect), PAUSE_STEPS);
+        self.budget.spend(steps)?;
+        let Some(found) = found else { return Ok(Step::Again) };
+        self.budget.spend(usize::from(found) * text.len() / STEP_BYTES)?;
+        Ok(frame.conclude((!found || !pattern.is_in_doubt(text, dialect)).then_some(found)))
     }
 
     /// Whether a check holds that needs no other rule, if that is known.

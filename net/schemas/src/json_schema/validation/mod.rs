@@ -13,13 +13,14 @@ mod number;
 mod reasons;
 mod rules;
 
+use std::sync::Arc;
 use std::task::Poll;
 
-use super::draft::Draft;
-use super::reading::READINGS;
+use super::pattern::Variants;
+use super::reading::{Keywords, READINGS};
 use crate::walk::{Budget, Walked, PAUSE_STEPS};
 use crate::DataError;
-use document::Tokens;
+use document::{Document, Kind, Tokens, STEP_BYTES};
 use machine::{Fault, Machine, State, Verdict};
 pub(super) use rules::Rules;
 
@@ -31,7 +32,7 @@ pub struct Workspace {
     is_paused: bool,
     /// The place of the present reading.
     reading: usize,
-    /// After the default reading has failed: why, and the dialects that could have differed.
+    /// After the default reading has failed: why, and the dialects that may differ for the record.
     failure: Option<(Fault, u8)>,
     admissions: u64,
 }
@@ -43,16 +44,20 @@ impl Workspace {
     }
 }
 
-/// The rules of the default draft, and those of the others if the schema has a different meaning there.
+/// The rules of the default reading, and what differs in the others.
 pub(crate) struct Validator {
-    pub(super) usual: Rules,
-    pub(super) others: Vec<(Draft, Rules)>,
+    pub(super) usual: Arc<Rules>,
+    pub(super) others: Vec<(Keywords, Rules)>,
+    pub(super) variants: Variants,
+    /// All rules share their patterns.
+    pub(super) patterns_bytes: usize,
 }
 
 impl Validator {
     /// An estimate of its memory.
     pub(crate) fn size_bytes(&self) -> usize {
-        self.usual.size_bytes + self.others.iter().map(|(_, it)| it.size_bytes).sum::<usize>()
+        let others: usize = self.others.iter().map(|(_, it)| it.size_bytes).sum();
+        self.usual.size_bytes + others + self.variants.size_bytes() + self.patterns_bytes
     }
 
     pub(crate) fn validate(&self, record: &[u8]) -> Result<(), DataError> {
@@ -79,8 +84,8 @@ impl Validator {
         }
         let (document, before) = (tokens.of(record), budget.left());
         loop {
-            let rules = self.of_draft(READINGS[*reading].0).unwrap_or(&self.usual);
-            let fault = match (Machine { rules, document, state, budget }).run()? {
+            let (rules, variants) = (self.rules(*reading), &self.variants);
+            let fault = match (Machine { rules, variants, document, state, budget }).run()? {
                 Some(Verdict::Valid | Verdict::Unknown) => {
                     *admissions += u64::from(*reading > 0);
                     return Poll::Ready(Ok(()));
@@ -88,11 +93,11 @@ impl Validator {
                 Some(Verdict::Invalid(fault)) => fault,
                 None => break,
             };
-            let (first, dialects) = *failure.get_or_insert((fault, state.other_dialects));
-            let differs = |at: &usize| {
-                self.of_draft(READINGS[*at].0).is_some() || dialects & READINGS[*at].1.bit() != 0
+            let (first, dialects) = match *failure {
+                Some(known) => known,
+                None => *failure.insert((fault, self.dialects(document, budget)?)),
             };
-            let Some(next) = (*reading + 1..READINGS.len()).find(differs) else {
+            let Some(next) = self.next_reading(*reading, dialects) else {
                 return Poll::Ready(Err(Box::new(reasons::explain(&self.usual, document, first))));
             };
             *reading = next;
@@ -105,7 +110,37 @@ impl Validator {
         Poll::Pending
     }
 
-    fn of_draft(&self, draft: Draft) -> Option<&Rules> {
-        self.others.iter().find(|it| it.0 == draft).map(|it| &it.1)
+    fn rules(&self, reading: usize) -> &Rules {
+        if reading == 0 {
+            return &self.usual;
+        }
+        // Without a `dependencies` to drop, Python's reading has the rules of Go's.
+        let own = READINGS[reading].0;
+        let find = |keywords| self.others.iter().find(|it| it.0 == keywords);
+        let found = find(own).or_else(|| find(Keywords { drops_dependencies: false, ..own }));
+        found.map_or(&self.usual, |it| &it.1)
+    }
+
+    /// The dialects in which a pattern may have another result for a string or key of the record.
+    fn dialects(&self, document: Document<'_>, budget: &mut Budget) -> Walked<u8> {
+        if self.variants.is_empty() {
+            return Ok(0);
+        }
+        let tokens = 0..document.token(0).end;
+        let mut strings = tokens.filter(|it| document.token(*it).kind == Kind::String);
+        strings.try_fold(0, |dialects, string| {
+            let text = document.bytes(string);
+            budget.spend(2 + text.len() / STEP_BYTES)?;
+            Ok(dialects | self.variants.dialects(text))
+        })
+    }
+
+    /// The next reading that differs from all earlier ones, if only these dialects do.
+    fn next_reading(&self, last: usize, dialects: u8) -> Option<usize> {
+        let meaning = |at: usize| {
+            let dialect = Some(READINGS[at].1).filter(|it| dialects & it.bit() != 0);
+            (std::ptr::from_ref(self.rules(at)), dialect)
+        };
+        (last + 1..READINGS.len()).find(|at| (0..*at).all(|it| meaning(it) != meaning(*at)))
     }
 }

@@ -31,7 +31,7 @@ const ALIASES_MAX: usize = 16;
 pub(in crate::json_schema) struct Rules {
     pub(super) list: Vec<Rule>,
     pub(super) root: usize,
-    /// An estimate of its memory.
+    /// An estimate of its memory, without the patterns.
     pub(super) size_bytes: usize,
 }
 
@@ -136,7 +136,7 @@ impl Rules {
         // A unit of weight stands for 128 bytes of text, or as many as 64 listed values.
         let weight: usize = graph.nodes.iter().map(|it| it.weight.saturating_sub(1)).sum();
         let checks: usize = list.iter().map(|it| it.checks.len()).sum();
-        let size_bytes = 128 * (list.len() + checks) + 1024 * weight + graph.patterns.size_bytes();
+        let size_bytes = 128 * (list.len() + checks) + 1024 * weight;
         Ok(Rules { list, root, size_bytes })
     }
 }
