@@ -107,6 +107,38 @@ class Validation(Case):
         self.assertEqual({number: error for number, error in outcomes.items() if error}, dict.fromkeys((7, 27, 47), KafkaError.INVALID_RECORD))
         self.assertEqual(self.committed("flight"), [str(it) for it in range(60) if it % 20 != 7])
 
+    def test_the_records_that_only_another_reading_admits_are_counted(self) -> None:
+        self.node.run(f"topic create names {VALIDATES} --config confluent.key.schema.validation=true")
+        schema = {"schemaType": "JSON", "schema": json.dumps({"type": "string", "pattern": r"^[\w ]+$"})}
+        (number,) = {self.node.register(f"names-{part}", schema) for part in ("key", "value")}
+
+        def serialize(text: str) -> bytes:
+            return b"\0" + number.to_bytes(4, "big") + json.dumps(text).encode()
+
+        def counts() -> list[float]:
+            samples = dict(line.rsplit(" ", 1) for line in self.node.monitor("/metrics").splitlines() if line.startswith("chronik_schema_"))
+            return [float(samples[f'chronik_schema_{name}_total{{topic="names"}}']) for name in ("other_reading_records", "records")]
+
+        self.node.produce("names", serialize("Ada"))
+        self.assertEqual(counts(), [0, 1])
+        self.node.produce("names", serialize("José"), key=serialize("Zoë"))
+        self.assertEqual(counts(), [1, 2], "a record counts once")
+        self.assertEqual(librdkafka(self.node.address, "names", "idempotent", serialize("José!").hex()), ["INVALID_RECORD"])
+        self.assertEqual(counts(), [1, 3])
+        self.assertEqual(librdkafka(self.node.address, "names", "transactional", ",".join(serialize(it).hex() for it in ("Zoë", "Ada", "José"))), ["ok"])
+        self.assertEqual(counts(), [3, 6])
+
+        # The shard checks the first batch. It begins the second, and has to leave it and the third to a thread.
+        for codec, pairs in (("gzip", 5), ("lz4", 200), ("zstd", 2000)):
+            with self.subTest(codec=codec):
+                producer = Producer({"bootstrap.servers": self.node.address, "enable.idempotence": True, "compression.type": codec, "linger.ms": 10_000, "log_level": 0})
+                producer.list_topics("names", 60)
+                other, records = counts()
+                for name in ("Ada " * 25, "José " * 15) * pairs:
+                    producer.produce("names", serialize(name), partition=0, on_delivery=lambda error, _: self.assertIsNone(error))
+                self.assertEqual(producer.flush(60), 0)
+                self.assertEqual(counts(), [other + pairs, records + 2 * pairs])
+
     def test_a_dead_letter_is_not_validated(self) -> None:
         self.node.run("topic create jobs --partitions 1")
         self.node.run(f"topic create dlq.jobs {VALIDATES} --config errors.deadletterqueue.group.enable=true")
