@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Keys and certificates in the forms that operators have, made by openssl and keytool.
+# Keys and certificates in the forms that operators have, made by openssl, keytool, Bouncy Castle and NSS.
 #
 #   tests/security/stores.sh BINARY
 #
-# Installs, when missing: openssl and curl. The broker ends with the script.
+# Installs, when missing: openssl, curl, Bouncy Castle and NSS's tools. The broker ends with the script.
 set -u
 own=$(cd "$(dirname "$0")" && pwd)
 here=$own/../clients
@@ -14,6 +14,9 @@ COMMAND_SECONDS=${COMMAND_SECONDS:-60}
 . "$here/../launcher.sh"
 binary=$(realpath "${1:?usage: stores.sh BINARY}")
 for program in curl openssl; do need $program $program; done
+need pk12util libnss3-tools
+bouncy_castle=/usr/share/java/bcprov.jar
+[ -e $bouncy_castle ] || install_package libbcprov-java
 fetch_kafka
 
 folder=$(mktemp -d)
@@ -66,6 +69,13 @@ echo 'schlüssel' >key-password
 run env LC_ALL=C.UTF-8 keytool -keypasswd -keystore two.jks -storepass confidential -alias 1 -new schlüssel
 run openssl pkcs8 -topk8 -v2 des3 -in tls.key -passout file:password -out des3.key
 run openssl pkcs8 -topk8 -nocrypt -in tls.key -outform DER -out der.key
+# These two write BER, with indefinite lengths.
+run keytool -importkeystore -srckeystore java.p12 -srcstorepass confidential -destkeystore bouncy.p12 \
+    -deststorepass confidential -deststoretype PKCS12 -destprovidername BC \
+    -providerclass org.bouncycastle.jce.provider.BouncyCastleProvider -providerpath "$bouncy_castle"
+run certutil -N -d . --empty-password
+run pk12util -d . -i java.p12 -w password
+run pk12util -d . -o nss.p12 -n 1 -w password
 lists ssl.ca.location=ca.crt
 while read -ra flags; do
     restart --ssl-keystore-location "${flags[@]}" </dev/null
@@ -81,6 +91,8 @@ openssl.p12 --ssl-keystore-password-file password
 legacy.p12 --ssl-keystore-password-file password
 java.p12 --ssl-keystore-password-file password
 java.jks --ssl-keystore-password-file password
+bouncy.p12 --ssl-keystore-password-file password
+nss.p12 --ssl-keystore-password-file password
 two.jks --ssl-keystore-password-file password --ssl-key-password-file key-password
 all.pem --ssl-truststore-location ca.crt
 END
@@ -131,6 +143,7 @@ done
 
 check "a keystore that cannot be used gets its true reason"
 BITS=1024 signed weak localhost
+head -c -10 bouncy.p12 >cut.p12
 while IFS='|' read -r reason text; do
     read -ra flags <<<"$text"
     fails "$binary" config check "${broker[@]}" --ssl-keystore-location "${flags[@]}" </dev/null
@@ -138,6 +151,8 @@ while IFS='|' read -r reason text; do
 done <<END
 no password is set.*ssl_keystore_password_file|java.p12
 another password|java.p12 --ssl-keystore-password-file wrong
+another password|bouncy.p12 --ssl-keystore-password-file wrong
+it is damaged|cut.p12 --ssl-keystore-password-file password
 no password is set|java.jks
 another password|two.jks --ssl-keystore-password-file password
 keytool -importkeystore|java.jceks

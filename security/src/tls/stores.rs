@@ -2,6 +2,8 @@
 //!
 //! An error tells an operator what to change; the caller adds the name of the file. Pure.
 
+mod ber;
+
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::Pkcs12Archive;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
@@ -36,11 +38,6 @@ pub enum StoreError {
          PKCS#12 with `openssl pkcs12 -legacy -nodes -in FILE`"
     )]
     Encryption,
-    #[error(
-        "it is PKCS#12 with indefinite lengths, as Bouncy Castle and NSS write it: convert it with `keytool \
-         -importkeystore -srckeystore FILE -destkeystore NEW.p12 -deststoretype PKCS12`"
-    )]
-    Ber,
     #[error("it is not PEM, PKCS#12 or JKS, or it is damaged")]
     Format,
 }
@@ -80,8 +77,8 @@ impl Store {
         if bytes.starts_with(JCEKS_MAGIC) {
             return Err(StoreError::Jks);
         }
-        if bytes.starts_with(&[SEQUENCE, 0x80, INTEGER, 1, 3]) {
-            return Err(StoreError::Ber);
+        if bytes.starts_with(ber::START) {
+            return Store::of_streamed_pkcs12(bytes, passwords);
         }
         match unwrap_sequence(bytes) {
             // Keys and PKCS#12 begin with their versions.
@@ -143,6 +140,19 @@ impl Store {
             _ => self.others.push(part),
         }
         Ok(())
+    }
+
+    fn of_streamed_pkcs12(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
+        let file = ber::rewrite(bytes).ok_or(StoreError::Format)?;
+        // The library verifies the MAC first, and only then stumbles over the contents.
+        let verifies = |password: &str| {
+            let read = Pkcs12Archive::from_pkcs12(&file.with_mac, password);
+            matches!(read, Ok(_) | Err(Pkcs12Error::DerError(_)))
+        };
+        match passwords.iter().map(Secret::reveal).chain([""]).any(verifies) {
+            true => Store::of_pkcs12(&file.contents, passwords),
+            false => Err(StoreError::locked(passwords)),
+        }
     }
 
     fn of_pkcs12(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
