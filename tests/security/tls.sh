@@ -139,6 +139,13 @@ reload 'the previous file stays in use: .*revoked'
 requests run alice
 requests fails bob
 
+check "the log says why a connection has ended before its login"
+stop TERM
+start_broker node --listeners "SASL_PLAINTEXT://127.0.0.1:$port" --shards 1 --wal-budget-bytes 64MiB --lower-security
+await_ready node || exit 1
+printf '\x7f\xff\xff\xff' >"/dev/tcp/127.0.0.1/$port"
+logs 'SASL_PLAINTEXT has ended before its login: invalid frame length 2147483647'
+
 check "a node whose certificate is revoked cannot join, and another one can"
 stop TERM
 for name in first:11 stolen:12 second:13; do
