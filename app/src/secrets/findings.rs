@@ -7,7 +7,7 @@ use std::path::Path;
 
 use security::tls::{Expiring, Unread};
 
-use super::port::{Loaded, Port, NOT_ACCEPTED, RAFT_PORT};
+use super::port::{Loaded, Port, RAFT_PORT};
 use super::{at, since_1970};
 
 /// A bundle of public authorities can have hundreds of similar findings.
@@ -39,8 +39,8 @@ fn shown(path: &Path, mut findings: Vec<String>) -> Vec<String> {
 
 fn of_keystore(Port { name, loaded, .. }: &Port) -> Vec<String> {
     let mut all = texts(loaded.keystore.unread());
-    if name == RAFT_PORT && !loaded.accepts(&loaded.keystore) {
-        all.push(format!("other nodes with the same files will refuse it, since {NOT_ACCEPTED}"));
+    if let Some(cause) = (name == RAFT_PORT).then(|| loaded.refusal(&loaded.keystore)).flatten() {
+        all.push(format!("other nodes with the same files will refuse it, since {cause}"));
     }
     all.extend(due(loaded, Expiring::Certificate, "renew it"));
     all

@@ -11,9 +11,6 @@ use super::reload::{Reloader, Watched};
 use super::stores::Stores;
 
 pub(super) const RAFT_PORT: &str = "the Raft port";
-/// Why [`Loaded::accepts`] can fail.
-pub(super) const NOT_ACCEPTED: &str =
-    "it is revoked or not valid at this time, or the truststore lacks its authority";
 
 pub(super) struct Port {
     /// Such as "the admin port".
@@ -111,9 +108,9 @@ impl Loaded {
         Expiry::all(&self.keystore, self.trusted.as_ref(), &self.revocations)
     }
 
-    /// Whether a node with this truststore and these lists accepts the certificate now.
-    pub(crate) fn accepts(&self, own: &Keystore) -> bool {
-        self.trusted.as_ref().is_some_and(|it| it.accept(own, &self.revocations))
+    /// Why a node with this truststore and these lists would refuse the certificate now.
+    pub(crate) fn refusal(&self, own: &Keystore) -> Option<String> {
+        self.trusted.as_ref()?.refusal(own, &self.revocations)
     }
 
     fn read_truststore(&mut self, stores: &Stores) -> Result<(), String> {

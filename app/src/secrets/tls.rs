@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use security::tls::{Acceptor, Authorities, ClientAuth, NodeTls, Policy, NODE_NAME};
 use security::Reloadable;
 
-use super::port::{Loaded, Port, Renewal, NOT_ACCEPTED, RAFT_PORT};
+use super::port::{Loaded, Port, Renewal, RAFT_PORT};
 use super::stores::Stores;
 use super::{at, since_1970, Reloader};
 use crate::config::{Config, Listener, Security};
@@ -159,8 +159,9 @@ pub(super) fn node_tls(config: &Config, reloader: &mut Reloader) -> Opened<NodeT
         let tls = NodeTls::new(loaded.keystore.clone(), trusted, &names, &policy);
         let tls = tls.map_err(|error| error.to_string())?.with_mode(mode);
         if let Some(Renewal { keystore, in_use }) = renewal {
-            let has_lost_issuer = loaded.accepts(keystore) && !loaded.accepts(&loaded.keystore);
-            check_renewal(&in_use, &tls, id, has_lost_issuer)?;
+            let refusal =
+                loaded.refusal(&loaded.keystore).filter(|_| loaded.refusal(keystore).is_none());
+            check_renewal(&in_use, &tls, id, refusal)?;
         }
         Ok(tls)
     });
@@ -187,7 +188,7 @@ fn check_renewal(
     previous: &NodeTls,
     new: &NodeTls,
     id: Option<i32>,
-    has_lost_issuer: bool,
+    refusal: Option<String>,
 ) -> Result<(), String> {
     let names = previous.names();
     let (fault, advice) = if !new.names().iter().any(|name| names.contains(name)) {
@@ -195,8 +196,10 @@ fn check_renewal(
         (fault, "to change the name, give it both")
     } else if let Some(other) = other_node(new, id) {
         (format!("it is bound to node {other}"), "use this node's certificate")
-    } else if has_lost_issuer {
-        (NOT_ACCEPTED.to_owned(), "add a new authority to the truststores of all nodes first")
+    } else if let Some(cause) = refusal {
+        return Err(format!(
+            "the other nodes would refuse it, since {cause}; a change of the truststore must reach all nodes first"
+        ));
     } else {
         return Ok(());
     };

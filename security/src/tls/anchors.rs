@@ -5,16 +5,14 @@
 //! The certificates that the other side sends are checked one by one, whether or not its chain needs
 //! them. Pure.
 
-use std::sync::Arc;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::{CertificateError, Error};
 
-use rustls::pki_types::{CertificateDer, TrustAnchor};
-use rustls::{CertificateError, Error, RootCertStore};
-use x509_cert::der::Decode;
-use x509_cert::ext::pkix::BasicConstraints;
-
+use super::chain::WEAK_RSA_BYTES;
 use super::der::{Values, FIRST, OID, SEQUENCE};
 use super::failure::Refusal;
 use super::fields::{Certificate, Name};
+use super::paths::{Claim, Issuers};
 use super::{Authorities, Revocations};
 
 /// Tools draw 8 to 20 bytes, of which the first may be zero. Such numbers do not collide.
@@ -63,6 +61,7 @@ pub(super) struct Anchors {
     pub trusted: Vec<CertificateDer<'static>>,
     /// The subjects of the other certificates of the truststore, also as text.
     pub excluded: Vec<(Name, String)>,
+    issuers: Issuers,
     rejected_keys: Vec<Vec<u8>>,
     revocations: Revocations,
 }
@@ -78,7 +77,7 @@ impl Anchors {
         };
         let parsed =
             all.certificates.iter().filter_map(|der| Some((der, Certificate::parse(der)?)));
-        let mut left = Vec::from_iter(parsed);
+        let mut left = Vec::from_iter(parsed.filter(|(_, it)| it.extensions().is_some()));
         loop {
             // An authority that was issued again keeps its name, and so does its successor with a new key.
             let has_issuer = |own: &Certificate<'_>| {
@@ -93,27 +92,18 @@ impl Anchors {
             anchors.excluded.push((out.subject.clone(), out.shown()));
         }
         anchors.trusted = left.into_iter().map(|(der, _)| der.clone()).collect();
+        anchors.issuers = Issuers::among(&anchors.trusted);
         anchors
     }
 
-    /// Those that may issue certificates. The others are trusted only for themselves, or their owners could pose
-    /// as anybody.
-    pub(crate) fn issuers(&self) -> Arc<RootCertStore> {
-        // A verifier needs a root. This one has issued nothing.
-        let (subject, subject_public_key_info) = (Vec::new().into(), Vec::new().into());
-        let nobody = TrustAnchor { subject, subject_public_key_info, name_constraints: None };
-        let mut issuers = RootCertStore { roots: vec![nobody] };
-        issuers.add_parsable_certificates(self.trusted.iter().filter(|it| may_issue(it)).cloned());
-        Arc::new(issuers)
-    }
-
-    /// Calls `verify` unless a certificate of the chain is revoked or rejected.
-    pub(crate) fn check<T>(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        verify: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
+    /// Accepts a certificate that is trusted itself or has a valid path, unless one that was sent is revoked or
+    /// rejected.
+    pub(crate) fn verify(&self, claim: Claim<'_>) -> Result<(), Error> {
+        let Claim { own, intermediates, now, .. } = claim;
+        let verify = || match self.is_pinned(own, now)? {
+            true => Ok(()),
+            false => self.issuers.verify(claim),
+        };
         if self.revocations.is_empty() && self.rejected_keys.is_empty() {
             return verify();
         }
@@ -155,9 +145,23 @@ impl Anchors {
     /// Whether it is a root whose list has its serial number, probably for another certificate. That is
     /// common where both are numbered from 1, and excluding the root would lock everybody out.
     pub(crate) fn shares_revoked_serial(&self, root: &Certificate<'_>) -> bool {
-        root.subject == root.issuer
+        root.is_self_issued()
             && root.serial.len() < RANDOM_SERIAL_MIN_BYTES
             && self.revocations.revokes(root)
+    }
+
+    /// Whether the certificate is one of the trusted ones. Fails if it is, but not at this time, or if its key is weak.
+    fn is_pinned(&self, own: &CertificateDer<'_>, now: UnixTime) -> Result<bool, Error> {
+        let Some(parsed) = Certificate::parse(own) else { return Ok(false) };
+        if WEAK_RSA_BYTES.contains(&parsed.key.len()) {
+            return Err(Refusal::WeakKey.into());
+        }
+        let (start_s, end_s) = parsed.validity_s;
+        match self.trusted.iter().any(|it| it == own) {
+            true if now.as_secs() > end_s => Err(CertificateError::Expired.into()),
+            true if now.as_secs() < start_s => Err(CertificateError::NotValidYet.into()),
+            is_trusted => Ok(is_trusted),
+        }
     }
 
     fn refusal(&self, certificate: &Certificate<'_>, is_issuer: bool) -> Option<Refusal> {
@@ -171,12 +175,4 @@ impl Anchors {
     fn has_excluded(&self, name: &Name) -> bool {
         self.excluded.iter().any(|(subject, _)| subject == name)
     }
-}
-
-/// As in Java: an authority, or a certificate of version 1, which cannot say what it is.
-pub(super) fn may_issue(certificate: &CertificateDer<'_>) -> bool {
-    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
-    let fields = parsed.tbs_certificate();
-    fields.version() == x509_cert::Version::V1
-        || matches!(fields.get_extension::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
 }

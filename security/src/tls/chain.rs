@@ -1,21 +1,19 @@
-//! Verifies the certificates of clients: as webpki does, and also what only Java would accept.
+//! The verifier of clients' certificates that rustls calls. [`Anchors`] decides.
 //!
-//! That is version 1 of X.509, the constraints of `constraints.rs`, and a certificate which is itself in the truststore. The length of a chain is limited:
-//! rustls keeps all of it until the client has proved that it has the key, and the verifier
-//! ignores certificates that it does not need. An empty one takes 3 bytes to send and 24 to keep.
-
-use std::sync::Arc;
+//! The length of a chain is limited: rustls keeps all of it until the client has proved that it has the key, and
+//! the verifier ignores certificates that it does not need. An empty one takes 3 bytes to send and 24 to keep.
 
 use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use x509_cert::der::Decode;
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::anchors::{Anchors, Side};
+use super::config::algorithms;
 use super::failure::{Refusal, Rejected};
-use super::relaxed::{copy_of, reconsider};
-use super::version_one::readable;
+use super::paths::Claim;
+use super::relaxed::copy_of;
 
 /// The longest chain, including the client's own certificate.
 pub(super) const CERTIFICATES_MAX: usize = 10;
@@ -25,33 +23,11 @@ pub(super) const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
 
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    pub usual: Arc<dyn ClientCertVerifier>,
     pub anchors: Anchors,
-}
-
-/// Whether the certificate is one of the trusted ones. Fails if it is, but not at this time, or if its key is weak.
-pub(super) fn is_pinned(
-    own: &CertificateDer<'_>,
-    trusted: &[CertificateDer<'static>],
-    now: UnixTime,
-) -> Result<bool, Error> {
-    let Ok(parsed) = x509_cert::Certificate::from_der(own) else { return Ok(false) };
-    let (fields, now_s) = (parsed.tbs_certificate(), now.as_secs());
-    if WEAK_RSA_BYTES
-        .contains(&fields.subject_public_key_info().subject_public_key.raw_bytes().len())
-    {
-        return Err(Refusal::WeakKey.into());
-    }
-    let validity = fields.validity();
-    match trusted.iter().any(|it| it == own) {
-        true if now_s > validity.not_after.to_unix_duration().as_secs() => {
-            Err(CertificateError::Expired.into())
-        }
-        true if now_s < validity.not_before.to_unix_duration().as_secs() => {
-            Err(CertificateError::NotValidYet.into())
-        }
-        is_trusted => Ok(is_trusted),
-    }
+    /// The authorities that are named to the client.
+    pub hints: Vec<DistinguishedName>,
+    pub asks: bool,
+    pub requires: bool,
 }
 
 impl ClientVerifier {
@@ -73,22 +49,8 @@ impl ClientVerifier {
         if intermediates.len() >= CERTIFICATES_MAX {
             return Err(Refusal::ChainTooLong.into());
         }
-        self.anchors.check(own, intermediates, || {
-            match is_pinned(own, &self.anchors.trusted, now)? {
-                true => Ok(ClientCertVerified::assertion()),
-                false => self.usual.verify_client_cert(&readable(own), intermediates, now).or_else(
-                    |refusal| {
-                        reconsider(
-                            refusal,
-                            (own, intermediates),
-                            (&self.anchors.trusted, Side::Client),
-                            now,
-                        )
-                        .map(|()| ClientCertVerified::assertion())
-                    },
-                ),
-            }
-        })
+        let claim = Claim { own, intermediates, side: Side::Client, common_host: None, now };
+        self.anchors.verify(claim).map(|()| ClientCertVerified::assertion())
     }
 }
 
@@ -103,15 +65,15 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn offer_client_auth(&self) -> bool {
-        self.usual.offer_client_auth()
+        self.asks
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.usual.client_auth_mandatory()
+        self.requires
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.usual.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_tls12_signature(
@@ -120,7 +82,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, &copy_of(certificate), signature)
+        verify_tls12_signature(message, &copy_of(certificate), signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -129,10 +91,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, &copy_of(certificate), signature)
+        verify_tls13_signature(message, &copy_of(certificate), signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        algorithms().supported_schemes()
     }
 }

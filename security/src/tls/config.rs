@@ -7,15 +7,14 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
-use rustls::crypto::CryptoProvider;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
 
 use super::anchors::{Anchors, Side};
 use super::chain::ClientVerifier;
 use super::server::BrokerVerifier;
 use super::truststore::roots;
-use super::version_one::algorithms;
 use super::{p521, Authorities, Expiry, Keystore, Policy, Revocations};
 
 /// The side that opens connections.
@@ -133,37 +132,26 @@ impl Acceptor {
             ClientAuth::Requested(it) | ClientAuth::Required(it) => Some(it),
         };
         let anchors = trusted.map(|it| Anchors::new(it, Side::Client, &policy.revocations));
-        let anchors = anchors.unwrap_or_default();
-        let verifier = || {
-            let mut provider = CryptoProvider::clone(&provider());
-            provider.signature_verification_algorithms = algorithms();
-            WebPkiClientVerifier::builder_with_provider(anchors.issuers(), provider.into())
-                .clear_root_hint_subjects()
-        };
-        // With the excluded authorities, so that Java shows such a certificate, and the log names it.
-        let hints = |all: &Authorities| roots(&all.certificates).subjects();
-        let usual = match clients {
-            ClientAuth::None => Ok(WebPkiClientVerifier::no_client_auth()),
-            ClientAuth::Requested(it) => {
-                verifier().add_root_hint_subjects(hints(it)).allow_unauthenticated().build()
-            }
-            ClientAuth::Required(it) => verifier().add_root_hint_subjects(hints(it)).build(),
-        };
-        let verifier =
-            Arc::new(ClientVerifier { usual: usual.map_err(io::Error::other)?, anchors });
+        let asks_for_certificates = trusted.is_some();
+        let requires_certificates = matches!(clients, ClientAuth::Required(_));
+        let verifier = Arc::new(ClientVerifier {
+            anchors: anchors.unwrap_or_default(),
+            // With the excluded authorities, so that Java shows such a certificate, and the log names it.
+            hints: trusted.map(|it| roots(&it.certificates).subjects()).unwrap_or_default(),
+            asks: asks_for_certificates,
+            requires: requires_certificates,
+        });
         let mut config = ServerConfig::builder_with_provider(policy.restrict(&server_provider()))
             .with_protocol_versions(&policy.versions)
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier.clone())
             .with_cert_resolver(keystore.resolver());
-        let asks_for_certificates = trusted.is_some();
         if asks_for_certificates {
             // A resumed session would be accepted after its certificate has expired or was revoked.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
         let expiries = Expiry::all(&keystore, trusted, &policy.revocations).into();
-        let requires_certificates = matches!(clients, ClientAuth::Required(_));
         let config = Arc::new(config);
         Ok(Acceptor {
             config,
@@ -187,6 +175,10 @@ fn server_provider() -> Arc<CryptoProvider> {
     let mut provider = CryptoProvider::clone(&provider());
     provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
     Arc::new(provider)
+}
+
+pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
+    provider().signature_verification_algorithms
 }
 
 #[expect(

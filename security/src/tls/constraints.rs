@@ -2,54 +2,52 @@
 //!
 //! The constraints of each authority are checked separately. A malformed or unsupported constraint makes the path invalid. No I/O.
 
-use super::der::{wrap, Values, BITS, FIRST, OID, SEQUENCE};
+use std::net::IpAddr;
+
+use super::anchors::Side;
+use super::certificate_policies::has_required_policy;
+use super::der::{wrap, Values, BITS, FIRST, SEQUENCE};
 use super::failure::Refusal;
-use super::fields::{Certificate, Name};
+use super::fields::{only_sequence, Certificate, GeneralName, Name, COMMON_NAME, DNS};
 
 pub(super) const NAME_CONSTRAINTS: &[u8] = b"\x55\x1d\x1e";
-pub(super) const POLICY_EXTENSIONS: [&[u8]; 4] =
-    [POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY];
-const POLICIES: &[u8] = b"\x55\x1d\x20";
-const POLICY_MAPPINGS: &[u8] = b"\x55\x1d\x21";
-const POLICY_CONSTRAINTS: &[u8] = b"\x55\x1d\x24";
-const INHIBIT_ANY_POLICY: &[u8] = b"\x55\x1d\x36";
-const ANY_POLICY: &[u8] = b"\x55\x1d\x20\x00";
-const ALTERNATIVE_NAMES: &[u8] = b"\x55\x1d\x11";
 const KEY_USAGE: &[u8] = b"\x55\x1d\x0f";
 /// Bits of its first byte.
 const DIGITAL_SIGNATURE: u8 = 0x80;
 const CERTIFICATE_SIGNING: u8 = 0x04;
-const COMMON_NAME: &[u8] = b"\x55\x04\x03";
+const NETSCAPE_TYPE: &[u8] = b"\x60\x86\x48\x01\x86\xf8\x42\x01\x01";
+/// Bits of its first byte.
+const NETSCAPE_CLIENT: u8 = 0x80;
+const NETSCAPE_SERVER: u8 = 0x40;
 const MAIL_ATTRIBUTE: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x01";
-/// The tags of these kinds of names, and of `requireExplicitPolicy`.
+/// The tags of these kinds of names.
 const MAIL: u8 = 0x81;
-const DNS: u8 = 0x82;
 const DIRECTORY: u8 = 0xa4;
 const URI: u8 = 0x86;
-const EXPLICIT_POLICY: u8 = 0x80;
-
-/// A tag and its contents.
-type GeneralName<'a> = (u8, &'a [u8]);
+const ADDRESS: u8 = 0x87;
 
 /// The path begins with the client's or server's own certificate, and ends with the trusted one.
-pub(super) fn enforce(path: &[Certificate<'_>]) -> Result<(), Refusal> {
-    for (at, certificate) in path[..path.len() - 1].iter().enumerate() {
+/// `common_host` is the host name that is accepted because it is the common name.
+pub(super) fn enforce(
+    path: &[Certificate<'_>],
+    side: Side,
+    common_host: Option<&str>,
+) -> Result<(), Refusal> {
+    let trusted = path.len() - 1;
+    for (at, certificate) in path.iter().enumerate() {
         let usage = if at == 0 { DIGITAL_SIGNATURE } else { CERTIFICATE_SIGNING };
-        allows(certificate, usage).filter(|it| *it).ok_or(Refusal::KeyUsage)?;
+        allows(certificate, KEY_USAGE, usage).then_some(()).ok_or(Refusal::KeyUsage)?;
     }
-    for (at, authority) in path.iter().enumerate().skip(1) {
-        // An authority's certificate for its own new key is exempt.
-        let below =
-            path[..at].iter().enumerate().filter(|(at, it)| *at == 0 || it.subject != it.issuer);
-        for (place, certificate) in below {
-            let permits =
-                permits(authority, certificate, place == 0).ok_or(Refusal::UnknownConstraint)?;
-            permits.then_some(()).ok_or(Refusal::OutsideConstraints)?;
-        }
+    let usage = if side == Side::Client { NETSCAPE_CLIENT } else { NETSCAPE_SERVER };
+    allows(&path[0], NETSCAPE_TYPE, usage).then_some(()).ok_or(Refusal::NetscapeType)?;
+    let demand = |verdict: Option<bool>, refusal| {
+        verdict.ok_or(Refusal::UnknownConstraint)?.then_some(()).ok_or(refusal)
+    };
+    for at in 1..path.len() {
+        let verdict = permits(&path[at], &path[..at], at == trusted, common_host);
+        demand(verdict, Refusal::OutsideConstraints)?;
     }
-    let has_policy =
-        has_required_policy(&path[..path.len() - 1]).ok_or(Refusal::UnknownConstraint)?;
-    has_policy.then_some(()).ok_or(Refusal::LacksPolicy)
+    demand(has_required_policy(&path[..trusted]), Refusal::LacksPolicy)
 }
 
 /// The value of name constraints without those that [`enforce`] has. The inner None: nothing is left.
@@ -79,50 +77,33 @@ fn subtrees(value: &[u8]) -> Option<[Vec<GeneralName<'_>>; 2]> {
     lists.0.is_empty().then_some(both)
 }
 
-fn only_sequence(value: &[u8]) -> Option<Values<'_>> {
-    let mut outer = Values(value);
-    outer.take(SEQUENCE).filter(|_| outer.0.is_empty()).map(Values)
-}
-
-/// The inner None: it has none. The outer one: it has several, or they are malformed.
-fn extension<'a>(certificate: &Certificate<'a>, id: &[u8]) -> Option<Option<&'a [u8]>> {
-    let mut all = certificate.extensions()?.into_iter().filter(|it| it.id == id);
-    let first = all.next();
-    all.next().is_none().then_some(first.map(|it| it.value))
-}
-
-fn allows(certificate: &Certificate<'_>, usage: u8) -> Option<bool> {
-    let Some(value) = extension(certificate, KEY_USAGE)? else { return Some(true) };
-    Some(Values(value).take(BITS)?.get(1)? & usage != 0)
+/// Whether the certificate lacks the extension, or has that bit in it.
+fn allows(certificate: &Certificate<'_>, id: &[u8], bit: u8) -> bool {
+    let has_bit =
+        |value| Values(value).take(BITS).and_then(|it| it.get(1)).is_some_and(|it| it & bit != 0);
+    certificate.extension(id).is_some_and(|it| it.is_none_or(has_bit))
 }
 
 fn permits(
     authority: &Certificate<'_>,
-    certificate: &Certificate<'_>,
-    is_own: bool,
+    below: &[Certificate<'_>],
+    is_trusted: bool,
+    common_host: Option<&str>,
 ) -> Option<bool> {
-    let Some(value) = extension(authority, NAME_CONSTRAINTS)? else { return Some(true) };
+    let Some(value) = authority.extension(NAME_CONSTRAINTS)? else { return Some(true) };
     let [permitted, excluded] = subtrees(value)?;
-    let subject = wrap(SEQUENCE, &[certificate.encoded_subject]);
-    let mut names = Vec::from_iter(
-        (!certificate.encoded_subject.is_empty()).then_some((DIRECTORY, &subject[..])),
-    );
-    names.extend(certificate.subject.values(MAIL_ATTRIBUTE).map(|it| (MAIL, it.as_bytes())));
-    let mut others =
-        extension(certificate, ALTERNATIVE_NAMES)?.map_or(Some(Values(&[])), only_sequence)?;
-    while !others.0.is_empty() {
-        names.push(others.take_any()?);
+    let mut names = names_of(&below[0])?;
+    for certificate in below[1..].iter().filter(|it| !it.is_self_issued()) {
+        names.extend(names_of(certificate)?);
     }
-    // As in OpenSSL, if the certificate has no DNS name, a common name that looks like a host name is checked as one.
-    let lacks_host = is_own && names.iter().all(|it| it.0 != DNS);
-    names.retain(|it| [MAIL, DIRECTORY, URI].contains(&it.0));
-    let hosts = certificate
-        .subject
-        .values(COMMON_NAME)
-        .filter(|it| lacks_host && it.contains('.') && is_host(it));
-    for (kind, name) in names.into_iter().chain(hosts.map(|it| (DNS, it.as_bytes()))) {
+    names.extend(common_host.map(|it| (DNS, it.trim_end_matches('.').into())));
+    // Java ignores the constraints of a trusted authority, so it admits a user such as `CN=jane.doe`.
+    if !is_trusted {
+        names.extend(hosts_in_subject(&below[0])?);
+    }
+    for (kind, name) in &names {
         let verdicts = |bases: &[GeneralName<'_>]| -> Option<Vec<bool>> {
-            bases.iter().filter(|it| it.0 == kind).map(|it| is_within(kind, name, it.1)).collect()
+            bases.iter().filter(|it| it.0 == *kind).map(|it| is_within(*kind, name, it.1)).collect()
         };
         let permitting = verdicts(&permitted)?;
         if verdicts(&excluded)?.contains(&true)
@@ -134,12 +115,43 @@ fn permits(
     Some(true)
 }
 
+/// Those that webpki does not check, each with its kind.
+fn names_of(certificate: &Certificate<'_>) -> Option<Vec<(u8, Vec<u8>)>> {
+    let mut names = certificate.alternative_names()?;
+    names.retain(|it| [MAIL, DIRECTORY, URI].contains(&it.0));
+    // Java skips these beside alternative names. They are part of the principal, so OpenSSL's rule applies.
+    names.extend(certificate.subject.values(MAIL_ATTRIBUTE).map(|it| (MAIL, it.as_bytes())));
+    let subject = Some(certificate.encoded_subject).filter(|it| !it.is_empty());
+    let subject = subject.map(|it| (DIRECTORY, wrap(SEQUENCE, &[it])));
+    Some(names.into_iter().map(|(kind, it)| (kind, it.to_vec())).chain(subject).collect())
+}
+
+/// The common names that are an address or a host name with a dot, unless there is an alternative name of that kind.
+fn hosts_in_subject(certificate: &Certificate<'_>) -> Option<Vec<(u8, Vec<u8>)>> {
+    let others = certificate.alternative_names()?;
+    let hosts = certificate.subject.values(COMMON_NAME).filter_map(|name| match name.parse() {
+        Ok(IpAddr::V4(it)) => Some((ADDRESS, it.octets().to_vec())),
+        Ok(IpAddr::V6(it)) => Some((ADDRESS, it.octets().to_vec())),
+        // Java takes no name with an underscore for that of a host.
+        Err(_) => {
+            (is_host(name) && name.contains('.') && !name.contains('_')).then(|| (DNS, name.into()))
+        }
+    });
+    Some(hosts.filter(|(kind, _)| others.iter().all(|it| it.0 != *kind)).collect())
+}
+
 /// RFC 5280, section 4.2.1.10. An empty base has all names of its kind.
 fn is_within(kind: u8, name: &[u8], base: &[u8]) -> Option<bool> {
     if kind == DIRECTORY {
         return Some(
             Name::of(only_sequence(name)?.0).starts_with(&Name::of(only_sequence(base)?.0)),
         );
+    }
+    if kind == ADDRESS {
+        let (network, mask) = base.split_at(base.len() / 2);
+        let mut bytes = name.iter().zip(network).zip(mask);
+        let is_inside = bytes.all(|((name, network), mask)| (name ^ network) & mask == 0);
+        return Some(base.len() == 2 * name.len() && is_inside);
     }
     let [name, base] = [name, base].map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
     let host = match kind {
@@ -168,36 +180,4 @@ fn is_within(kind: u8, name: &[u8], base: &[u8]) -> Option<bool> {
 fn is_host(text: &str) -> bool {
     let is_legal = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
     text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_legal))
-}
-
-/// Policies have no effect unless an authority requires one (section 6.1). Then all certificates must share one.
-fn has_required_policy(path: &[Certificate<'_>]) -> Option<bool> {
-    let mut is_required = false;
-    for (below, certificate) in path.iter().enumerate() {
-        let Some(value) = extension(certificate, POLICY_CONSTRAINTS)? else { continue };
-        let skipped = only_sequence(value)?.take(EXPLICIT_POLICY);
-        is_required |= skipped
-            .is_some_and(|it| !matches!(it, [count @ ..0x80] if usize::from(*count) > below));
-    }
-    if !is_required {
-        return Some(true);
-    }
-    // None stands for any policy.
-    let (mut shared, mut allows_any) = (None::<Vec<&[u8]>>, true);
-    for certificate in path.iter().rev() {
-        extension(certificate, POLICY_MAPPINGS)?.is_none().then_some(())?;
-        let Some(value) = extension(certificate, POLICIES)? else { return Some(false) };
-        let mut own = only_sequence(value)?
-            .each(SEQUENCE)
-            .map(|mut it| it.take(OID))
-            .collect::<Option<Vec<_>>>()?;
-        if !(allows_any && own.contains(&ANY_POLICY)) {
-            own.retain(|it| {
-                *it != ANY_POLICY && shared.as_ref().is_none_or(|all| all.contains(it))
-            });
-            shared = Some(own);
-        }
-        allows_any &= extension(certificate, INHIBIT_ANY_POLICY)?.is_none();
-    }
-    Some(shared.is_none_or(|it| !it.is_empty()))
 }

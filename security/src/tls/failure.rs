@@ -28,12 +28,14 @@ pub(super) enum Refusal {
     ExcludedAuthority,
     #[error("its certificate has a name outside the name constraints of an authority; issue it with permitted names")]
     OutsideConstraints,
-    #[error("its chain has a constraint that cannot be enforced, such as a policy mapping, or one on a URI without a host name; issue it without that")]
+    #[error("its chain has a constraint that cannot be enforced, such as one on a URI without a host name; issue it without that")]
     UnknownConstraint,
     #[error("its chain lacks a certificate policy that an authority requires; issue it with that policy")]
     LacksPolicy,
     #[error("its chain has a wrong keyUsage; an authority needs keyCertSign, and any other certificate digitalSignature")]
     KeyUsage,
+    #[error("its certificate has an nsCertType that is not for this side of a connection; issue it without that")]
+    NetscapeType,
 }
 
 /// Any refusal of a certificate, with its subject. The client has not proved that it has its key.
@@ -77,7 +79,7 @@ pub fn explain(error: &io::Error) -> String {
     of_tls.map_or_else(|| error.to_string(), of_error)
 }
 
-fn of_error(error: &Error) -> String {
+pub(super) fn of_error(error: &Error) -> String {
     let reason = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "it does not use TLS; configure TLS on both sides"
@@ -132,6 +134,7 @@ fn of_certificate(fault: &Certificate) -> &'static str {
         ("InvalidPurpose", NOT_FOR_THIS_SIDE),
         ("RequiredEkuNotFound", NOT_FOR_THIS_SIDE),
         ("NameConstraint", "its certificate has a name outside the name constraints of an authority, or a constrained one of an unsupported kind, such as otherName; issue it with permitted names"),
+        ("PathLenConstraint", "its chain has more authorities than the pathlen of one of them allows; have a higher authority issue it"),
         (
             "CriticalExtension",
             "its certificate has an unknown critical extension; issue it without that",

@@ -1,8 +1,8 @@
 //! The fields that relate certificates and revocation lists to each other (RFC 5280).
 //!
-//! This reads more than webpki and x509-cert do, such as version 1 and serial numbers of any length,
-//! because a certificate that cannot be read cannot be matched with its revocation. It decides
-//! nothing about trust. Pure.
+//! This reads more than webpki and x509-cert do, such as version 1, serial numbers of any length,
+//! or a UUID as an extension's id. A certificate that cannot be read cannot be matched with its revocation.
+//! It decides nothing about trust. Pure.
 
 use x509_cert::der::Decode;
 
@@ -10,10 +10,17 @@ use super::der::{wrap, Values, BITS, FIRST, INTEGER, OCTETS, OID, SEQUENCE, SET}
 
 /// The field of a certificate that has its extensions.
 pub(super) const EXTENSIONS: u8 = FIRST + 3;
+pub(super) const COMMON_NAME: &[u8] = b"\x55\x04\x03";
+/// The tag of this kind of [`GeneralName`].
+pub(super) const DNS: u8 = 0x82;
+const ALTERNATIVE_NAMES: &[u8] = b"\x55\x1d\x11";
 const BOOLEAN: u8 = 0x01;
 const TIMES: [u8; 2] = [0x17, 0x18];
 /// RFC 5280 suggests 64 characters for each attribute of a name.
 const NAME_SHOWN_MAX_CHARS: usize = 200;
+
+/// A tag and its contents.
+pub(super) type GeneralName<'a> = (u8, &'a [u8]);
 
 /// A distinguished name, compared as OpenSSL and Java do: the type of a string, its case and repeated
 /// spaces make no difference. A tool often encodes the same name in another way than the previous one did.
@@ -96,6 +103,7 @@ impl<'a> Signed<'a> {
 
 pub(super) struct Certificate<'a> {
     pub signed: Signed<'a>,
+    pub is_version_one: bool,
     pub serial: &'a [u8],
     pub issuer: Name,
     pub subject: Name,
@@ -111,13 +119,14 @@ impl<'a> Certificate<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Option<Certificate<'a>> {
         let signed = Signed::parse(der)?;
         let mut fields = Values(signed.fields);
-        let _version = fields.take(FIRST);
+        let is_version_one = fields.take(FIRST).is_none_or(|it| it == [INTEGER, 1, 0]);
         let (serial, _algorithm) = (take_serial(&mut fields)?, fields.take(SEQUENCE)?);
         let (issuer, mut validity) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
         let (subject, mut key) = (fields.take(SEQUENCE)?, Values(fields.take(SEQUENCE)?));
         let key_algorithm = key.take(SEQUENCE)?;
         Some(Certificate {
             signed,
+            is_version_one,
             serial,
             issuer: Name::of(issuer),
             subject: Name::of(subject),
@@ -137,9 +146,40 @@ impl<'a> Certificate<'a> {
         fields.0.is_empty().then_some(all)
     }
 
+    /// The inner None: it has none. The outer one: it has several, or they are malformed.
+    pub(crate) fn extension(&self, id: &[u8]) -> Option<Option<&'a [u8]>> {
+        let mut all = self.extensions()?.into_iter().filter(|it| it.id == id);
+        let first = all.next();
+        all.next().is_none().then_some(first.map(|it| it.value))
+    }
+
+    /// None if they are malformed.
+    pub(crate) fn alternative_names(&self) -> Option<Vec<GeneralName<'a>>> {
+        let mut list =
+            self.extension(ALTERNATIVE_NAMES)?.map_or(Some(Values(&[])), only_sequence)?;
+        let all = Vec::from_iter(std::iter::from_fn(|| list.take_any()));
+        list.0.is_empty().then_some(all)
+    }
+
+    /// As a root is, and an authority's certificate for its own new key.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// None if it is malformed.
+    pub(crate) fn decoded_subject(&self) -> Option<x509_cert::name::Name> {
+        x509_cert::name::Name::from_der(&wrap(SEQUENCE, &[self.encoded_subject])).ok()
+    }
+
     pub(crate) fn shown(&self) -> String {
         Name::shown(self.encoded_subject)
     }
+}
+
+/// The values in a sequence that nothing follows.
+pub(super) fn only_sequence(value: &[u8]) -> Option<Values<'_>> {
+    let mut outer = Values(value);
+    outer.take(SEQUENCE).filter(|_| outer.0.is_empty()).map(Values)
 }
 
 /// Without leading zeros, on whose number some authorities disagree with themselves.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use x509_cert::der::Decode;
 
 use super::config::provider;
 use super::fields::Certificate;
@@ -61,9 +60,9 @@ impl Keystore {
             io::Error::other("it contains no private key: append the key, or name its file")
         })?;
         let mut key = certified(key, all.certificates)?;
-        let first = x509_cert::Certificate::from_der(&key.cert[0])
-            .map_err(|error| io::Error::other(format!("its certificate is malformed: {error}")))?;
-        let expires_s = first.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
+        let first = Certificate::parse(&key.cert[0]);
+        let (_, expires_s) =
+            first.ok_or_else(|| io::Error::other("its certificate is malformed"))?.validity_s;
         unread.extend(keep_chain(&mut key.cert));
         let (key, unread) = (Arc::new(key), unread.into());
         Ok(Keystore { key, unread, expires_s, is_encrypted: all.is_encrypted })

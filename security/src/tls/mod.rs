@@ -5,6 +5,7 @@
 
 mod anchors;
 mod authority;
+mod certificate_policies;
 mod chain;
 mod config;
 mod constraints;
@@ -18,6 +19,7 @@ mod keystore;
 mod nodes;
 mod p521;
 mod parts;
+mod paths;
 mod policy;
 mod principal;
 mod relaxed;
@@ -27,7 +29,6 @@ mod sha512;
 mod stores;
 mod stream;
 mod truststore;
-mod version_one;
 mod watch;
 
 pub use authority::{Authority, Role};

@@ -10,11 +10,9 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
 use rustls::AlertDescription;
-use x509_cert::der::Decode;
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::SubjectAltName;
 
 use super::failure::Rejected;
+use super::fields::{Certificate, DNS};
 use super::{Acceptor, Authorities, ClientAuth, Keystore, Policy, Transport, Trust};
 
 /// The name that all clusters had up to release 0.5.0, unless the operator chose another one.
@@ -194,13 +192,7 @@ fn bound_id(name: &str, clusters: &[String]) -> Option<i32> {
 
 /// In lower case. A wildcard does not count: the authority may have given that to any web server.
 fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return Vec::new() };
-    let Ok(Some((_, SubjectAltName(names)))) = parsed.tbs_certificate().get_extension() else {
-        return Vec::new();
-    };
-    let exact = names.iter().filter_map(|name| match name {
-        GeneralName::DnsName(it) if !it.as_str().contains('*') => Some(it.as_str()),
-        _ => None,
-    });
-    exact.map(str::to_ascii_lowercase).collect()
+    let names = Certificate::parse(certificate).and_then(|it| it.alternative_names());
+    let exact = names.into_iter().flatten().filter(|it| it.0 == DNS && !it.1.contains(&b'*'));
+    exact.filter_map(|it| str::from_utf8(it.1).ok()).map(str::to_ascii_lowercase).collect()
 }

@@ -5,8 +5,9 @@
 
 use data_encoding::HEXLOWER;
 use x509_cert::attr::AttributeTypeAndValue;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::Encode;
 
+use super::fields::Certificate;
 use crate::pattern::{skip, Case, Substitution};
 
 /// The attributes that RFC 2253 writes by name.
@@ -94,7 +95,7 @@ fn part(text: &str) -> Option<(&str, &str)> {
 }
 
 pub(super) fn subject(der: &[u8]) -> Option<String> {
-    written_subject(x509_cert::Certificate::from_der(der).ok()?.tbs_certificate().subject())
+    written_subject(&Certificate::parse(der)?.decoded_subject()?)
 }
 
 /// With the last encoded attribute first.

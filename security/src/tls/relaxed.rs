@@ -1,96 +1,43 @@
-//! Verifies the chains that webpki refuses because it lacks a part of RFC 5280 that company authorities use.
+//! Makes copies of certificates that webpki accepts, and verifies their signatures over the originals.
 //!
-//! webpki gets copies without those parts, and does all its other checks. Their signatures are verified over the originals.
-//! For each path that it finds, [`super::constraints`] enforces what the copies lack. Pure.
-
-use std::cell::Cell;
-use std::sync::Arc;
+//! webpki lacks parts of RFC 5280 that company authorities use. The copies are without them, so the caller must
+//! apply [`super::constraints`] to the originals. webpki also reads only version 3 of X.509, whereas
+//! `openssl x509 -req` makes version 1, and Java accepts it. Without extensions the two differ in one field. Pure.
 
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
-use rustls::{CertificateError, Error, OtherError};
-use webpki::{anchor_from_trusted_cert, EndEntityCert, KeyUsage, VerifiedPath};
 
-use super::anchors::{may_issue, Side, ANY_PURPOSE};
-use super::constraints::{self, NAME_CONSTRAINTS, POLICY_EXTENSIONS};
-use super::der::{wrap, Values, OCTETS, OID, SEQUENCE};
-use super::fields::{Certificate, Extension, Signed, EXTENSIONS};
-use super::version_one::readable;
+use super::anchors::ANY_PURPOSE;
+use super::certificate_policies::POLICY_EXTENSIONS;
+use super::constraints::{self, NAME_CONSTRAINTS};
+use super::der::{wrap, Values, FIRST, INTEGER, OCTETS, OID, SEQUENCE};
+use super::fields::{only_sequence, Certificate, Extension, Signed, EXTENSIONS};
 
 const EXTENDED_KEY_USAGE: &[u8] = b"\x55\x1d\x25";
 const CRITICAL: &[u8] = &[1, 1, 0xff];
+const VERSION_THREE: &[u8] = &[FIRST, 3, INTEGER, 1, 2];
 
-/// `refusal` is that of webpki for the originals. It stands unless one of them has such a part.
-pub(super) fn reconsider(
-    refusal: Error,
-    (own, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
-    (trusted, side): (&[CertificateDer<'_>], Side),
-    now: UnixTime,
-) -> Result<(), Error> {
-    let sent = Vec::from_iter([own].into_iter().chain(intermediates));
-    let issuers = Vec::from_iter(sent.iter().filter_map(|it| Some(Certificate::parse(it)?.issuer)));
-    let is_named = |der: &CertificateDer<'_>| {
-        Certificate::parse(der).is_some_and(|it| issuers.contains(&it.subject))
-    };
-    let trusted = Vec::from_iter(trusted.iter().filter(|it| is_named(it) && may_issue(it)));
-    if !sent.iter().chain(&trusted).any(|it| relaxed(it).is_some()) {
-        return Err(refusal);
-    }
-    let mut copies =
-        Vec::from_iter(sent.iter().map(|it| relaxed(it).unwrap_or_else(|| it[..].into())));
-    copies[0] = copy_of(own);
-    let pairs = copies
-        .iter()
-        .zip(&sent)
-        .filter_map(|(copy, it)| Some((Signed::parse(copy)?.fields, &it[..])));
-    let originals = Originals(pairs.collect());
-    let usual = super::config::provider().signature_verification_algorithms.all;
-    let algorithms = Vec::from_iter(usual.iter().map(|it| OverOriginal(*it, &originals)));
-    let roots = Vec::from_iter(trusted.iter().map(|it| (copy_of(it), &it[..])));
-    let (anchors, roots): (Vec<_>, Vec<_>) = roots
-        .iter()
-        .filter_map(|(copy, it)| Some((anchor_from_trusted_cert(copy).ok()?, *it)))
-        .unzip();
-
-    let violation = Cell::new(None);
-    let enforce = |path: &VerifiedPath<'_>| {
-        let below = [&**path.end_entity()].into_iter().chain(path.intermediate_certificates());
-        let below = below.map(|it| originals.of(Signed::parse(&it.der())?.fields));
-        let root = anchors.element_offset(path.anchor()).map(|at| roots[at]);
-        let path =
-            below.chain([root]).map(|it| Certificate::parse(it?)).collect::<Option<Vec<_>>>();
-        constraints::enforce(&path.ok_or(webpki::Error::BadDer)?).map_err(|refusal| {
-            violation.set(Some(refusal));
-            webpki::Error::NameConstraintViolation
-        })
-    };
-    let usage =
-        if side == Side::Client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
-    let algorithms =
-        Vec::from_iter(algorithms.iter().map(|it| it as &dyn SignatureVerificationAlgorithm));
-    let verified = EndEntityCert::try_from(&copies[0]).and_then(|it| {
-        it.verify_for_usage(&algorithms, &anchors, &copies[1..], now, usage, None, Some(&enforce))
-            .map(drop)
-    });
-    verified.map_err(|error| match (violation.take(), error) {
-        (Some(refusal), _) => refusal.into(),
-        (None, webpki::Error::UnknownIssuer) => CertificateError::UnknownIssuer.into(),
-        (None, error) => CertificateError::Other(OtherError(Arc::new(error))).into(),
-    })
-}
-
-/// A copy that webpki can read, for its key and its names. Its signature may be wrong.
+/// A copy that webpki can read. Its signature holds only with [`OverOriginal`].
 pub(super) fn copy_of<'a>(certificate: &'a CertificateDer<'_>) -> CertificateDer<'a> {
-    relaxed(certificate).unwrap_or_else(|| readable(certificate))
+    let changed = || {
+        let mut parts = only_sequence(certificate)?;
+        let (all, parsed) = (parts.take(SEQUENCE)?, Certificate::parse(certificate)?);
+        let extensions = parsed.extensions()?;
+        let fields = match *all.first()? != FIRST && extensions.is_empty() {
+            true => wrap(SEQUENCE, &[VERSION_THREE, all]),
+            false => relaxed(all, &extensions)?,
+        };
+        Some(wrap(SEQUENCE, &[&fields, parts.0]).into())
+    };
+    changed().unwrap_or_else(|| certificate[..].into())
 }
 
-/// None if the certificate has nothing that webpki lacks, or is malformed.
-fn relaxed(certificate: &[u8]) -> Option<CertificateDer<'static>> {
-    let extensions = Certificate::parse(certificate)?.extensions()?;
+/// All signed fields. None if the extensions have nothing that webpki lacks, or are malformed.
+fn relaxed(all: &[u8], extensions: &[Extension<'_>]) -> Option<Vec<u8>> {
     let mut list = Vec::new();
     let mut has_changed = false;
-    for it @ Extension { id, is_critical, value } in &extensions {
+    for it @ Extension { id, is_critical, value } in extensions {
         let kept = relaxed_value(it)?;
         has_changed |= kept.as_deref() != Some(*value);
         let critical = if *is_critical { CRITICAL } else { &[] };
@@ -98,16 +45,13 @@ fn relaxed(certificate: &[u8]) -> Option<CertificateDer<'static>> {
             kept.map(|it| wrap(SEQUENCE, &[&wrap(OID, &[id]), critical, &wrap(OCTETS, &[&it])])),
         );
     }
-    let mut outer = Values(certificate);
-    let mut parts = Values(outer.take(SEQUENCE)?);
-    let all = parts.take(SEQUENCE).filter(|_| has_changed && outer.0.is_empty())?;
+    has_changed.then_some(())?;
     let mut rest = Values(all);
     while *rest.0.first()? != EXTENSIONS {
         rest.take_any()?;
     }
     let list = wrap(EXTENSIONS, &[&wrap(SEQUENCE, &[&list.concat()])]);
-    let fields = wrap(SEQUENCE, &[&all[..all.len() - rest.0.len()], &list]);
-    Some(wrap(SEQUENCE, &[&fields, parts.0]).into())
+    Some(wrap(SEQUENCE, &[&all[..all.len() - rest.0.len()], &list]))
 }
 
 /// The inner None drops the extension.
@@ -127,16 +71,27 @@ fn relaxed_value(Extension { id, value, .. }: &Extension<'_>) -> Option<Option<V
 /// Two certificates can have equal copies. The first counts both for the signature and for the constraints, so nobody can
 /// pair the signature of one with the constraints of the other.
 #[derive(Debug)]
-struct Originals<'a>(Vec<(&'a [u8], &'a [u8])>);
+pub(super) struct Originals<'a>(Vec<(&'a [u8], &'a [u8])>);
 
 impl<'a> Originals<'a> {
-    fn of(&self, fields: &[u8]) -> Option<&'a [u8]> {
+    /// Takes each copy with its original.
+    pub(crate) fn new(
+        pairs: impl Iterator<Item = (&'a CertificateDer<'a>, &'a CertificateDer<'a>)>,
+    ) -> Originals<'a> {
+        let pairs = pairs.filter_map(|(copy, it)| Some((Signed::parse(copy)?.fields, &it[..])));
+        Originals(pairs.collect())
+    }
+
+    pub(crate) fn of(&self, fields: &[u8]) -> Option<&'a [u8]> {
         self.0.iter().find(|it| it.0 == fields).map(|it| it.1)
     }
 }
 
 #[derive(Debug)]
-struct OverOriginal<'a>(&'static dyn SignatureVerificationAlgorithm, &'a Originals<'a>);
+pub(super) struct OverOriginal<'a>(
+    pub &'static dyn SignatureVerificationAlgorithm,
+    pub &'a Originals<'a>,
+);
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(

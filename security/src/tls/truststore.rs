@@ -6,17 +6,16 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::RootCertStore;
-use x509_cert::der::Decode;
 
 use super::anchors::{Anchors, Side};
 use super::chain::WEAK_RSA_BYTES;
 use super::config::provider;
+use super::failure::of_error;
 use super::fields::Certificate;
 use super::parts::{Content, Doubt, Part, Unread};
-use super::server::BrokerVerifier;
+use super::paths::Claim;
 use super::stores::Store;
 use super::{Keystore, Revocations};
 use crate::Secret;
@@ -49,9 +48,9 @@ impl Authorities {
         if !store.keys.is_empty() {
             note("it has a private key, and every certificate of that key's chain is trusted; keep only the authorities".into());
         }
-        for der in
-            store.certificates.iter().filter(|it| x509_cert::Certificate::from_der(it).is_err())
-        {
+        let is_readable =
+            |der: &[u8]| Certificate::parse(der).is_some_and(|it| it.extensions().is_some());
+        for der in store.certificates.iter().filter(|it| !is_readable(it)) {
             let name = Certificate::parse(der).map(|it| it.shown()).unwrap_or_default();
             note(format!("the certificate {name:?} is malformed, and is not trusted"));
         }
@@ -121,12 +120,14 @@ impl Authorities {
             .collect()
     }
 
-    /// Whether a server with this certificate is accepted now, whatever its name.
-    pub fn accept(&self, own: &Keystore, revocations: &Revocations) -> bool {
-        let verifier =
-            BrokerVerifier::new(Some(Anchors::new(self, Side::Server, revocations)), false);
-        let (chain, any) = (&own.key.cert, std::net::Ipv4Addr::LOCALHOST.into());
-        verifier.verify_server_cert(&chain[0], &chain[1..], &any, &[], UnixTime::now()).is_ok()
+    /// Why a node with this truststore would now refuse the certificate on either side of a connection, whatever
+    /// its name.
+    pub fn refusal(&self, own: &Keystore, revocations: &Revocations) -> Option<String> {
+        let (own, intermediates, now) = (own.certificate(), &own.key.cert[1..], UnixTime::now());
+        [Side::Server, Side::Client].into_iter().find_map(|side| {
+            let claim = Claim { own, intermediates, side, common_host: None, now };
+            Anchors::new(self, side, revocations).verify(claim).err().map(|it| of_error(&it))
+        })
     }
 
     pub(super) fn parsed(&self) -> impl Iterator<Item = Certificate<'_>> {

@@ -106,7 +106,7 @@ fn a_cluster_becomes_strict_node_by_node_and_admits_only_its_own() {
     for (file, said) in [
         ("staging/node.pem", "it lacks the cluster's name"),
         ("certs/node-1.pem", "it is bound to node 1"),
-        ("namesake/node.pem", "the truststore lacks its authority"),
+        ("namesake/node.pem", "is from an unknown authority"),
     ] {
         std::fs::copy(folder.join(file), &own).unwrap();
         cluster.node(2).signal(rustix::process::Signal::HUP);
