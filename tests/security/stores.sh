@@ -98,10 +98,11 @@ all.pem --ssl-truststore-location ca.crt
 END
 logs 'ssl_truststore_location has no effect'
 
-check "keytool's keys on curves are served"
+check "keytool's keys on curves are served, even if an extension's id is a UUID"
 for curve in secp256r1 secp384r1 secp521r1; do
     java_store=(-keystore "$curve.p12" -storepass confidential)
-    run keytool -genkeypair -keyalg EC -groupname $curve -dname CN=localhost "${java_store[@]}"
+    run keytool -genkeypair -keyalg EC -groupname $curve -dname CN=localhost "${java_store[@]}" \
+        -ext 2.25.329800735698586629295641978511506172918=0500
     run keytool -exportcert -rfc -file $curve.crt "${java_store[@]}"
     restart --ssl-keystore-location $curve.p12 --ssl-keystore-password-file password
     lists ssl.ca.location=$curve.crt

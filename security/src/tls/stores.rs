@@ -7,10 +7,10 @@ mod ber;
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::Pkcs12Archive;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
-use x509_cert::der::Decode;
 
 use super::anchors::{Side, Standing};
 use super::der::{unwrap, unwrap_sequence, wrap, BITS, FIRST, INTEGER, OCTETS, SEQUENCE};
+use super::fields::Certificate;
 use super::jks;
 use super::parts::{parts, Content, Part};
 use crate::Secret;
@@ -204,8 +204,7 @@ pub(super) fn with_public_key(
         fields = after_version(unwrap(OCTETS, wrapped)?.0)?;
     }
     let private = wrap(OCTETS, &[unwrap(OCTETS, fields)?.0]);
-    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    let public = &certificate.tbs_certificate().subject_public_key_info().subject_public_key;
-    let public = wrap(FIRST + 1, &[&wrap(BITS, &[&[0], public.raw_bytes()])]);
+    let public = Certificate::parse(certificate)?.key;
+    let public = wrap(FIRST + 1, &[&wrap(BITS, &[&[0], public])]);
     Some(PrivateSec1KeyDer::from(wrap(SEQUENCE, &[&[INTEGER, 1, 1], &private, &public])).into())
 }
