@@ -413,7 +413,8 @@ fn copies_to_await(partition: &PartitionRef, what: &Facts) -> Option<usize> {
     (what.terms.acks == Acks::All && needed > 2).then_some(needed)
 }
 
-/// Waits until a committed entry is durable on `needed` replicas. Returns false if this replica stops leading.
+/// Waits until a committed entry is durable on `needed` replicas. Returns false if this replica stops leading,
+/// or too few are in sync: a longer wait would hold up the connection's later responses until the client drops it.
 async fn has_copies(
     broker: &Broker,
     partition: &PartitionRef,
@@ -432,7 +433,7 @@ async fn has_copies(
         if have + usize::from(own) >= needed {
             return true;
         }
-        if !partition.borrow().is_leader() {
+        if !partition.borrow().is_leader() || !partition.borrow().has_min_in_sync() {
             return false;
         }
         broker.shard().sleep(COPIES_INTERVAL).await;
