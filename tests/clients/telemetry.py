@@ -10,7 +10,8 @@ import urllib.request
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer
-from launcher import Process, broker, wait_until
+from launcher import Process, wait_until
+from loopback import Cluster
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 ADDRESS = "127.0.0.1:9092"
@@ -85,18 +86,10 @@ def check_log_levels() -> None:
 
 def check_upgrade(binary: str, last_release: str) -> None:
     """Clients that began on the last release push to exactly one new node, and lose no record."""
-    addresses = {node: f"127.0.0.1:{9082 + 10 * node}" for node in (1, 2, 3)}
-    peers = ",".join(f"{node}@{address}" for node, address in addresses.items())
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
-
-        def start(node: int, program: str, log: str) -> Process:
-            flags = f"--node-id {node} --peers {peers} --data-dir {directory}/{node} --shards 1 --wal-budget-bytes 64MiB --disk-reserve-bytes 0"
-            return stack.enter_context(broker(program, *flags.split(), log=Path(directory, f"{node}-{log}")))
-
-        nodes = {node: start(node, last_release, "old") for node in addresses}
-        for process in nodes.values():
-            process.await_ready()
-        run([binary, "topic", "create", "t", "--partitions", "6"])
+        cluster = stack.enter_context(Cluster(last_release, Path(directory), 3))
+        cluster.binary = binary
+        cluster.run("topic create t --partitions 6")
         run(tool("org.apache.kafka.tools.ClientMetricsCommand", "--alter --name all --metrics * --interval 500"))
         arguments = f"--topic t --num-records 1000000 --throughput 100 --record-size 10 --producer-props client.id=java bootstrap.servers={ADDRESS}"
         java = stack.enter_context(Process([*JAVA, "org.apache.kafka.tools.ProducerPerformance", *arguments.split()], Path(directory, "java")))
@@ -106,15 +99,13 @@ def check_upgrade(binary: str, last_release: str) -> None:
         def reporting(client_id: str, upgraded: int) -> int:
             producer.produce("t", b"a", partition=len(errors) % 6)
             producer.poll(0)
-            return sum(bool(series(client_id, addresses[node])) for node in range(1, upgraded + 1))
+            return sum(bool(series(client_id, cluster.addresses[node])) for node in range(1, upgraded + 1))
 
         wait_until("both clients produce", lambda: reporting("c", 0) or (len(errors) > 30 and java.says("records sent")))
-        for node in addresses:
-            nodes[node].terminate()
-            assert nodes[node].wait(60) == 0
-            nodes[node] = start(node, binary, "new")
-            nodes[node].await_ready()
-            wait_until("the replicas are in sync", lambda n=node: reporting("c", n) < 2 and "are in sync" in run([binary, "cluster", "status"]), subprocess.CalledProcessError)
+        for node in cluster.addresses:
+            cluster.terminate(node)
+            cluster.start(node)
+            wait_until("the replicas are in sync", lambda n=node: reporting("c", n) < 2 and cluster.is_in_sync())
         wait_until("librdkafka pushes to one node", lambda: reporting("c", 3) == 1)
         assert reporting("java", 3) <= 1
         assert producer.flush(30) == 0 and not any(errors) and java.poll() is None and not java.says("Exception")
@@ -125,17 +116,12 @@ def main() -> None:
         check_upgrade(*sys.argv[1:])
         print("ok    check_upgrade")
         return
-    with tempfile.TemporaryDirectory() as directory:
-        node = broker(sys.argv[1], "--data-dir", f"{directory}/data", "--advertised-addr", "127.0.0.1", "--disk-reserve-bytes", "0", log=Path(directory, "log"))
-        try:
-            node.await_ready()
-            run([sys.argv[1], "topic", "create", "t"])
-            run(tool("org.apache.kafka.tools.ClientMetricsCommand", "--alter --name all --metrics * --interval 500"))
-            for check in (check_java, check_streams, check_librdkafka, check_log_levels):
-                check()
-                print("ok   ", check.__name__, flush=True)
-        finally:
-            node.stop()
+    with tempfile.TemporaryDirectory() as directory, Cluster(sys.argv[1], Path(directory)) as cluster:
+        cluster.run("topic create t")
+        run(tool("org.apache.kafka.tools.ClientMetricsCommand", "--alter --name all --metrics * --interval 500"))
+        for check in (check_java, check_streams, check_librdkafka, check_log_levels):
+            check()
+            print("ok   ", check.__name__, flush=True)
 
 
 if __name__ == "__main__":
