@@ -77,8 +77,11 @@ fn a_batch_is_acknowledged_when_all_replicas_have_it_if_the_topic_asks_for_that(
         let partition =
             leaders.iter().position(|leader| *leader != 3).expect("it does not lead all");
         let leader = leaders[partition];
+        let sent_at = client.shard.now();
         let refused = client.produce(leader, "spread", partition, "on two nodes").await;
         assert_eq!(refused.0, NOT_ENOUGH_REPLICAS_AFTER_APPEND);
+        // The response comes when the ISR shrinks, before the request's timeout of ten seconds.
+        assert!(client.shard.now() < sent_at + Duration::from_secs(9));
     });
 }
 
