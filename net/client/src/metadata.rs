@@ -111,7 +111,7 @@ impl Metadata {
     }
 
     /// Fails if the topic has another id than at first, so that offsets in it are void.
-    pub(crate) fn check_id(&self, topic: &str) -> Result<(), Error> {
+    pub fn check_id(&self, topic: &str) -> Result<(), Error> {
         let id = self.routes.borrow().get(&(topic.to_owned(), 0)).map(|it| it.topic_id);
         if id == self.first_id(topic) {
             return Ok(());
