@@ -10,7 +10,7 @@ use net::ErrorCode;
 /// Kafka's numbers in place of a time.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
-pub(crate) const EARLIEST_LOCAL: i64 = -4;
+pub const EARLIEST_LOCAL: i64 = -4;
 
 /// By partition. An offset is -1 where no record is as young as the time.
 pub type Offsets = BTreeMap<i32, i64>;
