@@ -10,12 +10,24 @@ use std::ops::AddAssign;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::Instant;
+
 use crate::ConnectionContext;
 
 /// Names that differ only after this length count as one.
 const NAME_MAX_BYTES: usize = 128;
 /// The entries that are kept without a connection until the next drain.
 const CLOSED_MAX: usize = 1024;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The kinds of frequent requests whose last time the broker keeps.
+#[derive(Clone, Copy, Debug)]
+pub enum Sampled {
+    Fetch,
+    Lookup,
+    Heartbeat,
+    Commit,
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientNames {
@@ -94,7 +106,7 @@ impl Clients {
             |names: &ClientNames| Rc::new(Entry { names: names.clone(), usage: Cell::default() });
         let entry = self.entries.borrow_mut().entry(names).or_insert_with_key(new).clone();
         self.accounts.update(|count| count + 1);
-        Account { clients: self.clone(), entry }
+        Account { clients: self.clone(), entry, next_samples: [Instant::ZERO; 4] }
     }
 }
 
@@ -103,6 +115,8 @@ impl Clients {
 pub(crate) struct Account {
     clients: Rc<Clients>,
     entry: Rc<Entry>,
+    /// By [`Sampled`].
+    next_samples: [Instant; 4],
 }
 
 impl Drop for Account {
@@ -130,6 +144,18 @@ impl ConnectionContext {
         });
     }
 
+    /// That of the last request, shortened. None without a socket, and before the client has logged in.
+    pub fn client_id(&self) -> Option<String> {
+        self.account.borrow().as_ref().map(|account| account.entry.names.client_id.clone())
+    }
+
+    /// True at most once a second for each kind, and only if there is a [client id](Self::client_id).
+    pub fn takes_sample(&self, kind: Sampled, now: Instant) -> bool {
+        let mut account = self.account.borrow_mut();
+        let next = account.as_mut().map(|account| &mut account.next_samples[kind as usize]);
+        next.filter(|next| **next <= now).map(|next| *next = now + SAMPLE_INTERVAL).is_some()
+    }
+
     /// Counts nothing before the client has logged in.
     pub fn count(&self, add: impl FnOnce(&mut Usage)) {
         if let Some(account) = &*self.account.borrow() {
@@ -144,7 +170,8 @@ fn change(cell: &Cell<Usage>, add: impl FnOnce(&mut Usage)) {
     cell.set(usage);
 }
 
-fn shortened(name: &str) -> &str {
+/// A name as the table has it.
+pub fn shortened(name: &str) -> &str {
     (0..=name.len().min(NAME_MAX_BYTES)).rev().find_map(|end| name.get(..end)).unwrap_or_default()
 }
 

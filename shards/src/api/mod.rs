@@ -13,6 +13,7 @@ mod authorization;
 pub(crate) mod broker;
 pub mod cluster;
 pub mod configs;
+pub mod diagnosis;
 pub(crate) mod error_codes;
 mod errors;
 pub mod groups;

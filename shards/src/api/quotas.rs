@@ -27,6 +27,7 @@ use uuid::Uuid;
 
 use super::table;
 use super::topics::{create_partitions, create_topics};
+use crate::metrics::activity::{self, Rejected, Throttled};
 use crate::shard::Broker;
 
 /// Further clients share one bucket, and so do names that differ only after this length.
@@ -44,6 +45,8 @@ pub(crate) struct Quota {
     broker: Broker,
     /// Who shares the bucket.
     key: (QuotaEntity, Rate),
+    /// As it is configured.
+    entity: QuotaEntity,
     per_second: f64,
 }
 
@@ -91,7 +94,8 @@ impl Quota {
                 let (user, client_id) =
                     (sharing(&wanted.0.user, user), sharing(&wanted.0.client_id, client));
                 let key = (QuotaEntity { user, client_id, ip: Absent }, rate);
-                return Some(Quota { broker: broker.clone(), key, per_second: limit.per_second() });
+                let (entity, per_second) = (wanted.0, limit.per_second());
+                return Some(Quota { broker: broker.clone(), key, entity, per_second });
             }
         }
         None
@@ -114,6 +118,11 @@ impl Quota {
         let throttle_ms = self.add(amount as f64).min(max_ms);
         if throttle_ms > 0 {
             mute(&self.broker, context, Duration::from_millis(throttle_ms as u64));
+            let (entity, limit) = (self.entity.clone(), self.per_second);
+            activity::note(&self.broker, context, |row, last_ms| {
+                let throttled = Throttled { entity, limit, last_ms, delay_ms: throttle_ms };
+                row.throttles.insert(self.key.1, throttled);
+            });
         }
         throttle_ms
     }
@@ -175,6 +184,10 @@ pub(crate) fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
     let is_admitted = quota.add(1.0) == 0;
     if !is_admitted {
         quota.add(-1.0);
+        let is_default = quota.entity.ip == QuotaName::Default;
+        let rejected =
+            Rejected { is_default, limit: quota.per_second, last_ms: broker.shard().wall_ms() };
+        activity::with_table(broker, |table| table.note_rejection(address, rejected));
     }
     is_admitted
 }
@@ -188,8 +201,9 @@ fn of_address(broker: &Broker, address: IpAddr) -> Option<Quota> {
     let image = broker.image_with_quotas()?;
     let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
     let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
-    let limit = quotas.get(&key).or(quotas.get(&key_of(QuotaName::Default)))?;
-    Some(Quota { broker: broker.clone(), key, per_second: limit.per_second() })
+    let found = quotas.get_key_value(&key).or(quotas.get_key_value(&key_of(QuotaName::Default)));
+    let (entity, per_second) = found.map(|(key, limit)| (key.0.clone(), limit.per_second()))?;
+    Some(Quota { broker: broker.clone(), key, entity, per_second })
 }
 
 /// Has `handle` start a request, and charges the time for which that runs on this shard.

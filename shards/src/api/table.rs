@@ -14,14 +14,15 @@ use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
 use super::{
-    audit, cluster, configs, error_codes, groups, records, share, streams, topics, transactions,
-    Admin,
+    audit, cluster, configs, diagnosis, error_codes, groups, records, share, streams, topics,
+    transactions, Admin,
 };
 use crate::shard::Broker;
 
 /// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
 pub(crate) fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
+    diagnosis::samples::note_request(&broker, &request.context, &body);
     match body {
         RequestKind::Produce(body) => records::produce::handle(broker, request, body),
         RequestKind::Fetch(body) => Box::pin(records::fetch::handle(broker, request, body)),

@@ -190,6 +190,12 @@ impl Sessions {
         self.sessions.len()
     }
 
+    /// The partitions of a session, each with the offset from which its client reads.
+    pub(crate) fn offsets(&self, id: i32) -> impl Iterator<Item = (&TopicKey, i32, i64)> {
+        let partitions = self.sessions.get(&id).into_iter().flat_map(|it| &it.partitions);
+        partitions.map(|((topic, partition), entry)| (topic, *partition, entry.ask.fetch_offset))
+    }
+
     #[cfg(test)]
     fn is_empty(&self) -> bool {
         self.sessions.is_empty()

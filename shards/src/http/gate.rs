@@ -118,19 +118,26 @@ pub(super) fn reads(request: &HttpRequest) -> bool {
     ["GET", "HEAD"].contains(&request.method.as_str())
 }
 
-/// The principal of a request that is allowed.
+/// The sender of a request that is allowed.
+pub(super) struct Admitted {
+    pub principal: String,
+    /// None unless a user has signed in.
+    pub user: Option<Rc<ConnectionContext>>,
+}
+
 pub(super) async fn admit(
     broker: &Broker,
     access: Access,
     request: &HttpRequest,
     proofs: Proofs,
-) -> Result<String, Refusal> {
+) -> Result<Admitted, Refusal> {
+    let without_user = |principal| Admitted { principal, user: None };
     // The audit and the defence against web pages go by the method.
     debug_assert_eq!(access.changes(), !reads(request), "{}", request.path);
     let (options, token) = (broker.options(), sign_in::admin_token(broker));
     let (security, rate) = (&options.security, || LoginRate::of(broker, request.peer.ip()));
     if !access.needs_user(broker, request, proofs.port) {
-        return by_token(request, options, token, rate);
+        return by_token(request, options, token, rate).map(without_user);
     }
     check_sender(request, options)?;
     if let Some((token, sent)) = token.as_ref().zip(request.token.as_ref()) {
@@ -138,7 +145,7 @@ pub(super) async fn admit(
         let rate = rate().for_credential(sent.reveal());
         check_rate(&rate)?;
         if token == sent {
-            return Ok(ADMIN_TOKEN.to_owned());
+            return Ok(without_user(ADMIN_TOKEN.to_owned()));
         }
         // Otherwise it may be an OAuth token, and its sign-in counts the failure.
         if security.issuer.is_none() {
@@ -160,7 +167,7 @@ pub(super) async fn admit(
     let operation = if access.changes() { Operation::Alter } else { Operation::Describe };
     let principal = context.principal().to_owned();
     match Caller::may_administer(broker, &context, operation) {
-        true => Ok(principal),
+        true => Ok(Admitted { principal, user: Some(context) }),
         false => Err(Refusal::Denied { principal, operation }),
     }
 }

@@ -10,6 +10,7 @@
 //! `gate.rs` decides who may use a route.
 
 mod cluster_status;
+mod diagnosis;
 pub mod documents;
 mod exporter;
 pub(crate) mod gate;
@@ -61,11 +62,17 @@ pub fn is_monitored(path: &str) -> bool {
 
 pub(crate) async fn handle(broker: Broker, request: HttpRequest, proofs: Proofs) -> HttpAnswer {
     let (access, handler) = find(&broker, &request);
-    let respond = async |broker, request| match handler {
+    let (user, verdict) = match gate::admit(&broker, access, &request, proofs).await {
+        Ok(admitted) => (admitted.user, Ok(admitted.principal)),
+        Err(refusal) => (None, Err(refusal)),
+    };
+    let respond = async |broker: Broker, request: HttpRequest| match handler {
+        Ok(_) if request.path == diagnosis::PATH => {
+            diagnosis::respond(&broker, &request, user).await
+        }
         Ok(handler) => handler(broker, request).await,
         Err(missing) => missing,
     };
-    let verdict = gate::admit(&broker, access, &request, proofs).await;
     let is_stranger = verdict.as_ref().is_err_and(gate::Refusal::is_about_credentials);
     match access {
         Access::Probe if is_stranger => health::for_stranger(respond(broker, request).await),
@@ -112,6 +119,8 @@ const ROUTES: &[Endpoint] = crate::endpoints! { broker, request;
     POST "/security/groups" ChangeSecurity => security::change_groups(&broker, &request).await.unwrap_or_else(identity);
     POST "/security/group-acls" ChangeSecurity => security::switch(&broker, &request).await.unwrap_or_else(identity);
     GET "/security/explain" ReadSecurity => security::explain(&broker, &request).unwrap_or_else(identity);
+    // Its response depends on the user, so `handle` calls its handler.
+    GET "/security/diagnosis" ReadSecurity => not_found();
     GET "/security/holdings" ReadSecurity => document(holdings::of_cluster(&broker).await);
     GET "/security/node-tls" ReadSecurity => document(crate::cluster::node_tls::of_members(&broker).await);
 };

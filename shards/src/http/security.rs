@@ -183,10 +183,10 @@ fn mistake(text: String) -> HttpAnswer {
     HttpAnswer::text(400, text + "\n")
 }
 
-struct Asked(Vec<(String, String)>);
+pub(super) struct Asked(Vec<(String, String)>);
 
 impl Asked {
-    fn of(request: &HttpRequest, known: &[&str]) -> Result<Asked, HttpAnswer> {
+    pub(super) fn of(request: &HttpRequest, known: &[&str]) -> Result<Asked, HttpAnswer> {
         let pairs = parameters::of(request).map_err(mistake)?;
         match pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
             Some((name, _)) => Err(mistake(format!(
@@ -197,7 +197,7 @@ impl Asked {
         }
     }
 
-    fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 

@@ -1,5 +1,6 @@
 //! Metrics in Prometheus' text format: collects the counters of every shard and prints them.
 
+pub(crate) mod activity;
 pub mod clients;
 mod distances;
 mod expiry;

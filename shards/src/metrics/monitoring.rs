@@ -8,7 +8,8 @@ use bytes::Bytes;
 use rt::Semaphore;
 
 use super::{
-    clients, groups, hardware, holdings, lags, report, telemetry, usage, violations, Samples,
+    activity, clients, groups, hardware, holdings, lags, report, telemetry, usage, violations,
+    Samples,
 };
 use crate::shard::feature::{Call, Feature};
 use crate::shard::nodes::json_calls::respond;
@@ -26,6 +27,8 @@ pub(crate) struct Monitoring {
 
 impl Monitoring {
     pub(crate) fn plug_into(broker: &Broker) {
+        // The table covers the time from its first use on.
+        activity::with_table(broker, |_| ());
         broker.plug_in(Rc::new(Monitoring {
             clients: clients::Collector::new(broker.shard().now()),
             lags: lags::Lags::default(),

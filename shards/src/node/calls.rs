@@ -35,6 +35,7 @@
 //! call 71 to 73 how transactions have ended that may have lost their markers (`lost_markers.rs`, `outcomes.rs`)
 //! call 74       what a node demands of its clients (`protection.rs`)
 //! call 75       which leaders the replicas of a node follow (`confirmation.rs`)
+//! call 0x8016   what a node knows of a client in trouble (`api/diagnosis/node.rs`)
 //! call 0x8014   a node's part of a bug report (`metrics/report.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
@@ -46,6 +47,7 @@
 use bytes::Bytes;
 use metadata::META_GROUP;
 
+use crate::api::diagnosis::node as diagnosis;
 use crate::cluster::healing::outcomes;
 use crate::cluster::membership::dead_nodes;
 use crate::cluster::{node_tls, stops};
@@ -94,6 +96,7 @@ impl Feature for Core {
             addresses::ADDRESSES, Meta => Some(addresses::respond(&broker));
             stops::STOP, Meta => stops::respond(&broker, &body).await;
             node_tls::NODE_TLS, Meta => node_tls::respond(&broker, &body).await;
+            diagnosis::DIAGNOSIS, Meta => diagnosis::respond(&broker, &body).await;
             controller::PIECE, Meta => broker.controller().snapshot_piece(&body);
             PRODUCERS, Any => producer_calls::answer(&broker, PRODUCERS, &body).await;
             BATCHES, Any => producer_calls::answer(&broker, BATCHES, &body).await;
@@ -103,6 +106,7 @@ impl Feature for Core {
     fn distrusted_calls(&self) -> &'static [Call] {
         crate::calls! { broker, body;
             PROPOSE, Meta => Some(encode_placed(propose_here(&broker, body, Caller::Distrusted).await));
+            diagnosis::DIAGNOSIS, Meta => diagnosis::refusal();
         }
     }
 

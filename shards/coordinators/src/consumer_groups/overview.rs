@@ -29,6 +29,8 @@ pub struct Portrait {
     pub assignor: Option<String>,
     /// The newest comes first.
     pub rebalances: Vec<Rebalance>,
+    /// The producers whose open transactions have offsets of the group.
+    pub pending_producers: Vec<i64>,
 }
 
 impl Coordinator {
@@ -53,7 +55,10 @@ impl Coordinator {
             None => group.protocol.clone(),
         };
         let (overview, rebalances) = (self.overview(group, true), self.history.of(group.trace));
-        Some(Portrait { overview, assignor, rebalances })
+        let pending = self.open_transactions.iter();
+        let pending = pending.filter(|(_, keys)| keys.iter().any(|key| key.group == id));
+        let pending_producers = pending.map(|(producer, _)| *producer).collect();
+        Some(Portrait { overview, assignor, rebalances, pending_producers })
     }
 
     fn overview(&self, group: &Group, with_offsets: bool) -> Overview {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
-use metadata::access::{Client, Operation, Resource, Subject, CLUSTER_NAME};
+use metadata::access::{Acl, Client, Operation, Resource, Subject, CLUSTER_NAME};
 use metadata::Image;
 use net::audit::{self, json, Event, Kind};
 use net::{ApiKey, ConnectionContext, ErrorCode, Request};
@@ -15,6 +15,7 @@ use net::{ApiKey, ConnectionContext, ErrorCode, Request};
 use super::table;
 use crate::api::topics::metadata::NO_OPERATIONS;
 use crate::config::SecurityOptions;
+use crate::metrics::activity::{self, Denied};
 use crate::shard::Broker;
 
 pub(super) const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
@@ -62,13 +63,18 @@ impl Caller {
         })
     }
 
+    /// For a request over HTTP. None if ACLs are not enabled.
+    pub fn over_http(broker: &Broker, context: &Rc<ConnectionContext>) -> Option<Caller> {
+        Caller::of_context(broker, context, ApiKey::Metadata, 0)
+    }
+
     /// Whether a client over HTTP may perform an operation on the cluster. Nothing is logged.
     pub(crate) fn may_administer(
         broker: &Broker,
         context: &Rc<ConnectionContext>,
         operation: Operation,
     ) -> bool {
-        let caller = Caller::of_context(broker, context, ApiKey::Metadata, 0);
+        let caller = Caller::over_http(broker, context);
         caller.is_none_or(|it| it.has(operation, Resource::Cluster, CLUSTER_NAME))
     }
 
@@ -177,17 +183,41 @@ impl Caller {
         ask(Subject::of(client, &self.context.groups(), self.image.policy()))
     }
 
+    /// The first Deny ACLs that match.
+    pub(super) fn denies(
+        &self,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+        max: usize,
+    ) -> Vec<Acl> {
+        self.as_subject(|who| {
+            let matching = self.image.access().acls.matching(who, operation, resource, name);
+            matching.filter(|it| !it.grant.allows).take(max).collect()
+        })
+    }
+
+    #[cold]
     fn note_denial(&self, resource: Resource, name: &str) {
         let (network, api) = (self.broker.network(), self.api);
         let operation = self.needs(resource).next().unwrap_or(Operation::All);
         let rule = || {
-            let acls = &self.image.access().acls;
-            let denial = self.as_subject(|who| {
-                acls.matching(who, operation, resource, name).find(|it| !it.grant.allows)
-            });
+            let denial = self.denies(operation, resource, name, 1).pop();
             denial.map_or("no ACL allows it".into(), |acl| format!("the ACL is {acl}"))
         };
         network.stats.denials.update(|count| count + 1);
+        let (kept, claimed) = (activity::shortened(name), self.context.groups().clone());
+        activity::note(&self.broker, &self.context, |row, last_ms| {
+            row.note_denial(Denied {
+                operation,
+                resource,
+                name: kept,
+                api,
+                claimed,
+                count: 1,
+                last_ms,
+            });
+        });
         audit::record(Kind::Denial, || {
             let event = Event::new(format!("{operation:?}")).by(&self.context);
             let details = json!({ "api": format!("{api:?}"), "reason": rule() });

@@ -34,6 +34,7 @@ mod cluster;
 mod explanation;
 mod groups;
 mod records;
+mod review;
 mod share;
 mod table;
 mod topics;
@@ -41,6 +42,7 @@ mod transactions;
 
 pub use caller::{visible_topics, Caller};
 pub use explanation::{explain, Explanation, Question};
+pub(super) use review::review;
 
 use net::{Answer, LocalFuture, Request, RequestKind, ResponseKind};
 

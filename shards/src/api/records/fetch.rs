@@ -24,6 +24,7 @@ use net::{Answer, ApiKey, ErrorCode, Request};
 use uuid::Uuid;
 
 use crate::api::authorization::Caller;
+use crate::api::diagnosis::samples;
 use crate::api::quotas;
 use crate::api::records::current_leaders::{
     awaits_successor, CurrentLeaders, SUCCESSOR_INTERVAL, SUCCESSOR_WAIT_MAX,
@@ -33,6 +34,7 @@ use crate::fetch::FetchedPartition;
 use crate::shard::health::{Failures, Operation};
 use crate::shard::Broker;
 use reading::{read_until_enough, Limits};
+pub(crate) use slots::locate;
 use slots::{Consumer, Slot, Slots};
 
 /// From this version on topics are named by id.
@@ -59,6 +61,8 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
         Ok(plan) => plan,
         Err(refused) => return refuse(&broker, &request, refused.0),
     };
+    let read_committed = body.isolation_level == 1;
+    samples::note_fetch(&broker, &request.context, &plan, read_committed, now);
     let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
     if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
         // An empty answer cannot begin a session.
@@ -78,7 +82,6 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     if let Some(end) = session_end {
         limits.max_wait = limits.max_wait.min(end.saturating_since(now));
     }
-    let read_committed = body.isolation_level == 1;
     let consumer = Consumer {
         caller: Caller::of(&broker, &request),
         rack: &body.rack_id,

@@ -179,7 +179,7 @@ impl Slot {
     }
 }
 
-fn locate(image: &Image, key: &TopicKey, partition: i32) -> Result<GroupId, ErrorCode> {
+pub(crate) fn locate(image: &Image, key: &TopicKey, partition: i32) -> Result<GroupId, ErrorCode> {
     let topic = match key {
         TopicKey::Name(name) => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
         TopicKey::Id(id) => image.topic_by_id(TopicId(*id)).ok_or(ErrorCode::UnknownTopicId),
