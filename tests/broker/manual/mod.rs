@@ -27,7 +27,7 @@ fn every_alert_has_its_severity_and_a_remedy_in_the_manual() {
             (rule.lines().next().unwrap(), severity.lines().next().unwrap())
         })
         .collect();
-    let page = read("docs/monitoring.md");
+    let page = read("docs/reference/alerts.md");
     let mut described: Vec<(&str, &str)> = page
         .lines()
         .filter(|line| line.starts_with("| `Chronik"))
@@ -41,5 +41,5 @@ fn every_alert_has_its_severity_and_a_remedy_in_the_manual() {
     alerts.sort_unstable();
     described.sort_unstable();
     assert!(!alerts.is_empty());
-    assert_eq!(described, alerts, "docs/monitoring.md (left) and the alert rules (right) differ");
+    assert_eq!(described, alerts, "alerts.md (left) and the alert rules (right) differ");
 }
