@@ -2,6 +2,8 @@
 //!
 //! It sends nothing, and knows neither brokers nor the command line.
 
+use crate::partitioner::Partitioner;
+
 /// Lines are collected up to this size, which is below the default limit of a batch (1,048,588
 /// bytes).
 pub const BATCH_BYTES: usize = 512 * 1024;
@@ -23,14 +25,17 @@ pub enum Spread {
 }
 
 impl Spread {
+    /// As Java's client chooses it.
     pub fn partition(self, key: Option<&[u8]>) -> i32 {
+        self.partition_by(Partitioner::Java, key)
+    }
+
+    pub(crate) fn partition_by(self, partitioner: Partitioner, key: Option<&[u8]>) -> i32 {
         match (self, key) {
             (Spread::Only(partition), _) | (Spread::ByKey { keyless: partition, .. }, None) => {
                 partition
             }
-            (Spread::ByKey { partitions, .. }, Some(key)) => {
-                ((murmur2(key) & 0x7fff_ffff) as usize % partitions.max(1)) as i32
-            }
+            (Spread::ByKey { partitions, .. }, Some(key)) => partitioner.partition(key, partitions),
         }
     }
 }
@@ -50,29 +55,6 @@ pub(crate) fn split<'a>(
     Some((Some(&line[..at]), &line[at + separator.len()..]))
 }
 
-/// The hash with which Kafka's clients choose the partition of a key (MurmurHash2 with Kafka's
-/// seed). So a key always gets the same partition, whichever client writes it.
-fn murmur2(key: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const MIX: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ key.len() as u32;
-    let (words, rest) = key.as_chunks();
-    for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(MIX);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(MIX) ^ k.wrapping_mul(MIX);
-    }
-    if !rest.is_empty() {
-        for (place, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * place);
-        }
-        hash = hash.wrapping_mul(MIX);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(MIX);
-    hash ^ (hash >> 15)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,20 +64,5 @@ mod tests {
         let (key, value) = split(b"k::v::w", Some(b"::")).unwrap();
         assert_eq!((key, value), (Some(b"k".as_slice()), b"v::w".as_slice()));
         assert_eq!(split(b"kv", None).unwrap(), (None, b"kv".as_slice()));
-    }
-
-    /// Values of `org.apache.kafka.common.utils.Utils.murmur2`, from its own test.
-    #[test]
-    fn keys_get_the_same_partition_as_with_kafkas_clients() {
-        for (key, hash) in [
-            ("21", -973_932_308),
-            ("foobar", -790_332_482),
-            ("a-little-bit-long-string", -985_981_536),
-            ("a-little-bit-longer-string", -1_486_304_829),
-            ("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
-            ("abc", 479_470_107),
-        ] {
-            assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
-        }
     }
 }

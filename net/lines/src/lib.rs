@@ -5,8 +5,10 @@
 
 pub mod input;
 pub mod json;
+pub mod key;
 pub mod output;
 pub mod pack;
+pub mod partitioner;
 pub mod resume;
 pub mod schema;
 pub mod splitter;

@@ -11,6 +11,7 @@ use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::Record;
 
 use crate::json;
+use crate::key::Key;
 use crate::schema::Decode;
 use crate::template::Template;
 use crate::unread::Unread;
@@ -22,6 +23,8 @@ pub struct Printer {
     /// Whether the output is a terminal, which the bytes of a record must not control.
     pub is_terminal: bool,
     pub period: Period,
+    /// Records with another key are left out.
+    pub key: Option<Key>,
 }
 
 /// How a record becomes text.
@@ -78,14 +81,18 @@ impl Printer {
             };
         let mut reached = *place;
         let print = |record: &Record<'_>| {
-            let Some(decode) = &mut decode else { return write(record, None).map(Ok) };
+            match has_key(record, self.key.as_ref(), &mut decode) {
+                Ok(true) => {}
+                other => return Ok(other),
+            }
+            let Some(decode) = &mut decode else { return write(record, None).map(|()| Ok(true)) };
             let Ok(decoded) = decode(record) else { return Ok(Err(Enough)) };
             let mut shown = *record;
             if matches!(self.style, Style::Text(_)) {
                 let [key, value] = decoded.each_ref().map(|it| it.as_deref().map(str::as_bytes));
                 (shown.key, shown.value) = (key.or(record.key), value.or(record.value));
             }
-            write(&shown, Some(&decoded)).map(Ok)
+            write(&shown, Some(&decoded)).map(|()| Ok(true))
         };
         let printed = Unread::new(fetched, any_size).each(self.period, &mut reached, left, print);
         if !matches!(printed, Err(Problem::Output(_))) {
@@ -96,13 +103,32 @@ impl Printer {
     }
 }
 
-/// Advances `place` and `left` as [`Printer::print`] does, and prints nothing.
-pub fn pass(
+/// Advances `place` and `left` as [`Printer::print`] does, and gives the records to `take` instead.
+/// It decodes only to compare keys.
+pub fn visit(
     fetched: Fetched,
+    key: Option<&Key>,
     place: &mut Place,
     left: &mut Option<u64>,
+    mut decode: Option<Decode<'_>>,
+    take: &mut dyn FnMut(&Record<'_>),
 ) -> Result<Result<(), Enough>, Problem> {
-    Unread::new(fetched, any_size).each(Period::default(), place, left, |_| Ok(Ok(())))
+    Unread::new(fetched, any_size).each(Period::default(), place, left, |record| {
+        let is_wanted = has_key(record, key, &mut decode);
+        if matches!(is_wanted, Ok(true)) {
+            take(record);
+        }
+        Ok(is_wanted)
+    })
+}
+
+#[inline]
+fn has_key(
+    record: &Record<'_>,
+    key: Option<&Key>,
+    decode: &mut Option<Decode<'_>>,
+) -> Result<bool, Enough> {
+    key.map_or(Ok(true), |key| key.matches(record, decode))
 }
 
 fn any_size(_: &Batch) -> usize {
@@ -167,7 +193,8 @@ mod tests {
             out: &mut dyn Write,
         ) -> Result<Result<(), Enough>, Problem> {
             let style = Style::Text(Template::columns(self, false, false));
-            let printer = Printer { style, is_terminal: false, period: Period::default() };
+            let printer =
+                Printer { style, is_terminal: false, period: Period::default(), key: None };
             printer.print("", fetched, place, left, out, None)
         }
     }
@@ -210,7 +237,7 @@ mod tests {
         let offsets = |period| {
             let style = Style::Text(Template::parse("%o ").unwrap());
             let (mut place, mut out) = (Place { next: 0, end: None }, Vec::new());
-            let printer = Printer { style, is_terminal: false, period };
+            let printer = Printer { style, is_terminal: false, period, key: None };
             let _ =
                 printer.print("t", fetched(two_batches()), &mut place, &mut None, &mut out, None);
             (String::from_utf8(out).unwrap(), place.next)

@@ -9,6 +9,7 @@ use net::builder::BatchBuilder;
 
 use crate::input::{split, Spread};
 use crate::json::{self, Header, NoRecord};
+use crate::partitioner::Partitioner;
 use crate::resume::Resume;
 use crate::schema::Encode;
 use crate::splitter::Block;
@@ -47,6 +48,7 @@ pub struct Packer<'a> {
     /// Every record gets them, after its own.
     pub headers: &'a [Header],
     pub spread: Spread,
+    pub partitioner: Partitioner,
     /// The timestamp of records that have none.
     pub now_ms: i64,
     /// A batch grows up to about this size. A larger record is alone in its round.
@@ -66,6 +68,8 @@ pub struct Round {
     pub next_line: u64,
     /// What is wrong with that line, if the round ended for this reason.
     pub bad_line: Option<BadLine>,
+    /// The first line in the round with a tombstone whose key has chosen the partition.
+    pub hashed_tombstone: Option<u64>,
 }
 
 /// The batch of one partition.
@@ -85,6 +89,12 @@ struct Entry<'a> {
     headers: &'a [(&'a str, Option<&'a [u8]>)],
     partition: Option<i32>,
     timestamp_ms: i64,
+}
+
+impl Entry<'_> {
+    fn is_hashed_tombstone(&self) -> bool {
+        self.value.is_none() && self.key.is_some() && self.partition.is_none()
+    }
 }
 
 impl Packer<'_> {
@@ -118,6 +128,12 @@ impl Packer<'_> {
             }
         }
         round
+    }
+
+    /// The first line that a round would note in [`Round::hashed_tombstone`]. It skips bad lines.
+    pub fn hashed_tombstone(&self, block: &Block, resume: &Resume) -> Option<u64> {
+        let is_one = |line| self.read(line, &[], |it| Ok(it.is_hashed_tombstone())) == Ok(true);
+        block.lines_from(resume.line()).find(|(_, line)| is_one(line)).map(|(number, _)| number)
     }
 
     /// Gives the record of a line to `add`, which says whether it took it.
@@ -173,7 +189,9 @@ impl Packer<'_> {
         line_bytes: usize,
         entry: Entry<'_>,
     ) -> bool {
-        let partition = entry.partition.unwrap_or_else(|| self.spread.partition(entry.key));
+        let partition = entry
+            .partition
+            .unwrap_or_else(|| self.spread.partition_by(self.partitioner, entry.key));
         let is_bound = entry.key.is_some() || entry.partition.is_some();
         if resume.is_written(is_bound.then_some(partition), line) {
             return true;
@@ -192,6 +210,9 @@ impl Packer<'_> {
             return false;
         }
         batch.builder.push(entry.timestamp_ms, entry.key, entry.value, entry.headers);
+        if entry.is_hashed_tombstone() {
+            round.hashed_tombstone.get_or_insert(line);
+        }
         match is_bound {
             true => batch.last_bound_line = line,
             false => batch.last_keyless_line = line,
@@ -241,6 +262,7 @@ mod tests {
             syntax: &JSON,
             headers: &[],
             spread,
+            partitioner: Partitioner::Java,
             now_ms: 7,
             batch_bytes: 200,
             needs_keys: false,

@@ -14,12 +14,15 @@ pub type Decode<'a> = &'a mut dyn FnMut(&Record<'_>) -> Result<[Option<String>; 
 /// round ends before the line.
 pub type Encode<'a> = &'a mut dyn FnMut([Option<&[u8]>; 2]) -> Result<[Option<Vec<u8>>; 2], Enough>;
 
+/// The header that can name the schema of a key.
+pub const KEY_HEADER: &str = "__key_schema_id";
+
 /// A key or value, and the header that names its schema.
 pub type Field<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The key and the value, unless they are null or certainly have no schema.
 pub fn fields<'a>(record: &Record<'a>) -> [Option<Field<'a>>; 2] {
-    [(record.key, "__key_schema_id"), (record.value, "__value_schema_id")].map(|(data, name)| {
+    [(record.key, KEY_HEADER), (record.value, "__value_schema_id")].map(|(data, name)| {
         let headers = record.headers().map_while(Result::ok);
         let header = headers.filter(|it| it.key == name.as_bytes()).last().and_then(|it| it.value);
         // No schema has the id 0, and small 64-bit integers, which are common keys, begin like it.

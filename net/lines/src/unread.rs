@@ -87,16 +87,17 @@ impl Unread {
         place: &mut Place,
         take: &mut dyn FnMut(&Record<'_>) -> Result<(), Enough>,
     ) -> Result<(), Problem> {
-        self.each(Period::default(), place, &mut None, |record| Ok(take(record))).map(drop)
+        self.each(Period::default(), place, &mut None, |record| Ok(take(record).map(|()| true)))
+            .map(drop)
     }
 
-    /// The same for at most `left` records of a period.
+    /// The same for at most `left` records of a period. Only those count for which `take` returns true.
     pub(crate) fn each(
         &mut self,
         period: Period,
         place: &mut Place,
         left: &mut Option<u64>,
-        mut take: impl FnMut(&Record<'_>) -> Result<Result<(), Enough>, Problem>,
+        mut take: impl FnMut(&Record<'_>) -> Result<Result<bool, Enough>, Problem>,
     ) -> Result<Result<(), Enough>, Problem> {
         loop {
             self.open(place)?;
@@ -114,11 +115,9 @@ impl Unread {
                 if period.from_ms.is_some_and(|from_ms| (0..from_ms).contains(&record.timestamp)) {
                     continue;
                 }
-                if take(&record)?.is_err() {
-                    return Ok(Err(Enough));
-                }
+                let Ok(is_taken) = take(&record)? else { return Ok(Err(Enough)) };
                 place.next = record.offset + 1;
-                if let Some(left) = left {
+                if let (Some(left), true) = (&mut *left, is_taken) {
                     *left -= 1;
                     if *left == 0 {
                         return Ok(Err(Enough));

@@ -7,19 +7,22 @@ use std::collections::BTreeMap;
 
 use admin::untimed::{self, Purpose};
 use client::metadata::grouped;
-use lines::output::{pass, Place};
+use lines::output::Place;
 
-use super::fetcher::{records_of, Fetcher};
+use super::fetcher::Fetcher;
+use super::filter::Filter;
 use super::job::{Job, Start};
-use super::{named, Offsets, Partition, Places};
+use super::scan::{scan, Window, Windows};
+use super::{Offsets, Partition, Places};
 use crate::cli::client::connect::{EARLIEST, LATEST};
 use crate::cli::output::note;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 /// The places of these partitions.
 pub(crate) async fn places(
     fetcher: &mut Fetcher,
     job: &Job,
+    filter: &Filter,
     start: Start,
     partitions: &[Partition],
 ) -> Result<Places, Failure> {
@@ -28,7 +31,7 @@ pub(crate) async fn places(
         Start::Beginning => fetcher.offsets(partitions, EARLIEST).await?,
         Start::End => latest.clone(),
         Start::Offset(offset) => partitions.iter().map(|it| (it.clone(), offset)).collect(),
-        Start::Last(records) => last(fetcher, &latest, records).await?,
+        Start::Last(records) => last(fetcher, filter, &latest, records).await?,
         Start::Time(ms) => from_time(fetcher, &latest, ms).await?,
     };
     let ends = match job.period.until_ms {
@@ -69,11 +72,11 @@ pub(crate) async fn reset(
     }
 }
 
-/// As [`at_time`], but before any records that may be as recent and have no timestamp.
+/// As [`at_time`], but behind transaction markers, and before any records that may be as recent and have no timestamp.
 async fn from_time(fetcher: &mut Fetcher, latest: &Offsets, ms: i64) -> Result<Offsets, Failure> {
     let mut starts = at_time(fetcher, latest, ms).await?;
     let by_topic =
-        grouped(starts.iter().map(|((topic, number), at)| (topic.clone(), (*number, *at))));
+        grouped(latest.iter().map(|((topic, number), at)| (topic.clone(), (*number, *at))));
     for (topic, ends) in by_topic {
         let (session, ends) = (&fetcher.metadata.session, ends.into_iter().collect());
         match untimed::search(session, &topic, &ends, ms, Purpose::Reading).await {
@@ -83,9 +86,9 @@ async fn from_time(fetcher: &mut Fetcher, latest: &Offsets, ms: i64) -> Result<O
                     found.offsets.into_iter().map(|(number, at)| ((topic.clone(), number), at)),
                 );
             }
-            Err(error) => {
-                note(&format!("warning: records without a timestamp may be skipped: {error}"))
-            }
+            Err(error) => note(&format!(
+                "warning: the start may be too early, or pass records without a timestamp: {error}"
+            )),
         }
     }
     Ok(starts)
@@ -103,64 +106,48 @@ async fn at_time(fetcher: &mut Fetcher, latest: &Offsets, ms: i64) -> Result<Off
 }
 
 /// The offsets after which each partition has so many records. It counts backwards, in windows that double.
-async fn last(fetcher: &mut Fetcher, latest: &Offsets, records: i64) -> Result<Offsets, Failure> {
+async fn last(
+    fetcher: &mut Fetcher,
+    filter: &Filter,
+    latest: &Offsets,
+    records: i64,
+) -> Result<Offsets, Failure> {
     let earliest = fetcher.offsets(&partitions_of(latest), EARLIEST).await?;
     let mut starts = Offsets::new();
     // For each partition that is not settled: the offset down to which it is counted, and the records it lacks.
     let mut open: Vec<_> =
         latest.iter().map(|(partition, end)| (partition, *end, records)).collect();
-    let (mut surplus, mut reach) = (BTreeMap::new(), records);
+    let (mut surplus, mut reach) = (Windows::new(), records);
     while !open.is_empty() {
-        let mut windows = BTreeMap::new();
+        let mut windows = Windows::new();
         for (partition, end, missing) in &open {
             let first = earliest[*partition];
             if *missing == 0 || end - first <= *missing {
                 starts.insert((*partition).clone(), if *missing == 0 { *end } else { first });
             } else {
-                let window = Place { next: first.max(end.saturating_sub(reach)), end: Some(*end) };
-                windows.insert((*partition).clone(), (window, i64::MAX));
+                let window = Window::new(first.max(end.saturating_sub(reach)), *end);
+                windows.insert((*partition).clone(), window);
             }
         }
-        let counted = count(fetcher, &windows).await?;
+        let mut read = windows.clone();
+        scan(fetcher, filter, &mut read, &mut |_, _| {}, &drop).await?;
         open.retain_mut(|(partition, end, missing)| {
-            let Some((window, _)) = windows.get(*partition) else { return false };
-            (*end, *missing) = (window.next, *missing - counted[*partition].1);
+            let Some(window) = windows.get(*partition) else { return false };
+            let counted = window.left - read[*partition].left;
+            (*end, *missing) = (window.place.next, *missing - counted as i64);
             if *missing < 0 {
-                surplus.insert((*partition).clone(), (*window, -*missing));
+                surplus.insert(
+                    (*partition).clone(),
+                    Window { left: missing.unsigned_abs(), ..*window },
+                );
             }
             *missing >= 0
         });
         reach = reach.saturating_mul(2);
     }
-    let passed = count(fetcher, &surplus).await?;
-    starts.extend(passed.into_iter().map(|(partition, (next, _))| (partition, next)));
+    scan(fetcher, filter, &mut surplus, &mut |_, _| {}, &drop).await?;
+    starts.extend(surplus.into_iter().map(|(partition, window)| (partition, window.place.next)));
     Ok(starts)
-}
-
-/// Passes the records of each place, up to a limit above 0. Returns the offset reached and the number passed.
-async fn count(
-    fetcher: &mut Fetcher,
-    windows: &BTreeMap<Partition, (Place, i64)>,
-) -> Result<BTreeMap<Partition, (i64, i64)>, Failure> {
-    let mut places: Places = windows.iter().map(|(it, (place, _))| (it.clone(), *place)).collect();
-    let mut counted: BTreeMap<_, _> =
-        places.iter().map(|(it, place)| (it.clone(), (place.next, 0))).collect();
-    while !places.values().all(Place::is_done) {
-        for (partition, data) in fetcher.fetch(&places).await? {
-            let Some(place) = places.get_mut(&partition).filter(|place| !place.is_done()) else {
-                continue;
-            };
-            let limit = windows[&partition].1;
-            let mut left = Some((limit - counted[&partition].1) as u64);
-            let failed =
-                |problem| Failure::new(Exit::Failed, format!("{}: {problem}", named(&partition)));
-            if pass(records_of(&partition, data)?, place, &mut left).map_err(failed)?.is_err() {
-                place.end = Some(place.next);
-            }
-            counted.insert(partition, (place.next, limit - left.unwrap_or_default() as i64));
-        }
-    }
-    Ok(counted)
 }
 
 fn partitions_of<T>(map: &BTreeMap<Partition, T>) -> Vec<Partition> {

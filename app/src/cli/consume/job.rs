@@ -4,9 +4,11 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
+use lines::key::Key;
 use lines::output::{Format, Period, Style};
 use lines::template::{NoTemplate, Template};
 
+use super::filter::{key_argument, key_encoding_flag, key_of};
 use crate::cli::client::connect::with_bootstrap;
 use crate::cli::produce::number_in;
 use crate::cli::{output, schema};
@@ -32,6 +34,12 @@ pub(crate) fn command() -> Command {
         .group(ArgGroup::new("start").args(["from-beginning", "offset", "last", "from"]))
         .args(end_flags())
         .args(source_flags())
+        .arg(key_argument().long("key").allow_hyphen_values(true).help(
+            "Print only the records with exactly this key, which alone count for --last and \
+             --count. Starts at the earliest offset unless another flag sets the start. With \
+             --decode, KEY can be the JSON of a key that has a schema",
+        ))
+        .arg(key_encoding_flag())
         .args(style_flags())
         .args(schema::consume_flags())
         .arg(output::format_flag().help(
@@ -210,6 +218,7 @@ pub(crate) struct Job {
     pub start: Start,
     pub until_end: bool,
     pub period: Period,
+    pub key: Option<Key>,
     pub count: Option<u64>,
     pub style: Style,
 }
@@ -223,7 +232,9 @@ impl Job {
         topics.sort();
         topics.dedup();
         let period = Period { from_ms: number("from"), until_ms: number("until") };
-        let usual = match matches.get_flag("from-beginning") || period.until_ms.is_some() {
+        let key = key_of(matches)?;
+        let is_search = period.until_ms.is_some() || key.is_some();
+        let usual = match matches.get_flag("from-beginning") || is_search {
             true => Start::Beginning,
             false => Start::End,
         };
@@ -240,6 +251,7 @@ impl Job {
             start: start.or(period.from_ms.map(Start::Time)).unwrap_or(usual),
             until_end: matches.get_flag("until-end"),
             period,
+            key,
             count: number("count").map(|count| count as u64),
         };
         job.check().map(|()| job)
@@ -248,6 +260,12 @@ impl Job {
     fn check(&self) -> Result<(), Failure> {
         let wrong = |message: &str, hint: &str| Err(Failure::new(Exit::Usage, message).hint(hint));
         let is_placed = !matches!(self.start, Start::Beginning | Start::End);
+        if self.key.is_some() && (self.group.is_some() || self.share_group.is_some()) {
+            return wrong(
+                "with --key, a group would skip all other records for good",
+                "leave out --group and --share-group; --key reads all partitions without them",
+            );
+        }
         if self.group.is_some() && (is_placed || self.partition.is_some()) {
             return wrong(
                 "a group chooses partitions and offsets itself, so --partition, --offset, --last and --from do not apply",
@@ -325,6 +343,8 @@ mod tests {
             ("--last 1_000", Start::Last(1000)),
             ("-o beginning -g g", Start::Beginning),
             ("--until -2h", Start::Beginning),
+            ("--key k", Start::Beginning),
+            ("--key k -o end", Start::End),
             ("--from 1970-01-02", Start::Time(86_400_000)),
         ] {
             assert_eq!(job(&format!("t {flags}")).unwrap().start, start, "{flags}");
@@ -334,7 +354,8 @@ mod tests {
     #[test]
     fn flags_that_contradict_each_other_are_refused() {
         let lines = "--offset 3|--offset 3 -p 0 --from-beginning|--last 1 --from 1h|--from 1h --until 2h|-g g -p 0|\
-                     -g g --last 1|-f %s -k :|-f %s --output json|-f %q|-n 0";
+                     -g g --last 1|-f %s -k :|-f %s --output json|-f %q|-n 0|--key k -g g|\
+                     --key k --share-group g|--key-encoding hex|--key k --key-encoding hex";
         for flags in lines.split('|') {
             assert_eq!(job(&format!("t {flags}")), None, "{flags}");
         }

@@ -6,8 +6,10 @@
 
 mod bounds;
 mod fetcher;
+mod filter;
 mod job;
 mod reader;
+mod scan;
 mod share;
 mod sink;
 
@@ -18,9 +20,12 @@ use client::metadata::{named, Metadata, Offsets, Partition};
 use lines::output::Place;
 use rt::thread_channel::{channel, ThreadReceiver};
 
+pub(super) use self::fetcher::Fetcher;
+pub(super) use self::filter::{key_argument, key_encoding_flag, key_of, Filter};
 pub(crate) use self::job::command;
 use self::job::Job;
 use self::reader::Reader;
+pub(super) use self::scan::{scan, Window, Windows};
 use self::sink::Sink;
 use super::client::connect::in_session;
 use super::{output, schema};
@@ -31,7 +36,8 @@ type Places = BTreeMap<Partition, Place>;
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let stop = stop_at_signals()?;
-    let sink = Sink::new(&job, schema::decoder(matches, job.style.prints_keys())?)?;
+    let decodes_keys = job.style.prints_keys() || job.key.is_some();
+    let sink = Sink::new(&job, schema::decoder(matches, decodes_keys)?)?;
     in_session(move |session| async move {
         let metadata = Metadata::new(session, &job.topics, output::note);
         match &job.share_group {

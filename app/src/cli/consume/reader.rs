@@ -180,7 +180,7 @@ impl Reader {
             Start::End if is_late => Start::Time(self.assigned_ms),
             start => start,
         };
-        let places = bounds::places(&mut self.fetcher, &self.job, start, &ready);
+        let places = bounds::places(&mut self.fetcher, &self.job, &self.sink.filter, start, &ready);
         // Without the boxes, each enclosing future would copy these on the stack.
         let places = rt::either(Box::pin(places), Box::pin(leader_change(&metadata, &ready)));
         let Either::Left(places) = beside(&mut self.member, places).await else {

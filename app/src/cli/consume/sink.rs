@@ -3,21 +3,19 @@
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
-use std::sync::{Mutex, PoisonError};
 
 use lines::output::{Enough, Fetched, Place, Printer, Problem};
-use lines::schema::Decode;
-use net::records::Record;
 
+use super::filter::{Decoded, Filter};
 use super::job::Job;
 use super::{named, Partition, Places};
-use crate::cli::convert::{with_stack, Decoder};
+use crate::cli::convert::Decoder;
 use crate::failure::{Exit, Failure};
 
 /// Standard output, and how records are printed to it.
 pub(crate) struct Sink {
     pub printer: Printer,
-    decoder: Option<Mutex<Decoder>>,
+    pub filter: Filter,
     out: File,
 }
 
@@ -30,8 +28,9 @@ impl Sink {
             style: job.style.clone(),
             is_terminal: out.is_terminal(),
             period: job.period,
+            key: job.key.clone(),
         };
-        Ok(Sink { printer, decoder: decoder.map(Mutex::new), out })
+        Ok(Sink { printer, filter: Filter::new(job.key.clone(), decoder), out })
     }
 
     /// Prints the records of each partition, and notes in `reached` how far they are written.
@@ -42,24 +41,12 @@ impl Sink {
         left: &mut Option<u64>,
     ) -> Result<Result<(), Enough>, Failure> {
         for (partition, mut place, fetched) in work {
-            let ((topic, number), fetched, mut failure) = (&partition, fetched?, None);
-            let print = |decode: Option<Decode<'_>>| {
+            let (topic, fetched) = (&partition.0, fetched?);
+            let Decoded { result, failure } = self.filter.decoding(&partition, |decode| {
                 self.printer.print(topic, fetched, &mut place, left, &mut &self.out, decode)
-            };
-            let printed = match &self.decoder {
-                None => print(None),
-                Some(decoder) => with_stack(|| {
-                    let mut decoder = decoder.lock().unwrap_or_else(PoisonError::into_inner);
-                    print(Some(&mut |record: &Record<'_>| {
-                        (*decoder)(topic, *number, record).map_err(|cause| {
-                            failure = Some(cause);
-                            Enough
-                        })
-                    }))
-                })?,
-            };
+            })?;
             reached.insert(partition.clone(), place);
-            match printed {
+            match result {
                 Ok(Ok(())) => {}
                 Ok(Err(Enough)) => return failure.map_or(Ok(Err(Enough)), Err),
                 Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {

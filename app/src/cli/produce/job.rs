@@ -4,10 +4,13 @@
 
 use std::error::Error;
 
-use clap::builder::{NonEmptyStringValueParser, ValueParser};
+use clap::builder::{
+    NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser, ValueParser,
+};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lines::json::Header;
 use lines::pack::Syntax;
+use lines::partitioner::Partitioner;
 use lines::resume::{NoResume, Resume};
 use net::compress::Codec;
 
@@ -49,6 +52,7 @@ pub(crate) fn command() -> Command {
                 .value_parser(number_in(0, i32::MAX.into()))
                 .help("The target partition [default: by key hash, or round-robin without a key]"),
         )
+        .arg(partitioner_flag())
         .args(record_flags())
         .args(input_flags())
         .args(schema::produce_flags())
@@ -74,6 +78,24 @@ pub(crate) fn command() -> Command {
                 .help("The compression codec for record batches"),
         )
         .arg(output::format_flag())
+}
+
+fn partitioner_flag() -> Arg {
+    let named = |name: String| {
+        let found = Partitioner::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(&name));
+        found.expect("clap has checked the name")
+    };
+    Arg::new("partitioner")
+        .long("partitioner")
+        .value_name("LIBRARY")
+        .value_parser(PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name)).map(named))
+        .ignore_case(true)
+        .conflicts_with("partition")
+        .help(
+            "Hash keys as this client library does by default: java (murmur2), librdkafka (CRC-32) \
+             or sarama (FNV-1a). Without this flag, a tombstone stops the command if the keys of a \
+             compacted topic fit one of the others [default: java]",
+        )
 }
 
 fn record_flags() -> [Arg; 4] {
@@ -179,6 +201,8 @@ pub(crate) struct Target {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Job {
     pub target: Target,
+    /// Only if the user has named one.
+    pub partitioner: Option<Partitioner>,
     pub syntax: Syntax,
     pub headers: Vec<Header>,
     pub is_raw: bool,
@@ -188,6 +212,14 @@ pub(crate) struct Job {
 impl Job {
     pub(super) fn may_have_keys(&self) -> bool {
         !matches!(self.syntax, Syntax::Text { separator: None, .. })
+    }
+
+    pub(super) fn may_have_tombstones(&self) -> bool {
+        self.may_have_keys()
+            && !matches!(
+                self.syntax,
+                Syntax::Text { null_marker: None, is_empty_value_null: false, .. }
+            )
     }
 
     pub(crate) fn read(matches: &ArgMatches) -> Result<Job, Failure> {
@@ -206,6 +238,7 @@ impl Job {
         };
         Ok(Job {
             target,
+            partitioner: matches.get_one("partitioner").copied(),
             syntax: syntax(matches)?,
             headers: matches.get_many("header").into_iter().flatten().cloned().collect(),
             is_raw: matches.get_flag("raw"),
@@ -267,6 +300,8 @@ mod tests {
             "--input json -k :",
             "--ignore-partitions",
             "-p 3e9",
+            "--partitioner go",
+            "--partitioner sarama -p 1",
         ] {
             assert_eq!(job(&format!("t {wrong}")), None, "{wrong}");
         }

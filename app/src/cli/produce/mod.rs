@@ -4,6 +4,7 @@
 //! ones are sent when those are acknowledged. A failure says which lines are written and how to go
 //! on. The work for each record is in the crate `lines`.
 
+mod guard;
 mod job;
 mod source;
 
@@ -17,8 +18,10 @@ use lines::pack::{BadLine, Packer, Round, Syntax};
 use lines::resume::Resume;
 use lines::schema::Encode;
 use lines::splitter::Block;
+use net::builder::BatchBuilder;
 use serde_json::json;
 
+use self::guard::Guard;
 pub(crate) use self::job::{command, number_in};
 use self::job::{Job, Target};
 use self::source::Source;
@@ -32,11 +35,15 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let topic = job.target.topic.clone();
     let encoder = schema::encoder(matches, job.may_have_keys())?;
     let written = in_session(move |session| async move {
-        let needs_keys = needs_keys(&session, &job).await;
+        let is_compacted = is_compacted(&session, &job).await;
+        // If the broker does not tell, it still refuses lines without a key itself.
+        let needs_keys = is_compacted == Some(true)
+            && !matches!(job.syntax, Syntax::Text { null_marker: None, .. });
         // This also reports problems with the topic before the first line is typed.
         let writer = open(session, &job.target).await?;
         let partitions = writer.metadata.partitions().len();
         let resume = job.from.clone();
+        let guard = Guard::new(&writer.metadata, &job, is_compacted);
         let unpacker = matches!(job.syntax, Syntax::Json { .. }).then(Unpacker::default);
         let mut import = Import {
             job,
@@ -44,11 +51,14 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             resume,
             unpacker,
             encoder,
+            guard,
             batch_bytes: BATCH_BYTES,
             needs_keys,
             partitions,
         };
-        match import.write_all().await {
+        let mut source = Source::open(import.writer.metadata.shard().clone(), &import.job)?;
+        import.check_ahead(&mut source).await?;
+        match import.write_all(source).await {
             Ok(()) => Ok(import.writer.written),
             Err(failure) => Err(import.with_way_on(failure)),
         }
@@ -72,14 +82,13 @@ async fn open(session: Session, target: &Target) -> Result<Producer, Failure> {
         .hint("`topic describe` shows its partitions, `topic alter` adds some"))
 }
 
-/// Whether the topic is compacted, and the input may mix lines with and without keys. If the broker does not tell,
-/// it still refuses such lines itself.
-async fn needs_keys(session: &Session, job: &Job) -> bool {
-    if matches!(job.syntax, Syntax::Text { null_marker: None, .. }) {
-        return false;
+/// None if the broker does not tell, or if the input has neither tombstones nor null keys among others.
+async fn is_compacted(session: &Session, job: &Job) -> Option<bool> {
+    if matches!(job.syntax, Syntax::Text { null_marker: None, is_empty_value_null: false, .. }) {
+        return None;
     }
     let policy = topic::describe::cleanup_policy(session, &job.target.topic).await;
-    policy.is_ok_and(|policy| policy.is_some_and(|it| it.contains("compact")))
+    policy.ok()?.map(|it| it.contains("compact"))
 }
 
 struct Import {
@@ -89,6 +98,7 @@ struct Import {
     /// Only for JSON.
     unpacker: Option<Unpacker>,
     encoder: Option<Encoder>,
+    guard: Option<Guard>,
     /// It shrinks when the topic refuses a batch for its size.
     batch_bytes: usize,
     needs_keys: bool,
@@ -97,10 +107,8 @@ struct Import {
 }
 
 impl Import {
-    async fn write_all(&mut self) -> Result<(), Failure> {
-        let mut source = Source::open(self.writer.metadata.shard().clone(), &self.job)?;
-        let is_spread = self.job.may_have_keys() && self.job.target.partition.is_none();
-        let (mut lines, max_bytes) = (0, block_bytes(if is_spread { self.partitions } else { 1 }));
+    async fn write_all(&mut self, mut source: Source) -> Result<(), Failure> {
+        let (mut lines, max_bytes) = (0, self.block_bytes());
         loop {
             source.show_progress(self.writer.written);
             let Some(mut block) = source.next(max_bytes).await? else { break };
@@ -116,11 +124,35 @@ impl Import {
         Ok(())
     }
 
+    /// If a tombstone would stop the command, looks for one before anything is written.
+    async fn check_ahead(&mut self, source: &mut Source) -> Result<(), Failure> {
+        let max_bytes = self.block_bytes();
+        let Some(mut guard) = self.guard.take() else { return Ok(()) };
+        source.wait_for_lines(max_bytes).await;
+        if guard.other_partitioner().await.is_some() {
+            let spread = Spread::ByKey { partitions: self.partitions, keyless: 0 };
+            let packer = packer(&self.job, spread, &|_| BatchBuilder::new());
+            let mut unpacker = self.unpacker.as_ref().map(|_| Unpacker::default());
+            let find = |block: &Block| {
+                let unpacked = unpacker.as_mut().map(|it| it.unpack(block));
+                packer.hashed_tombstone(unpacked.as_ref().unwrap_or(block), &self.resume)
+            };
+            if let Some(line) = source.look_ahead(max_bytes, find).await? {
+                guard.check(line).await.map_err(|it| it.detail("nothing was written"))?;
+            }
+        }
+        self.guard = Some(guard);
+        Ok(())
+    }
+
     async fn write(&mut self, block: &Block) -> Result<(), Failure> {
         let now_ms = self.writer.metadata.shard().wall_ms();
         while self.resume.line() < block.next_line() {
             let spread = self.next_spread().await;
             let (mut round, failure) = self.pack(block, spread, now_ms)?;
+            if let Some((guard, line)) = self.guard.as_mut().zip(round.hashed_tombstone) {
+                guard.check(line).await?;
+            }
             let sealed = round.batches.iter_mut().map(|(number, packed)| {
                 Batch::seal(std::mem::take(&mut packed.builder)).map(|batch| (*number, batch))
             });
@@ -135,6 +167,11 @@ impl Import {
             }
         }
         Ok(())
+    }
+
+    fn block_bytes(&self) -> usize {
+        let is_spread = self.job.may_have_keys() && self.job.target.partition.is_none();
+        block_bytes(if is_spread { self.partitions } else { 1 })
     }
 
     async fn next_spread(&mut self) -> Spread {
@@ -153,13 +190,13 @@ impl Import {
         spread: Spread,
         now_ms: i64,
     ) -> Result<(Round, Option<Failure>), Failure> {
-        let Import { job: Job { syntax, headers, target, .. }, resume, .. } = self;
+        let Import { job, resume, .. } = self;
         let Import { batch_bytes, needs_keys, .. } = *self;
         let builder = self.writer.builders();
-        let begin = &|number| builder(number).codec(target.codec);
+        let begin = &|number| builder(number).codec(job.target.codec);
         let pack = |encode: Option<Encode<'_>>| {
-            let packer = Packer { syntax, headers, spread, now_ms, batch_bytes, needs_keys, begin };
-            packer.pack(block, resume, encode)
+            Packer { now_ms, batch_bytes, needs_keys, ..packer(job, spread, begin) }
+                .pack(block, resume, encode)
         };
         let mut mismatch = None;
         let round = match &self.encoder {
@@ -230,6 +267,19 @@ impl Import {
         failure.detail(earlier + &later.unwrap_or_default()).detail(format!(
             "to go on at line {line}, give the same input with --from-line {resume}"
         ))
+    }
+}
+
+fn packer<'a>(job: &'a Job, spread: Spread, begin: &'a dyn Fn(i32) -> BatchBuilder) -> Packer<'a> {
+    Packer {
+        syntax: &job.syntax,
+        headers: &job.headers,
+        spread,
+        partitioner: job.partitioner.unwrap_or_default(),
+        now_ms: 0,
+        batch_bytes: BATCH_BYTES,
+        needs_keys: false,
+        begin,
     }
 }
 

@@ -3,9 +3,11 @@
 //! A thread reads the next piece while the shard sends the last one. Nobody waits for that thread,
 //! so a failure ends the command even while the input is silent.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -25,37 +27,56 @@ const PAUSE: Duration = Duration::from_millis(5);
 const LINGER: Duration = Duration::from_millis(250);
 /// A pipe that has sent a CR and no LF for so long ends its lines with CR.
 const LINE_FEED_WAIT: Duration = Duration::from_secs(1);
+/// A pipe can be read only once and may never end, so a look ahead stops at a pause, a time or a size.
+const AHEAD_PAUSE: Duration = Duration::from_secs(2);
+const AHEAD_LIMIT: Duration = Duration::from_secs(30);
+const AHEAD_MAX_BYTES: u64 = 128 << 20;
 
 /// A buffer, and how much of it is filled.
 type Piece = io::Result<(Vec<u8>, usize)>;
 
 pub(crate) struct Source {
     shard: Shard,
+    kind: Kind,
     splitter: Splitter,
+    /// The results of [`Source::next`] that were read ahead.
+    ahead: VecDeque<Result<Option<Block>, Failure>>,
     pieces: ThreadReceiver<Piece>,
     /// Returns buffers to the thread. It has two, which limits how far it reads ahead.
     spare: mpsc::Sender<Vec<u8>>,
     /// Only if the input is a file.
     size_bytes: Option<u64>,
+    /// The position in the file at which the input begins.
+    start_bytes: u64,
     read_bytes: u64,
     line_feed_deadline: Option<Instant>,
 }
 
 impl Source {
     pub(crate) fn open(shard: Shard, job: &Job) -> Result<Source, Failure> {
-        let mut input = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
+        let mut input = standard_input()?;
         let size_bytes = input.metadata().ok().filter(|it| it.is_file()).map(|it| it.len());
-        let read_bytes = input.stream_position().unwrap_or_default();
+        let start_bytes = input.stream_position().unwrap_or_default();
         let kind = match job.syntax {
             _ if job.is_raw => Kind::Raw,
             // Only without keys is an empty line a record.
             Syntax::Text { separator: None, .. } if input.is_terminal() => Kind::Typed,
             _ => Kind::Saved,
         };
+        Source::start(shard, kind, size_bytes, start_bytes, move |buffer| input.read(buffer))
+    }
+
+    fn start(
+        shard: Shard,
+        kind: Kind,
+        size_bytes: Option<u64>,
+        start_bytes: u64,
+        mut read: impl FnMut(&mut [u8]) -> io::Result<usize> + Send + 'static,
+    ) -> Result<Source, Failure> {
         let ((filled, pieces), (spare, returned)) = (channel(), mpsc::channel());
         let read_all = move || {
             for buffer in [vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]].into_iter().chain(returned) {
-                let piece = read_piece(&mut input, buffer);
+                let piece = read_piece(&mut read, buffer);
                 let is_last = !matches!(piece, Ok((_, 1..)));
                 if filled.send(piece).is_err() || is_last {
                     break;
@@ -66,22 +87,80 @@ impl Source {
         let splitter = Splitter::new(kind);
         Ok(Source {
             shard,
+            kind,
             splitter,
+            ahead: VecDeque::new(),
             pieces,
             spare,
             size_bytes,
-            read_bytes,
+            start_bytes,
+            read_bytes: start_bytes,
             line_feed_deadline: None,
         })
     }
 
     /// The available lines, up to about `max_bytes`: at least one, or none at the end of the input.
     pub(crate) async fn next(&mut self, max_bytes: usize) -> Result<Option<Block>, Failure> {
+        let block = match self.ahead.pop_front() {
+            Some(block) => block,
+            None => self.read(max_bytes).await,
+        };
+        if let Some(doubt) = self.splitter.take_doubt() {
+            output::note(&format!("warning: {doubt}"));
+        }
+        block
+    }
+
+    /// Waits until [`Source::next`] has a result.
+    pub(crate) async fn wait_for_lines(&mut self, max_bytes: usize) {
+        if self.ahead.is_empty() {
+            let block = self.read(max_bytes).await;
+            self.ahead.push_back(block);
+        }
+    }
+
+    /// Searches the blocks from the first on, before [`Source::next`] has returned any: all of a
+    /// file, and those of a pipe within the limits. Unreadable input only ends the search.
+    pub(crate) async fn look_ahead<T>(
+        &mut self,
+        max_bytes: usize,
+        mut find: impl FnMut(&Block) -> Option<T>,
+    ) -> Result<Option<T>, Failure> {
+        if self.size_bytes.is_some() {
+            let mut copy = self.second_reader()?;
+            while let Ok(Some(block)) = copy.read(max_bytes).await {
+                if let Some(found) = find(&block) {
+                    return Ok(Some(found));
+                }
+            }
+            return Ok(None);
+        }
+        let (shard, deadline) = (self.shard.clone(), self.shard.now() + AHEAD_LIMIT);
+        self.wait_for_lines(max_bytes).await;
+        while let Some(Ok(Some(block))) = self.ahead.back() {
+            let found = find(block);
+            if found.is_some() || self.read_bytes >= AHEAD_MAX_BYTES || shard.now() >= deadline {
+                return Ok(found);
+            }
+            let Ok(next) = shard.timeout(AHEAD_PAUSE, self.read(max_bytes)).await else { break };
+            self.ahead.push_back(next);
+        }
+        Ok(None)
+    }
+
+    /// Reads the same file from the same start, and leaves the file's own position alone.
+    fn second_reader(&self) -> Result<Source, Failure> {
+        let (file, mut position) = (standard_input()?, self.start_bytes);
+        let read = move |buffer: &mut [u8]| {
+            file.read_at(buffer, position).inspect(|length| position += *length as u64)
+        };
+        Source::start(self.shard.clone(), self.kind, self.size_bytes, self.start_bytes, read)
+    }
+
+    /// The call may be dropped.
+    async fn read(&mut self, max_bytes: usize) -> Result<Option<Block>, Failure> {
         loop {
             let block = self.splitter.take(max_bytes).map_err(refusal)?;
-            if let Some(doubt) = self.splitter.take_doubt() {
-                output::note(&format!("warning: {doubt}"));
-            }
             if !block.is_empty() {
                 return Ok(Some(block));
             }
@@ -144,9 +223,13 @@ impl Source {
     }
 }
 
-fn read_piece(input: &mut File, mut buffer: Vec<u8>) -> Piece {
+fn standard_input() -> Result<File, Failure> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(unreadable)
+}
+
+fn read_piece(read: &mut impl FnMut(&mut [u8]) -> io::Result<usize>, mut buffer: Vec<u8>) -> Piece {
     loop {
-        match input.read(&mut buffer) {
+        match read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             read => return read.map(|length| (buffer, length)),
         }

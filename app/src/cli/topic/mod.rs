@@ -7,6 +7,7 @@ mod alter;
 mod create;
 mod delete;
 pub(super) mod describe;
+mod erase;
 pub(super) mod flags;
 pub(super) mod results;
 pub(super) mod settings;
@@ -30,6 +31,7 @@ pub(crate) fn command() -> Command {
         .subcommand(alter::command())
         .subcommand(alter::add_partitions_command())
         .subcommand(trim::command())
+        .subcommand(erase::command())
         .subcommand(delete::command())
 }
 
@@ -41,6 +43,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("alter", matches)) => alter::run(matches),
         Some(("add-partitions", matches)) => alter::add_partitions(matches),
         Some(("trim", matches)) => trim::run(matches),
+        Some(("erase-key", matches)) => erase::run(matches),
         Some(("delete", matches)) => delete::run(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }

@@ -26,7 +26,7 @@ const COLUMNS: [(&str, &str); 5] = [
     ("FIRST", "first_offset"),
     ("NEW FIRST", "new_first_offset"),
     ("NEXT", "next_offset"),
-    ("RECORDS", "records"),
+    ("OFFSETS", "records"),
 ];
 
 /// How far the clock of whoever has named a time may be ahead.
@@ -141,7 +141,7 @@ async fn trim(session: Session, job: Trim) -> Result<(), Failure> {
         format.tell(&shown);
         let refusal = Failure::new(Exit::Failed, "no records were deleted")
             .hint("`--yes` deletes them without asking");
-        confirm::ask(&format!("Delete {planned} record(s) of topic {name} for good?"), refusal)?;
+        confirm::ask(&format!("Delete {} of topic {name} for good?", up_to(planned)), refusal)?;
     } else {
         format.text(&shown);
     }
@@ -151,8 +151,8 @@ async fn trim(session: Session, job: Trim) -> Result<(), Failure> {
     };
     let records = records(&cuts);
     let text = match job.dry_run {
-        true => format!("dry run: {records} record(s) would be deleted\n"),
-        false => format!("topic {name}: {records} record(s) deleted\n"),
+        true => format!("dry run: {} would be deleted\n", up_to(records)),
+        false => format!("topic {name}: {} deleted\n", up_to(records)),
     };
     let document = json!({ "topic": name, "dry_run": job.dry_run, "records": records, "partitions": rows(&cuts) });
     format.show(&text, &document);
@@ -249,6 +249,10 @@ async fn delete(session: &Session, name: &str, cuts: &mut Cuts) -> Result<(), Fa
 /// Counts offsets. Transaction markers and records that compaction has removed have offsets too.
 fn records(cuts: &Cuts) -> i64 {
     cuts.values().map(|cut| cut.new_first - cut.first).fold(0, i64::saturating_add)
+}
+
+fn up_to(offsets: i64) -> String {
+    format!("{}{offsets} record(s)", if offsets > 0 { "up to " } else { "" })
 }
 
 fn rows(cuts: &Cuts) -> Vec<Value> {
