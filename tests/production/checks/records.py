@@ -4,6 +4,7 @@ import json
 import time
 from datetime import datetime
 
+from confluent_kafka import Producer
 from harness import contains, equal, wait_until
 
 from checks import check
@@ -52,6 +53,29 @@ def consume(cluster, recipe, reset):
     wait_until("the group has committed", lambda: cluster.offsets("billing") == [3])
     reset.run()
     equal(cluster.offsets("shop"), [1], "the offset after a reset and a dry run")
+
+
+@check("command-line#Find and erase a key")
+def keys(cluster, recipe):
+    cluster.create("users", "--partitions 6 --config cleanup.policy=compact")
+    cluster.add_user("clerk", "--operation Read,Write,DescribeConfigs --topic users,kind-compacted")
+    recipe.shell = clerk = cluster.shell("clerk")
+    producer = Producer(cluster.client("clerk"))
+    for number in range(50):
+        producer.produce("users", "old", f"u-{number}")
+    equal(producer.flush(60), 0, "unsent records")
+    clerk.write("users.txt", "u-42:new\nu-420:other\nu-1:\n")
+    contains(clerk.run("chronik-server produce users -k : -Z <users.txt 2>&1", code=1), "--partitioner librdkafka")
+    recipe.step()
+    found = [line.split("\t") for line in recipe.step().splitlines()]
+    equal([(it[0], it[-1]) for it in found], [(found[0][0], "old"), (found[0][0], "new")], "the records of the key")
+    clerk.run("echo u-42:java | chronik-server produce users -k :")
+    contains(recipe.step(), "2 tombstone(s) written")
+    equal(clerk.ask("topic erase-key users u-1")["tombstones"], 0, "further tombstones for a deleted key")
+    contains(clerk.run("chronik-server topic erase-key kind-compacted y --dry-run"), "1 partition(s) would")
+    for topic in ("kind-tiered", "kind-mirrored"):
+        contains(cluster.run(f"chronik-server topic erase-key {topic} y --yes 2>&1", code=1), "not compacted")
+        equal(cluster.run(f"chronik-server consume {topic} --key y -e").split(), ["b" * 40, "c" * 40], topic)
 
 
 @check("console#JSON API")
