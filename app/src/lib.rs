@@ -23,7 +23,7 @@ use std::panic::PanicHookInfo;
 use std::process::ExitCode;
 
 use failure::{Exit, Failure};
-use logging::outlet;
+use logging::{last_run, outlet, recent};
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("chronik-server runs on Linux only");
@@ -43,25 +43,34 @@ pub fn main() -> ExitCode {
             failure.exit.into()
         }
     };
-    outlet::flush();
+    end_log(code == ExitCode::SUCCESS);
     code
 }
 
 /// In one write, because several shards may fail together. If it is lost, the exit code still tells.
 fn complain(text: &str) {
+    text.lines().for_each(|line| recent::keep(line.as_bytes()));
     outlet::write(outlet::Kind::Notice, text.as_bytes());
 }
 
 /// Ends the process from any thread, after a limited wait for the log.
 fn exit(code: i32) -> ! {
-    outlet::flush();
+    end_log(code == 0);
     std::process::exit(code)
 }
 
 /// The same with SIGABRT.
 fn abort() -> ! {
-    outlet::flush();
+    end_log(false);
     std::process::abort()
+}
+
+fn end_log(is_clean: bool) {
+    match is_clean {
+        true => last_run::discard(),
+        false => last_run::save(),
+    }
+    outlet::flush();
 }
 
 /// Reports the first panic and ends the process: without one of its shards the broker would not work,

@@ -144,7 +144,7 @@ pub(crate) fn prepare_restart(
     let (data_dir, offline) = (config.data_dir.clone(), config.offline_data_dirs.clone());
     std::thread::Builder::new().name("restarter".to_owned()).spawn(move || {
         let Ok(failed) = receiver.recv() else { return };
-        crate::logging::outlet::flush();
+        crate::end_log(false);
         // The new process would not know of a signal that has come during that wait.
         if !is_stopping() {
             let error = restart(&data_dir, offline.iter().chain([&failed]));

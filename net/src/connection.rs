@@ -26,6 +26,7 @@ use crate::moving::{Departure, Moving};
 use crate::phases::{Phase, Timed};
 use crate::pipeline::{Entry, Pipeline, State, ALL_COMMITS_MAX_BYTES};
 use crate::produce::{self, ProduceQueue, Start};
+use crate::request_log::Summary;
 use crate::responses::Responses;
 use crate::service::{Answer, ConnectionContext, Request, Service};
 use crate::stats::add;
@@ -482,12 +483,22 @@ impl Connection {
             size_bytes: frame_bytes as u32,
             context: Rc::clone(&self.context),
         };
+        let summary = Summary::of(&request);
         let state = match of_login {
             Some(response) => State::Done(Box::new(Answer::Message(*response))),
             None => self.begin(request, started).await,
         };
-        let entry =
-            Entry { api, version, correlation_id, size_bytes, started, state, charge, loan: None };
+        let entry = Entry {
+            api,
+            version,
+            correlation_id,
+            size_bytes,
+            started,
+            state,
+            charge,
+            loan: None,
+            summary,
+        };
         self.pipeline.borrow_mut().started(entry);
         self.count_commits(api.key);
         Ok(())
@@ -748,6 +759,9 @@ impl Connection {
     fn finish(&self, entry: Entry, now: rt::Instant) {
         let latency = now.saturating_since(entry.started);
         self.network.stats.answered(entry.api.key, latency);
+        if let Some(summary) = &entry.summary {
+            summary.write(&entry, &self.context, latency);
+        }
         self.pipeline.borrow_mut().finished(entry.size_bytes);
         self.count_commits(entry.api.key);
         drop(entry.charge);

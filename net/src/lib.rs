@@ -30,6 +30,7 @@ mod put;
 pub mod reader;
 pub mod refused;
 pub mod registry;
+pub mod request_log;
 mod responses;
 pub mod retry_order;
 pub mod schema;

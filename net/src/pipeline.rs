@@ -15,6 +15,7 @@ use kafka_protocol::messages::ApiKey;
 use crate::limits::{Charge, Limits};
 use crate::pool::Loan;
 use crate::registry::Api;
+use crate::request_log::Summary;
 use crate::service::{Answer, LocalFuture};
 
 /// Commits overlap while those of the whole node have fewer bytes than this: 37,000 offsets at most.
@@ -35,6 +36,8 @@ pub(crate) struct Entry {
     pub charge: Charge,
     /// What it has of the pool for lingering requests, in place of that charge.
     pub loan: Option<Loan>,
+    /// Only while the request log is on.
+    pub summary: Option<Box<Summary>>,
 }
 
 pub(crate) enum State {
@@ -162,6 +165,7 @@ mod tests {
             state: State::Taken,
             charge: MemoryBudget::new(1).charge(size_bytes),
             loan: None,
+            summary: None,
         }
     }
 

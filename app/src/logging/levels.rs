@@ -11,6 +11,10 @@ const ROOT: &str = "root";
 const AUDIT: &str = "audit";
 /// From quiet to verbose. Kafka writes them in upper case.
 pub(crate) const ORDER: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+/// The DNS library logs dozens of lines for each query, so the root level takes it no further than `info`.
+const DNS_LIBRARY: &str = "hickory";
+const DNS_LIBRARY_LIMIT: &str = "hickory=info";
+const INFO: usize = 3;
 const CHANGED_MAX: usize = 100;
 const NAME_MAX_BYTES: usize = 200;
 
@@ -37,8 +41,14 @@ impl Levels {
         directives.join(",")
     }
 
+    /// The directive that must precede this filter, in which a later one for the same target wins.
+    pub(super) fn limit_of_libraries(filter: &str) -> Option<&'static str> {
+        let levels = Levels { configured: filter.to_owned(), ..Levels::default() };
+        (levels.of(ROOT) > INFO).then_some(DNS_LIBRARY_LIMIT)
+    }
+
     pub(crate) fn all(&self) -> Vec<(String, &'static str)> {
-        let known = TARGETS.split_whitespace().chain([ROOT]);
+        let known = TARGETS.split_whitespace().chain([ROOT, net::request_log::TARGET]);
         let named = self.directives().map(|it| it.0).filter(|it| is_logger(it));
         let names = known.chain(named).chain(self.changed.keys().map(String::as_str));
         BTreeMap::from_iter(names.map(|it| (it.to_owned(), ORDER[self.of(it)])))
@@ -103,7 +113,11 @@ impl Levels {
         let changed =
             self.changed.iter().map(|(it, (level, _))| (if it == ROOT { "" } else { it }, *level));
         let matching = changed.filter(|it| name.starts_with(it.0) && it.0.len() >= configured.0);
-        let level = matching.max_by_key(|it| it.0.len()).map_or(configured.1, |it| it.1);
+        let deciding = matching.map(|it| (it.0.len(), it.1)).max_by_key(|it| it.0);
+        let (target_bytes, level) = deciding.unwrap_or(configured);
+        if target_bytes == 0 && name.starts_with(DNS_LIBRARY) {
+            return level.min(INFO);
+        }
         level.max(if name == AUDIT { configured.1 } else { 0 })
     }
 

@@ -2,6 +2,7 @@
 //! changed while the broker runs. Messages of crates that use `log` (glommio) appear in the same
 //! output.
 
+pub(crate) mod last_run;
 pub(crate) mod levels;
 pub(crate) mod outlet;
 pub(crate) mod recent;
@@ -184,10 +185,9 @@ fn level(word: &str) -> Option<&'static str> {
 const QUIET: &str = "glommio::reactor=off";
 
 fn parse(filter: &str) -> Result<EnvFilter, Failure> {
-    let whole = match filter.contains("glommio") {
-        true => filter.to_string(),
-        false => format!("{QUIET},{filter}"),
-    };
+    let quiet = (!filter.contains("glommio")).then_some(QUIET);
+    let directives = [quiet, Levels::limit_of_libraries(filter), Some(filter)];
+    let whole = Vec::from_iter(directives.into_iter().flatten()).join(",");
     EnvFilter::builder().parse(&whole).map_err(|error| {
         Failure::new(Exit::Usage, format!("log filter `{filter}`: {error}"))
             .hint("a level (error, warn, info, debug, trace), or a list: info,chronik_wal=debug")

@@ -21,32 +21,43 @@ impl MakeWriter<'_> for Writers {
     type Writer = Writer;
 
     fn make_writer(&self) -> Writer {
-        Writer(Kind::Log)
+        Writer { kind: Kind::Log, is_kept: true }
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Writer {
-        Writer(if event.target() == "audit" { Kind::Audit } else { Kind::Log })
+        let kind = if event.target() == "audit" { Kind::Audit } else { Kind::Log };
+        // The request log would displace all other lines within a moment.
+        Writer { kind, is_kept: event.target() != net::request_log::TARGET }
     }
 }
 
 /// It gets each line in one call.
-pub(crate) struct Writer(Kind);
+pub(crate) struct Writer {
+    kind: Kind,
+    is_kept: bool,
+}
 
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
-        if lines.len() == LINES_MAX {
-            lines.pop_front();
+        if self.is_kept {
+            keep(line);
         }
-        lines.push_back(line[..kept_bytes(line)].into());
-        drop(lines);
-        outlet::write(self.0, line);
+        outlet::write(self.kind, line);
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+pub(crate) fn keep(line: &[u8]) {
+    let line = line[..kept_bytes(line)].into();
+    let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
+    if lines.len() == LINES_MAX {
+        lines.pop_front();
+    }
+    lines.push_back(line);
 }
 
 /// A long line ends between two words, since the password in half of a URL could not be told from a host.
@@ -76,9 +87,7 @@ mod tests {
     #[test]
     fn a_long_line_does_not_end_within_a_url() {
         let words = "a".repeat(LINE_MAX_BYTES - 20);
-        Writer(Kind::Log)
-            .write_all(format!("{words} https://user:password@host/\n").as_bytes())
-            .unwrap();
+        keep(format!("{words} https://user:password@host/\n").as_bytes());
         assert!(lines().contains(&words));
     }
 }

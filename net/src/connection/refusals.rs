@@ -39,6 +39,7 @@ impl Connection {
             state,
             charge,
             loan: None,
+            summary: None,
         };
         self.pipeline.borrow_mut().started(entry);
         Ok(())

@@ -8,6 +8,7 @@ mod harmless;
 mod inputs;
 mod kafka_settings;
 mod link;
+mod logs;
 mod operations;
 mod profiles;
 mod readiness;

@@ -1,6 +1,7 @@
 //! `bug-report local`: the report of a node that does not start, from its settings and its files.
 //!
-//! It lists the data directories, and reads no file in them beyond what `doctor` reads.
+//! It lists the data directories, and reads no file in them beyond what `doctor` reads
+//! and the log of a run that has failed.
 
 use std::collections::VecDeque;
 use std::io::{Read, Seek, SeekFrom};
@@ -13,6 +14,7 @@ use serde_json::{json, Value};
 use super::{in_time, Node, Report};
 use crate::cli::{doctor, options};
 use crate::input::{path, text};
+use crate::logging::last_run;
 use crate::logging::recent::{kept_bytes, LINES_MAX, LINE_MAX_BYTES};
 
 const FILES_MAX: usize = 2000;
@@ -37,6 +39,11 @@ pub(super) fn collect(matches: &ArgMatches) -> Report {
             node_id = (!resolved.config.lacks_node_id).then_some(resolved.config.node_id);
             let directories = Vec::from_iter(resolved.config.data_dirs().map(Path::to_owned));
             let files = in_time(TIMEOUT, move || files(directories));
+            let saved = resolved.config.data_dir.join(last_run::FILE);
+            let saved = in_time(TIMEOUT, move || last_run::read(&saved).unwrap_or_default().into());
+            if let Some(lines) = saved.filter(|lines| *lines != json!([])) {
+                node["last_run"] = json!({ "log": lines });
+            }
             let findings = in_time(TIMEOUT, move || doctor::findings(&resolved, true));
             for (name, part) in [("files", files), ("doctor", findings)] {
                 missing.extend(

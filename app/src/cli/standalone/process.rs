@@ -9,9 +9,11 @@ use shards::shard::process::DroppedLines;
 
 use crate::cli::{bug_report, doctor};
 use crate::config::Resolved;
-use crate::logging::{outlet, recent, Logging};
+use crate::logging::{last_run, outlet, recent, Logging};
 
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
+const KILLED: &str = "The log from before its crash: the previous process was killed, or could not save it. \
+                      Attach the end of `journalctl -u chronik`, `docker logs` or `kubectl logs --previous`.";
 
 pub(crate) struct Process {
     pub logging: Logging,
@@ -47,10 +49,17 @@ impl shards::shard::process::Process for Process {
             findings
         };
         let is_free = !IS_EXAMINING.swap(true, SeqCst);
+        let mut missing = Vec::new();
         match is_free.then(|| bug_report::in_time(DOCTOR_TIMEOUT, examine)).flatten() {
             Some(findings) => report["doctor"] = findings,
-            None => report["missing"] = json!(["The findings of doctor: a disk does not respond."]),
+            None => missing.push("The findings of doctor: a disk does not respond."),
         }
+        match last_run::previous() {
+            Some([]) => missing.push(KILLED),
+            Some(lines) => report["last_run"] = json!({ "log": lines }),
+            None => {}
+        }
+        report["missing"] = json!(missing);
         report["log_levels"] = Value::from_iter(self.logging.levels());
         report["log"] = json!(recent::lines());
         report

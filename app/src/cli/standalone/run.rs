@@ -37,7 +37,7 @@ use crate::config::{Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::{causes, cgroup, memory};
-use crate::logging::Logging;
+use crate::logging::{last_run, Logging};
 use crate::offline_dirs::{self, Probe};
 use crate::secrets::Reloader;
 
@@ -104,6 +104,7 @@ pub(super) fn run(resolved: Resolved, sources: Sources, signals: Signals) -> Res
     let switch = stop.clone();
     offline_dirs::prepare_restart(&config, move || switch.is_thrown())
         .map_err(|error| machine("the thread for restarts cannot be started", &error))?;
+    last_run::begin(&config.data_dir);
     let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
     let ports = Arc::new(Mutex::new(ports));
     let mut attempt = Attempt { config, sizing, backend };
