@@ -28,6 +28,8 @@ pub use session::{leaders_of, Session, CONNECT_LIMIT};
 /// If a DescribeLogDirs request has this tagged field, which other brokers ignore (KIP-482), the
 /// response has it too: `disk_reserve_bytes` as a big-endian `u64`.
 pub const RESERVE_TAG: i32 = 11_000;
+/// If a DescribeConfigs request has this empty tagged field, so has the result of each topic that is a mirror.
+pub const MIRROR_TAG: i32 = 11_020;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The pause of producers and consumers after a retriable error, and how long they keep trying.

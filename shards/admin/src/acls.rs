@@ -7,7 +7,9 @@ use std::net::IpAddr;
 use client::{checked, text, Cluster, Error};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::{
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+};
 use metadata::access::{Host, Operation, Resource, GROUP_PREFIX};
 
 use crate::names::{check_new, BadName, USER_PREFIX};
@@ -21,6 +23,9 @@ pub const PREFIXED: i8 = 4;
 /// Types of permissions.
 pub const DENY: i8 = 2;
 pub const ALLOW: i8 = 3;
+
+/// The broker compares each filter with each ACL, and refuses a request that needs twice as many steps.
+const COMPARISONS_MAX: usize = 10_000_000;
 
 /// Why a new ACL would never apply.
 #[derive(Debug, thiserror::Error)]
@@ -187,6 +192,20 @@ pub async fn exempt_anonymous<C: Cluster>(cluster: &C) -> Result<bool, C::Error>
     let request = describing_all().with_principal_filter(Some(text("User:ANONYMOUS")));
     let fields = cluster.request(None, request).await?.unknown_tagged_fields;
     Ok(fields.contains_key(&net::ANONYMOUS_SUPER_USER_TAG))
+}
+
+/// Whether the caller has Alter on the cluster, which a change of ACLs needs.
+pub async fn may_change<C: Cluster>(cluster: &C) -> Result<bool, C::Error> {
+    let request =
+        DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let response = cluster.request(None, request).await?;
+    checked("the cluster", response.error_code, response.error_message.as_ref())?;
+    Ok(response.cluster_authorized_operations & (1 << Operation::Alter as i8) != 0)
+}
+
+/// How many ACLs one request may delete in a cluster that has this many.
+pub fn deleted_at_once(existing: usize) -> usize {
+    (COMPARISONS_MAX / existing.max(1)).max(1)
 }
 
 /// All ACLs, sorted.

@@ -106,6 +106,38 @@ pub async fn describe_topics<C: Cluster>(
     Ok(names.iter().map(settings).collect())
 }
 
+/// The configurations that are set on a topic or a group itself, without secrets.
+#[derive(Clone, Debug, Default)]
+pub struct Overrides {
+    pub values: BTreeMap<String, String>,
+    /// A link writes this topic, and copies its configurations. Releases before 0.8.0 do not tell.
+    pub is_mirror: bool,
+}
+
+/// Those of several topics or groups, in their order, with one request.
+pub async fn overrides<C: Cluster>(
+    cluster: &C,
+    scopes: &[Scope<'_>],
+) -> Result<Vec<Result<Overrides, Error>>, C::Error> {
+    let resources = scopes.iter().map(|it| it.resource()).map(|it| all_keys_of(it.0, &it.1));
+    let request = DescribeConfigsRequest::default()
+        .with_resources(resources.collect())
+        .with_unknown_tagged_field(client::MIRROR_TAG, Default::default());
+    let results = cluster.request(None, request).await?.results;
+    let by_name = BTreeMap::from_iter(results.iter().map(|it| (it.resource_name.as_str(), it)));
+    let overrides = |scope: &Scope| {
+        let what = format!("the configuration of {scope} cannot be read");
+        let result = by_name.get(&*scope.resource().1).ok_or(Error::Missing(what.clone()))?;
+        let own = settings_of(&what, result)?.into_iter();
+        let own = own.filter(|(_, it)| it.source == scope.source() && !it.is_secret);
+        Ok(Overrides {
+            values: own.filter_map(|(name, it)| Some((name, it.value?))).collect(),
+            is_mirror: result.unknown_tagged_fields.contains_key(&client::MIRROR_TAG),
+        })
+    };
+    Ok(scopes.iter().map(overrides).collect())
+}
+
 fn all_keys_of(kind: i8, name: &str) -> DescribeConfigsResource {
     let resource = DescribeConfigsResource::default().with_resource_type(kind);
     resource.with_resource_name(text(name)).with_configuration_keys(None)
@@ -150,21 +182,47 @@ pub async fn alter_resource<C: Cluster>(
     changes: &Changes,
     only_checks: bool,
 ) -> Result<(), C::Error> {
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![altered(kind, &name, changes)])
+        .with_validate_only(only_checks);
+    let result = only(what, cluster.request(broker, request).await?.responses)?;
+    Ok(checked(what, result.error_code, result.error_message.as_ref())?)
+}
+
+/// Changes several topics or groups with one request, and returns the outcomes in their order.
+pub async fn alter_each<C: Cluster>(
+    cluster: &C,
+    all: &[(Scope<'_>, &Changes)],
+    only_checks: bool,
+) -> Result<Vec<Result<(), Error>>, C::Error> {
+    let resources = all.iter().map(|(scope, changes)| {
+        let (kind, name, _) = scope.resource();
+        altered(kind, &name, changes)
+    });
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(resources.collect())
+        .with_validate_only(only_checks);
+    let results = cluster.request(None, request).await?.responses;
+    let by_name = BTreeMap::from_iter(results.iter().map(|it| (it.resource_name.as_str(), it)));
+    let outcome = |(scope, _): &(Scope, &Changes)| {
+        let what = format!("{scope} was not changed");
+        let result = by_name.get(&*scope.resource().1).ok_or(Error::Missing(what.clone()))?;
+        checked(&what, result.error_code, result.error_message.as_ref())
+    };
+    Ok(all.iter().map(outcome).collect())
+}
+
+fn altered(kind: i8, name: &str, changes: &Changes) -> AlterConfigsResource {
     let config = |(name, value): &(String, Option<String>)| {
         AlterableConfig::default()
             .with_name(text(name))
             .with_config_operation(if value.is_some() { SET } else { DELETE })
             .with_value(value.as_deref().map(text))
     };
-    let resource = AlterConfigsResource::default()
+    AlterConfigsResource::default()
         .with_resource_type(kind)
-        .with_resource_name(text(&name))
-        .with_configs(changes.iter().map(config).collect());
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_validate_only(only_checks);
-    let result = only(what, cluster.request(broker, request).await?.responses)?;
-    Ok(checked(what, result.error_code, result.error_message.as_ref())?)
+        .with_resource_name(text(name))
+        .with_configs(changes.iter().map(config).collect())
 }
 
 impl Scope<'_> {

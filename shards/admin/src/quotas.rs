@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{AddrParseError, IpAddr};
 
-use client::{checked, text, Cluster};
+use client::{checked, text, Cluster, Error};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
@@ -13,6 +13,11 @@ use crate::only;
 /// The clients to which a quota applies, as types and names. No name is the default, which gives every
 /// name without a quota one of its own.
 pub type Entity = [(String, Option<String>)];
+
+/// New limits by the name of their rate. None removes one.
+pub type Limits = [(String, Option<f64>)];
+
+const UNCHANGED: &str = "the quota was not changed";
 
 pub struct Quotas {
     pub entity: Vec<(String, Option<String>)>,
@@ -65,8 +70,17 @@ pub async fn list<C: Cluster>(cluster: &C) -> Result<Vec<Quotas>, C::Error> {
 pub async fn alter<C: Cluster>(
     cluster: &C,
     entity: &Entity,
-    limits: &[(String, Option<f64>)],
+    limits: &Limits,
 ) -> Result<(), C::Error> {
+    Ok(only(UNCHANGED, alter_each(cluster, &[(entity, limits)], false).await?)??)
+}
+
+/// The same for several entities, with one request. The outcomes are in their order.
+pub async fn alter_each<C: Cluster>(
+    cluster: &C,
+    all: &[(&Entity, &Limits)],
+    only_checks: bool,
+) -> Result<Vec<Result<(), Error>>, C::Error> {
     let part = |(kind, name): &(String, Option<String>)| {
         EntityData::default()
             .with_entity_type(text(kind))
@@ -78,11 +92,25 @@ pub async fn alter<C: Cluster>(
             .with_value(limit.unwrap_or(0.0))
             .with_remove(limit.is_none())
     };
-    let entry = EntryData::default()
-        .with_entity(entity.iter().map(part).collect())
-        .with_ops(limits.iter().map(operation).collect());
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let what = "the quota was not changed";
-    let result = only(what, cluster.request(None, request).await?.entries)?;
-    Ok(checked(what, result.error_code, result.error_message.as_ref())?)
+    let entry = |(entity, limits): &(&Entity, &Limits)| {
+        EntryData::default()
+            .with_entity(entity.iter().map(part).collect())
+            .with_ops(limits.iter().map(operation).collect())
+    };
+    let request = AlterClientQuotasRequest::default()
+        .with_entries(all.iter().map(entry).collect())
+        .with_validate_only(only_checks);
+    let results = cluster.request(None, request).await?.entries;
+    // Kafka responds in any order.
+    let by_entity = BTreeMap::from_iter(results.iter().map(|result| {
+        let parts = result.entity.iter();
+        let parts = parts.map(|it| (it.entity_type.as_str(), it.entity_name.as_deref()));
+        (BTreeMap::from_iter(parts), result)
+    }));
+    let outcome = |(entity, _): &(&Entity, &Limits)| {
+        let parts = entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()));
+        let result = by_entity.get(&parts.collect()).ok_or(Error::Missing(UNCHANGED.into()))?;
+        checked(UNCHANGED, result.error_code, result.error_message.as_ref())
+    };
+    Ok(all.iter().map(outcome).collect())
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::delete_records_request::{
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    MetadataRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest,
 };
 use net::ErrorCode;
 
@@ -41,10 +41,19 @@ pub async fn create<C: Cluster>(
     names: &[String],
     shape: &Shape,
 ) -> Result<Outcomes<Created>, C::Error> {
+    create_each(cluster, &Vec::from_iter(names.iter().map(|it| (it.as_str(), shape))), false).await
+}
+
+/// The same with a shape for each topic.
+pub async fn create_each<C: Cluster>(
+    cluster: &C,
+    topics: &[(&str, &Shape)],
+    only_checks: bool,
+) -> Result<Outcomes<Created>, C::Error> {
     let config = |(name, value): &(String, String)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     };
-    let topic = |name: &String| {
+    let topic = |(name, shape): &(&str, &Shape)| {
         CreatableTopic::default()
             .with_name(text(name))
             .with_num_partitions(shape.partitions.unwrap_or(-1))
@@ -52,7 +61,8 @@ pub async fn create<C: Cluster>(
             .with_configs(shape.settings.iter().map(config).collect())
     };
     let request = CreateTopicsRequest::default()
-        .with_topics(names.iter().map(topic).collect())
+        .with_topics(topics.iter().map(topic).collect())
+        .with_validate_only(only_checks)
         .with_timeout_ms(C::TIMEOUT_MS);
     let response =
         at_controller(cluster, request, |it| it.topics.first().map(|it| it.error_code)).await?;
@@ -78,7 +88,15 @@ pub async fn delete_by_id<C: Cluster>(
     cluster: &C,
     id: uuid::Uuid,
 ) -> Result<Outcomes<()>, C::Error> {
-    delete_these(cluster, vec![DeleteTopicState::default().with_name(None).with_topic_id(id)]).await
+    delete_by_ids(cluster, &[id]).await
+}
+
+pub async fn delete_by_ids<C: Cluster>(
+    cluster: &C,
+    ids: &[uuid::Uuid],
+) -> Result<Outcomes<()>, C::Error> {
+    let topic = |id: &uuid::Uuid| DeleteTopicState::default().with_name(None).with_topic_id(*id);
+    delete_these(cluster, ids.iter().map(topic).collect()).await
 }
 
 async fn delete_these<C: Cluster>(
@@ -108,17 +126,41 @@ pub async fn grow<C: Cluster>(
     count: i32,
     only_checks: bool,
 ) -> Result<(), C::Error> {
-    let topic = CreatePartitionsTopic::default()
-        .with_name(text(name))
-        .with_count(count)
-        .with_assignments(None);
+    Ok(single(grow_each(cluster, &[(name, count)], only_checks).await?)?)
+}
+
+/// The same for several topics.
+pub async fn grow_each<C: Cluster>(
+    cluster: &C,
+    counts: &[(&str, i32)],
+    only_checks: bool,
+) -> Result<Outcomes<()>, C::Error> {
+    let topic = |(name, count): &(&str, i32)| {
+        let topic = CreatePartitionsTopic::default().with_name(text(name));
+        topic.with_count(*count).with_assignments(None)
+    };
     let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
+        .with_topics(counts.iter().map(topic).collect())
         .with_timeout_ms(C::TIMEOUT_MS)
         .with_validate_only(only_checks);
-    let what = format!("no partitions were added to topic `{name}`");
-    let result = only(&what, cluster.request(None, request).await?.results)?;
-    Ok(checked(&what, result.error_code, result.error_message.as_ref())?)
+    let outcomes = cluster.request(None, request).await?.results.into_iter().map(|it| {
+        let what = format!("no partitions were added to topic `{}`", it.name.0);
+        (it.name.to_string(), checked(&what, it.error_code, it.error_message.as_ref()))
+    });
+    Ok(outcomes.collect())
+}
+
+/// For each topic with a reassignment, the number of replicas that its partitions are moving to.
+pub async fn target_factors<C: Cluster>(cluster: &C) -> Result<BTreeMap<String, usize>, C::Error> {
+    let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(C::TIMEOUT_MS);
+    let response = cluster.request(None, request.with_topics(None)).await?;
+    checked("reassignments", response.error_code, response.error_message.as_ref())?;
+    let factors = response.topics.iter().filter_map(|topic| {
+        let counts = topic.partitions.iter();
+        let counts = counts.map(|it| it.replicas.len().saturating_sub(it.removing_replicas.len()));
+        Some((topic.name.to_string(), counts.min()?))
+    });
+    Ok(factors.collect())
 }
 
 /// Deletes the records before these offsets, in partitions of one leader (KIP-107).

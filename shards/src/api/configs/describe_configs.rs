@@ -71,7 +71,15 @@ pub(in crate::api) async fn handle<A: Admin>(
         match described {
             Ok(configs) => {
                 entries += configs.iter().map(weight).sum::<usize>();
-                result.with_configs(configs)
+                let mut result = result.with_configs(configs);
+                if request.unknown_tagged_fields.contains_key(&client::MIRROR_TAG)
+                    && resource.resource_type == resource_type::TOPIC
+                    && let Some(topic) = image.topic(&resource.resource_name)
+                    && image.mirror(topic.id).is_some()
+                {
+                    result.unknown_tagged_fields.insert(client::MIRROR_TAG, Default::default());
+                }
+                result
             }
             Err(refusal) => result
                 .with_error_code(refusal.code.code())

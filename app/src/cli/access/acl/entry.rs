@@ -11,9 +11,9 @@ pub(crate) type Words = [(i8, &'static str)];
 
 pub(crate) const PATTERNS: &Words =
     &[(LITERAL, "literal"), (PREFIXED, "prefixed"), (MATCH, "match"), (ANY, "any")];
-const PERMISSIONS: &Words = &[(ALLOW, "allow"), (DENY, "deny")];
+pub(crate) const PERMISSIONS: &Words = &[(ALLOW, "allow"), (DENY, "deny")];
 
-const RESOURCES: &Words = &[
+pub(crate) const RESOURCES: &Words = &[
     (Resource::Topic as i8, "topic"),
     (Resource::Group as i8, "group"),
     (Resource::Cluster as i8, "cluster"),

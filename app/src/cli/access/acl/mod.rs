@@ -3,7 +3,7 @@
 //! Filters are applied here, to all ACLs of the cluster. `delete` then names each ACL that it has shown,
 //! so it never deletes one that was created while it waited for the answer.
 
-mod entry;
+pub(crate) mod entry;
 mod explain;
 mod flags;
 mod selection;
@@ -22,9 +22,6 @@ use crate::cli::client::connect::{in_session, Session};
 use crate::cli::output::note;
 use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
-
-/// The broker compares each filter with each ACL, and refuses a request that needs twice as many steps.
-const COMPARISONS_MAX: usize = 10_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -140,7 +137,7 @@ async fn list(session: Session, matches: ArgMatches, filter: Selection) -> Resul
 
 async fn delete(session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {
     let mut acls = acls::list(&session).await?;
-    let per_request = (COMPARISONS_MAX / acls.len().max(1)).max(1);
+    let per_request = acls::deleted_at_once(acls.len());
     acls.retain(|acl| filter.contains(acl));
     if !acls.is_empty() {
         ask(&matches, &table(&acls), &format!("Delete {}?", counted(acls.len(), "ACL")))?;
