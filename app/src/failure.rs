@@ -18,6 +18,8 @@ pub(crate) enum Exit {
     DataFolder = 4,
     /// No cluster was founded or joined in time.
     NoCluster = 5,
+    /// `diff` has found that the cluster differs from the files.
+    Drift = 6,
 }
 
 /// The table at the end of `--help`.
@@ -29,6 +31,7 @@ Exit codes:
     3  the host cannot run the broker as configured (io_uring, resource limits, a port in use)
     4  the data directory is unusable (locked, not writable, corrupt, or in a newer format)
     5  the node did not bootstrap or join a cluster within bootstrap_timeout_ms
+    6  `diff` has found changes
   134  abort: a bug, or a write that failed because the disk is faulty, read-only or full";
 
 impl From<Exit> for ExitCode {

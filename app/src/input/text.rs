@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 /// Settings, keys and certificates are far smaller.
-const FILE_MAX_BYTES: u64 = 16 << 20;
+pub(crate) const FILE_MAX_BYTES: u64 = 16 << 20;
 
 /// Stands for a byte that is not UTF-8. Unicode reserves this code point for a program's internal use.
 pub(crate) const FOREIGN: char = '\u{fdd0}';

@@ -24,6 +24,8 @@ use crate::shard::Broker;
 
 /// Of a user or a group.
 const NAME_MAX_BYTES: usize = 512;
+pub const NAME_RULE: &str = "the name of a user or a group has 1 to 512 bytes, no control \
+                             character and no space at an end, and is not *";
 
 type Answered = Result<HttpAnswer, HttpAnswer>;
 
@@ -88,6 +90,14 @@ pub(super) fn groups(broker: &Broker) -> HttpAnswer {
     document(Groups { group_acls: image.policy().matches_groups, groups: members(&image) })
 }
 
+/// Whether a name follows [`NAME_RULE`].
+pub fn is_legal_name(name: &str) -> bool {
+    (1..=NAME_MAX_BYTES).contains(&name.len())
+        && name.trim() == name
+        && name != "*"
+        && !name.contains(char::is_control)
+}
+
 pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Answered {
     let asked = Asked::of(request, &["user", "add", "remove"])?;
     let names = |key, prefix| {
@@ -98,17 +108,8 @@ pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Ans
         Vec::from_iter(names("add", GROUP_PREFIX)),
     );
     let removed = Vec::from_iter(names("remove", GROUP_PREFIX));
-    let is_legal = |it: &String| {
-        (1..=NAME_MAX_BYTES).contains(&it.len())
-            && it.trim() == it
-            && it != "*"
-            && !it.contains(char::is_control)
-    };
-    if asked.all("user").count() != 1 || !added.iter().chain([&user]).all(is_legal) {
-        return Err(mistake(format!(
-            "name one `user`; the name of a user or a group has 1 to {NAME_MAX_BYTES} bytes, no control \
-             character and no space at an end, and is not *"
-        )));
+    if asked.all("user").count() != 1 || !added.iter().chain([&user]).all(|it| is_legal_name(it)) {
+        return Err(mistake(format!("name one `user`; {NAME_RULE}")));
     }
     let (allowance, more) =
         (&broker.allowances().metadata, sizes::of_membership(&user, added.iter()));

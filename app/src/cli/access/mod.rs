@@ -7,7 +7,7 @@ mod broker;
 mod client_metrics;
 mod node_tls;
 mod quota;
-mod security;
+pub(super) mod security;
 pub(super) mod user;
 
 use admin::names::BadName;

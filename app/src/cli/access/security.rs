@@ -71,7 +71,7 @@ pub(super) fn query(matches: &ArgMatches, flags: &[&str]) -> String {
     flags.iter().map(values).collect()
 }
 
-pub(super) fn encoded(text: &str) -> String {
+pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 

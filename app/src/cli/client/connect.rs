@@ -110,6 +110,8 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let failure = Failure {
             is_disconnect: error.is_disconnect(),
+            code: matches!(error, Error::Unsupported { .. })
+                .then_some(ErrorCode::UnsupportedVersion),
             ..Failure::new(Exit::Failed, error.to_string())
         };
         let http = ClientError::BadLength(i32::from_be_bytes(*b"HTTP")).to_string();

@@ -44,11 +44,7 @@ pub(crate) fn all(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
     hosts.dedup();
     let has_tls = credentials::of_process().tls.is_some() || bootstrap.contains("https://");
     let scheme = if has_tls { "https" } else { "http" };
-    let in_file = property(|it| Ok(it.word(&["schema.registry.url"])?.map(str::to_owned)))?;
-    let named = match matches.get_one::<String>("schema-registry") {
-        None if !has_profile => target::naming_variable(VARIABLE)?,
-        flag => flag.cloned(),
-    };
+    let (in_file, named) = (in_file()?, named(matches)?);
     let has_file =
         matches.contains_id("command-config") || word::variable(target::FILE_VARIABLE).is_some();
     let login = Login {
@@ -62,6 +58,22 @@ pub(crate) fn all(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
     let all = word::entries(&urls).map(|url| address(url, scheme, &hosts, &login));
     let all = all.collect::<Result<Vec<_>, _>>()?;
     Some(all).filter(|all| !all.is_empty()).ok_or_else(|| wrong_url(""))
+}
+
+/// Whether the addresses are more than a guess.
+pub(crate) fn is_named(matches: &ArgMatches) -> Result<bool, Failure> {
+    Ok(named(matches)?.is_some() || in_file()?.is_some())
+}
+
+fn named(matches: &ArgMatches) -> Result<Option<String>, Failure> {
+    match matches.get_one::<String>("schema-registry") {
+        None if !matches.contains_id("profile") => target::naming_variable(VARIABLE),
+        flag => Ok(flag.cloned()),
+    }
+}
+
+fn in_file() -> Result<Option<String>, Failure> {
+    property(|it| Ok(it.word(&["schema.registry.url"])?.map(str::to_owned)))
 }
 
 fn address(

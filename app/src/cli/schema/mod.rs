@@ -3,12 +3,12 @@
 //! All of it uses only the REST API of Confluent's schema registry, so it works with other
 //! registries too. Without the Cargo feature `schema-registry`, `absent.rs` replaces this module.
 
-mod address;
+pub(super) mod address;
 mod decode;
 mod delete;
 mod encode;
-mod register;
-mod registry;
+pub(super) mod register;
+pub(super) mod registry;
 mod show;
 
 use std::fmt;
@@ -90,13 +90,13 @@ impl fmt::Display for Named {
 }
 
 /// The prefix `:.context:` of a subject. It is empty in the default context.
-fn context_of(subject: &str) -> &str {
+pub(super) fn context_of(subject: &str) -> &str {
     let length = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     length.map_or("", |length| &subject[..length + 3])
 }
 
 /// The subject that a reference in a schema of `referrer` means.
-fn referenced(referrer: &str, subject: &str) -> String {
+pub(super) fn referenced(referrer: &str, subject: &str) -> String {
     let context = if context_of(subject).is_empty() { context_of(referrer) } else { "" };
     format!("{context}{subject}")
 }

@@ -18,9 +18,9 @@ use crate::failure::{Exit, Failure};
 use crate::input::{path, text};
 
 #[derive(Deserialize)]
-struct Verdict {
-    is_compatible: bool,
-    messages: Option<Vec<String>>,
+pub(crate) struct Verdict {
+    pub is_compatible: bool,
+    pub messages: Option<Vec<String>>,
 }
 
 pub(crate) fn create_command() -> Command {
@@ -71,13 +71,7 @@ pub(crate) fn create(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(failure.hint(format!("name only the subject `{}`", named.subject)));
     }
     let (mut registry, body, query) = request(matches, named)?;
-    let path = named.subject_path();
-    let mut created: Version =
-        registry.ask("POST", &format!("{path}/versions?{query}"), Some(&body))??;
-    if created.version.is_none() {
-        // Some registries return only the id.
-        created = registry.ask("POST", &format!("{path}?{query}"), Some(&body))?.unwrap_or(created);
-    }
+    let created = registry.register(&named.subject_path(), &query, &body)?;
     let (subject, Version { version, id, .. }) = (&named.subject, created);
     let text = format!(
         "the schema is version {} of subject {subject}, with id {}\n",
@@ -155,7 +149,7 @@ fn request(matches: &ArgMatches, subject: &Named) -> Result<(Registry, Value, St
 }
 
 /// Avro schemas are often saved as `.json` too, and some texts are valid in both formats.
-fn format_of(file: &Path, schema: &str) -> Option<&'static str> {
+pub(crate) fn format_of(file: &Path, schema: &str) -> Option<&'static str> {
     let has = |name: &str| schema.contains(&format!("\"{name}\""));
     match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "avsc" | "avro" => Some("AVRO"),

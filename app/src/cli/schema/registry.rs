@@ -51,7 +51,7 @@ pub(crate) struct Version {
     has_raw_bytes: bool,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, PartialEq, Deserialize, Serialize)]
 pub(crate) struct Reference {
     pub name: String,
     pub subject: String,
@@ -77,6 +77,22 @@ impl Registry {
 
     pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Found<T> {
         self.ask("GET", path, None)
+    }
+
+    /// Registers a schema in the subject of this path, unless that has it already.
+    pub(crate) fn register(
+        &mut self,
+        path: &str,
+        query: &str,
+        body: &Value,
+    ) -> Result<Version, Failure> {
+        let created: Version =
+            self.ask("POST", &format!("{path}/versions?{query}"), Some(body))??;
+        if created.version.is_some() {
+            return Ok(created);
+        }
+        // Some registries return only the id.
+        Ok(self.ask("POST", &format!("{path}?{query}"), Some(body))?.unwrap_or(created))
     }
 
     pub(crate) fn ask<T: DeserializeOwned>(
@@ -159,7 +175,7 @@ impl Registry {
             }
             self.0.rotate_left(1);
         }
-        Err(failure)
+        Err(Failure { is_disconnect: true, ..failure })
     }
 
     /// The id and the parsed schema of a path. A schema that is invalid counts as one that does not exist.
