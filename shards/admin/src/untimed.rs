@@ -1,8 +1,10 @@
-//! Corrects a search by time for records without a timestamp, which ListOffsets never finds.
+//! Corrects a search by time, because ListOffsets finds transaction markers, and never finds a record
+//! without a timestamp.
 //!
-//! Such a record counts as older than a time only if an older record follows it. No API returns the
-//! timestamp at an offset, so this fetches records, which also works with Apache Kafka. A partition
-//! whose records all have timestamps costs one batch.
+//! A marker has the time of its commit, whatever its records have, so the search continues behind it.
+//! A record without a timestamp counts as older than a time only if an older record follows it. No API
+//! returns the timestamp at an offset, so this fetches records, which also works with Apache Kafka. A
+//! partition with neither costs two batches.
 
 use std::cell::{Cell, RefCell};
 use std::ops::{ControlFlow, Range};
@@ -11,9 +13,10 @@ use std::time::Duration;
 use client::{checked, fetch, text, with_retries, Cluster};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::MetadataRequest;
-use net::batch::{BatchHeader, Batches};
+use net::batch::{Batch, BatchHeader, Batches};
 use net::decompress::decompressed_max_bytes;
 use net::{record_scan, ErrorCode};
+use rt::Instant;
 
 use crate::offsets::{self, Offsets, EARLIEST};
 use crate::{concurrently, only};
@@ -62,6 +65,7 @@ pub async fn search<C: Cluster>(
         let described = only(topic, cluster.request(None, request).await?.topics)?;
         let leaders = client::leaders_of(&described);
         let found = RefCell::new(Boundaries::default());
+        let until = cluster.shard().now() + Duration::from_millis(C::TIMEOUT_MS as u64);
         let mut led =
             Vec::from_iter(numbers.iter().map(|it| (leaders.get(it).copied().flatten(), *it)));
         led.sort_unstable();
@@ -72,7 +76,12 @@ pub async fn search<C: Cluster>(
             let hit = Some(hits[&number]).filter(|hit| (0..end).contains(hit));
             let passed = firsts[&number]..hit.unwrap_or(end);
             let fetches = (purpose == Purpose::Deleting).then(|| FETCHES_MAX.div_ceil(ends.len()));
-            let (offset, warning) = match log.boundary(passed.clone(), fetches).await {
+            let corrected = async {
+                let (recent, cut_short) = log.first_recent(passed.end..end, time_ms, until).await?;
+                let (offset, warning) = log.boundary(passed.start..recent, fetches).await?;
+                Ok::<_, C::Error>((offset, warning.or(cut_short)))
+            };
+            let (offset, warning) = match corrected.await {
                 Err(_) if log.is_denied.get() => log.estimate(passed).await?,
                 outcome => outcome?,
             };
@@ -116,7 +125,51 @@ impl Sample {
     }
 }
 
+/// The first record of a batch from an offset on that is as recent as a time. In a batch that cannot be
+/// read, it may be any.
+fn recent_in(batch: &Batch, from: i64, time_ms: i64) -> Option<i64> {
+    if batch.header.is_control() || record_scan::max_timestamp(batch) < time_ms {
+        return None;
+    }
+    let mut found = None;
+    let scanned = record_scan::scan(batch, decompressed_max_bytes(batch), |seen| {
+        found = (seen.offset >= from && seen.timestamp >= time_ms).then_some(seen.offset);
+        found.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+    });
+    scanned.map_or(Some(batch.header.base_offset.max(from)), |()| found)
+}
+
 impl<C: Cluster> Log<'_, C> {
+    /// The first record of a range that is as recent as a time, or else its end. The range begins at
+    /// what ListOffsets has found. After `until`, the offset that is reached has to do.
+    async fn first_recent(
+        &self,
+        mut open: Range<i64>,
+        time_ms: i64,
+        until: Instant,
+    ) -> Result<Boundary, C::Error> {
+        for fetches in 0_u64.. {
+            if open.is_empty() {
+                break;
+            }
+            if fetches > 1 && self.cluster.shard().now() >= until {
+                let warning = format!(
+                    "has too many older records behind a recent transaction marker; the search \
+                     has stopped at offset {}, where older records may follow",
+                    open.start
+                );
+                return Ok((open.start, Some(warning)));
+            }
+            for batch in self.fetch(open.start, if fetches == 0 { 1 } else { FETCH_BYTES }).await? {
+                if let Some(offset) = recent_in(&batch, open.start, time_ms) {
+                    return Ok((offset.min(open.end), None));
+                }
+                open.start = open.start.max(batch.header.next_offset());
+            }
+        }
+        Ok((open.end, None))
+    }
+
     /// `passed` are the offsets that ListOffsets has passed. `fetches` read from their beginning.
     async fn boundary(
         &self,
@@ -157,24 +210,15 @@ impl<C: Cluster> Log<'_, C> {
         Ok(tail)
     }
 
-    /// Reads until it has a record, because compaction leaves gaps and empty batches.
+    /// Reads until it has a record, because markers are none, and compaction leaves gaps and empty batches.
     async fn read(&self, range: Range<i64>, max_bytes: i32) -> Result<Sample, C::Error> {
         let mut sample = Sample { next: range.start, ..Sample::default() };
-        let mut until = self.cluster.shard().now() + LOADING_TIME_MAX;
         while sample.next < range.end && sample.first_untimed.or(sample.last_timed).is_none() {
-            let (name, from) = (self.name(), sample.next);
-            let wanted = (self.topic, fetch::partition(self.number, from, max_bytes));
-            let request = fetch::request([wanted], max_bytes, false);
-            let response = self.cluster.request(self.leader, request).await?;
-            checked(&name, response.error_code, None)?;
-            let data = only(&name, only(&name, response.responses)?.partitions)?;
-            self.is_denied.set(data.error_code == ErrorCode::TopicAuthorizationFailed.code());
-            // Retention has moved the log start. The other error has the search begin again.
-            let is_deleted = data.error_code == ErrorCode::OffsetOutOfRange.code();
-            let code =
-                if is_deleted { ErrorCode::OffsetNotAvailable.code() } else { data.error_code };
-            checked(&name, code, None)?;
-            for batch in Batches::new(data.records.unwrap_or_default()).flatten() {
+            for batch in self.fetch(sample.next, max_bytes).await? {
+                sample.next = sample.next.max(batch.header.next_offset());
+                if batch.header.is_control() {
+                    continue;
+                }
                 let scanned = record_scan::scan(&batch, decompressed_max_bytes(&batch), |seen| {
                     match seen.timestamp {
                         _ if !range.contains(&seen.offset) => {}
@@ -186,20 +230,41 @@ impl<C: Cluster> Log<'_, C> {
                 if scanned.is_err() && batch.header.base_offset < range.end {
                     sample.note_header(&batch.header, &range);
                 }
-                sample.next = sample.next.max(batch.header.next_offset());
             }
+        }
+        Ok(sample)
+    }
+
+    /// Some batches, of which the last ends behind this offset.
+    async fn fetch(&self, from: i64, max_bytes: i32) -> Result<Vec<Batch>, C::Error> {
+        let (shard, name) = (self.cluster.shard(), self.name());
+        let mut until = shard.now() + LOADING_TIME_MAX;
+        loop {
+            let wanted = (self.topic, fetch::partition(self.number, from, max_bytes));
+            let request = fetch::request([wanted], max_bytes, false);
+            let response = self.cluster.request(self.leader, request).await?;
+            checked(&name, response.error_code, None)?;
+            let data = only(&name, only(&name, response.responses)?.partitions)?;
+            self.is_denied.set(data.error_code == ErrorCode::TopicAuthorizationFailed.code());
+            // Retention has moved the log start. The other error has the search begin again.
+            let is_deleted = data.error_code == ErrorCode::OffsetOutOfRange.code();
+            let code =
+                if is_deleted { ErrorCode::OffsetNotAvailable.code() } else { data.error_code };
+            checked(&name, code, None)?;
+            let batches = Vec::from_iter(Batches::new(data.records.unwrap_or_default()).flatten());
             // A quota empties a response.
-            let throttle_ms = response.throttle_time_ms.max(0) as u64;
-            let shard = self.cluster.shard();
-            if throttle_ms > 0 || sample.next > from {
-                shard.sleep(Duration::from_millis(throttle_ms)).await;
+            if response.throttle_time_ms > 0 {
+                shard.sleep(Duration::from_millis(response.throttle_time_ms as u64)).await;
                 until = shard.now() + LOADING_TIME_MAX;
-            } else if shard.now() >= until {
+            }
+            if batches.last().is_some_and(|it| it.header.next_offset() > from) {
+                return Ok(batches);
+            }
+            if shard.now() >= until {
                 let why = text("its records do not arrive; check the bucket with `backup status`");
                 checked(&name, ErrorCode::UnknownServerError.code(), Some(&why))?;
             }
         }
-        Ok(sample)
     }
 
     /// Without the records, ListOffsets still shows if the first or the last ones lack timestamps.
@@ -213,8 +278,8 @@ impl<C: Cluster> Log<'_, C> {
             false => passed.start,
         };
         let warning = format!(
-            "could not be checked for records without a timestamp, which needs the permission \
-             Read; all before offset {offset} count as older"
+            "could not be checked for records without a timestamp and for transaction markers, \
+             which needs the permission Read; all before offset {offset} count as older"
         );
         Ok((offset, Some(warning)))
     }
