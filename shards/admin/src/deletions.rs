@@ -1,7 +1,7 @@
 //! Counts the records that a change of configurations would delete, so that a person can be asked first.
 //!
-//! It counts offsets, which transaction markers and compacted records have too. Retention deletes whole
-//! segments, so some of the records may stay a little longer. It changes nothing.
+//! It counts offsets, which transaction markers and compacted records have too, so no count is exact. Retention
+//! deletes whole segments, so some of the records may stay a little longer. It changes nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,10 +29,9 @@ const RULES: [(&str, &str); 7] = [
 /// From the most certain to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Certainty {
-    Exact,
-    /// A limit in bytes: the records count as equally long.
+    /// Markers count as records. For a limit in bytes, the records count as equally long.
     Estimate,
-    /// Compaction removes only those whose key has a later record, and the size of remote records is not known.
+    /// Compaction removes only those whose key has a later record, and leaves gaps. The size of remote records is not known.
     AtMost,
     /// A partition does not respond, or the caller may not ask.
     Unknown,
@@ -52,6 +51,14 @@ struct Rules {
     /// If it compacts: how long a replaced record stays, and how long a tombstone.
     compaction_delays_ms: Option<[u64; 2]>,
     drops_remote_records: bool,
+}
+
+/// The rules that a change makes stricter.
+#[derive(Clone, Copy)]
+struct Stricter {
+    rules: Rules,
+    /// Many of its offsets may have no record.
+    is_compacted: bool,
 }
 
 /// What changes of a topic's configurations, or of the brokers' defaults for them, would delete in it. `source` says which.
@@ -88,9 +95,13 @@ pub async fn forecast_all<C: Cluster>(
         };
         let (mut stricter, mut leaders) = (Vec::new(), BTreeMap::new());
         for ((name, own), settings) in some.iter().zip(described) {
-            let rules = |it| Rules::of(&it, source, changes).beyond(Rules::of(&it, source, &[]));
+            let rules = |it| {
+                let before = Rules::of(&it, source, &[]);
+                let rules = Rules::of(&it, source, changes).beyond(before);
+                Stricter { rules, is_compacted: before.compaction_delays_ms.is_some() }
+            };
             match settings.map(rules) {
-                Ok(rules) if rules == Rules::default() => {}
+                Ok(it) if it.rules == Rules::default() => {}
                 Ok(rules) if !own.is_empty() => {
                     stricter.push((name, rules));
                     leaders.insert(name.clone(), own.clone());
@@ -112,11 +123,13 @@ fn may_delete(changes: &Changes) -> bool {
     changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name))
 }
 
-async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, rules: Rules) -> Option<Deletion> {
+async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, new: Stricter) -> Option<Deletion> {
+    let Stricter { rules, is_compacted } = new;
     let (cluster, leaders) = (logs.cluster, &logs.leaders[topic]);
     let at = async |timestamp| logs.offsets(topic, timestamp).await;
     let (firsts, ends) = (at(EARLIEST).await?, at(LATEST).await?);
-    let (mut kept, mut certainty) = (firsts.clone(), Certainty::Exact);
+    let mut kept = firsts.clone();
+    let mut certainty = if is_compacted { Certainty::AtMost } else { Certainty::Estimate };
     let mut raise = |partition: i32, offset: i64, how: Certainty| {
         if let Some(kept) = kept.get_mut(&partition).filter(|kept| offset > **kept) {
             (*kept, certainty) = (offset, certainty.max(how));
@@ -125,14 +138,18 @@ async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, rules: Rules) -> Opt
     if let Some(age_ms) = rules.age_max_ms {
         let since_ms = logs.now_ms.saturating_sub_unsigned(age_ms).max(0);
         for (partition, offset) in at(since_ms).await? {
-            raise(partition, if offset < 0 { ends[&partition] } else { offset }, Certainty::Exact);
+            raise(
+                partition,
+                if offset < 0 { ends[&partition] } else { offset },
+                Certainty::Estimate,
+            );
         }
     }
     if rules.drops_remote_records {
         at(EARLIEST_LOCAL)
             .await?
             .into_iter()
-            .for_each(|(partition, offset)| raise(partition, offset, Certainty::Exact));
+            .for_each(|(partition, offset)| raise(partition, offset, Certainty::Estimate));
     }
     if let Some(size_max) = rules.size_max_bytes {
         // A broker tells only the size of what its disks have.
@@ -234,7 +251,6 @@ impl fmt::Display for Deletion {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let records = counted(self.records as usize, "record");
         match self.certainty {
-            Certainty::Exact => write!(out, "{records}"),
             Certainty::Estimate => write!(out, "about {records}"),
             Certainty::AtMost => write!(out, "up to {records}"),
             Certainty::Unknown => write!(out, "an unknown number of records"),
