@@ -29,7 +29,7 @@ pub(crate) fn command() -> Command {
         .arg(flag(
             "host",
             "ADDRESS",
-            "The client's IP address; without it, only ACLs for all hosts match",
+            "The client's IP address; without it, the verdict says whether the host matters",
         ))
         .arg(flag(
             "groups",
@@ -47,8 +47,12 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let query = query(matches, &["user", "operation", "host", "groups"]);
     let path = format!("/security/explain?{query}resource_type={resource}");
     let found: Explanation = http::ask("GET", path)?.document()?;
-    let mut text =
-        format!("{}: {}\n", if found.allowed { "allowed" } else { "denied" }, plain(&found.reason));
+    let reason = plain(&found.reason);
+    let mut text = match (found.depends_on_host, found.allowed) {
+        (true, _) => format!("depends on the host: {reason}; name one with --host\n"),
+        (false, true) => format!("allowed: {reason}\n"),
+        (false, false) => format!("denied: {reason}\n"),
+    };
     text.extend(found.acls.iter().map(|acl| format!("  {}\n", plain(acl))));
     if !found.groups.is_empty() {
         text += &format!("groups of the user: {}\n", plain(&list(&found.groups)));
