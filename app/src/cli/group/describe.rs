@@ -17,7 +17,8 @@ use shards::coordinators::consumer_groups::types::lag;
 
 use super::ages::{self, Unread};
 use crate::cli::client::connect::Session;
-use crate::cli::output::or_dash;
+use crate::cli::diagnose;
+use crate::cli::output::{note, or_dash};
 use crate::cli::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
 
@@ -55,8 +56,9 @@ pub(crate) async fn describe(
     let found = groups::describe(&session, node, &group).await?.unwrap_or(dead);
     let offsets = groups::committed(&session, node, &group).await?;
     if found.state == "Dead" && offsets.is_empty() {
-        return Err(Failure::new(Exit::Failed, format!("there is no group `{group}`"))
-            .hint("`chronik-server group list` shows the groups"));
+        return Err(Failure::new(Exit::Failed, format!("there is no group `{group}`")).hint(
+            format!("`chronik-server group list` shows the groups; {}", diagnose::pointer(&group)),
+        ));
     }
     let mut partitions = partitions(&session, &found.members, &offsets).await?;
     let mut columns = COLUMNS.to_vec();
@@ -74,6 +76,7 @@ pub(crate) async fn describe(
         }
     }
     let partitions = Vec::from_iter(partitions.into_iter().map(|(_, row)| row));
+    warn_of_uncommitted(&partitions);
     let assignor = Some(found.assignor.as_str()).filter(|name| !name.is_empty());
     let kind = match found.kind {
         SHARE | STREAMS => format!("  type         {}\n", found.kind),
@@ -97,10 +100,14 @@ pub(crate) async fn describe(
         "partitions": partitions,
     });
     format.show(&text, &document);
+    let lags = partitions.iter().any(|row| row["lag"] != 0);
+    if format == Format::Text && (lags || found.state != "Stable") {
+        note(&format!("hint: {}", diagnose::pointer(&group)));
+    }
     Ok(())
 }
 
-/// The partitions that have an offset or an owner.
+/// The partitions that have an offset or an owner, and the others of their topics that have records.
 async fn partitions(
     session: &Session,
     members: &[Member],
@@ -108,8 +115,10 @@ async fn partitions(
 ) -> Result<Vec<((String, i32), Value)>, Failure> {
     let owners = owners(members);
     let committed = offsets.iter().flat_map(|(topic, it)| it.keys().map(|it| (topic.clone(), *it)));
-    let partitions = BTreeSet::from_iter(committed.chain(owners.keys().cloned()));
+    let mut partitions = BTreeSet::from_iter(committed.chain(owners.keys().cloned()));
     let leaders = leaders(session, &partitions).await?;
+    partitions
+        .extend(leaders.iter().flat_map(|(topic, it)| it.keys().map(|it| (topic.clone(), *it))));
     let [firsts, ends] = offsets::bounds(session, &leaders).await?;
     let (mut rows, mut unread) = (Vec::new(), Vec::new());
     for key @ (topic, number) in &partitions {
@@ -117,7 +126,12 @@ async fn partitions(
         let (first, end) = (bound(&firsts).unwrap_or(0), bound(&ends));
         let offset = offsets.get(topic).and_then(|offsets| offsets.get(number)).copied();
         let owners = owners.get(key).map_or(&[][..], Vec::as_slice);
+        let uncommitted = end.filter(|_| offset.is_none()).map(|end| lag(first, first..end));
+        if uncommitted == Some(0) && owners.is_empty() {
+            continue;
+        }
         let mut row = member(owners.first().copied());
+        row["uncommitted_records"] = json!(uncommitted);
         row["member_ids"] = owners.iter().map(|it| it.member_id.as_str()).collect();
         row["topic"] = json!(topic);
         row["partition"] = json!(number);
@@ -138,6 +152,18 @@ async fn partitions(
         ages.get(partition).inspect(|seconds| row["lag_seconds"] = json!(seconds));
     }
     Ok(rows)
+}
+
+/// Whether such records are lag depends on the consumers' `auto.offset.reset`, which no broker knows.
+fn warn_of_uncommitted(rows: &[Value]) {
+    let all = rows.iter().filter_map(|row| row["uncommitted_records"].as_i64());
+    let records = all.fold(0, i64::saturating_add);
+    if records > 0 {
+        note(&format!(
+            "warning: the lag may be higher, because partitions without a committed offset hold up to {}",
+            net::text::counted(records as usize, "record")
+        ));
+    }
 }
 
 fn member(member: Option<&Member>) -> Value {
