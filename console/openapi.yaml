@@ -237,8 +237,9 @@ paths:
           yet.}
       - {name: search, in: query, schema: {type: string}, description: 'Only records that contain this text, of at most 1,024 bytes. Case is ignored in
           every script. Text that JSON has written with \u escapes is found too, and so is text in decoded keys and values.'}
-      - {name: search_in, in: query, schema: {type: string, enum: [both, key, value, headers, all]}, description: 'The default is both: key and value.
-          The names and values of headers are searched with headers and all.'}
+      - {name: search_in, in: query, schema: {type: string, enum: [both, key, value, headers, all, exact_key, exact_key_hex]}, description: 'The default is both: key and value.
+          The names and values of headers are searched with headers and all. With exact_key, the whole key must equal search, in its case too, as bytes or
+          as decoded JSON. exact_key_hex takes the bytes as hex digits.'}
       - {name: isolation, in: query, schema: {type: string, enum: [read_committed, read_uncommitted]}, description: The default is read_committed.}
       - {name: max_field_bytes, in: query, schema: {type: integer}, description: 'Cuts longer keys, values, headers and decoded JSON. By default they are whole.'}
       responses:
@@ -255,6 +256,9 @@ paths:
       parameters:
       - {$ref: '#/components/parameters/name'}
       - {name: ignore_partitions, in: query, schema: {type: boolean, default: false}, description: 'Chooses partitions by key, whichever the records name.'}
+      - {name: key_subject, in: query, schema: {type: string}, description: 'Reads each key that is not null as JSON, and encodes it with the latest schema of this subject.
+          A Protobuf schema uses its first message, unless the topic''s subject name strategy names one.'}
+      - {name: value_subject, in: query, schema: {type: string}, description: The same for each value.}
       requestBody:
         required: true
         content:
@@ -298,6 +302,7 @@ paths:
       - {$ref: '#/components/parameters/page'}
       - {$ref: '#/components/parameters/per_page'}
       - {$ref: '#/components/parameters/filter'}
+      - {$ref: '#/components/parameters/filter_in'}
       - {name: sort, in: query, schema: {type: string, enum: [name, lag_records, lag_seconds, members]}, description: 'Names ascend, and all else descends.'}
       - {name: topic, in: query, schema: {type: string}, description: Only groups with offsets in this topic.}
       responses:
@@ -379,7 +384,7 @@ paths:
   /transactions:
     get:
       operationId: transactions
-      summary: 'Lists open transactions: those that hang, and then the oldest.'
+      summary: 'Lists open transactions: those that hang, and then the oldest. The filter searches their ids and their topics.'
       parameters:
       - {$ref: '#/components/parameters/page'}
       - {$ref: '#/components/parameters/per_page'}
@@ -443,6 +448,7 @@ paths:
       - {$ref: '#/components/parameters/page'}
       - {$ref: '#/components/parameters/per_page'}
       - {$ref: '#/components/parameters/filter'}
+      - {$ref: '#/components/parameters/filter_in'}
       responses:
         '200':
           description: The answer.
@@ -476,7 +482,7 @@ paths:
       - {name: operation, in: query, required: true, schema: {type: string}, description: 'As in an ACL, but not All.'}
       - {name: resource_type, in: query, required: true, schema: {type: string}, description: As in an ACL.}
       - {name: resource_name, in: query, schema: {type: string}, description: The cluster needs none.}
-      - {name: host, in: query, schema: {type: string}, description: 'The address of the client. Without it, only ACLs for all hosts match.'}
+      - {name: host, in: query, schema: {type: string}, description: 'The address of the client. Without it, depends_on_host says whether it matters.'}
       - {name: groups, in: query, schema: {type: string}, description: 'The groups in an OAuth token, separated by commas.'}
       responses:
         '200':
@@ -515,6 +521,7 @@ components:
     page: {name: page, in: query, schema: {type: integer}, description: Pages count from 1.}
     per_page: {name: per_page, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}}
     filter: {name: filter, in: query, schema: {type: string}, description: 'Only items whose name contains this text, in any case.'}
+    filter_in: {name: filter_in, in: query, schema: {type: string, enum: [name, all]}, description: 'With all, the filter also searches the topics of a group, and the host of an ACL.'}
     confirm: {name: confirm, in: query, required: true, schema: {type: string}, description: The name once more.}
   responses:
     Error:
@@ -773,7 +780,7 @@ components:
     Topic:
       type: object
       required: [name, internal, link, partitions, replication_factor, without_leader, under_replicated, size_bytes, disk_bytes, records, bytes_in_per_second,
-        bytes_out_per_second, records_in_per_second, id, settings, operations, notes]
+        bytes_out_per_second, records_in_per_second, id, settings, validated, operations, notes]
       properties:
         name: {type: string}
         internal: {type: boolean}
@@ -789,7 +796,13 @@ components:
         bytes_out_per_second: {type: number}
         records_in_per_second: {type: number}
         id: {type: string}
-        settings: {type: [array, 'null'], items: {$ref: '#/components/schemas/Setting'}, description: Null if the caller may not see them.}
+        settings: {type: [array, 'null'], items: {$ref: '#/components/schemas/Setting'}, description: Every setting that a topic accepts. Null if the caller may not see them.}
+        validated:
+          type: object
+          required: [key, value]
+          properties:
+            key: {$ref: '#/components/schemas/SchemaRule'}
+            value: {$ref: '#/components/schemas/SchemaRule'}
         operations: {type: array, items: {type: string}, description: 'What the caller may do with it, of Read, Write, Alter, AlterConfigs and Delete.'}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     ClientReports:
@@ -801,7 +814,8 @@ components:
     ClientReport:
       type: object
       description: A value is null if no instance of the client reports it.
-      required: [user, client_id, instances, failed_records, retried_records, buffer_used, poll_interval_max_ms]
+      required: [user, client_id, instances, failed_records, retried_records, buffer_used, poll_interval_max_ms, request_latency_max_ms, queue_time_max_ms,
+        throttle_time_max_ms, opened_connections]
       properties:
         user: {type: string}
         client_id: {type: string}
@@ -810,6 +824,10 @@ components:
         retried_records: {type: [number, 'null']}
         buffer_used: {type: [number, 'null'], description: 'The fullest buffer of a producer, from 0 to 1.'}
         poll_interval_max_ms: {type: [number, 'null']}
+        request_latency_max_ms: {type: [number, 'null'], description: 'Of the requests of a producer, or the fetches of a consumer.'}
+        queue_time_max_ms: {type: [number, 'null'], description: How long a record has waited in a producer.}
+        throttle_time_max_ms: {type: [number, 'null']}
+        opened_connections: {type: [number, 'null'], description: Since each instance has started.}
     Violations:
       type: object
       required: [mode, records, unchecked_share, clients, notes]
@@ -829,6 +847,12 @@ components:
         unchecked_records: {type: integer}
         last_ms: {type: integer}
         last_reason: {type: [string, 'null'], description: 'It can quote a record, so it is null without Read on the topic.'}
+    SchemaRule:
+      type: [object, 'null']
+      description: Null if the topic does not validate this part of its records.
+      required: [subject]
+      properties:
+        subject: {type: [string, 'null'], description: Null if it depends on the name of the record.}
     Setting:
       type: object
       required: [name, value, source, default, documentation]
@@ -869,7 +893,7 @@ components:
           description: Null if the change deletes no record.
           required: [records, text]
           properties:
-            records: {type: [integer, 'null'], description: Null if the number is unknown.}
+            records: {type: [integer, 'null'], description: 'It counts offsets, so transactions and compaction leave fewer records. Null if the number is unknown.'}
             text: {type: string, description: 'The count with its certainty: 12 records, about 12 records, up to 12 records, or an unknown number of records.'}
     Partition:
       type: object
@@ -1025,7 +1049,7 @@ components:
         version: {type: integer}
     GroupSummary:
       type: object
-      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms]
+      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, uncommitted_records, has_offsets, last_rebalance_ms]
       properties:
         id: {type: string}
         protocol: {type: string, enum: [classic, consumer, share, streams]}
@@ -1036,7 +1060,8 @@ components:
         lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets or no leader answers, and in lists
             until its coordinator has measured it.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
-        lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
+        lag_is_partial: {type: boolean, description: 'A partition does not answer, or has records and no commit, so the lag may be higher.'}
+        uncommitted_records: {type: integer, description: 'The offsets of those partitions of its topics in which it has no commit. They are not in lag_records.'}
         has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}
         last_rebalance_ms: {type: [integer, 'null']}
     Groups:
@@ -1048,7 +1073,7 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Group:
       type: object
-      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms, assignor, lag_history, rebalances, operations,
+      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, uncommitted_records, has_offsets, last_rebalance_ms, assignor, lag_history, rebalances, operations,
         notes]
       properties:
         id: {type: string}
@@ -1060,7 +1085,8 @@ components:
         lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets or no leader answers, and in lists
             until its coordinator has measured it.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
-        lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
+        lag_is_partial: {type: boolean, description: 'A partition does not answer, or has records and no commit, so the lag may be higher.'}
+        uncommitted_records: {type: integer, description: 'The offsets of those partitions of its topics in which it has no commit. They are not in lag_records.'}
         has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}
         last_rebalance_ms: {type: [integer, 'null']}
         assignor: {type: [string, 'null']}
@@ -1121,11 +1147,12 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     GroupOffset:
       type: object
-      required: [topic, partition, offset, end_offset, lag_records, lag_seconds, client_id, waiting_records, blocking_offset, blocked_records]
+      required: [topic, partition, offset, end_offset, lag_records, uncommitted_records, lag_seconds, client_id, waiting_records, blocking_offset, blocked_records]
       properties:
         topic: {type: string}
         partition: {type: integer}
-        offset: {type: [integer, 'null'], description: 'Null if a member has the partition, and has committed nothing.'}
+        offset: {type: [integer, 'null'], description: Null if the group has committed nothing here.}
+        uncommitted_records: {type: [integer, 'null'], description: 'Without a commit: the offsets from start to end, which may be lag.'}
         end_offset: {type: [integer, 'null']}
         lag_records: {type: [integer, 'null']}
         lag_seconds: {type: [number, 'null']}
@@ -1147,7 +1174,7 @@ components:
         to: {type: string, enum: [earliest, latest, offset, time, shift]}
         value: {type: [integer, string], description: 'The offset, the shift, which may be negative, or the time: milliseconds or seconds since 1970, or text
             such as 2026-03-01T14:30Z or 2h.'}
-        topic: {type: string, description: By default all partitions in which the group has offsets.}
+        topic: {type: string, description: By default all partitions of the topics in which the group has offsets.}
         partition: {type: integer, description: Needs a topic.}
     PlannedOffset:
       type: object
@@ -1160,8 +1187,9 @@ components:
         end_offset: {type: integer}
     ResetPreview:
       type: object
-      required: [offsets, blocked_by]
+      required: [offsets, blocked_by, notes]
       properties:
+        notes: {type: array, items: {type: string}, description: 'Sentences about partitions that get no offset, or perhaps too early a one.'}
         offsets: {type: array, items: {$ref: '#/components/schemas/PlannedOffset'}}
         blocked_by: {type: [string, 'null'], description: Why the offsets cannot be set now.}
     NewOffset:
@@ -1237,9 +1265,10 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Explanation:
       type: object
-      required: [allowed, reason, groups, acls, inactive_acls]
+      required: [allowed, depends_on_host, reason, groups, acls, inactive_acls]
       properties:
-        allowed: {type: boolean}
+        allowed: {type: boolean, description: 'If it depends on the host: the verdict for a host that no ACL names.'}
+        depends_on_host: {type: boolean, description: 'No host was given, and the verdict differs between hosts.'}
         reason: {type: string}
         groups: {type: array, items: {type: string}, description: The groups of the user.}
         acls: {type: array, items: {type: string}, description: Up to 100 ACLs that allow or deny the operation.}

@@ -5,6 +5,7 @@ import { describe, it } from "node:test";
 import { unansweredOperations } from "./harness/contract.js";
 import { stage } from "./harness/stage.js";
 import { access, restrictedUser } from "./suites/access.js";
+import { claims } from "./suites/claims.js";
 import { firstPage, lostNode, maintenance, startingCluster } from "./suites/cluster.js";
 import { groups, queues, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
@@ -28,6 +29,7 @@ describe("an open cluster", () => {
   rareStates(open);
   schemas(open);
   queues(open);
+  claims(open);
   adminToken(open);
   maintenance(open);
   lostNode(open);

@@ -16,6 +16,8 @@ pub(crate) struct Paging {
     per_page: usize,
     /// In lower case.
     filter: String,
+    /// Whether the filter also searches the other names that a row shows.
+    filters_all: bool,
 }
 
 impl Paging {
@@ -23,7 +25,17 @@ impl Paging {
         let per_page = query.number("per_page", 1..=PER_PAGE_MAX)?.unwrap_or(PER_PAGE) as usize;
         let page = query.number("page", 1..=i64::MAX)?.unwrap_or(1) as usize;
         let filter = query.text("filter").unwrap_or_default().trim().to_lowercase();
-        Ok(Paging { skipped: (page - 1).saturating_mul(per_page), per_page, filter })
+        let filters_all = query.choice("filter_in", &["name", "all"])? == "all";
+        Ok(Paging { skipped: (page - 1).saturating_mul(per_page), per_page, filter, filters_all })
+    }
+
+    pub(crate) fn has_filter(&self) -> bool {
+        !self.filter.is_empty()
+    }
+
+    /// As [`Paging::matches`], for a name that counts only with `filter_in=all`.
+    pub(crate) fn also_matches(&self, name: &str) -> bool {
+        self.filters_all && self.matches(name)
     }
 
     pub(crate) fn matches(&self, name: &str) -> bool {

@@ -82,10 +82,10 @@ routes! {
     GET "/topics/{name}/records" "from offset time_ms time group partitions cursor before max_lag \
                                   limit wait_ms search search_in isolation max_field_bytes"
                                   records::read;
-    POST "/topics/{name}/records" "ignore_partitions" records::write;
+    POST "/topics/{name}/records" "ignore_partitions key_subject value_subject" records::write;
     GET "/subjects" "page per_page filter" schemas::list;
     GET "/subjects/{name}" "version" schemas::describe;
-    GET "/groups" "page per_page filter sort topic" groups::list;
+    GET "/groups" "page per_page filter filter_in sort topic" groups::list;
     GET "/groups/{name}" "" groups::describe;
     DELETE "/groups/{name}" "confirm" groups::delete;
     GET "/groups/{name}/members" "page per_page" groups::members::list;
@@ -97,7 +97,7 @@ routes! {
     GET "/users" "page per_page filter" users::list;
     PUT "/users/{name}" "" users::set_password;
     DELETE "/users/{name}" "confirm force" users::delete;
-    GET "/acls" "page per_page filter" acls::list;
+    GET "/acls" "page per_page filter filter_in" acls::list;
     POST "/acls" "" acls::create;
     POST "/acls/delete" "" acls::delete;
     GET "/acls/explain" "user operation resource_type resource_name host groups" acls::explain;

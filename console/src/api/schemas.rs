@@ -1,4 +1,4 @@
-//! `/subjects`: a read-only view of this node's schema registry, and its decoder for records.
+//! `/subjects`: a read-only view of this node's schema registry, and its conversions of records.
 //!
 //! Every request goes to the registry in the name of the caller, so its ACLs apply. A binary without
 //! the registry behaves like a node on which it is switched off.
@@ -21,6 +21,9 @@ const LOOKUPS_MAX: usize = 10;
 /// schemas. For plain threads only.
 pub(crate) type Decoder = Box<dyn FnMut(&str, &[u8], Option<&[u8]>) -> Option<Outcome> + Send>;
 pub(crate) type Outcome = (Option<i32>, std::result::Result<String, String>, bool);
+
+/// Takes JSON. The message of its error follows the words "the value". For plain threads only.
+pub(crate) type Encoder = Box<dyn Fn(&[u8]) -> Result<Vec<u8>> + Send>;
 
 #[derive(Deserialize, Serialize)]
 struct Version {
@@ -101,8 +104,37 @@ async fn get(call: &Call, path: &str, query: &str) -> Result<Bytes> {
         let body: Value = parsed(&response.body)?;
         return Err(error.saying(body["message"].as_str().unwrap_or_default()));
     }
+    Err(no_registry())
+}
+
+fn no_registry() -> Error {
     let text = "This node has no schema registry. Set schema_registry_port, and restart it.";
-    Err(Error::new(409, "NO_SCHEMA_REGISTRY", text))
+    Error::new(409, "NO_SCHEMA_REGISTRY", text)
+}
+
+/// For the latest version of a subject. `message` names a Protobuf message.
+#[cfg_attr(not(feature = "schema-registry"), expect(unused_variables))]
+pub(crate) async fn encoder(
+    call: &Call,
+    subject: &str,
+    message: Option<String>,
+) -> Result<Encoder> {
+    #[cfg(feature = "schema-registry")]
+    if let Some(service) = registry::Service::of(&call.console.broker) {
+        let Version { name, version, .. } = version(call, subject, -1).await?;
+        let (decoder, named) =
+            (service.decoder(&call.context), format!("version {version} of subject {name}"));
+        let encoder = call.console.aside(move || decoder.encoder(&name, version)).await?;
+        let encoder = encoder
+            .map_err(|why| Error::invalid(format!("The {named} cannot be used: {}", why.0)))?;
+        return Ok(Box::new(move |json| {
+            let mismatch = |why: registry::Unencodable| {
+                Error::invalid(format!("does not match {named}: {:.1000}", why.0))
+            };
+            encoder.encode(json, message.as_deref()).map_err(mismatch)
+        }));
+    }
+    Err(no_registry())
 }
 
 /// None on a node without the registry. If `_schemas` has no leader, it knows only the older schemas.

@@ -4,11 +4,13 @@
 
 use std::cmp::Reverse;
 
-use admin::configs::{self, Scope, Setting, Source};
+use admin::configs::{self, Scope, Source};
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
-use shards::config::schema_rules::SchemaRules;
+use shards::config::schema_rules::{SchemaRules, SubjectName};
+use shards::config::Definition;
 use shards::metadata::access::{Operation, Resource};
+use shards::metadata::Topic;
 use shards::metrics::violations::{self, Violations};
 
 use super::paging::{page, Paging};
@@ -66,7 +68,7 @@ fn summary(TopicRow { topic, link, figures, partitions }: &TopicRow) -> Value {
 
 pub(crate) async fn describe(call: Call) -> Result<Reply> {
     use Operation::*;
-    call.topic(ApiKey::Metadata, &call.name)?;
+    let topic_now = call.topic(ApiKey::Metadata, &call.name)?;
     let survey = Survey::of(&call.console).await;
     let row = survey.topic(&call.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let operations = [Read, Write, Alter, AlterConfigs, Delete];
@@ -74,6 +76,7 @@ pub(crate) async fn describe(call: Call) -> Result<Reply> {
     topic["id"] = row.topic.id.to_string().into();
     topic["operations"] = call.operations(&operations, Resource::Topic, &call.name).into();
     topic["notes"] = survey.reports.notes().into();
+    topic["validated"] = validated(&topic_now);
     topic["settings"] = match call.has(DescribeConfigs, Resource::Topic, &call.name) {
         true => settings(&call).await?,
         false => Value::Null,
@@ -81,26 +84,39 @@ pub(crate) async fn describe(call: Call) -> Result<Reply> {
     Ok(Reply::json(&topic))
 }
 
+/// For the key and the value, if they need a schema: its subject, unless the record's name decides that.
+fn validated(topic: &Topic) -> Value {
+    let [key, value] = SchemaRules::of(&topic.configs).map_or([None; 2], |it| it.strategies);
+    let rule = |strategy: Option<SubjectName>, part: &str| {
+        let is_fixed = strategy? == SubjectName::Topic;
+        Some(json!({ "subject": is_fixed.then(|| format!("{}-{part}", topic.name)) }))
+    };
+    json!({ "key": rule(key, "key"), "value": rule(value, "value") })
+}
+
+/// Every setting that a topic accepts. DescribeConfigs omits those that Kafka lacks, unless they are set.
 async fn settings(call: &Call) -> Result<Value> {
     let settings = configs::describe(&call.client, Scope::Topic(&call.name), true).await?;
     let (broker, image) = (&call.console.broker, call.console.broker.image());
     let view = shards::config::BrokerView::new(&broker.options().settings, &image);
     let defaults = shards::config::topic::describe(&Default::default(), &view);
-    let setting = |(name, it): (&String, &Setting)| {
-        let default = defaults.iter().find(|default| default.definition.name == name);
+    let setting = |Definition { name, default, documentation, .. }: &Definition| {
+        let described = defaults.iter().find(|it| it.definition.name == *name);
+        let default = described.map_or(*default, |it| it.value.as_deref());
+        let found = settings.get(*name);
         json!({
             "name": name,
-            "value": it.value.as_deref(),
-            "source": match it.source {
-                Source::Topic => "topic",
-                Source::Default => "default",
-                _ => "broker",
+            "value": found.map_or(default, |it| it.value.as_deref()),
+            "source": match found.map(|it| it.source) {
+                Some(Source::Topic) => "topic",
+                Some(Source::Default) | None => "default",
+                Some(_) => "broker",
             },
-            "default": default.map(|default| &default.value),
-            "documentation": it.documentation.as_deref(),
+            "default": default,
+            "documentation": found.and_then(|it| it.documentation.as_deref()).unwrap_or(documentation),
         })
     };
-    Ok(settings.iter().map(setting).collect())
+    Ok(shards::config::topic::definitions().map(setting).collect())
 }
 
 pub(crate) async fn partitions(call: Call) -> Result<Reply> {

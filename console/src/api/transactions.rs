@@ -23,6 +23,8 @@ use crate::observe::survey::Survey;
 
 /// Of one node. The oldest are preferred.
 const DESCRIBED_MAX: usize = 2000;
+/// Of one node, for the topics that a filter names.
+const SEARCHED_MAX: usize = 20_000;
 /// A coordinator needs a moment to end a transaction after its timeout.
 const GRACE_MS: i64 = 15_000;
 /// An abort is complete when its markers are written.
@@ -47,7 +49,9 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         let note =
             |it: &Error| format!("The transactions of node {node} are missing. {}", it.message);
         let (open, is_cut) = answer.inspect_err(|it| notes.push(note(it))).unwrap_or_default();
-        notes.extend(is_cut.then(|| format!("Node {node} has more transactions. Use the filter.")));
+        notes.extend(
+            is_cut.then(|| format!("Node {node} has more transactions. Filter by their id.")),
+        );
         for it in open {
             let age_ms = now_ms - it.transaction_start_time_ms;
             let urgency = Reverse((is_overdue(age_ms, it.transaction_timeout_ms), age_ms));
@@ -79,16 +83,26 @@ async fn open_at(
 ) -> Result<(Vec<Described>, bool)> {
     let states = [ONGOING, "PrepareCommit", "PrepareAbort"];
     let mut listed = transactions::list(&call.client, node.0, &states).await?;
-    listed.retain(|it| paging.matches(&it.transactional_id));
     let ages = survey.reports.transaction_ages();
-    listed.sort_by_key(|it| Reverse(ages.get(&it.producer_id.0)));
-    let ids =
-        Vec::from_iter(listed.iter().take(DESCRIBED_MAX).map(|it| it.transactional_id.as_str()));
-    let mut open = transactions::describe_all(&call.client, node.0, &ids).await?;
-    open.retain(|it| {
-        it.transaction_state.as_str() == ONGOING || it.transaction_state.starts_with("Prepare")
+    listed.sort_by_cached_key(|it| {
+        Reverse((paging.matches(&it.transactional_id), ages.get(&it.producer_id.0)))
     });
-    Ok((open, listed.len() > DESCRIBED_MAX))
+    // Only a description has the topics, which the filter searches too.
+    let searched = listed.len().min(if paging.has_filter() { SEARCHED_MAX } else { DESCRIBED_MAX });
+    let mut open = Vec::new();
+    for some in listed[..searched].chunks(DESCRIBED_MAX) {
+        let ids = Vec::from_iter(some.iter().map(|it| it.transactional_id.as_str()));
+        let described = transactions::describe_all(&call.client, node.0, &ids).await?;
+        open.extend(described.into_iter().filter(|it| {
+            let state = it.transaction_state.as_str();
+            (state == ONGOING || state.starts_with("Prepare"))
+                && (paging.matches(&it.transactional_id)
+                    || it.topics.iter().any(|it| paging.matches(&it.topic)))
+        }));
+    }
+    let is_cut = listed.len() > searched || open.len() > DESCRIBED_MAX;
+    open.truncate(DESCRIBED_MAX);
+    Ok((open, is_cut))
 }
 
 fn known(node: NodeId, it: &Described, now_ms: i64) -> Value {

@@ -16,6 +16,7 @@ use shards::shard::leader_calls::home_of;
 use shards::Broker;
 
 use super::positions::{self, Asked, PAGE_PATIENCE};
+use super::uncommitted::Uncommitted;
 use crate::error::Result;
 use crate::nodes::{Kind, Question};
 use crate::pace::Pace;
@@ -86,6 +87,9 @@ pub(crate) struct TopicLag {
     /// A partition has not answered.
     #[prost(bool, tag = 4)]
     pub is_partial: bool,
+    /// The offsets of the partitions without a commit. Whether they are lag depends on `auto.offset.reset`.
+    #[prost(int64, tag = 5)]
+    pub uncommitted: i64,
 }
 
 #[derive(Clone, Copy, prost::Message, serde::Serialize)]
@@ -276,12 +280,20 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
         let records = found[slot].zip(asked[slot].offset).map(|(it, offset)| it.lag(offset));
         (records, found[slot].and_then(|it| it.age_ms))
     };
+    let uncommitted = Uncommitted::measure(console, &image, groups).await;
     let (mut spans, mut all) = (spans.into_iter(), Vec::new());
     for group in groups {
-        let topics = group.offsets.iter().zip(&mut spans).map(|((topic, _), span)| {
-            let is_partial = found[span.clone()].iter().any(Option::is_none);
+        let topics = group.offsets.iter().zip(&mut spans).map(|((topic, offsets), span)| {
+            let rest = uncommitted.of(topic, offsets);
+            let is_partial = rest.silent > 0 || found[span.clone()].iter().any(Option::is_none);
             let (records, age_ms) = total(span.map(lag));
-            TopicLag { topic: topic.clone(), records, age_ms, is_partial }
+            TopicLag {
+                topic: topic.clone(),
+                records,
+                age_ms,
+                is_partial,
+                uncommitted: rest.records,
+            }
         });
         all.push(topics.collect());
         pace.steps(2).await;

@@ -12,6 +12,7 @@ pub(crate) mod replicas;
 pub(crate) mod report;
 pub(crate) mod survey;
 pub(crate) mod traffic;
+mod uncommitted;
 
 use std::future::Future;
 use std::time::Duration;

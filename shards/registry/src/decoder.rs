@@ -1,4 +1,4 @@
-//! Turns keys and values in Confluent's wire format into JSON, for the console. For plain threads only.
+//! Turns keys and values in Confluent's wire format into JSON and back, for the console. For plain threads only.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -31,7 +31,39 @@ pub struct Decoded {
     pub json: Result<String, String>,
 }
 
+/// Writes JSON in the wire format of one schema.
+pub struct Encoder {
+    id: i32,
+    schema: Schema,
+}
+
+/// Why a schema cannot be used, or why a record does not match it.
+#[derive(Debug)]
+pub struct Unencodable(pub String);
+
+impl Encoder {
+    /// `message` names a Protobuf message. The default is the first one.
+    pub fn encode(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, Unencodable> {
+        let json = str::from_utf8(json).map_err(|_| Unencodable("it is not UTF-8".into()))?;
+        let payload = self.schema.encode(json, message);
+        Ok(schemas::frame(self.id, &payload.map_err(|error| Unencodable(error.to_string()))?))
+    }
+}
+
 impl Decoder {
+    /// For a version of a subject that the client may read.
+    pub fn encoder(&self, subject: &str, number: i32) -> Result<Encoder, Unencodable> {
+        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let version = state.subjects.get(subject).and_then(|versions| versions.get(&number));
+        let version = version
+            .filter(|_| state.is_readable(subject, number, &self.visible))
+            .ok_or_else(|| Unencodable("this version does not exist".into()))?;
+        let (id, bundle) = (version.id, state.bundle(subject, &version.schema));
+        drop(state);
+        let schema = bundle.and_then(|it| it.parse());
+        Ok(Encoder { id, schema: schema.map_err(|error| Unencodable(error.message))? })
+    }
+
     pub(crate) fn new(state: Shared, visible: Visible) -> Decoder {
         Decoder { state, visible, parsed: BTreeMap::new(), parsed_bytes: 0 }
     }

@@ -27,7 +27,7 @@ use shards::shard::samples::Samples;
 use shards::shard::validators::Validator;
 use shards::{Broker, META_SHARD};
 
-pub use decoder::{Decoded, Decoder};
+pub use decoder::{Decoded, Decoder, Encoder, Unencodable};
 use log::follower::Follower;
 pub use service::{Request, Response, Service};
 use validation::keeper::Keeper;

@@ -77,6 +77,30 @@ def open_transaction():
     client.flush()
 
 
+def backdated_transactions():
+    """Ten transactions of a record that is three days old, and then one of a current record."""
+    client = Producer(CONNECTION | {"transactional.id": "backfill"})
+    client.init_transactions()
+    client.list_topics("backfill")
+    old_ms = int(time.time() - 3 * 86400) * 1000
+    for value, timestamp in [("backdated", old_ms)] * 10 + [("current", 0)]:
+        client.begin_transaction()
+        client.produce("backfill", value, timestamp=timestamp)
+        client.commit_transaction()
+
+
+def reporting_producer():
+    client = Producer(CONNECTION | {"client.id": "reporter"})
+
+    def run():
+        while True:
+            client.produce("ledger", "reported")
+            client.flush()
+            time.sleep(0.3)
+
+    threading.Thread(target=run, daemon=True).start()
+
+
 def create_topic(admin, topic):
     try:
         admin.create_topics([topic])[topic.topic].result()

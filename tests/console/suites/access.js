@@ -60,6 +60,34 @@ export function access({ tab, test }) {
     await tab.page.keyboard.press("Escape");
   });
 
+  test("a verdict says if it depends on the host, and goes with its question", async () => {
+    await tab.begin("Create ACL");
+    await tab.submit("Create", {
+      Principal: "alice",
+      "Resource name": "vault",
+      Host: "10.1.0.0/16",
+    });
+    await tab.begin("Check access");
+    await tab.fill({ User: "alice", "Resource name": "vault" });
+    await tab.press("Check");
+    await tab.sees("It depends on the host");
+    await tab.sees("from 10.1.0.0/16");
+    for (const [Host, verdict] of [
+      ["10.1.2.3", "Allowed"],
+      ["10.2.0.0", "Denied"],
+    ]) {
+      await tab.fill({ Host });
+      await tab.counts(tab.front.locator(".notice"), 0);
+      await tab.press("Check");
+      await tab.sees(verdict);
+    }
+    await tab.page.keyboard.press("Escape");
+    await tab.fill({ "Filter ACLs": "10.1." });
+    await tab.counts(tab.rows(), 1);
+    await tab.begin("Delete", tab.rows("vault"));
+    await tab.confirm("Delete ACL", "User:alice");
+  });
+
   test("a quota is set, changed and deleted", async () => {
     await tab.follow("Quotas");
     await tab.begin("Set quota");

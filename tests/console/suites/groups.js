@@ -62,7 +62,7 @@ export function groups({ cluster, tab, test, get }) {
     await tab.follow("Offsets");
     await tab.begin("Reset offsets");
     await tab.press("Preview");
-    await tab.sees("read 20 records again");
+    await tab.sees("read up to 20 records again");
     await tab.fill({ "Reset to": "The end", Topic: "orders" });
     await tab.counts(tab.rows(), 0);
     assert(await tab.role("button", "Apply these offsets").isDisabled());
@@ -120,7 +120,11 @@ export function transactions({ cluster, tab, test }) {
     await tab.open("/console/topics/ledger/records?from=oldest&isolation=read_uncommitted");
     await tab.sees("not committed", tab.rows());
     await tab.section("Transactions");
+    await tab.fill({ "Filter transactions": "payments" });
+    await tab.sees("No transactions match the filter");
+    await tab.fill({ "Filter transactions": "LEDG" });
     await tab.sees("ledger", tab.rows(MARKUP));
+    await tab.section("Transactions");
     await tab.inspect("transactions");
     await tab.begin("Abort");
     await tab.confirm("Abort transaction", MARKUP);

@@ -89,7 +89,7 @@ export function records({ cluster, tab, test, get }) {
     };
     command("produce flood --input json", keys.map(line).join("\n"));
     await tab.press("Continue");
-    await tab.sees("2,000 records · 500 skipped");
+    await tab.sees("2,000 records · up to 500 skipped");
     await tab.sees("so some were skipped");
 
     await show({ From: "Newest" });

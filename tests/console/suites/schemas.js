@@ -84,6 +84,28 @@ export function schemas({ cluster, tab, test, get }) {
     await tab.counts(tab.rows("there is no schema id"), 1);
     await tab.inspect("violations");
   });
+
+  test("validation is switched on in the settings, and a written record gets the schema", async () => {
+    create("sales-value", record("Sale", FIELDS));
+    await tab.open("/console/topics/sales/settings?filter=protection");
+    await tab.sees("false", tab.rows("delete.protection.enable"));
+    await tab.follow("Violations");
+    await tab.follow("Set confluent.value.schema.validation");
+    const validation = tab.rows("confluent.value.schema.validation");
+    await tab.begin("Change", validation);
+    await tab.submit("Save", { Value: "true" });
+    await tab.sees("instead of false", validation);
+    await tab.follow("Records");
+    await tab.begin("Write a record");
+    await tab.fill({ Value: '{"id": "seven", "note": "by hand"}' });
+    await tab.press("Write");
+    await tab.sees("does not match version 1 of subject sales-value");
+    await tab.inspect("record-write-schema");
+    await tab.submit("Write", { Value: '{"id": 7, "note": "by hand"}' });
+    await tab.counts(tab.rows('{"id":7,"note":"by hand"}'), 1);
+    const { records } = await get("/topics/sales/records?search=hand");
+    assert.equal(records[0].value.encoding, "base64");
+  });
 }
 
 export function withoutRegistry({ tab, test }) {

@@ -62,7 +62,11 @@ export function topics({ tab, test, get }) {
     await tab.begin("Change", tab.rows(/^retention\.ms/));
     await tab.fill({ Value: "7" });
     await tab.press("Save");
-    await tab.sees("deletes 1 record of returns");
+    await tab.sees("deletes about 1 record of returns");
+    await tab.fill({ Value: "7d" });
+    await tab.counts(tab.role("alert"), 0);
+    await tab.fill({ Value: "7" });
+    await tab.sees("deletes about 1 record of returns");
     assert(await tab.role("button", "Save and delete records").isDisabled());
     await tab.submit("Save and delete records", {
       "Type the name of the topic to confirm": "returns",

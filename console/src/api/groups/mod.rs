@@ -34,7 +34,8 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         notes.extend_from_slice(&report.group_notes);
         for group in &report.groups {
             pace.step().await;
-            let is_wanted = paging.matches(&group.id)
+            let is_wanted = (paging.matches(&group.id)
+                || visible(&call, group).any(|it| paging.also_matches(&it.topic)))
                 && call.has(Operation::Describe, Resource::Group, &group.id)
                 && topic.is_none_or(|topic| visible(&call, group).any(|it| it.topic == topic));
             if !is_wanted {
@@ -60,6 +61,10 @@ fn visible<'a>(call: &'a Call, group: &'a Summary) -> impl Iterator<Item = &'a T
     group.topics.iter().filter(|it| call.sees_topic(&it.topic))
 }
 
+fn uncommitted(call: &Call, group: &Summary) -> i64 {
+    visible(call, group).map(|it| it.uncommitted).fold(0, i64::saturating_add)
+}
+
 fn summary(call: &Call, coordinator: NodeId, group: &Summary) -> Value {
     let (records, age_ms) = total(visible(call, group).map(TopicLag::lag));
     let topics = visible(call, group).take(TOPICS_SHOWN_MAX).map(|it| it.topic.as_str());
@@ -72,7 +77,8 @@ fn summary(call: &Call, coordinator: NodeId, group: &Summary) -> Value {
         "topics": topics.collect::<Value>(),
         "lag_records": records,
         "lag_seconds": age_ms.map(|ms| ms as f64 / 1e3),
-        "lag_is_partial": visible(call, group).any(|it| it.is_partial),
+        "lag_is_partial": visible(call, group).any(|it| it.is_partial || it.uncommitted > 0),
+        "uncommitted_records": uncommitted(call, group),
         "has_offsets": group.has_offsets,
         "last_rebalance_ms": group.last_rebalance_ms,
     })

@@ -1,5 +1,6 @@
 //! The committed offsets of a group, with the lag of each partition.
 //!
+//! A partition without a commit is listed if a member has it, or if it has records and its topic has commits.
 //! Only the partitions of the asked page get their lag in seconds, which may need the disk.
 
 use std::cmp::Reverse;
@@ -43,7 +44,9 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (committed, image) = (committed(&call, &call.name).await?, console.broker.image());
     let mut owners = BTreeMap::new();
     for (topic, offsets) in &committed {
-        owners.extend(offsets.keys().map(|number| ((topic, *number), None)));
+        let count =
+            image.topic(topic).filter(|_| !offsets.is_empty()).map(|it| it.partitions.len());
+        owners.extend((0..count.unwrap_or(0) as i32).map(|number| ((topic, number), None)));
     }
     for member in &members {
         let owned =
@@ -67,13 +70,18 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         )
     }));
     let shared = share_lags(&call).await?;
-    let rows = known.iter().zip(ends).map(|((key, asked), position)| {
+    let listed = known.iter().zip(ends).filter(|((key, asked), position)| {
+        asked.offset.is_some() || owners[key].is_some() || position.is_none_or(|it| it.lag(0) > 0)
+    });
+    let rows = listed.map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
         let (lag, waits) =
             shared.get(&(key.0.clone(), key.1)).map_or((lag, None), |it| (it.0.lag, it.1));
-        ((Reverse(lag), key), (key, *asked, position, lag, waits))
+        let weight = lag.or(position.map(|it| it.lag(0)).filter(|records| *records > 0));
+        ((Reverse(weight), key), (key, *asked, position, lag, waits))
     });
-    let shown = Vec::from_iter(paging.sorted(rows.collect()));
+    let rows = Vec::from_iter(rows);
+    let (total, shown) = (rows.len(), Vec::from_iter(paging.sorted(rows)));
     let asked = Vec::from_iter(shown.iter().map(|it| it.1));
     let ages = positions::with_ages(console, &asked, PAGE_PATIENCE).await;
     let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag, waits), aged)| {
@@ -83,6 +91,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
             "offset": asked.offset,
             "end_offset": position.map(|it| it.high_watermark),
             "lag_records": lag,
+            "uncommitted_records": position.filter(|_| asked.offset.is_none()).map(|it| it.lag(0)),
             "lag_seconds": aged.and_then(|it| it.age_ms).map(|ms| ms as f64 / 1e3),
             "client_id": owners[key],
             "waiting_records": waits.map(|it| it.records),
@@ -90,5 +99,5 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
             "blocked_records": waits.map(|it| it.blocked_records),
         })
     });
-    Ok(page(known.len(), items, notes))
+    Ok(page(total, items, notes))
 }

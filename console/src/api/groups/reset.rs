@@ -15,7 +15,7 @@ use shards::metadata::access::Resource;
 
 use super::offsets::committed;
 use super::{members, or_empty};
-use crate::api::records::check_partition;
+use crate::api::records::{as_notes, check_partition};
 use crate::api::Call;
 use crate::error::{Error, Result};
 use crate::http::json::{Given, Object};
@@ -79,33 +79,45 @@ pub(crate) async fn preview(call: Call) -> Result<Reply> {
         }
     };
     let (current, none) = (committed(&call, &call.name).await?, Offsets::new());
-    let mut offsets = Vec::new();
+    let (mut offsets, mut notes, mut unshifted) = (Vec::new(), Vec::new(), Vec::new());
     for (name, numbers) in chosen(&call, &reset, &current)? {
         let topic = call.topic(ApiKey::ListOffsets, name)?;
         numbers.iter().try_for_each(|number| check_partition(&topic, *number).map(drop))?;
         let current = current.get(name).unwrap_or(&none);
-        for it in reset::plan(&call.client, (name, &numbers), [None; 2], current, target).await?.0 {
-            let unshifted = || {
-                Error::invalid(format!(
-                    "The group has no offset to shift in {name}-{}.",
-                    it.partition
-                ))
+        let (plan, warnings) =
+            reset::plan(&call.client, (name, &numbers), [None; 2], current, target).await?;
+        notes.extend(as_notes(&warnings));
+        for it in plan {
+            let Some(offset) = it.offset else {
+                unshifted.push(format!("{name}-{}", it.partition));
+                continue;
             };
             offsets.push(json!({
                 "topic": name,
                 "partition": it.partition,
                 "current": current.get(&it.partition),
-                "offset": it.offset.ok_or_else(unshifted)?,
+                "offset": offset,
                 "end_offset": it.end_offset,
             }));
         }
+    }
+    if let [first, others @ ..] = &unshifted[..] {
+        let others = match others.len() {
+            0 => String::new(),
+            count => format!(" and {}", counted(count, "other partition")),
+        };
+        let lack = format!("The group has no offset to shift in {first}{others}");
+        if offsets.is_empty() {
+            return Err(Error::invalid(format!("{lack}.")));
+        }
+        notes.push(format!("{lack}, and gets none there."));
     }
     let members = match or_empty(members::of(&call).await) {
         Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => Some("members".into()),
         found => Some(found?.len()).filter(|count| *count > 0).map(|it| counted(it, "member")),
     };
     let blocked_by = members.map(|it| format!("The group has {it}. Stop its consumers first."));
-    Ok(Reply::json(&json!({ "offsets": offsets, "blocked_by": blocked_by })))
+    Ok(Reply::json(&json!({ "offsets": offsets, "blocked_by": blocked_by, "notes": notes })))
 }
 
 fn chosen<'a>(
@@ -113,16 +125,18 @@ fn chosen<'a>(
     reset: &'a Reset,
     current: &'a Committed,
 ) -> Result<Vec<(&'a str, Vec<i32>)>> {
+    let whole = |name: &'a String| -> Result<(&str, Vec<i32>)> {
+        let count = call.topic(ApiKey::ListOffsets, name)?.partitions.len();
+        Ok((name, (0..count as i32).collect()))
+    };
     let all: Vec<(&str, Vec<i32>)> = match (&reset.topic, reset.partition) {
         (None, Some(_)) => return Err(Error::invalid("A partition needs its topic.")),
         (None, None) => {
-            current.iter().map(|(it, of)| (it.as_str(), of.keys().copied().collect())).collect()
+            let topics = current.iter().filter(|(_, offsets)| !offsets.is_empty());
+            topics.map(|(name, _)| whole(name)).collect::<Result<_>>()?
         }
         (Some(name), Some(number)) => vec![(name, vec![number])],
-        (Some(name), None) => {
-            let count = call.topic(ApiKey::ListOffsets, name)?.partitions.len();
-            vec![(name, (0..count as i32).collect())]
-        }
+        (Some(name), None) => vec![whole(name)?],
     };
     match all.iter().map(|(_, numbers)| numbers.len()).sum() {
         0 => Err(Error::invalid("The group has no offsets. Name a topic.")),

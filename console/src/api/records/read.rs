@@ -85,6 +85,7 @@ pub(crate) async fn read(call: Call) -> Result<Reply> {
         notes: BTreeSet::new(),
         failure: None,
     };
+    reading.notes.extend(reading.start.notes.drain(..));
     reading.wait(&call, Duration::from_millis(wait_ms as u64)).await?;
     if reading.start.is_recreated {
         reading

@@ -1,11 +1,12 @@
-//! Decides whether a record contains a text, without regard to case in any script. Pure.
+//! Decides whether a record has an exact key, or contains a text without regard to case in any script. Pure.
 //!
-//! Both sides get Unicode's full case folding, so `STRASSE` finds `Straße`. In addition, the dotted
+//! For a text, both sides get Unicode's full case folding, so `STRASSE` finds `Straße`. In addition, the dotted
 //! and dotless I of Turkish count as `i`. Bytes that are not UTF-8 are compared as they are.
 //! A field with JSON escapes is searched twice: as it is written, and with the escapes resolved.
 
 use memchr::memmem::Finder;
 use net::records::Record;
+use serde_json::Value;
 
 use crate::error::{Error, Result};
 use crate::http::query::Query;
@@ -18,7 +19,16 @@ const DOT_ABOVE: char = '\u{307}';
 /// Recent characters that fold to a single one, each with that one, by their lowest bits.
 type Known = [(char, char); 512];
 
-pub(crate) struct Search {
+pub(crate) enum Search {
+    Text(Box<Text>),
+    /// The bytes of a key, and the values that it may have after decoding.
+    Key {
+        bytes: Vec<u8>,
+        decoded: Vec<Value>,
+    },
+}
+
+pub(crate) struct Text {
     /// Folded, and not empty.
     needle: Finder<'static>,
     in_keys: bool,
@@ -31,18 +41,48 @@ pub(crate) struct Search {
 impl Search {
     /// None if the request searches for nothing.
     pub(crate) fn of(query: &Query) -> Result<Option<Search>> {
-        let within = query.choice("search_in", &["both", "key", "value", "headers", "all"])?;
-        match query.text("search").unwrap_or_default() {
-            "" => Ok(None),
-            text if text.len() <= SEARCH_MAX_BYTES => Ok(Some(Search::new(text, within))),
-            _ => Err(Error::invalid("search takes at most 1,024 bytes.")),
+        let places = ["both", "key", "value", "headers", "all", "exact_key", "exact_key_hex"];
+        let text = query.text("search").unwrap_or_default();
+        if text.len() > SEARCH_MAX_BYTES {
+            return Err(Error::invalid("search takes at most 1,024 bytes."));
         }
+        Ok(Some(match query.choice("search_in", &places)? {
+            "exact_key" | "exact_key_hex" if query.text("search").is_none() => {
+                return Err(Error::invalid("Give the key as search."));
+            }
+            "exact_key" => {
+                let decoded = serde_json::from_str(text).into_iter().chain([text.into()]).collect();
+                Search::Key { bytes: text.into(), decoded }
+            }
+            "exact_key_hex" => {
+                let digits = String::from_iter(text.split_whitespace());
+                let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
+                let mistake =
+                    |_| Error::invalid("Write the key as pairs of hex digits, such as 00 2a.");
+                Search::Key { bytes: bytes.map_err(mistake)?, decoded: Vec::new() }
+            }
+            _ if text.is_empty() => return Ok(None),
+            within => Search::Text(Box::new(Text::new(text, within))),
+        }))
     }
 
-    fn new(text: &str, within: &str) -> Search {
+    /// `json` is that of the key and of the value, which is searched as well as their bytes.
+    pub(crate) fn matches(&mut self, record: &Record<'_>, json: [Option<&[u8]>; 2]) -> bool {
+        match self {
+            Search::Text(text) => text.matches(record, json),
+            Search::Key { bytes, decoded } => {
+                let value = json[0].and_then(|it| serde_json::from_slice(it).ok());
+                record.key == Some(bytes) || value.is_some_and(|it| decoded.contains(&it))
+            }
+        }
+    }
+}
+
+impl Text {
+    fn new(text: &str, within: &str) -> Text {
         let (mut needle, mut known) = (Vec::new(), Box::new([('\0', '\0'); _]));
         fold(text.as_bytes(), &mut known, &mut needle);
-        Search {
+        Text {
             needle: Finder::new(&needle).into_owned(),
             in_keys: matches!(within, "key" | "both" | "all"),
             in_values: matches!(within, "value" | "both" | "all"),
@@ -52,8 +92,7 @@ impl Search {
         }
     }
 
-    /// `decoded` is the JSON of the key and of the value, which is searched as well as their bytes.
-    pub(crate) fn matches(&mut self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
+    fn matches(&mut self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
         let pairs = [[record.key, record.value], decoded]
             .map(|[key, value]| [key.filter(|_| self.in_keys), value.filter(|_| self.in_values)]);
         let headers = self.in_headers.then(|| record.headers()).into_iter().flatten();
@@ -150,7 +189,7 @@ mod tests {
     use super::*;
 
     fn finds(text: &str, field: impl AsRef<[u8]>) -> bool {
-        Search::new(text, "all").is_in(field.as_ref())
+        Text::new(text, "all").is_in(field.as_ref())
     }
 
     #[test]

@@ -18,7 +18,7 @@ use net::ApiKey;
 use shards::metadata::{Topic, SAFE_DEFAULTS_LEVEL};
 
 use super::cursor::{self, Cursor, Scope};
-use super::{check_partition, leader_of, EARLIEST, LATEST};
+use super::{as_notes, check_partition, leader_of, EARLIEST, LATEST};
 use crate::api::groups::offsets::committed;
 use crate::api::Call;
 use crate::error::{Error, Result};
@@ -35,6 +35,8 @@ pub(crate) struct Start {
     pub is_progress: bool,
     /// The cursor was for an earlier topic of this name.
     pub is_recreated: bool,
+    /// Where the offsets of a time may be too early.
+    pub notes: Vec<String>,
     scope: Scope,
     /// Whether all nodes accept a cursor with a scope.
     writes_scope: bool,
@@ -74,12 +76,14 @@ impl Start {
             }
         }
         let numbers = parse_range(query.text("partitions"), &topic)?;
+        let mut notes = Vec::new();
         let offsets = if let Some(time_ms) = time_ms(call)? {
             numbers.iter().try_for_each(|number| leader_of(call, &topic, *number).map(drop))?;
             let ends = admin::offsets::of(&call.client, &topic.name, &numbers, LATEST).await?;
             let found =
                 untimed::search(&call.client, &topic.name, &ends, time_ms, Purpose::Reading)
                     .await?;
+            notes = as_notes(&found.warnings);
             found.offsets.into_values().collect()
         } else if let Some(group) = query.text("group") {
             let own = committed(call, group).await?.remove(&*topic.name).unwrap_or_default();
@@ -97,6 +101,7 @@ impl Start {
             direction,
             is_progress: from == "group",
             is_recreated: false,
+            notes,
             writes_scope: writes_scope(call),
         })
     }
@@ -126,6 +131,7 @@ impl Start {
             direction,
             is_progress: direction == Direction::Forwards,
             is_recreated: false,
+            notes: Vec::new(),
             scope: scope.unwrap_or(Scope::new(topic.id, names_all)),
             writes_scope: writes_scope(call),
         };

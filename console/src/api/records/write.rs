@@ -15,6 +15,7 @@ use net::ApiKey;
 use serde_json::{json, Value};
 use shards::metadata::{NodeId, Topic};
 
+use super::encode::Encoding;
 use super::{check_partition, leader_of};
 use crate::api::Call;
 use crate::error::{checked, only, Error, Result};
@@ -42,8 +43,9 @@ pub(crate) async fn write(call: Call) -> Result<Reply> {
     let (count, first) = (topic.partitions.len(), shard.random() as u32 as usize);
     let mut candidates = (first..first + count).map(|number| (number % count) as i32);
     let keyless = candidates.find(|number| leader_of(&call, &topic, *number).is_ok()).unwrap_or(0);
+    let encoding = Encoding::of(&call, &topic).await?;
     let (body, own, now_ms) = (call.body.clone(), topic.clone(), shard.wall_ms());
-    let pack = move || pack(&body, &own, keyless, ignores_partitions, now_ms);
+    let pack = move || pack(&body, &own, &encoding, keyless, ignores_partitions, now_ms);
     let Packed { rounds, places } = call.console.aside(pack).await??;
     let mut outcomes = Outcomes::new();
     for (round, batches) in rounds.into_iter().enumerate() {
@@ -70,6 +72,7 @@ pub(crate) async fn write(call: Call) -> Result<Reply> {
 fn pack(
     body: &[u8],
     topic: &Topic,
+    encoding: &Encoding,
     keyless: i32,
     ignores_partitions: bool,
     now_ms: i64,
@@ -82,7 +85,8 @@ fn pack(
     let spread = Spread::ByKey { partitions: topic.partitions.len(), keyless };
     let (mut builders, mut packed) = (BTreeMap::<i32, Vec<BatchBuilder>>::new(), Packed::default());
     for (index, text) in records.into_iter().enumerate() {
-        let record = Input::Http.record(text).map_err(|cause| bad_record(index + 1, &cause))?;
+        let mut record = Input::Http.record(text).map_err(|cause| bad_record(index + 1, &cause))?;
+        encoding.apply(&mut record, index + 1)?;
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let named = record.partition.filter(|_| !ignores_partitions);
         let number = named.unwrap_or_else(|| spread.partition(key));

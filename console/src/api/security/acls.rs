@@ -37,7 +37,11 @@ struct Written {
 pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
     let mut all = acls::list(&call.client).await?;
-    all.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.name));
+    all.retain(|acl| {
+        paging.matches(&acl.principal)
+            || paging.matches(&acl.name)
+            || paging.also_matches(&acl.host)
+    });
     let items = paging.cut(&all).map(|acl| {
         json!({
             "principal": acl.principal,

@@ -78,6 +78,8 @@ interface FormProps extends DialogProps {
   submit: string;
   danger?: boolean;
   disabled?: boolean;
+  /** What an error of the action is about. The error goes when this changes. */
+  question?: unknown;
   /** Returns a sentence about what it has done. */
   action: () => Promise<string>;
 }
@@ -87,6 +89,7 @@ export function FormDialog({
   submit,
   danger,
   disabled,
+  question,
   action,
   children,
   ...dialog
@@ -101,7 +104,7 @@ export function FormDialog({
     if (opened.value === own) close();
     toast(done);
     reloadAll();
-  });
+  }, question);
   return (
     <Dialog {...dialog} onClose={close}>
       {before}

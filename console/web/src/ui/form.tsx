@@ -31,9 +31,14 @@ export function useFields<T extends { [K in keyof T]: string }>(initial: T) {
   return [values, field, setValues] as const;
 }
 
-/** Runs `action` when the form is submitted, once at a time, and keeps the message of its error. */
-export function useSubmit(action: () => Promise<void>) {
-  const [state, setState] = useState<{ isBusy: boolean; error?: string }>({ isBusy: false });
+/**
+ * Runs `action` when the form is submitted, once at a time, and keeps the message of its error.
+ * If the error is about a `question`, it goes when that changes.
+ */
+export function useSubmit(action: () => Promise<void>, question?: unknown) {
+  const [state, setState] = useState<{ isBusy: boolean; error?: string; question?: unknown }>({
+    isBusy: false,
+  });
   async function onSubmit(event: Event) {
     event.preventDefault();
     if (state.isBusy) return;
@@ -42,10 +47,11 @@ export function useSubmit(action: () => Promise<void>) {
       await action();
       setState({ isBusy: false });
     } catch (error) {
-      setState({ isBusy: false, error: (error as Error).message });
+      setState({ isBusy: false, error: (error as Error).message, question });
     }
   }
-  return { ...state, onSubmit };
+  const error = state.question === question ? state.error : undefined;
+  return { isBusy: state.isBusy, error, onSubmit };
 }
 
 export function Input({ label, hint, value, onValue, type, ...attributes }: InputProps) {

@@ -36,6 +36,11 @@ pub struct Summary {
     /// The highest share.
     buffer_used: Option<f64>,
     poll_interval_max_ms: Option<f64>,
+    /// These four are also reported by librdkafka, which has none of those above.
+    request_latency_max_ms: Option<f64>,
+    queue_time_max_ms: Option<f64>,
+    throttle_time_max_ms: Option<f64>,
+    opened_connections: Option<f64>,
 }
 
 /// Any shard.
@@ -96,6 +101,7 @@ fn summary((user, instance): (String, Instance)) -> Summary {
         let mut own = instance.series.iter().take_while(|it| it.1.is_empty());
         own.find(|it| it.0.strip_prefix(PREFIX) == Some(name)).map(|it| it.2.clamp(0.0, 1e15))
     };
+    let either = |names: [&str; 2]| names.into_iter().find_map(value);
     let buffer = value("producer_buffer_available_bytes").zip(value("producer_buffer_total_bytes"));
     Summary {
         user,
@@ -104,6 +110,19 @@ fn summary((user, instance): (String, Instance)) -> Summary {
         retried_records: value("producer_record_retry_total"),
         buffer_used: buffer.map(|(free, all)| (1.0 - free / all.max(1.0)).max(0.0)),
         poll_interval_max_ms: value("consumer_time_between_poll_max"),
+        request_latency_max_ms: either([
+            "producer_request_latency_max",
+            "consumer_fetch_manager_fetch_latency_max",
+        ]),
+        queue_time_max_ms: value("producer_record_queue_time_max"),
+        throttle_time_max_ms: either([
+            "producer_produce_throttle_time_max",
+            "consumer_fetch_manager_fetch_throttle_time_max",
+        ]),
+        opened_connections: either([
+            "producer_connection_creation_total",
+            "consumer_connection_creation_total",
+        ]),
         client_id: instance.client_id.clone(),
     }
 }
@@ -125,6 +144,10 @@ fn merged(all: impl Iterator<Item = Summary>) -> Vec<Summary> {
         join(&mut sum.retried_records, it.retried_records, |one, other| one + other);
         join(&mut sum.buffer_used, it.buffer_used, f64::max);
         join(&mut sum.poll_interval_max_ms, it.poll_interval_max_ms, f64::max);
+        join(&mut sum.request_latency_max_ms, it.request_latency_max_ms, f64::max);
+        join(&mut sum.queue_time_max_ms, it.queue_time_max_ms, f64::max);
+        join(&mut sum.throttle_time_max_ms, it.throttle_time_max_ms, f64::max);
+        join(&mut sum.opened_connections, it.opened_connections, |one, other| one + other);
     }
     let mut sums = Vec::from_iter(sums.into_values());
     let trouble =

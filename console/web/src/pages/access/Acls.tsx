@@ -16,7 +16,7 @@ import { OPERATIONS } from "./operations";
 
 export function Acls() {
   const denied = denial(useSession(), "Alter");
-  const acls = useResource("/acls", { query: useListQuery() });
+  const acls = useResource("/acls", { query: { ...useListQuery(), filter_in: "all" } });
   const columns: Column<Acl>[] = [
     { title: "Principal", kind: "name", cell: (acl) => <Text of={acl.principal} /> },
     {

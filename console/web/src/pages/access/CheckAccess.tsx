@@ -8,7 +8,7 @@ import { Notes, Notice } from "../../ui/states";
 import { OPERATIONS } from "./operations";
 
 export function CheckAccess() {
-  const [found, setFound] = useState<Explanation>();
+  const [checked, setChecked] = useState<{ values: object; found: Explanation }>();
   const [values, field] = useFields({
     user: "",
     resource_type: "Topic" as keyof typeof OPERATIONS,
@@ -20,9 +20,11 @@ export function CheckAccess() {
   const operations = OPERATIONS[values.resource_type].filter((it) => it !== "All");
   const operation = operations.find((it) => it === values.operation) ?? operations[0] ?? "";
   const { error, onSubmit } = useSubmit(async () => {
-    setFound(undefined);
-    setFound(await request("get", "/acls/explain", { query: { ...values, operation } }));
-  });
+    setChecked(undefined);
+    const found = await request("get", "/acls/explain", { query: { ...values, operation } });
+    setChecked({ values, found });
+  }, values);
+  const found = checked?.values === values ? checked.found : undefined;
   return (
     <Dialog title="Check access" onClose={close}>
       <form class="stack" onSubmit={onSubmit}>
@@ -50,10 +52,14 @@ export function CheckAccess() {
         {error && <Notice tone="critical" text={error} />}
         {found && (
           <>
-            <Notice
-              tone={found.allowed ? "healthy" : "warning"}
-              text={`${found.allowed ? "Allowed" : "Denied"}: ${found.reason}.`}
-            />
+            {found.depends_on_host ? (
+              <Notice text={`It depends on the host: ${found.reason}. Enter one.`} />
+            ) : (
+              <Notice
+                tone={found.allowed ? "healthy" : "warning"}
+                text={`${found.allowed ? "Allowed" : "Denied"}: ${found.reason}.`}
+              />
+            )}
             <Notes notes={found.acls} />
             <Notes notes={found.inactive_acls.map((acl) => `ACLs for groups are off: ${acl}`)} />
           </>

@@ -58,7 +58,7 @@ function state(node: Node) {
       <Badge tone={tone}>{label}</Badge>
       {node.maintenance && <small>In maintenance</small>}
       {node.replicas_behind > 0 && <small>{plural(node.replicas_behind, "replica")} behind</small>}
-      {node.records_behind ? <small>by {plural(node.records_behind, "record")}</small> : null}
+      {node.records_behind ? <small>by {plural(node.records_behind, "offset")}</small> : null}
     </>
   );
 }

@@ -4,7 +4,7 @@ import { useResource } from "../../api/resource";
 import { denial } from "../../api/session";
 import type { Group } from "../../api/types";
 import { navigate, pathTo } from "../../lib/address";
-import { count, UNKNOWN } from "../../lib/format";
+import { count, plural, UNKNOWN } from "../../lib/format";
 import { Chart } from "../../ui/chart/Chart";
 import { RECORDS, SECONDS } from "../../ui/chart/options";
 import { Confirm } from "../../ui/Confirm";
@@ -39,6 +39,12 @@ export function GroupPage({ name, tab = "overview" }: { name: string; tab?: stri
               <Notice
                 tone="warning"
                 text="This group has committed no offset, so its lag is unknown. Its members may be new, be stuck at their first record, or keep their offsets elsewhere."
+              />
+            )}
+            {group.uncommitted_records > 0 && (
+              <Notice
+                tone="warning"
+                text={`Partitions without a committed offset hold up to ${plural(group.uncommitted_records, "record")}, which the lag does not count. The consumers' auto.offset.reset decides whether they read them.`}
               />
             )}
             <dl class="card figures">

@@ -52,7 +52,9 @@ export function GroupsPage() {
 
 export function GroupList({ topic, shownNotes }: { topic?: string; shownNotes?: string[] }) {
   const sort = oneOf(useQuery().get("sort"), ["name", "lag_records", "lag_seconds", "members"]);
-  const groups = useResource("/groups", { query: { ...useListQuery(), sort, topic } });
+  const groups = useResource("/groups", {
+    query: { ...useListQuery(), filter_in: "all", sort, topic },
+  });
   const when = topic ? "it commits an offset in this topic" : "its first consumer joins";
   return (
     <Card>

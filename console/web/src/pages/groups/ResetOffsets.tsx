@@ -45,7 +45,7 @@ export function ResetOffsets({ group }: { group: Group }) {
   }
 
   // The preview has its own button, so that a double click cannot apply what nobody has seen.
-  const previewing = useSubmit(preview);
+  const previewing = useSubmit(preview, values);
   const form = (
     <form class="stack" onSubmit={previewing.onSubmit}>
       <div class="fields">

@@ -3,11 +3,14 @@ import { useState } from "preact/hooks";
 import type { PlannedOffset, ResetPreview } from "../../api/types";
 import { count, plural, UNKNOWN } from "../../lib/format";
 import { Pager, PER_PAGE } from "../../ui/List";
-import { Notice } from "../../ui/states";
+import { Notes, Notice } from "../../ui/states";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
 
 const shiftOf = ({ current, offset }: PlannedOffset) => offset - (current ?? offset);
+
+/** Transaction markers and compacted records have offsets too. */
+const records = (offsets: number) => (offsets > 0 ? "up to " : "") + plural(offsets, "record");
 
 const COLUMNS: Column<PlannedOffset>[] = [
   { title: "Topic", kind: "name", cell: (row) => <Text of={row.topic} /> },
@@ -23,7 +26,7 @@ const COLUMNS: Column<PlannedOffset>[] = [
   { title: "Lag afterwards", kind: "number", cell: (row) => count(row.end_offset - row.offset) },
 ];
 
-export function ResetPlan({ plan: { offsets, blocked_by } }: { plan: ResetPreview }) {
+export function ResetPlan({ plan: { offsets, blocked_by, notes } }: { plan: ResetPreview }) {
   const [page, setPage] = useState(1);
   if (offsets.length === 0) return <Notice text="The group has no offsets. Name a topic." />;
   const unset = offsets.filter((row) => row.current === null).length;
@@ -32,11 +35,12 @@ export function ResetPlan({ plan: { offsets, blocked_by } }: { plan: ResetPrevie
   return (
     <>
       {blocked_by && <Notice tone="warning" text={blocked_by} />}
+      <Notes notes={notes} />
       <p role="status">
         {unset < offsets.length && (
           <>
-            The group would skip <strong>{plural(sum(1), "record")}</strong>, and read{" "}
-            <strong>{plural(sum(-1), "record")}</strong> again.{" "}
+            The group would skip <strong>{records(sum(1))}</strong>, and read{" "}
+            <strong>{records(sum(-1))}</strong> again.{" "}
           </>
         )}
         {unset > 0 &&

@@ -16,7 +16,7 @@ const OFFSETS: Column<GroupOffset>[] = [
   { title: "Client", cell: (row) => <Text of={row.client_id ?? UNKNOWN} /> },
   { title: "Committed", kind: "number", cell: (row) => recordAt(row, row.offset) },
   { title: "End offset", kind: "number", cell: (row) => row.end_offset ?? UNKNOWN },
-  { title: "Lag in records", kind: "number", cell: (row) => count(row.lag_records) },
+  { title: "Lag in records", kind: "number", cell: lagOf },
   { title: "Lag in time", kind: "number", cell: (row) => seconds(row.lag_seconds) },
 ];
 
@@ -82,6 +82,11 @@ export function Members({ group }: { group: Group }) {
       />
     </Card>
   );
+}
+
+/** Without a commit, a consumer begins either at the oldest record or at the end. */
+function lagOf({ lag_records, uncommitted_records }: GroupOffset) {
+  return uncommitted_records ? `up to ${count(uncommitted_records)}` : count(lag_records);
 }
 
 /** Leads to the records from an offset on, which is where a stuck consumer fails. */

@@ -26,8 +26,8 @@ export function Progress({ reader }: { reader: Reader }) {
       ? `${plural(found, "match", "matches")} in ${plural(scannedRecords, "record")} (${bytes(scannedBytes)})`
       : plural(found, "record"),
     remaining > 0 &&
-      `${count(remaining)} ${reader.isTail ? "behind" : isOlder ? "older" : "to go"}`,
-    skipped > 0 && `${count(skipped)} skipped`,
+      `up to ${count(remaining)} ${reader.isTail ? "behind" : isOlder ? "older" : "to go"}`,
+    skipped > 0 && `up to ${count(skipped)} skipped`,
     found > rows.length && `the ${isOlder ? "oldest" : "last"} ${ROWS_MAX} are shown`,
   ];
   const share = scannedRecords / (scannedRecords + remaining);

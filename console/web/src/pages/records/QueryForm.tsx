@@ -18,6 +18,8 @@ const PLACES = {
   all: "Everything",
   both: "Key and value",
   key: "Key",
+  exact_key: "Exact key",
+  exact_key_hex: "Exact key, in hex",
   value: "Value",
   headers: "Headers",
 };
@@ -50,7 +52,12 @@ export function QueryForm({ query, partitions, onSubmit }: Props) {
   const needsRange = partitions > PARTITIONS_MAX;
   return (
     <form class="record-query" onSubmit={submit}>
-      <Input label="Search for" type="search" placeholder="Any text" {...field("search")} />
+      <Input
+        label="Search for"
+        type="search"
+        placeholder={values.searchIn.startsWith("exact") ? "The whole key" : "Any text"}
+        {...field("search")}
+      />
       <Select label="Search in" options={PLACES} {...field("searchIn")} />
       <Select label="From" options={STARTS} {...field("from")} />
       {values.from === "offset" && (

@@ -6,21 +6,27 @@ import { Store } from "../../lib/store";
 import { FormDialog } from "../../ui/Dialog";
 import { Input, Select, TextArea, useFields } from "../../ui/form";
 
-type Encoding = NewData["encoding"] | "null";
-const ENCODINGS = { text: "Text", hex: "Hex", base64: "Base64" };
+type Encoding = NewData["encoding"] | "schema" | "null";
+const ENCODINGS = { text: "Text", schema: "JSON with a schema", hex: "Hex", base64: "Base64" };
+const SUBJECT_HINT = "The JSON is encoded with its latest version.";
 
 /** Counts the writes, so that a list of the newest records can show them. */
 export const recordsWritten = new Store(0);
 
 export function WriteRecord({ topic }: { topic: Topic }) {
+  const { key: keyRule, value: valueRule } = topic.validated;
   const [values, field] = useFields({
     key: "",
-    keyAs: "text" as Encoding,
+    keyAs: (keyRule ? "schema" : "text") as Encoding,
+    keySubject: keyRule ? (keyRule.subject ?? "") : `${topic.name}-key`,
     value: "",
-    valueAs: "text" as Encoding,
+    valueAs: (valueRule ? "schema" : "text") as Encoding,
+    valueSubject: valueRule ? (valueRule.subject ?? "") : `${topic.name}-value`,
     headers: "",
     partition: "",
   });
+  const encodesKey = values.keyAs === "schema" && values.key !== "";
+  const encodesValue = values.valueAs === "schema";
   async function write() {
     const record = {
       key: values.key === "" ? null : content(values.keyAs, values.key),
@@ -30,6 +36,10 @@ export function WriteRecord({ topic }: { topic: Topic }) {
     };
     const { results } = await request("post", "/topics/{name}/records", {
       name: topic.name,
+      query: {
+        key_subject: encodesKey ? values.keySubject : undefined,
+        value_subject: encodesValue ? values.valueSubject : undefined,
+      },
       body: { records: [record] },
     }).catch(explain);
     recordsWritten.set(recordsWritten.value + 1);
@@ -55,6 +65,17 @@ export function WriteRecord({ topic }: { topic: Topic }) {
           {...field("partition")}
         />
       </div>
+      {encodesKey && (
+        <Input label="Subject of the key" required hint={SUBJECT_HINT} {...field("keySubject")} />
+      )}
+      {encodesValue && (
+        <Input
+          label="Subject of the value"
+          required
+          hint={SUBJECT_HINT}
+          {...field("valueSubject")}
+        />
+      )}
       <TextArea
         label="Headers"
         rows={2}
@@ -67,7 +88,8 @@ export function WriteRecord({ topic }: { topic: Topic }) {
 
 function content(encoding: Encoding, text: string): Content {
   if (encoding === "null") return null;
-  return encoding === "text" ? text : { encoding, data: text.replace(/\s/g, "") };
+  if (encoding === "text" || encoding === "schema") return text;
+  return { encoding, data: text.replace(/\s/g, "") };
 }
 
 function explain(error: ApiError): never {

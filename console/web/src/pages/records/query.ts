@@ -7,7 +7,7 @@ export type RecordQuery = NonNullable<operations["records"]["parameters"]["query
 /** One request reads at most so many partitions. */
 export const PARTITIONS_MAX = 500;
 
-const PLACES = ["all", "both", "key", "value", "headers"] as const;
+const PLACES = ["all", "both", "key", "value", "headers", "exact_key", "exact_key_hex"] as const;
 
 export function recordQuery(address: URLSearchParams, partitions: number): RecordQuery {
   const search = address.get("search") || undefined;

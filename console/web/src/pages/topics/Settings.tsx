@@ -121,6 +121,7 @@ function ChangeSetting({ topic, setting }: { topic: string; setting: Setting }) 
       submit={deletes ? "Save and delete records" : "Save"}
       danger={deletes}
       disabled={deletes && typed !== topic}
+      question={wanted}
       action={save}
     >
       {setting.documentation && <p class="muted">{setting.documentation}</p>}

@@ -101,7 +101,7 @@ function Figures({ topic }: { topic: Topic }) {
     <dl class="card figures">
       <Figure label="Partitions" value={count(topic.partitions)} />
       <Figure label="Replicas" value={count(topic.replication_factor)} />
-      <Figure label="Records" value={count(topic.records)} />
+      <Figure label="Records, at most" value={count(topic.records)} />
       <Figure label="One copy" value={bytes(topic.size_bytes)} />
       <Figure label="On disk" value={bytes(topic.disk_bytes)} />
       <Figure label="Records in" value={recordRate(topic.records_in_per_second)} />

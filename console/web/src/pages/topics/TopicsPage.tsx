@@ -34,7 +34,7 @@ const COLUMNS: Column<TopicSummary>[] = [
     cell: (topic) => count(topic.partitions),
   },
   { title: "Replicas", kind: "number", cell: (topic) => topic.replication_factor },
-  { title: "Records", kind: "number", cell: (topic) => count(topic.records) },
+  { title: "Records, at most", kind: "number", cell: (topic) => count(topic.records) },
   { title: "One copy", kind: "number", cell: (topic) => bytes(topic.size_bytes) },
   { title: "On disk", kind: "number", sort: "size", cell: (topic) => bytes(topic.disk_bytes) },
   {

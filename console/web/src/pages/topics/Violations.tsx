@@ -1,8 +1,10 @@
 // The clients whose records do not match the topic's schemas.
 import { useResource } from "../../api/resource";
 import type { Violator } from "../../api/types";
+import { pathTo } from "../../lib/address";
 import { ago, count, percent, UNKNOWN } from "../../lib/format";
 import { Card } from "../../ui/layout";
+import { Link } from "../../ui/Link";
 import { Empty, Loaded } from "../../ui/states";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
@@ -33,8 +35,10 @@ export function Violations({ name }: { name: string }) {
         {({ mode, clients, unchecked_share }) =>
           mode === "off" ? (
             <Empty title="This topic does not validate its records">
-              Set confluent.value.schema.validation to true. With schema.validation.mode=count,
-              nothing is rejected.
+              <Link to={`${pathTo("topics", name, "settings")}?filter=validation`}>
+                Set confluent.value.schema.validation
+              </Link>{" "}
+              to true. With schema.validation.mode=count, nothing is rejected.
             </Empty>
           ) : clients.length === 0 ? (
             <Empty title="No violations">A client appears with its first invalid record.</Empty>
