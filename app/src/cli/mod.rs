@@ -14,6 +14,7 @@ mod config;
 mod confirm;
 mod consume;
 mod convert;
+mod diagnose;
 mod doctor;
 mod duration;
 mod group;
@@ -56,6 +57,7 @@ const COMMANDS: &[&[Entry]] = &[
         (partition::command, partition::run),
         (group::command, group::run),
         (transaction::command, transaction::run),
+        (diagnose::command, diagnose::run),
         (produce::command, produce::run),
         (consume::command, consume::run),
     ],

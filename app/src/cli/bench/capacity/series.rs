@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use client::Credentials;
 use rt::thread_channel::channel;
+use shards::api::diagnosis::commands::shell_word;
 use shards::metrics::usage::ClusterUsage;
 
 use super::load::{self, Pacing, Step};
@@ -238,18 +239,18 @@ fn steps(
 /// How Kafka's tools create the same topic, and send the same records and batches.
 fn commands(plan: &Plan, subject: &Subject, factor: usize, records_per_second: f64) -> [String; 2] {
     let Plan { partitions, record_bytes, batch_bytes, .. } = plan;
-    let servers = quoted(&subject.listeners);
+    let servers = shell_word(&subject.listeners);
     let file = |flag| {
         subject
             .properties
             .iter()
-            .map(|file| format!(" {flag} {}", quoted(&file.to_string_lossy())))
+            .map(|file| format!(" {flag} {}", shell_word(&file.to_string_lossy())))
             .collect::<String>()
     };
     let configs: String = plan
         .topic_options
         .iter()
-        .map(|(name, value)| format!(" --config {}", quoted(&format!("{name}={value}"))))
+        .map(|(name, value)| format!(" --config {}", shell_word(&format!("{name}={value}"))))
         .collect();
     let records =
         (records_per_second * COMMAND_SECONDS).min((plan.max_bytes / record_bytes) as f64).ceil();
@@ -264,15 +265,4 @@ fn commands(plan: &Plan, subject: &Subject, factor: usize, records_per_second: f
             file("--producer.config")
         ),
     ]
-}
-
-/// As one word of a shell.
-fn quoted(word: &str) -> String {
-    match word
-        .chars()
-        .all(|character| character.is_ascii_alphanumeric() || ".,:/=_-".contains(character))
-    {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
