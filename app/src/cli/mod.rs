@@ -14,6 +14,7 @@ mod config;
 mod confirm;
 mod consume;
 mod convert;
+mod definitions;
 mod diagnose;
 mod doctor;
 mod duration;
@@ -63,6 +64,7 @@ const COMMANDS: &[&[Entry]] = &[
     ],
     schema::COMMANDS,
     access::COMMANDS,
+    definitions::COMMANDS,
     bench::COMMANDS,
     &[
         (cluster::command, cluster::run),

@@ -4,6 +4,8 @@ mod access;
 mod admin;
 mod bench;
 mod config_check;
+#[cfg(feature = "schema-registry")]
+mod definitions;
 mod harmless;
 mod inputs;
 mod kafka_settings;

@@ -1,0 +1,153 @@
+//! Reads what a cluster has, with a few requests for each kind.
+//!
+//! What the caller may not see is an error, and never counts as absent. A reader returns None if the cluster lacks
+//! the feature. Nothing here changes the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin::acls::{self, Acl};
+use admin::configs::{self, Overrides, Scope};
+use admin::{quotas, topics};
+use client::Cluster;
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use net::ErrorCode;
+use shards::http::security::Groups;
+use uuid::Uuid;
+
+use super::model::{is_internal, Configs, Entity, Limits, Topic, SCHEMAS_TOPIC};
+use crate::cli::client::connect::{bootstrap, checked, Session};
+use crate::cli::client::http;
+use crate::failure::Failure;
+
+/// The topics, groups, ACLs or quotas in one request.
+pub(super) const AT_ONCE: usize = 1_000;
+/// Kafka's number for groups in ListConfigResources.
+const GROUP_RESOURCE: i8 = 32;
+/// Kafka's tools set these for the time of a reassignment.
+const THROTTLES: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+
+pub(super) struct Live {
+    pub id: Uuid,
+    pub is_mirror: bool,
+    pub leaders: client::Leaders,
+    /// The replication factor is None if the partitions differ in it.
+    pub topic: Topic,
+}
+
+/// The wanted topics that the caller may describe, without the internal ones.
+pub(super) async fn topics(
+    session: &Session,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<BTreeMap<String, Live>, Failure> {
+    let mut all = BTreeMap::new();
+    for found in session.metadata(None, false).await?.topics {
+        let name = found.name.unwrap_or_default().to_string();
+        if found.is_internal || is_internal(&name) || !is_wanted(&name) {
+            continue;
+        }
+        checked(&format!("topic `{name}`"), found.error_code, None)?;
+        let factors = BTreeSet::from_iter(found.partitions.iter().map(|it| it.replica_nodes.len()));
+        let topic = Topic {
+            partitions: found.partitions.len().try_into().ok(),
+            replication_factor: factors.first().filter(|_| factors.len() == 1).map(|it| *it as i16),
+            configs: Configs::new(),
+        };
+        let leaders = found.partitions.iter();
+        let leaders =
+            leaders.map(|it| (it.partition_index, Some(it.leader_id.0).filter(|id| *id >= 0)));
+        let live = Live { id: found.topic_id, is_mirror: false, leaders: leaders.collect(), topic };
+        all.insert(name, live);
+    }
+    let described =
+        overrides(session, &Vec::from_iter(all.keys().map(|it| Scope::Topic(it)))).await?;
+    for (live, own) in all.values_mut().zip(described) {
+        (live.topic.configs, live.is_mirror) = (own.values, own.is_mirror);
+    }
+    Ok(all)
+}
+
+/// Gives the topics that are being reassigned the replication factor of their target, if the caller may know it.
+pub(super) async fn anticipate_moves(session: &Session, all: &mut BTreeMap<String, Live>) {
+    for (name, factor) in topics::target_factors(session).await.unwrap_or_default() {
+        all.entry(name).and_modify(|it| it.topic.replication_factor = factor.try_into().ok());
+    }
+}
+
+/// Those of these topics of which the broker does not say whether they exist.
+pub(super) async fn hidden_topics(
+    session: &Session,
+    names: &[String],
+) -> Result<Vec<String>, Failure> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let found = session.metadata(Some(names), false).await?.topics.into_iter();
+    let hidden = found.filter(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+    Ok(hidden.map(|it| it.name.unwrap_or_default().to_string()).collect())
+}
+
+pub(super) async fn has_schemas_topic(session: &Session) -> bool {
+    session.topic(SCHEMAS_TOPIC).await.is_ok()
+}
+
+/// The groups that have configurations.
+pub(super) async fn group_names(session: &Session) -> Result<Option<Vec<String>>, Failure> {
+    let what = "the groups with configurations cannot be listed";
+    available(configs::list_resources(session, GROUP_RESOURCE, what).await)
+}
+
+pub(super) async fn groups(
+    session: &Session,
+    names: BTreeSet<String>,
+) -> Result<BTreeMap<String, Configs>, Failure> {
+    let described =
+        overrides(session, &Vec::from_iter(names.iter().map(|it| Scope::Group(it)))).await?;
+    Ok(names.into_iter().zip(described.into_iter().map(|it| it.values)).collect())
+}
+
+async fn overrides(session: &Session, scopes: &[Scope<'_>]) -> Result<Vec<Overrides>, Failure> {
+    let mut all = Vec::new();
+    for some in scopes.chunks(AT_ONCE) {
+        for own in configs::overrides(session, some).await? {
+            let mut own = own?;
+            own.values.retain(|name, _| !is_throttle(name));
+            all.push(own);
+        }
+    }
+    Ok(all)
+}
+
+pub(super) fn is_throttle(config: &str) -> bool {
+    THROTTLES.contains(&config)
+}
+
+pub(super) async fn acls(session: &Session) -> Result<Option<BTreeSet<Acl>>, Failure> {
+    available(acls::list(session).await.map(BTreeSet::from_iter))
+}
+
+pub(super) async fn quotas(session: &Session) -> Result<BTreeMap<Entity, Limits>, Failure> {
+    let all = quotas::list(session).await?.into_iter();
+    Ok(all.map(|it| (Entity::from_iter(it.entity), it.limits)).collect())
+}
+
+/// Only Chronik has them, and other brokers must not get an HTTP request.
+pub(super) async fn user_groups(session: &Session) -> Result<Option<Groups>, Failure> {
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(client::RESERVE_TAG, Default::default());
+    let response = session.request(None, request).await?;
+    checked("the stored groups of users cannot be read", response.error_code, None)?;
+    if !response.unknown_tagged_fields.contains_key(&client::RESERVE_TAG) {
+        return Ok(None);
+    }
+    let answer = http::of_any(session.shard(), &bootstrap(), "GET", "/security/groups").await?;
+    answer.document().map(Some)
+}
+
+fn available<T>(read: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match read.as_ref().err().and_then(|it| it.code) {
+        Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion) => Ok(None),
+        _ => read.map(Some),
+    }
+}
