@@ -1,4 +1,5 @@
-//! `chronik-server group`: list, describe, configure and delete groups, and reset their offsets.
+//! `chronik-server group`: list, describe, configure and delete groups, reset their offsets, and
+//! replay their dead letters.
 //!
 //! Requests about a group go to its coordinator, which every command looks up again. Offsets are
 //! written as by a consumer that is not a member, which the coordinator allows while the group has
@@ -6,6 +7,7 @@
 
 mod ages;
 mod config;
+mod dead_letters;
 mod describe;
 mod reset;
 mod target;
@@ -24,7 +26,7 @@ use crate::failure::Failure;
 
 pub(crate) fn command() -> Command {
     with_bootstrap(Command::new("group"))
-        .about("List, describe, configure and delete groups, and reset their offsets")
+        .about("List, describe, configure and delete groups, reset their offsets, and replay dead letters")
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -47,6 +49,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(reset::command())
         .subcommand(config::command())
+        .subcommand(dead_letters::command())
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -64,6 +67,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         }
         "reset-offsets" => reset::run(matches),
         "config" => config::run(matches),
+        "dead-letters" => dead_letters::run(matches),
         other => unreachable!("clap knows no such subcommand: {other}"),
     }
 }
