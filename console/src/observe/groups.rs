@@ -16,7 +16,7 @@ use shards::shard::leader_calls::home_of;
 use shards::Broker;
 
 use super::positions::{self, Asked, PAGE_PATIENCE};
-use super::uncommitted::Uncommitted;
+use super::uncommitted::{unread, Uncommitted};
 use crate::error::Result;
 use crate::nodes::{Kind, Question};
 use crate::pace::Pace;
@@ -295,7 +295,12 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
                 uncommitted: rest.records,
             }
         });
-        all.push(topics.collect());
+        let others = unread(group).map(|topic| {
+            let uncommitted = uncommitted.of(topic, &[]).records;
+            let (records, age_ms) = (Some(0), Some(0));
+            TopicLag { topic: topic.clone(), records, age_ms, is_partial: false, uncommitted }
+        });
+        all.push(topics.chain(others.filter(|it| it.uncommitted > 0)).collect());
         pace.steps(2).await;
     }
     all

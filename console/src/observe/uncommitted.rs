@@ -32,7 +32,7 @@ pub(super) struct Held {
 impl Uncommitted {
     pub(super) async fn measure(console: &Console, image: &Image, groups: &[Overview]) -> Self {
         let (mut names, mut pace) = (BTreeSet::new(), Pace::on(console.shard()));
-        for (name, offsets) in groups.iter().flat_map(|group| &group.offsets) {
+        for (name, offsets) in groups.iter().flat_map(topics_of) {
             let count = image.topic(name).map_or(0, |it| it.partitions.len());
             names.extend((committed(offsets).count() < count).then_some(name));
             pace.step().await;
@@ -59,6 +59,17 @@ impl Uncommitted {
         let known = sum(committed(offsets).filter_map(|number| partitions.get(number)));
         Held { records: all.records - known.records, silent: all.silent - known.silent }
     }
+}
+
+/// The topics to which a group with commits subscribes, and in which it has none.
+pub(super) fn unread(group: &Overview) -> impl Iterator<Item = &String> {
+    let committed = BTreeSet::from_iter(group.offsets.iter().map(|(name, _)| name));
+    group.subscribed.iter().filter(move |it| !committed.is_empty() && !committed.contains(it))
+}
+
+fn topics_of(group: &Overview) -> impl Iterator<Item = (&String, &[(i32, i64)])> {
+    let committed = group.offsets.iter().map(|(name, offsets)| (name, &offsets[..]));
+    committed.chain(unread(group).map(|name| (name, &[][..])))
 }
 
 fn committed(offsets: &[(i32, i64)]) -> impl Iterator<Item = usize> {

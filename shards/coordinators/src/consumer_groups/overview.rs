@@ -21,6 +21,8 @@ pub struct Overview {
     /// Topics, each with its partitions and their offsets. For a share group, these are the start offsets plus the
     /// finished records after them.
     pub offsets: Vec<(String, Vec<(i32, i64)>)>,
+    /// The topics to which its consumers subscribe, if `offsets` was asked for.
+    pub subscribed: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -69,7 +71,13 @@ impl Coordinator {
         });
         let windows = group.share_group.iter().filter(|_| with_offsets);
         let topics = topics.chain(windows.flat_map(|it| it.progress(&*self.catalog)));
+        let of_consumers = group.consumers.iter().flat_map(|it| it.topic_names());
+        let subscribed = group.subscribed_topics().chain(of_consumers);
         Overview {
+            subscribed: subscribed
+                .take_while(|_| with_offsets && group.size() > 0)
+                .cloned()
+                .collect(),
             listing: group.listing(),
             members: group.size(),
             last_rebalance_ms: group.trace.last_ms,

@@ -156,6 +156,11 @@ impl ConsumerGroup {
         self.members.get(id).map(|member| &member.subscriber)
     }
 
+    /// The subscribed topics that exist, as of the last assignment.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &String> {
+        self.topics.keys()
+    }
+
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         let is_match = |member: &Consumer| {
             let matches = self.matches.get(&member.subscriber.regex);
