@@ -112,8 +112,8 @@ fn a_topic_is_trimmed_only_as_shown_and_agreed() {
         assert_refused(subject, "topic trim t --before-time 6M --yes", 2, "ambiguous");
         assert_eq!(
             subject.run(&words("topic trim t --before-offset end -p 0 --dry-run --yes")),
-            "PARTITION  FIRST  NEW FIRST  NEXT  RECORDS\n0          0      6          6     6\n\
-             dry run: 6 record(s) would be deleted\n"
+            "PARTITION  FIRST  NEW FIRST  NEXT  OFFSETS\n0          0      6          6     6\n\
+             dry run: up to 6 record(s) would be deleted\n"
         );
         assert_eq!(json_of(subject, "topic trim t --before-time 7d")["records"], 0);
         assert_eq!(firsts(), json!([0, 0]));
