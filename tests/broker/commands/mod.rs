@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod bench;
 mod config_check;
+mod dead_letters;
 #[cfg(feature = "schema-registry")]
 mod definitions;
 mod harmless;
