@@ -17,7 +17,7 @@ from checks import CHECKS
 from harness import equal, ok, show_logs
 
 # From those that only read to those that destroy nodes.
-MODULES = ["monitoring", "records", "dead_letters", "access", "settings", "two_clusters", "restarts", "node_tls", "securing", "certificates", "passwords", "replicas", "recovery"]
+MODULES = ["monitoring", "records", "dead_letters", "access", "definitions", "settings", "two_clusters", "restarts", "node_tls", "securing", "certificates", "passwords", "replicas", "recovery"]
 
 
 def main():
