@@ -405,6 +405,20 @@ paths:
       responses:
         '204': {description: It is done.}
         default: {$ref: '#/components/responses/Error'}
+  /diagnosis:
+    get:
+      operationId: diagnose
+      summary: Says why a user, a client id or a group is in trouble. It needs Describe on the cluster.
+      description: A client must match all parameters that are given, and one is required. A name that the caller may not describe is null.
+      parameters:
+      - {name: user, in: query, schema: {type: string}}
+      - {name: client_id, in: query, schema: {type: string}}
+      - {name: group, in: query, schema: {type: string}, description: It need not exist.}
+      responses:
+        '200':
+          description: The answer.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Diagnosis'}}}
+        default: {$ref: '#/components/responses/Error'}
   /users:
     get:
       operationId: users
@@ -721,6 +735,94 @@ components:
       properties:
         clients: {type: array, items: {$ref: '#/components/schemas/ClientLoad'}, description: The heaviest comes first.}
         notes: {type: array, items: {type: string}, description: Sentences about the nodes that have not responded.}
+    Diagnosis:
+      type: object
+      required: [time_ms, since_ms, is_complete, silent_nodes, group, clients, denials, throttles, transactions, notes]
+      properties:
+        time_ms: {type: integer}
+        since_ms: {type: integer, description: 'From this time on, all nodes that have responded know their clients.'}
+        is_complete: {type: boolean, description: 'False if a node, a partition or a limit may hide a trouble. The notes say which.'}
+        silent_nodes: {type: array, items: {type: integer}}
+        group:
+          type: [object, 'null']
+          required: [state, members]
+          properties:
+            state: {type: string}
+            members: {type: integer}
+        clients: {type: array, items: {$ref: '#/components/schemas/DiagnosedClient'}}
+        denials: {type: array, items: {$ref: '#/components/schemas/Denial'}}
+        throttles: {type: array, items: {$ref: '#/components/schemas/Throttle'}}
+        transactions: {type: array, items: {$ref: '#/components/schemas/BlockingTransaction'}}
+        notes: {type: array, items: {type: string}}
+    DiagnosedClient:
+      type: object
+      required: [user, client_id, host, last_fetch_ms, groups]
+      properties:
+        user: {type: string}
+        client_id: {type: string}
+        host: {type: [string, 'null']}
+        last_fetch_ms: {type: [integer, 'null']}
+        groups:
+          type: array
+          items:
+            type: object
+            required: [group, last_heartbeat_ms, last_commit_ms, left_ms, leave_reason]
+            properties:
+              group: {type: [string, 'null']}
+              last_heartbeat_ms: {type: [integer, 'null']}
+              last_commit_ms: {type: [integer, 'null']}
+              left_ms: {type: [integer, 'null'], description: Null if it has sent a heartbeat since.}
+              leave_reason: {type: [string, 'null'], description: The client's own words.}
+    Denial:
+      type: object
+      required: [user, client_id, host, operation, resource_type, resource_name, api, count, last_ms, cause, acls, command, advice]
+      properties:
+        user: {type: string}
+        client_id: {type: string}
+        host: {type: [string, 'null']}
+        operation: {type: string}
+        resource_type: {type: string}
+        resource_name: {type: [string, 'null']}
+        api: {type: string}
+        count: {type: integer}
+        last_ms: {type: integer}
+        cause: {type: string, enum: [missing_allow, matching_deny, allowed_now, unknown], description: What the present ACLs say.}
+        acls: {type: array, items: {type: string}, description: Up to four Deny ACLs that match.}
+        command: {type: [string, 'null'], description: Grants the missing permission. For a POSIX shell.}
+        advice: {type: [string, 'null']}
+    Throttle:
+      type: object
+      required: [user, client_id, host, quota, entity, limit, nodes, last_ms, delay_ms, is_current]
+      properties:
+        user: {type: string}
+        client_id: {type: string}
+        host: {type: [string, 'null']}
+        quota: {type: string}
+        entity: {type: string, description: The flags with which the quota commands name it.}
+        limit: {type: [number, 'null'], description: For each node.}
+        nodes: {type: array, items: {type: integer}}
+        last_ms: {type: integer}
+        delay_ms: {type: [integer, 'null'], description: The last delay. Null for a rejected connection.}
+        is_current: {type: boolean, description: 'Whether the last delay lasts, or has ended less than ten seconds ago.'}
+    BlockingTransaction:
+      type: object
+      required: [producer_id, transactional_id, age_ms, timeout_ms, effect, topic, partition, first_offset, held_offsets, command]
+      properties:
+        producer_id: {type: integer}
+        transactional_id: {type: [string, 'null'], description: Also null if no coordinator has named it.}
+        age_ms: {type: [integer, 'null']}
+        timeout_ms: {type: [integer, 'null']}
+        effect:
+          type: string
+          enum: [blocks, holds_offsets, ahead, possible]
+          description: >-
+            The client has reached it; it has offsets of the group; the client has earlier records left;
+            or the group has an offset in its partition, and no fetch tells the isolation level.
+        topic: {type: [string, 'null']}
+        partition: {type: [integer, 'null']}
+        first_offset: {type: [integer, 'null']}
+        held_offsets: {type: [integer, 'null'], description: From the first offset to the high watermark.}
+        command: {type: [string, 'null'], description: Aborts it.}
     ClientLoad:
       type: object
       required: [user, client_id, software, connections, bytes_in_per_second, bytes_out_per_second, requests_per_second, errors_per_second,

@@ -3,6 +3,7 @@
 //! An operation has no state: it reads its call, asks the broker or the survey, and writes JSON.
 
 mod cluster;
+mod diagnosis;
 mod groups;
 mod paging;
 pub(crate) mod records;

@@ -7,7 +7,8 @@ use net::LocalFuture;
 
 use super::security::{acls, quotas, users};
 use super::{
-    cluster, groups, records, schemas, session, topic_changes, topics, transactions, Call, Input,
+    cluster, diagnosis, groups, records, schemas, session, topic_changes, topics, transactions,
+    Call, Input,
 };
 use crate::error::{Error, Result};
 use crate::http::query::not_utf8;
@@ -94,6 +95,7 @@ routes! {
     POST "/groups/{name}/offsets/preview" "" groups::reset::preview;
     GET "/transactions" "page per_page filter" transactions::list;
     DELETE "/transactions/{name}" "confirm started_ms" transactions::abort;
+    GET "/diagnosis" "user client_id group" diagnosis::describe;
     GET "/users" "page per_page filter" users::list;
     PUT "/users/{name}" "" users::set_password;
     DELETE "/users/{name}" "confirm force" users::delete;
