@@ -2,6 +2,7 @@
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { ACCESS_TABS, AccessPage } from "../pages/access/AccessPage";
 import { FirstPage } from "../pages/cluster/FirstPage";
+import { DiagnosisPage } from "../pages/diagnosis/DiagnosisPage";
 import { GROUP_TABS, GroupPage } from "../pages/groups/GroupPage";
 import { GroupsPage } from "../pages/groups/GroupsPage";
 import { SubjectPage } from "../pages/schemas/SubjectPage";
@@ -80,6 +81,8 @@ function route([section, name, tab, ...rest]: string[]) {
       return has(GROUP_TABS, tab) ? <GroupPage name={name} tab={tab} /> : null;
     case "transactions":
       return name === undefined ? <TransactionsPage /> : null;
+    case "diagnosis":
+      return name === undefined ? <DiagnosisPage /> : null;
     case "access":
       return has(ACCESS_TABS, name) && tab === undefined ? <AccessPage tab={name} /> : null;
     default:

@@ -19,6 +19,7 @@ export function TopBar({ hasPages }: { hasPages: boolean }) {
     schemas: "Schemas",
     groups: "Groups",
     transactions: "Transactions",
+    diagnosis: "Diagnose",
     access: "Access",
   };
   const signOut = () =>

@@ -6,9 +6,18 @@ import { Card } from "../../ui/layout";
 import { Empty, Loaded } from "../../ui/states";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
+import { DiagnosisLink } from "../diagnosis/DiagnosisLink";
 
 const COLUMNS: Column<ClientLoad>[] = [
-  { title: "Client id", kind: "name", cell: (load) => <Text of={load.client_id} /> },
+  {
+    title: "Client id",
+    kind: "name",
+    cell: ({ user, client_id }) => (
+      <DiagnosisLink of={{ user, client_id }}>
+        <Text of={client_id} />
+      </DiagnosisLink>
+    ),
+  },
   { title: "User", kind: "name", cell: (load) => <Text of={load.user} /> },
   {
     title: "Software",

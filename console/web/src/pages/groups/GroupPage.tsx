@@ -12,6 +12,7 @@ import { Action } from "../../ui/Dialog";
 import { Figure, PageHeader, Tabs } from "../../ui/layout";
 import { Link } from "../../ui/Link";
 import { Loaded, Notice } from "../../ui/states";
+import { DiagnosisLink } from "../diagnosis/DiagnosisLink";
 import { GroupState } from "./GroupState";
 import { lagInRecords, lagInTime, neverCommits } from "./lag";
 import { Members, Offsets } from "./lists";
@@ -30,6 +31,7 @@ export function GroupPage({ name, tab = "overview" }: { name: string; tab?: stri
         parent={<Link to={pathTo("groups")}>Groups</Link>}
         badges={data && <GroupState state={data.state} />}
       >
+        <DiagnosisLink of={{ group: name }}>Diagnose</DiagnosisLink>
         {data && <Actions group={data} />}
       </PageHeader>
       <Loaded resource={resource} what="this group">
