@@ -4,7 +4,7 @@ import json
 import re
 import time
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 from harness import Process, contains, equal, now_ms, wait_until
 
 from checks import check
@@ -19,6 +19,42 @@ def health(cluster, recipe, clients):
     consume = "chronik-server consume kind-plain --from-beginning -e"
     wait_until("the user is counted", lambda: app.run(consume) and "app" in str(cluster.get("/cluster/clients")))
     contains(clients.run(), "app")
+
+
+@check("monitoring#Why a client is in trouble")
+def diagnosis(cluster, recipe):
+    """It runs as a user who has only the rights that the manual names."""
+    cluster.create("invoices", "--partitions 3", records=3000)
+    cluster.add_user("shop", "--operation read --topic invoices")
+    cluster.add_user("oncall", "--operation describe,describe_configs --cluster", "--operation describe --group billing --topic invoices --transactional-id payer")
+    recipe.shell = cluster.shell("oncall")
+    is_mixed = bool(recipe.shell.ask("diagnose --user shop")["silent_nodes"])
+    of_group, settings = recipe.take(), cluster.client("shop") | {"group.id": "billing", "client.id": "till", "auto.offset.reset": "earliest"}
+
+    def shows(text):
+        consumer.consume(3000, 1)
+        found = recipe.shell.run(of_group)
+        return text in found or (is_mixed and "Node 2 has not responded" in found)
+
+    consumer = Consumer(settings)
+    consumer.subscribe(["invoices"])
+    wait_until("the denial shows", lambda: shows("acl create --principal User:shop --operation Describe --group billing"))
+    consumer.close()
+    cluster.ask("acl create --principal shop --operation read --group billing")
+    producer = Producer(cluster.client() | {"transactional.id": "payer"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("invoices", "x" * 100_000, partition=1)
+    producer.flush()
+    consumer = Consumer(settings)
+    consumer.subscribe(["invoices"])
+    wait_until("the transaction shows", lambda: shows('"payer" blocks it in invoices-1'))
+    cluster.ask("quota create --user shop --consumer-byte-rate 1000")
+    producer.commit_transaction()
+    wait_until("the quota shows", lambda: shows("consumer_byte_rate=1000 of --user shop throttles it now"))
+    contains(recipe.step(), "Node 2" if is_mixed else "it is allowed by now")
+    cluster.ask("quota delete --user shop")
+    consumer.close()
 
 
 @check(mixed=False)
