@@ -203,6 +203,24 @@ fn a_stuck_key_lets_other_keys_pass_and_all_views_name_its_record() {
 }
 
 #[test]
+fn the_delay_of_an_idle_group_runs_after_a_crash_without_a_worker() {
+    let mut subject = Subject::open(&[]);
+    prepare(&subject);
+    say(&subject, "group config workers share.delivery.delay.ms=2000");
+    say(&subject, "group reset-offsets workers --share-group --topic jobs --to-latest");
+    subject.broker.kill();
+    subject.broker.restart();
+    let waiting =
+        || value(&scrape(&subject.broker), "chronik_share_waiting_records", &["group=\"workers\""]);
+    eventually("the leader follows the delay", || waiting() == Some(0.0));
+    let began = std::time::Instant::now();
+    printed(subject.feed(&["produce", "jobs"], b"10\n"));
+    eventually("the record is due", || waiting() == Some(0.0));
+    assert!(began.elapsed().as_millis() >= 2000);
+    assert_eq!(Worker::join(&subject.broker).0.take(), [(10, 1)]);
+}
+
+#[test]
 fn dead_letters_are_written_after_a_crash_without_a_worker() {
     let mut subject = Subject::open(&[]);
     say(&subject, "topic create jobs --partitions 1");

@@ -29,7 +29,7 @@ use coordinators::consumer_groups::share_protocol::changes::NamedChange;
 use coordinators::consumer_groups::share_protocol::notes::Notes;
 use coordinators::consumer_groups::share_protocol::{FencedWindow, NamedWindow, WindowError};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
-use metadata::{Topic, TopicId, WINDOW_CHANGES_LEVEL};
+use metadata::{Image, Topic, TopicId, WINDOW_CHANGES_LEVEL};
 use net::batch::Batch;
 use net::ErrorCode;
 use wal::{Fields, GroupId};
@@ -253,12 +253,15 @@ async fn respond_to_open_all(broker: &Broker, question: &[u8]) -> Option<Bytes> 
 pub(super) async fn open(broker: &Broker, windows: &[(String, PartitionId)]) {
     for some in windows.chunks(OPENED_AT_ONCE) {
         let image = broker.image();
-        let calls = some.iter().filter_map(|(group, (topic, number))| {
-            let partition = image.topic_by_id(TopicId(*topic))?.partition(*number)?.group;
-            Some(ask(broker, partition, OPEN, &[group.as_bytes()]))
+        let calls = some.iter().filter_map(|(group, partition)| {
+            Some(ask(broker, raft_group(&image, *partition)?, OPEN, &[group.as_bytes()]))
         });
         rt::join_all(calls).await;
     }
+}
+
+pub(super) fn raft_group(image: &Image, (topic, number): PartitionId) -> Option<GroupId> {
+    Some(image.topic_by_id(TopicId(topic))?.partition(number)?.group)
 }
 
 fn respond_to_open(broker: &Broker, question: &[u8]) -> Option<Bytes> {

@@ -1,8 +1,9 @@
 //! The partition leader's side of share groups: which member holds which record.
 //!
 //! A [`queue::Queue`] is one group's window in one partition that this shard leads. It is loaded from the group's
-//! coordinator at the first fetch, and every change is stored there before an acknowledgement is confirmed. Locks are
-//! only in memory. `Partition` knows nothing of queues, so a produce does not pay for them. One instance per shard.
+//! coordinator at the first fetch or when that asks for it, and every change is stored there before an acknowledgement
+//! is confirmed. Locks are only in memory. `Partition` knows nothing of queues, so a produce does not pay for them. One
+//! instance per shard.
 
 pub(crate) mod busy_members;
 pub(crate) mod calls;
@@ -36,11 +37,14 @@ use wal::GroupId;
 
 use self::queue::Queue;
 use self::window::{Acknowledgement, Holder};
+use crate::config::group_settings::{GroupSettings, DELAY};
 use crate::shard::feature::{Call, Feature};
 use crate::shard::samples::Samples;
 use crate::shard::Broker;
 
 const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
+/// A leader that follows a delay is reminded in one of so many rounds, in case it has lost the queue.
+const FOLLOWED_ROUNDS: u64 = 12;
 
 /// Creates a dead-letter topic of this name.
 type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), (ErrorCode, String)>>;
@@ -166,8 +170,15 @@ impl Queues {
 
 /// Runs on the coordinators' side. A new leader loads a queue only when it is asked, and a group may have no worker.
 async fn remind_leaders(broker: Broker) {
-    loop {
+    for round in (1..=FOLLOWED_ROUNDS).cycle() {
         broker.shard().sleep(REMINDER_INTERVAL).await;
-        calls::open(&broker, &broker.coordinators().windows_with_work()).await;
+        let (image, settings) = (broker.image(), &broker.options().settings);
+        let has_delay = |group: &str| GroupSettings::of(settings, &image, group).number(DELAY) > 0;
+        let term_of = |partition| {
+            let group = calls::raft_group(&image, partition)?;
+            let term = broker.led_in(group).or_else(|| Some(broker.nodes().leader_of(group)?.term));
+            term.map(|it| it.0).filter(|_| round < FOLLOWED_ROUNDS)
+        };
+        calls::open(&broker, &broker.coordinators().windows_with_work(&has_delay, &term_of)).await;
     }
 }

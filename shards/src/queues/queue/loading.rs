@@ -9,7 +9,7 @@ use coordinators::consumer_groups::share_protocol::{self as stored, FencedWindow
 use net::ErrorCode;
 use wal::Term;
 
-use super::Queue;
+use super::{Noted, Queue};
 use crate::config::group_settings::OffsetReset;
 use crate::partition::{confirm_leader, epoch_of};
 use crate::queues::calls;
@@ -37,8 +37,7 @@ impl Queue {
         notes.prune(&window);
         self.token.set(token);
         self.due_end.update(|due| due.max(notes.due_end.unwrap_or(0)));
-        // The stored delay is unknown, so the first tick stores again.
-        self.noted.set((now, notes.is_running, notes.due_end.map_or(0, |_| -1)));
+        self.noted.set(Noted::loaded(&notes, self.settings(), now));
         self.base.set((window == loaded).then_some(0));
         self.window.replace(Some(Window::new(start, &window.runs)));
         self.change(|window, it| window.resume(notes, now, it.rules));

@@ -19,6 +19,7 @@ use net::ErrorCode;
 use rt::{Instant, Mutation, Notify, Semaphore};
 use wal::{GroupId, Term};
 
+use self::storing::Noted;
 use super::settings::Settings;
 use super::window::{Acknowledgement, Holder, Verdict, Versions, Waits, Window};
 use super::{dead_letters, delay, Queues};
@@ -60,8 +61,9 @@ pub(super) struct Queue {
     serial: Cell<u64>,
     /// The serial number of the last store, if the coordinator has confirmed it.
     base: Cell<Option<u64>>,
-    /// When the clock was last stored, whether records waited for a time then, and the delay.
-    noted: Cell<(Instant, bool, i64)>,
+    noted: Cell<Noted>,
+    /// Whether it only watches for arrivals, without ticks.
+    is_dormant: Cell<bool>,
     /// Counts changes and checks of the token. `stored <= version`; no record is delivered while `stored < required`.
     version: Cell<u64>,
     stored: Cell<u64>,
@@ -136,7 +138,8 @@ impl Queue {
             token: Cell::default(),
             serial: Cell::default(),
             base: Cell::default(),
-            noted: Cell::new((now, false, 0)),
+            noted: Cell::default(),
+            is_dormant: Cell::default(),
             version: Cell::default(),
             stored: Cell::default(),
             required: Cell::default(),
@@ -209,9 +212,21 @@ impl Queue {
     }
 
     /// The group is about to get a delay, or its coordinator needs the queue. It stays open for a while.
-    pub(crate) fn note_wanted(&self) {
-        self.wanted_at.set(self.broker.shard().now());
+    pub(crate) fn note_wanted(self: &Rc<Self>) {
+        let now = self.broker.shard().now();
+        self.wanted_at.set(now);
         self.settings();
+        // After a reset, it must make way for a queue with the new window.
+        if self.window.borrow().is_some() && self.is_stored() && now > self.stored_at.get() + TICK {
+            self.store();
+        }
+    }
+
+    /// A record or a worker has arrived.
+    pub(crate) fn wake(&self) {
+        if self.is_dormant.take() {
+            self.rescheduled.notify_all();
+        }
     }
 
     pub(crate) fn note_due(&self, end: i64) {
@@ -246,6 +261,7 @@ impl Queue {
     pub(crate) fn next_offset(self: &Rc<Self>) -> Result<Option<i64>, ErrorCode> {
         let log_start = self.partition.borrow().log_start();
         self.used_at.set(self.broker.shard().now());
+        self.wake();
         self.failure.get().map_or(Ok(()), Err)?;
         self.change(|window, _| window.follow_log_start(log_start));
         Ok(self.next_offset_from(0))
@@ -347,6 +363,20 @@ impl Queue {
         };
         rt::either(serving, self.keep_time()).await;
         self.close();
+        let settings = self.settings();
+        if settings.rules.is_ordered != self.is_ordered && self.is_timed(settings) {
+            // Its coordinator does not know that it has closed. Without the leadership, this fails.
+            let _ = self.queues.open(&self.broker, &self.group, self.raft_group());
+        }
+    }
+
+    /// Waits run only in a queue, so a worker that runs briefly would get nothing.
+    fn is_timed(&self, settings: Settings) -> bool {
+        settings.delay_ms > 0 || self.may_have_retries(settings)
+    }
+
+    fn may_have_retries(&self, settings: Settings) -> bool {
+        self.look(Window::runs) > Some(0) && !settings.rules.backoff.is_zero()
     }
 
     /// Returns when the queue is closed or unused.
@@ -355,12 +385,10 @@ impl Queue {
         while self.is_open() {
             let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
             let has_letters = self.look(Window::dead_letter_count) > Some(0);
-            // Waits run only in a queue, so a worker that runs briefly would get nothing.
-            let (settings, has_records) = (self.settings(), self.look(Window::runs) > Some(0));
-            let is_timed =
-                settings.delay_ms > 0 || has_records && !settings.rules.backoff.is_zero();
-            let is_calm = self.is_stored() && expiry.is_none() && !has_letters && !is_timed;
-            if is_calm && now > self.used_at.get().max(self.wanted_at.get()) + IDLE {
+            let settings = self.settings();
+            let is_calm = self.is_stored() && expiry.is_none() && !has_letters;
+            let is_unused = is_calm && now > self.used_at.get() + IDLE;
+            if is_unused && !self.is_timed(settings) && now > self.wanted_at.get() + IDLE {
                 return;
             }
             self.store_if_due(settings, now);
@@ -372,7 +400,9 @@ impl Queue {
             }
             self.members.borrow_mut().retain(|_, seen| *seen + settings.lock_duration > now);
             let times = [expiry, self.look(Window::next_retry).flatten()];
-            let next = times.into_iter().flatten().fold(now + TICK, Instant::min);
+            self.is_dormant.set(is_unused && self.is_settled(settings));
+            let tick = TICK + if self.is_dormant.get() { IDLE } else { Duration::ZERO };
+            let next = times.into_iter().flatten().fold(now + tick, Instant::min);
             let _ = shard.timeout_at(next, self.rescheduled.notified()).await;
             self.change(|window, settings| window.expire(shard.now(), settings.rules));
         }

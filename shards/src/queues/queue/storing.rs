@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinators::consumer_groups::share_protocol::changes::{Change, NamedChange};
+use coordinators::consumer_groups::share_protocol::notes::Notes;
 use coordinators::consumer_groups::share_protocol::{FencedWindow, NamedWindow};
 use metadata::{POLICY_LEVEL, WINDOW_CHANGES_LEVEL};
 use net::ErrorCode;
@@ -22,6 +23,36 @@ use crate::queues::window::{Waits, Window};
 const CLOCK_DIVISOR: u32 = 16;
 /// Without workers, a queue with metrics of waiting records checks this often that it was not deleted.
 const SHOWN_CHECK: Duration = Duration::from_secs(2);
+
+/// What the coordinator knows of a queue's waits.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Noted {
+    /// When the clock was stored.
+    at: Instant,
+    timing: Timing,
+    due_end: Option<i64>,
+}
+
+/// Each change of these is stored at once.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Timing {
+    /// Whether records wait for a time.
+    is_running: bool,
+    delay_ms: i64,
+    longest_backoff: Duration,
+}
+
+impl Noted {
+    pub(super) fn loaded(notes: &Notes, settings: Settings, at: Instant) -> Noted {
+        let timing = Timing {
+            is_running: notes.is_running,
+            // The stored delay is unknown, so the first tick stores again.
+            delay_ms: notes.due_end.map_or(0, |_| -1),
+            longest_backoff: settings.rules.longest_backoff(),
+        };
+        Noted { at, timing, due_end: notes.due_end }
+    }
+}
 
 impl Queue {
     /// Delivers nothing until the coordinator has confirmed the token.
@@ -82,17 +113,17 @@ impl Queue {
             self.window.borrow_mut().iter_mut().for_each(Window::forget_change);
             return (self.named_window().encode_as(level >= POLICY_LEVEL), self.serial.get());
         }
-        let (is_running, delay_ms) = self.timing(self.settings());
+        let timing = self.timing(self.settings());
         let taken = self.window.borrow_mut().as_mut().map(|it| it.take_change(base, now));
         let mut change = taken.expect("only a loaded queue stores");
-        change.notes.is_running = is_running;
-        change.notes.due_end = (delay_ms > 0).then(|| self.due_end.get());
+        change.notes.is_running = timing.is_running;
+        change.notes.due_end = (timing.delay_ms > 0).then(|| self.due_end.get());
         if change.notes.bytes() > 0 || self.is_clock_due(now) {
             self.serial.update(|serial| serial + 1);
         }
         let (token, serial) = (self.token.get(), self.serial.get());
         if base != Some(serial) {
-            self.noted.set((now, is_running, delay_ms));
+            self.noted.set(Noted { at: now, timing, due_end: change.notes.due_end });
         }
         let partition = self.partition.borrow();
         let named = NamedChange {
@@ -130,22 +161,35 @@ impl Queue {
         }
     }
 
-    /// Whether records wait for a time, and the delay. Each change of that is stored.
-    fn timing(&self, settings: Settings) -> (bool, i64) {
+    /// Whether it has a delay, no record waits, and the coordinator knows all of that.
+    pub(super) fn is_settled(&self, settings: Settings) -> bool {
+        let (noted, end) = (self.noted.get(), self.partition.borrow().high_watermark());
+        let is_known = noted.due_end == Some(end) && noted.timing == self.timing(settings);
+        let may_wait =
+            self.may_have_retries(settings) || self.look(Window::has_waiting) != Some(false);
+        self.is_stored() && is_known && !may_wait
+    }
+
+    fn timing(&self, settings: Settings) -> Timing {
         let is_delayed = settings.rules.due_end < self.partition.borrow().high_watermark();
         let (longest, now) = (settings.rules.longest_backoff(), self.broker.shard().now());
         let has_retry =
             |it: &Window| it.next_retry().is_some() || it.notebook.has_loaded_wait(longest, now);
-        (is_delayed || self.look(has_retry) == Some(true), settings.delay_ms)
+        let is_running = is_delayed || self.look(has_retry) == Some(true);
+        Timing { is_running, delay_ms: settings.delay_ms, longest_backoff: longest }
     }
 
     fn is_clock_due(&self, now: Instant) -> bool {
-        let (settings, (noted_at, is_running, delay_ms)) = (self.settings(), self.noted.get());
+        let (settings, Noted { at, timing, due_end }) = (self.settings(), self.noted.get());
         let waits = [settings.rules.backoff, Duration::from_millis(settings.delay_ms as u64)];
         let age = now.saturating_since(self.started_at);
         let shortest = waits.into_iter().filter(|it| !it.is_zero()).fold(age, Duration::min);
-        let is_old = is_running && now >= noted_at + (shortest / CLOCK_DIVISOR).clamp(TICK, IDLE);
-        settings.has_notes && (is_old || self.timing(settings) != (is_running, delay_ms))
+        let is_old = match timing.is_running {
+            true => now >= at + (shortest / CLOCK_DIVISOR).clamp(TICK, IDLE),
+            // A short delay can begin and end between two ticks.
+            false => now >= at + IDLE && due_end.is_some_and(|it| it != self.due_end.get()),
+        };
+        settings.has_notes && (is_old || self.timing(settings) != timing)
     }
 
     pub(super) fn is_stored(&self) -> bool {

@@ -17,7 +17,7 @@ const ARRIVALS: i64 = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Notebook {
     loaded_at: Instant,
-    /// Its timers and keys are dropped once all loaded records are scheduled.
+    /// Its keys are dropped once all loaded records are read, and its timers once none is parked.
     loaded: Notes,
     /// The last time in its timers.
     last_release_ms: Option<i64>,
@@ -78,6 +78,10 @@ impl Notebook {
     pub(super) fn loaded_key(&self, offset: i64) -> Option<Option<Key>> {
         let at = self.loaded.keys.binary_search_by_key(&offset, |it| it.0).ok()?;
         Some(Key::new(self.loaded.keys[at].1))
+    }
+
+    pub(super) fn forget_loaded_keys(&mut self) {
+        self.loaded.keys = Vec::new();
     }
 
     pub(super) fn forget_loaded(&mut self) {

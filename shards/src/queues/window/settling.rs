@@ -51,6 +51,7 @@ impl Window {
     /// Must follow each event and each store. Returns whether there may be more records to deliver.
     pub(crate) fn settle(&mut self, now: Instant, versions: Versions, rules: Rules) -> bool {
         if !rules.is_sparse() && self.waiting.is_empty() {
+            self.notebook.forget_loaded();
             return false;
         }
         for run in &mut self.runs {
@@ -68,16 +69,13 @@ impl Window {
             self.follow(key, offset, now, rules);
         }
         self.schedule_loaded(now, rules);
-        if self.waiting.ranges(self.read_end).next().is_none_or(|it| it.0.start >= self.loaded_end)
-        {
-            self.notebook.forget_loaded();
-        }
         self.waiting.advance_time(now, now + rules.longest_backoff());
         if std::mem::take(&mut self.has_skipped) && rules.is_ordered {
             self.unstored_skip = Some(versions.next);
         }
         self.unstored_skip.take_if(|version| *version <= versions.stored);
         let has_refilled = self.unstored_skip.is_none() && self.refill(now, rules);
+        self.forget_used_notes();
         self.tidy();
         let was_full = self.is_full(rules);
         if was_full && now >= self.swept_at + STUCK {
@@ -85,6 +83,17 @@ impl Window {
             self.waiting.excuse_stuck(now);
         }
         has_refilled || was_full && !self.is_full(rules)
+    }
+
+    /// A record behind another one of its key needs its timer only when its turn comes.
+    fn forget_used_notes(&mut self) {
+        let has_loaded =
+            |from| self.waiting.ranges(from).next().is_some_and(|it| it.0.start < self.loaded_end);
+        match (has_loaded(self.start), has_loaded(self.read_end)) {
+            (false, _) => self.notebook.forget_loaded(),
+            (true, false) => self.notebook.forget_loaded_keys(),
+            (true, true) => {}
+        }
     }
 
     /// As many as the limit allows. An ordered record is scheduled when its key is known.

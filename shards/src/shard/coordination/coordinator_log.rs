@@ -237,6 +237,10 @@ impl Catalog for ImageCatalog {
         (self.image)().format_level() >= metadata::POLICY_LEVEL
     }
 
+    fn keeps_all_waits(&self) -> bool {
+        (self.image)().format_level() >= metadata::SAFE_DEFAULTS_LEVEL
+    }
+
     fn takes_dead_letters(&self, group: &str, source: &str) -> bool {
         let image = (self.image)();
         match GroupSettings::of(&self.settings, &image, group).dead_letter_target(group, source) {

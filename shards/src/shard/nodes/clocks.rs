@@ -40,6 +40,13 @@ impl Clocks {
         let ahead = own.saturating_sub(all[(all.len() - 1) / 2]);
         (ahead > TOLERANCE_MS).then_some(ahead)
     }
+
+    /// What the slowest clock shows, if this node's shows `wall_ms`. Those of dead nodes count too.
+    pub(crate) fn slowest_ms(&self, now: Instant, wall_ms: i64) -> i64 {
+        let own = at_start(now, wall_ms);
+        let slowest = self.told.borrow().values().copied().fold(own, i64::min);
+        wall_ms.saturating_sub(own.saturating_sub(slowest))
+    }
 }
 
 fn at_start(now: Instant, wall_ms: i64) -> i64 {

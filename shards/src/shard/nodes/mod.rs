@@ -507,6 +507,11 @@ impl Nodes {
         &self.inner.batch_limits
     }
 
+    /// The time on the slowest clock that this node knows, including its own.
+    pub(crate) fn slowest_clock_ms(&self, shard: &Shard) -> i64 {
+        self.inner.clocks.slowest_ms(shard.now(), shard.wall_ms())
+    }
+
     /// By how much this node's clock is ahead of most others, if that is too much to be trusted.
     pub(crate) fn clock_ahead_ms(&self, shard: &Shard) -> Option<i64> {
         let is_alive = |node| self.is_alive(node);

@@ -6,6 +6,7 @@
 //! the group orders them and lets them wait, which `turns.rs` checks.
 
 mod costs;
+mod interruptions;
 mod jobs;
 mod turns;
 mod waits;

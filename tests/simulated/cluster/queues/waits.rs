@@ -28,7 +28,7 @@ async fn lag(client: &ClusterClient) -> (i64, i64) {
 }
 
 /// The offsets of the next response with records, and the whole seconds until then.
-async fn next(client: &ClusterClient, worker: &mut Worker) -> (Vec<i64>, u64) {
+pub(super) async fn next(client: &ClusterClient, worker: &mut Worker) -> (Vec<i64>, u64) {
     let began = client.shard.now();
     let offsets = worker.take().await.into_iter().map(|(_, offset)| offset).collect();
     (offsets, (client.shard.now().saturating_since(began) + SECOND / 4).as_secs())

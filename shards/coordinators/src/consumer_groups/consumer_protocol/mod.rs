@@ -64,6 +64,11 @@ pub trait Catalog {
         false
     }
 
+    /// Whether all nodes know that one timer can stand for many releases, and that notes outlast a reset.
+    fn keeps_all_waits(&self) -> bool {
+        false
+    }
+
     /// Whether a share group's dead letters for this topic have a suitable topic, or are about to get one.
     fn takes_dead_letters(&self, _group: &str, _source: &str) -> bool {
         true

@@ -1,5 +1,7 @@
 //! The requests to share groups. As for all groups, a result is returned only after its records are committed.
 
+use std::collections::BTreeSet;
+
 use uuid::Uuid;
 
 use super::Coordinators;
@@ -12,12 +14,21 @@ use crate::consumer_groups::share_protocol::{
 use crate::consumer_groups::types::GroupError;
 
 impl Coordinators {
-    /// Those, and the partitions in which their records wait for a time.
-    pub fn windows_with_work(&self) -> Vec<(String, PartitionId)> {
-        self.ready()
-            .iter()
-            .flat_map(|groups| groups.look(|it| Vec::from_iter(it.windows_with_work())))
-            .collect()
+    /// The groups and partitions whose leaders must load them, even without a worker: they have dead
+    /// letters to write, records that wait, or a delay that the leader in `term_of` does not follow yet.
+    pub fn windows_with_work(
+        &self,
+        has_delay: &dyn Fn(&str) -> bool,
+        term_of: &dyn Fn(PartitionId) -> Option<u64>,
+    ) -> Vec<(String, PartitionId)> {
+        let mut windows = BTreeSet::new();
+        for groups in self.ready().iter() {
+            groups.look(|it| {
+                windows.extend(it.windows_with_work());
+                windows.extend(it.unfollowed_windows(has_delay, term_of));
+            });
+        }
+        Vec::from_iter(windows)
     }
 
     /// Returns the member's epoch, and its partitions unless it knows them.

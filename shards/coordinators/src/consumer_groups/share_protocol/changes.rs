@@ -88,6 +88,15 @@ impl StoredWindow {
         self.notes.is_running
     }
 
+    pub(super) fn has_start(&self) -> bool {
+        self.offsets.is_some() || self.full.window.start.is_some()
+    }
+
+    /// The term of the leader that has loaded it and has reported that it follows the delay.
+    pub(super) fn delay_followed_in(&self) -> Option<u64> {
+        (self.full.serial > 0 && self.notes.due_end.is_some()).then_some(self.full.term)
+    }
+
     /// Whether the change is to be written as such, and not as a full state.
     pub(super) fn has_room_for(&self, change: &Change) -> bool {
         change.base.is_some() && change.stored_bytes() <= self.room_bytes.min(CHANGE_MAX_BYTES)

@@ -14,6 +14,7 @@ pub mod notes;
 pub mod records;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod windows;
 
 use std::collections::BTreeSet;

@@ -1,13 +1,13 @@
 //! What a leader stores beside a window, so that the next one need not wait or read again.
 //!
 //! Times are on the window's own clock, which runs only while a leader has it loaded. So no wall
-//! clock can make a record early. Any note may be dropped: the record's wait then starts again, or
-//! its key is read from the log. Pure.
+//! clock can make a record early. A time may be rounded up. If a note is missing, the record's wait
+//! starts again, or its key is read from the log. Pure.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::{RecordState, Window};
+use super::{timers, RecordState, Window};
 
 /// These two limits keep the notes of a window under 1 MiB.
 pub const TIMERS_MAX: usize = 8192;
@@ -56,7 +56,7 @@ impl Notes {
         offsets.for_each(|offset| *offset = end.min(*offset));
     }
 
-    /// Sorts the notes, and drops those that this window does not need or that exceed a limit.
+    /// Sorts the notes, and drops those that this window does not need and keys beyond their limit.
     pub fn prune(&mut self, window: &Window) {
         self.arrivals.retain(|(_, end)| self.due_end.is_some_and(|due| *end > due));
         if self.timers.is_empty() && self.keys.is_empty() {
@@ -69,15 +69,11 @@ impl Notes {
             open[first..].iter().take_while(move |it| it.0.start < offsets.end).map(|it| it.1)
         };
         let end = open.last().map_or(0, |it| it.0.end);
+        self.timers = timers::disjoint(std::mem::take(&mut self.timers));
         self.timers.retain_mut(|timer| {
             timer.offsets.end = timer.offsets.end.min(end);
             counts_in(timer.offsets.clone()).any(|count| count == timer.delivery_count)
         });
-        // Those that have waited longest have the most to lose.
-        self.timers.sort_by_key(|it| (it.since_ms, it.offsets.start));
-        self.timers.dedup();
-        self.timers.truncate(TIMERS_MAX);
-        self.timers.sort_by_key(|it| (it.delivery_count, it.offsets.start));
         self.keys.sort();
         self.keys.dedup();
         // After a truncation, an offset can have had two records.
@@ -90,6 +86,42 @@ impl Notes {
                 && (different.contains(&key)
                     || different.len() < DIFFERENT_KEYS_MAX && different.insert(key))
         });
+    }
+
+    /// Leaves at most [`TIMERS_MAX`] timers. The notes must be pruned.
+    pub(super) fn limit_timers(&mut self, window: &Window, may_join: bool) {
+        if may_join && self.timers.len() > TIMERS_MAX {
+            self.start_missing_timers(window);
+        }
+        match self.timers.len() {
+            0..=TIMERS_MAX => {}
+            _ if may_join => timers::coarsen(&mut self.timers),
+            _ => {
+                // Those that have waited longest have the most to lose.
+                self.timers.sort_by_key(|it| (it.since_ms, it.offsets.start));
+                self.timers.truncate(TIMERS_MAX);
+                self.timers = timers::disjoint(std::mem::take(&mut self.timers));
+            }
+        }
+    }
+
+    /// Each released record without a timer waits from now on, so its wait does not start again later.
+    pub(super) fn start_missing_timers(&mut self, window: &Window) {
+        // Every known time takes precedence over it.
+        const UNKNOWN: i64 = -1;
+        let open = window.ranges().filter(|(_, run)| run.state == RecordState::Available);
+        self.timers.extend(open.filter(|(_, run)| run.delivery_count > 0).map(|(offsets, run)| {
+            Timer { delivery_count: run.delivery_count, offsets, since_ms: UNKNOWN }
+        }));
+        self.timers = timers::disjoint(std::mem::take(&mut self.timers));
+        let missing = self.timers.iter_mut().filter(|it| it.since_ms == UNKNOWN);
+        missing.for_each(|it| it.since_ms = self.clock_ms);
+    }
+
+    /// The notes that describe the log and not the window, so they also hold after a reset.
+    pub(super) fn of_arrivals(&self) -> Notes {
+        let (clock_ms, due_end, arrivals) = (self.clock_ms, self.due_end, self.arrivals.clone());
+        Notes { clock_ms, due_end, arrivals, ..Notes::default() }
     }
 
     /// How long the record had waited for its retry when the notes were stored. They must be pruned.

@@ -214,6 +214,43 @@ fn notes_reach_the_next_leader_for_the_open_records_that_its_log_has() {
 }
 
 #[test]
+fn a_reset_keeps_the_arrivals_unless_another_leader_may_have_other_records() {
+    for (term, due_end) in [(1, Some(20)), (2, None)] {
+        let mut world = World::new();
+        world.beat("a", JOIN).unwrap();
+        let (mut asked, now) = (world.load(1).unwrap(), world.now);
+        let unfollowed = |world: &World, term| {
+            world.coordinator.unfollowed_windows(&|_| true, &|_| Some(term)).len()
+        };
+        assert_eq!(unfollowed(&world, 1), 0, "no load may decide where a group starts");
+        world.change(&asked, 1, 1, Notes { due_end: Some(20), ..Notes::default() }).unwrap();
+        assert_eq!([1, 2].map(|term| unfollowed(&world, term)), [0, 1]);
+        world.beat("a", LEAVE).unwrap();
+        let windows = vec![("t".into(), vec![(0, Window::starting_at(5))])];
+        world.coordinator.reset_windows(now, "g", windows).unwrap();
+        world.fail_over();
+        assert_eq!(unfollowed(&world, 1), 1);
+        asked.fenced = FencedWindow { term, ..FencedWindow::default() };
+        assert_eq!(world.coordinator.load_with_notes(now, asked).unwrap().1.due_end, due_end);
+    }
+}
+
+#[test]
+fn a_restored_back_off_starts_without_a_worker_and_only_once() {
+    let mut world = World::new();
+    let released = Run { length: 1, state: RecordState::Available, delivery_count: 1 };
+    let windows = vec![("t".into(), vec![(0, Window { start: Some(0), runs: vec![released] })])];
+    world.coordinator.reset_windows(world.now, "g", windows).unwrap();
+    assert_eq!(world.coordinator.windows_with_work().count(), 1);
+    let mut asked = world.load(1).unwrap();
+    world.change(&asked, 1, 1, Notes { clock_ms: 100, ..Notes::default() }).unwrap();
+    world.fail_over();
+    asked.fenced = FencedWindow { term: 2, token: 0, serial: 1, window: Window::starting_at(50) };
+    let (_, notes) = world.coordinator.load_with_notes(world.now, asked).unwrap();
+    assert_eq!(notes.waited_ms(0, 1), Some(100));
+}
+
+#[test]
 fn members_outlast_their_coordinator_until_their_sessions_end() {
     let mut world = World::new();
     let (epoch, assigned) = world.beat("a", JOIN).unwrap();

@@ -43,6 +43,25 @@ impl Coordinator {
         })
     }
 
+    /// The started windows of the groups with a delay, except those that the present leader follows.
+    /// `term_of` gives that leader's term. A delay counts only from when a leader has seen the record.
+    pub(crate) fn unfollowed_windows(
+        &self,
+        has_delay: &dyn Fn(&str) -> bool,
+        term_of: &dyn Fn(PartitionId) -> Option<u64>,
+    ) -> Vec<(String, PartitionId)> {
+        let groups = self.groups.iter().filter_map(|(id, it)| Some((id, it.share_group.as_ref()?)));
+        let mut unfollowed = Vec::new();
+        for (id, group) in groups.filter(|(id, _)| has_delay(id)) {
+            for (partition, window) in group.started_windows() {
+                if window.delay_followed_in().is_none_or(|term| term_of(partition) != Some(term)) {
+                    unfollowed.push((id.to_string(), partition));
+                }
+            }
+        }
+        unfollowed
+    }
+
     /// A reset or a deletion in the topics that `is_affected` selects must not overtake dead letters that are
     /// being written. Those that wait for an operator to mend their topic do not prevent it.
     pub(crate) fn check_dead_letters(
@@ -91,7 +110,15 @@ impl Coordinator {
             stored.window.truncate(end);
             notes.truncate(end);
             notes.prune(&stored.window);
+        } else if stored.term < term {
+            // An unclean election may have given their offsets to other records.
+            notes = Notes::default();
         }
+        let keeps_all_waits = self.catalog.keeps_all_waits();
+        if keeps_all_waits {
+            notes.start_missing_timers(&stored.window);
+        }
+        notes.limit_timers(&stored.window, keeps_all_waits);
         let token = self.new_token() << KIND_MASK.count_ones() | LOADED;
         let fenced = FencedWindow { term, token, serial: 0, window: stored.window };
         self.on_window(now, &asked.group, |turn| {
@@ -130,7 +157,8 @@ impl Coordinator {
         } else {
             let mut changed = stored.clone();
             assert!(changed.apply(change), "its token and its base were checked above");
-            let (fenced, notes) = changed.to_full();
+            let (fenced, mut notes) = changed.to_full();
+            notes.limit_timers(&fenced.window, self.catalog.keeps_all_waits());
             self.on_window(now, &group, |turn| turn.write_window(partition, fenced, notes));
         }
         Ok(true)
@@ -142,13 +170,10 @@ impl Coordinator {
         Ok(windows.map(|(partition, it)| (*partition, it.window().into_owned())).collect())
     }
 
-    /// The partitions in which the group has a start offset of its own. A load would end a link's copy.
+    /// See [`ShareGroup::started_windows`].
     pub(crate) fn started_windows(&self, group: &str) -> Vec<PartitionId> {
-        let windows =
-            self.find_share_group(group).ok().flatten().into_iter().flat_map(|it| &it.windows);
-        let started =
-            windows.filter(|(_, it)| it.fences().1 != COPIED && it.window().start.is_some());
-        started.map(|(partition, _)| *partition).collect()
+        let group = self.find_share_group(group).ok().flatten();
+        group.into_iter().flat_map(ShareGroup::started_windows).map(|it| it.0).collect()
     }
 
     /// Replaces windows of a group without members, which is created if it is missing. Unknown partitions are skipped.
@@ -217,11 +242,7 @@ impl Coordinator {
         for ((id, count), windows) in windows {
             let is_known = turn.share_group().partitions_of(id).next().is_some();
             for (number, window) in windows.into_iter().filter(|(it, _)| (0..count).contains(it)) {
-                let term =
-                    turn.share_group().windows.get(&(id, number)).map_or(0, |it| it.fences().0);
-                let fenced = FencedWindow { term, token, serial: 0, window };
-                turn.warn_of_dead_letters((id, number));
-                turn.write_window((id, number), fenced, Notes::default());
+                turn.replace_window((id, number), window, token);
             }
             if !is_known {
                 // They would otherwise count as partitions that were added later.
@@ -281,6 +302,13 @@ impl ShareGroup {
         partitions.filter(|partition| !self.windows.contains_key(partition))
     }
 
+    /// The windows with a start offset of the group's own. A load would end a link's copy.
+    fn started_windows(&self) -> impl Iterator<Item = (PartitionId, &StoredWindow)> {
+        let started =
+            self.windows.iter().filter(|(_, it)| it.fences().1 != COPIED && it.has_start());
+        started.map(|(partition, window)| (*partition, window))
+    }
+
     fn topic_after(&self, topic: Option<Uuid>) -> Option<Uuid> {
         let from = topic.map_or((Uuid::nil(), i32::MIN), |topic| (topic, i32::MAX));
         self.windows.range(from..).next().map(|((id, _), _)| *id)
@@ -294,6 +322,22 @@ impl Turn<'_> {
         for partition in Vec::from_iter(self.share_group().missing_windows(topic)) {
             self.write_window(partition, fenced.clone(), Notes::default());
         }
+    }
+
+    /// A reset does not start the delay again. The released records of a restored window wait
+    /// from now on, so its leader is asked to load it.
+    fn replace_window(&mut self, partition: PartitionId, window: Window, token: u64) {
+        let has_notes = token != COPIED && self.catalog.keeps_all_waits();
+        let old = self.share_group().windows.get(&partition);
+        let (term, mut notes) = (old.map_or(0, |it| it.fences().0), Notes::default());
+        if has_notes {
+            notes = old.map_or(notes, |it| it.to_full().1.of_arrivals());
+            notes.start_missing_timers(&window);
+            notes.limit_timers(&window, true);
+            notes.is_running = !notes.timers.is_empty();
+        }
+        self.warn_of_dead_letters(partition);
+        self.write_window(partition, FencedWindow { term, token, serial: 0, window }, notes);
     }
 
     /// Writes a full state. The next changes reuse the keys of the last ones.

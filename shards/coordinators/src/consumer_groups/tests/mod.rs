@@ -48,6 +48,10 @@ impl Topics {
 
 /// Members of the consumer protocol read `t` and the topics that a test creates. Each has seven partitions.
 impl Catalog for Topics {
+    fn keeps_all_waits(&self) -> bool {
+        true
+    }
+
     fn may_pack_windows(&self) -> bool {
         true
     }
