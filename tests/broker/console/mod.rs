@@ -1,8 +1,10 @@
 //! The console's JSON interface, as a script uses it. `tests/console` has the tests in a browser.
 
 pub mod access;
+mod claims;
 mod cluster;
 mod connections;
+mod diagnosis;
 mod exposure;
 mod groups;
 pub mod lags;

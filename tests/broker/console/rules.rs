@@ -38,8 +38,8 @@ fn a_change_that_deletes_records_says_how_many() {
         json!({ "settings": { "retention.ms": "259200000" }, "deletes": null })
     );
     for (name, value, text) in [
-        ("retention.ms", "1d", "6 records"),
-        ("retention.ms", "0", "10 records"),
+        ("retention.ms", "1d", "about 6 records"),
+        ("retention.ms", "0", "about 10 records"),
         ("retention.bytes", "1", "about 10 records"),
         ("cleanup.policy", "compact", "up to 9 records"),
     ] {
@@ -54,7 +54,7 @@ fn a_change_that_deletes_records_says_how_many() {
         &broker.address(),
     ]));
     assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("This deletes 6 records."),
+        String::from_utf8_lossy(&refused.stderr).contains("This deletes about 6 records."),
         "{refused:?}"
     );
 
@@ -80,14 +80,13 @@ fn a_change_that_deletes_records_says_how_many() {
     terminal.stdin.as_mut().unwrap().write_all(b"n\n").unwrap();
     let asked = terminal.wait_with_output().unwrap();
     assert!(
-        String::from_utf8_lossy(&asked.stdout).contains("deletes 6 records")
+        String::from_utf8_lossy(&asked.stdout).contains("deletes about 6 records")
             && !asked.status.success(),
         "{asked:?}"
     );
     assert!(command(&broker, "topic describe t").contains("retention.ms = -1"));
-    assert!(
-        command(&broker, "topic alter t --config retention.ms=1d").contains("deletes 6 records")
-    );
+    assert!(command(&broker, "topic alter t --config retention.ms=1d")
+        .contains("deletes about 6 records"));
     assert!(command(&broker, "topic describe t").contains("retention.ms = 86400000"));
 }
 

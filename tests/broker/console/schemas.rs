@@ -123,3 +123,38 @@ fn a_write_is_validated_and_only_readers_see_the_reasons_of_violations() {
     assert_eq!(api.get("/topics/v/partitions")["items"][0]["end_offset"], 2);
     assert_eq!(api.status("GET /topics/t/violations"), 403);
 }
+
+#[test]
+fn json_is_written_with_the_schema_of_a_subject() {
+    let registry = Registry::start(Subject::open, &[]);
+    let api = Api::at(registry.subject.broker.port());
+    let messages =
+        "syntax = \"proto3\"; package shop; message A { bool a = 1; } message B { int32 b = 1; }";
+    printed(registry.feed("schema create t-shop.B - --type protobuf", messages));
+    printed(registry.feed("schema create t-key - --type avro", r#""string""#));
+    registry.run(
+        "topic create t --config confluent.value.schema.validation=true \
+         --config confluent.key.schema.validation=true --config schema.validation.level=contents \
+         --config confluent.value.subject.name.strategy=TopicRecordNameStrategy",
+    );
+    let rules = json!({ "key": { "subject": "t-key" }, "value": { "subject": null } });
+    assert_eq!(api.get("/topics/t")["validated"], rules);
+    let write = |status, subject: &str, values: [Value; 2]| {
+        let records = [r#""o-42""#, r#""o-420""#].into_iter().zip(values);
+        let records =
+            Value::from_iter(records.map(|(key, value)| json!({ "key": key, "value": value })));
+        let line = format!("POST /topics/t/records?key_subject=t-key&value_subject={subject}");
+        api.expect(status, &line, json!({ "records": records }))
+    };
+    let valid = json!(r#"{"b":7}"#);
+    write(404, "missing", [valid.clone(), Value::Null]);
+    let refused = write(400, "t-shop.B", [valid.clone(), json!(r#"{"a":true}"#)]);
+    assert!(refused["message"].to_string().contains("The value of record 2 does not match"));
+    write(200, "t-shop.B", [valid.clone(), Value::Null]);
+    let values = |query: &str| {
+        column(&api.get(&format!("/topics/t/records?{query}"))["records"], "/value_decoded/json")
+    };
+    assert_eq!(values("from=oldest").len(), 2);
+    assert_eq!(values("search=o-42&search_in=exact_key"), [valid]);
+    assert_eq!(values("search=%22o-420%22&search_in=exact_key"), [Value::Null]);
+}

@@ -54,7 +54,7 @@ export function rareStates({ tab, test, get }) {
     cluster.notes = ["A `note` has no code."];
     await pretending({ "/cluster": () => cluster }, async () => {
       await tab.open("/");
-      await tab.sees("18,250 records", tab.rows().first());
+      await tab.sees("18,250 offsets", tab.rows().first());
       await tab.sees("1 GiB left", tab.rows("Refill"));
       await tab.sees("3 of 8 partitions");
       await tab.sees(cluster.notes[0]);
