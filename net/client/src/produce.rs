@@ -37,6 +37,8 @@ const SETTLED_ATTEMPTS: u32 = 10;
 /// The producer reports why it retries once a batch has waited this long.
 const SILENT_LIMIT: Duration = Duration::from_secs(3);
 
+/// The end of the message with which a mirror rejects a batch.
+const MIRROR_CAUSE: &str = "(cause: mirror)";
 /// Retriable for any producer.
 const REJECTED: [ErrorCode; 4] =
     [UnknownTopicOrPartition, LeaderNotAvailable, NotLeaderOrFollower, NotEnoughReplicas];
@@ -65,6 +67,8 @@ pub struct Producer {
     pub metadata: Rc<Metadata>,
     /// The number of acknowledged records.
     pub written: u64,
+    /// Whether it retries while the topic is a mirror, as other clients do.
+    pub awaits_promotion: bool,
     acks: i16,
     /// The producer id and epoch; only with acks=all.
     identity: Option<(i64, i16)>,
@@ -98,7 +102,16 @@ impl Producer {
         let turn = metadata.shard().random() as u32 as usize;
         let used_at = metadata.shard().now();
         let (written, identity, sequences) = Default::default();
-        let mut producer = Producer { metadata, written, acks, identity, sequences, turn, used_at };
+        let mut producer = Producer {
+            metadata,
+            written,
+            awaits_promotion: true,
+            acks,
+            identity,
+            sequences,
+            turn,
+            used_at,
+        };
         for attempt in 1.. {
             match producer.prepare(attempt < SETTLED_ATTEMPTS).await {
                 Ok(()) => break,
@@ -187,6 +200,13 @@ impl Producer {
     }
 
     fn may_retry(&self, error: &Error) -> bool {
+        if let (Error::Refused { message: Some(message), .. }, false) =
+            (error, self.awaits_promotion)
+        {
+            if message.ends_with(MIRROR_CAUSE) {
+                return false;
+            }
+        }
         let is_in = |codes: &[ErrorCode]| error.code().is_some_and(|it| codes.contains(&it));
         let is_in_doubt = error.is_disconnect() || is_in(&IN_DOUBT);
         let is_moved = matches!(error, Error::UnknownBroker(_));

@@ -238,7 +238,7 @@ fn timing(settings: &Settings) -> String {
     });
     format!(
         "The records stay readable until compaction removes them. That needs all of these:\n  \
-         - the tombstone's segment is closed ({segment}, segment.bytes or max.compaction.lag.ms)\n  \
+         - a later write to the partition closes the segment, after {segment}, max.compaction.lag.ms or segment.bytes\n  \
          - {min_lag} has passed\n  \
          - {ratio} or {max_lag} is reached\n\
          The tombstone contains the key, and then stays for {retention}.\n\

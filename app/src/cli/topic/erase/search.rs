@@ -112,6 +112,7 @@ impl Search {
     /// Notes the tombstones that the brokers have confirmed, also if it fails.
     pub(super) async fn write_tombstones(&mut self) -> Result<(), Failure> {
         let mut producer = Producer::open(self.metadata.clone(), ACKS_ALL).await?;
+        producer.awaits_promotion = false;
         self.metadata.check_id(&self.topic)?;
         let (now_ms, mut batches) = (self.metadata.shard().wall_ms(), Batches::new());
         let live = self.live_partitions();
