@@ -2,6 +2,7 @@
 
 mod consume;
 mod group;
+mod keys;
 mod produce;
 
 use std::io::{BufRead, BufReader, Read};
