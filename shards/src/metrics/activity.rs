@@ -20,6 +20,8 @@ const KEPT_MS: i64 = 24 * 3_600_000;
 const ROWS_MAX: usize = 4096;
 /// A full table drops this many rows at once, so that few requests pay for choosing them.
 const ROWS_DROPPED: usize = ROWS_MAX / 8;
+/// After that, only a denial or a throttle makes room again within this time.
+const DROPPING_PAUSE_MS: i64 = 10_000;
 /// Of one row.
 pub(crate) const DENIALS_MAX: usize = 16;
 const GROUPS_MAX: usize = 8;
@@ -125,19 +127,39 @@ pub(crate) fn with_table<T>(broker: &Broker, work: impl FnOnce(&mut Table) -> T)
     work(&mut table)
 }
 
-/// Changes the row of a connection's client. `change` also gets the time.
+/// Changes the row of a connection's client, because it is in trouble. `change` also gets the time.
 pub(crate) fn note(
     broker: &Broker,
     context: &ConnectionContext,
     change: impl FnOnce(&mut Row, i64),
 ) {
-    let names = Names {
-        user: shortened(context.user()),
-        host: context.peer.ip().to_canonical(),
-        client_id: context.client_id().unwrap_or_else(|| INTERNAL.to_owned()),
-    };
-    let now_ms = broker.shard().wall_ms();
+    let (names, now_ms) = (Names::of(context), broker.shard().wall_ms());
     with_table(broker, |table| change(table.row(names, now_ms), now_ms));
+}
+
+/// The same for an ordinary request. With more clients than rows, these must not keep the shards choosing rows.
+pub(crate) fn sample(
+    broker: &Broker,
+    context: &ConnectionContext,
+    change: impl FnOnce(&mut Row, i64),
+) {
+    let (names, now_ms) = (Names::of(context), broker.shard().wall_ms());
+    with_table(broker, |table| {
+        let may_drop = table.dropped_ms.is_none_or(|ms| (now_ms - ms).abs() >= DROPPING_PAUSE_MS);
+        if may_drop || table.has_room_for(&names) {
+            change(table.row(names, now_ms), now_ms);
+        }
+    });
+}
+
+impl Names {
+    fn of(context: &ConnectionContext) -> Names {
+        Names {
+            user: shortened(context.user()),
+            host: context.peer.ip().to_canonical(),
+            client_id: context.client_id().unwrap_or_else(|| INTERNAL.to_owned()),
+        }
+    }
 }
 
 /// A name as the table has it. One that was cut is longer than all others.
@@ -176,8 +198,12 @@ impl Table {
         self.since_ms = self.since_ms.max(oldest_ms);
     }
 
+    fn has_room_for(&self, names: &Names) -> bool {
+        self.rows.len() < ROWS_MAX || self.rows.contains_key(names)
+    }
+
     fn row(&mut self, names: Names, now_ms: i64) -> &mut Row {
-        if self.rows.len() >= ROWS_MAX && !self.rows.contains_key(&names) {
+        if !self.has_room_for(&names) {
             self.make_room(now_ms);
         }
         let row = self.rows.entry(names).or_default();

@@ -34,7 +34,7 @@ pub(in crate::api) fn note_fetch(
         let located = |(topic, number, offset)| Some((locate(image, topic, number).ok()?, offset));
         Vec::from_iter(all.filter_map(located))
     });
-    activity::note(broker, context, |row, last_ms| {
+    activity::sample(broker, context, |row, last_ms| {
         row.fetch = Some(Fetched { last_ms, read_committed: Some(read_committed) });
         row.note_reads(&offsets, last_ms);
     });
@@ -63,14 +63,14 @@ pub(in crate::api) fn note_request(
         _ => return,
     };
     let leaves = epoch <= LEAVE_EPOCH;
-    if !leaves && !context.takes_sample(kind, broker.shard().now()) {
+    if !context.takes_sample(kind, broker.shard().now()) && !leaves {
         return;
     }
     let reason = match body {
         Q::LeaveGroup(q) => q.members.first().and_then(|it| it.reason.as_deref()),
         _ => None,
     };
-    activity::note(broker, context, |row, now_ms| {
+    activity::sample(broker, context, |row, now_ms| {
         row.note_group(group, now_ms, |it: &mut GroupUse| match kind {
             _ if leaves => (it.left_ms, it.leave_reason) = (Some(now_ms), reason.map(shortened)),
             Sampled::Heartbeat => it.heartbeat_ms = Some(now_ms),
@@ -82,7 +82,7 @@ pub(in crate::api) fn note_request(
 
 fn note_share_fetch(broker: &Broker, context: &ConnectionContext) {
     if context.takes_sample(Sampled::Fetch, broker.shard().now()) {
-        activity::note(broker, context, |row, last_ms| {
+        activity::sample(broker, context, |row, last_ms| {
             row.fetch = Some(Fetched { last_ms, read_committed: None });
         });
     }
