@@ -20,7 +20,7 @@ pub fn secret_file() -> tempfile::NamedTempFile {
 }
 
 /// Three nodes with passwords and ACLs, and their admin ports. Topic `mine` has a leader on each.
-fn secured(raft_flags: &str) -> (Cluster, [u16; 3]) {
+pub(super) fn secured(raft_flags: &str) -> (Cluster, [u16; 3]) {
     let (mut cluster, file) = (Cluster::new(), secret_file());
     let admin = [(); 3].map(|()| ports::reserve());
     for node in 1..=3 {
