@@ -18,7 +18,7 @@ use net::ErrorCode;
 use crate::only;
 
 /// The number of topics that share the requests of a command.
-pub const TOPICS_AT_ONCE: usize = 250;
+pub const TOPICS_AT_ONCE: usize = 1_000;
 
 /// What a new topic gets. None leaves the choice to the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::schema::Registry;
 use super::{printed, refusal, Subject, PASSWORD};
+use crate::support::ports;
 
 /// One definition of each kind, with a reference to a later subject whose versions have a gap.
 const ALL: &str = r#"
@@ -76,10 +77,35 @@ user_groups = ["pay-*"]
 subjects = ["pay-*"]
 "#;
 
-fn secured() -> Registry {
-    let mut registry = Registry::start(Subject::secured, &[]);
-    registry.url = registry.url.replace("//", &format!("//admin:{}@", PASSWORD.replace(' ', "%20")));
-    registry
+/// A secured broker with a registry, and with the admin port that stored groups need.
+struct Secured {
+    registry: Registry,
+    servers: String,
+}
+
+fn secured() -> Secured {
+    let port = ports::reserve().to_string();
+    let mut registry = Registry::start(Subject::secured, &["--admin-port", &port]);
+    registry.url =
+        registry.url.replace("//", &format!("//admin:{}@", PASSWORD.replace(' ', "%20")));
+    let servers = format!("localhost:{},http://localhost:{port}", registry.subject.broker.port());
+    Secured { registry, servers }
+}
+
+impl Secured {
+    fn feed(&self, line: &str, input: impl AsRef<[u8]>) -> Output {
+        self.registry.feed(&format!("{line} -b {}", self.servers), input)
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        printed(self.feed(line, ""))
+    }
+
+    fn act_as(&mut self, user: &str) {
+        let subject = &mut self.registry.subject;
+        subject.properties = Some(subject.properties_of(user, PASSWORD));
+    }
 }
 
 #[track_caller]
@@ -137,8 +163,8 @@ fn a_mistake_names_its_line_and_changes_nothing() {
     let before = cluster.run("export");
     let good =
         topic("good", "") + &acl("eve", "\"all\"", "permission = \"deny\"\nresource = \"cluster\"");
-    std::fs::create_dir_all(cluster.subject.folder.path().join("all/team")).unwrap();
-    cluster.subject.file("all/good.toml", good.as_bytes());
+    std::fs::create_dir_all(cluster.registry.subject.folder.path().join("all/team")).unwrap();
+    cluster.registry.subject.file("all/good.toml", good.as_bytes());
     let on_topics = "resource = \"topic\"\nname = \"a*\"";
     for (text, line, said) in [
         (topic("a", "partitons = 2"), 3, "`partitons` is unknown"),
@@ -161,10 +187,11 @@ fn a_mistake_names_its_line_and_changes_nothing() {
         (subject("known", &version("\"string\"")), 3, "incompatible"),
         ("[scope]\ntopics = [\"a*b\"]".into(), 2, "end of a prefix"),
     ] {
-        cluster.subject.file("all/team/bad.toml", text.as_bytes());
+        cluster.registry.subject.file("all/team/bad.toml", text.as_bytes());
         let place = format!("all/team/bad.toml:{line}: ");
         assert_fails(cluster.feed("apply all", ""), 2, &[&place, said, "nothing was changed"]);
     }
+    assert_fails(cluster.feed("diff -", ""), 2, &["file is empty"]);
     assert_eq!(cluster.run("export"), before);
 }
 
@@ -229,7 +256,7 @@ fn a_user_has_only_its_rights_and_keeps_them() {
     let own = "resource = \"topic\"\nname = \"pay-\"\npattern = \"prefixed\"";
     let own = acl("ci", r#"["create", "delete", "alter", "alter_configs"]"#, own);
     printed(cluster.feed("apply -", own.clone() + &topic("secret", "")));
-    let admin = cluster.subject.properties.replace(cluster.subject.properties_of("ci", PASSWORD));
+    cluster.act_as("ci");
 
     let scope = "[scope]\ntopics = [\"*\"]\n";
     printed(cluster.feed("apply -", topic("pay-a", "") + &topic("pay-b", "")));
@@ -242,11 +269,11 @@ fn a_user_has_only_its_rights_and_keeps_them() {
     assert_fails(export, 1, &["CLUSTER_AUTHORIZATION_FAILED", "--skip groups"]);
     assert!(cluster.run("export --only topics").contains("partitions = 3"));
 
-    let ci = std::mem::replace(&mut cluster.subject.properties, admin);
+    cluster.act_as("admin");
     assert!(cluster.run("topic list").contains("secret"));
     let alter = acl("ci", "\"alter\"", "resource = \"cluster\"");
     printed(cluster.feed("apply -", &alter));
-    cluster.subject.properties = ci;
+    cluster.act_as("ci");
     let (scope, lost) =
         ("[scope]\nacls = [\"*\"]\n".to_owned() + &own, ["User:ci", "--allow-lockout"]);
     let deny = acl("*", "\"all\"", "permission = \"deny\"\nresource = \"cluster\"");
@@ -267,10 +294,10 @@ fn a_run_that_fails_has_created_the_denies_and_removed_none() {
     let deny = |user| acl(user, "\"read\"", &format!("permission = \"deny\"\n{on_topics}"));
     printed(cluster.feed("apply -", rights.clone() + &deny("old") + &topic("doomed", "")));
     let files = format!("[scope]\ntopics = [\"*\"]\nacls = [\"*\"]\n{rights}{}", deny("new"));
-    let admin = cluster.subject.properties.replace(cluster.subject.properties_of("ci", PASSWORD));
+    cluster.act_as("ci");
     assert_fails(cluster.feed("apply - --prune --yes", &files), 1, &["`doomed`", "1 of 3 changes"]);
     let acls = cluster.run("acl list --deny");
     assert!(acls.contains("User:old") && acls.contains("User:new"), "{acls}");
-    cluster.subject.properties = admin;
+    cluster.act_as("admin");
     assert!(printed(cluster.feed("apply - --prune --yes", &files)).ends_with("2 changes applied\n"));
 }

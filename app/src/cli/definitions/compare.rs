@@ -339,6 +339,5 @@ pub(super) async fn user_groups(
 /// A scope alone needs no feature, because there is nothing to delete.
 fn lacking<K, T>(kind: Kind, defined: &Defined<K, T>) -> Result<(), Failure> {
     let Some(first) = defined.values().next() else { return Ok(()) };
-    let failure = first.source.mistake("", super::lack(kind));
-    Err(failure.hint(format!("`--skip {}` omits them", kind.word())))
+    Err(first.source.mistake("", super::lack(kind)))
 }

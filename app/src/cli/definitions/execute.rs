@@ -14,6 +14,7 @@ use admin::topics::{self, Outcomes, Shape};
 use client::{with_retries, Error};
 use net::ErrorCode;
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::guards::decides_alter;
 use super::model::{fail_on, Kind};
@@ -113,29 +114,26 @@ impl<'a> Run<'a> {
 
     /// By id, so that a topic which has replaced the planned one stays.
     async fn old_topics(&self) -> Result<(), Failure> {
-        self.each(
-            &self.plan.old_topics,
-            |_| 1,
-            async |some| {
-                let ids = Vec::from_iter(some.iter().map(|it| it.1));
-                let outcomes = topics::delete_by_ids(self.session, &ids).await?;
-                let mut by_name = BTreeMap::from_iter(outcomes);
-                // The response to an id that is unknown, or not permitted, has no name.
-                let unnamed = by_name.remove("").and_then(Result::err).map(Failure::from);
-                let outcome = |(name, _): &&(String, _)| match by_name.remove(name) {
-                    Some(outcome) => Ok(outcome?),
-                    None => {
-                        let failure = unnamed.clone().unwrap_or_else(|| no_answer(name));
-                        Err(Failure {
-                            message: failure.message.replace("``", &format!("`{name}`")),
-                            ..failure
-                        })
-                    }
-                };
-                Ok(some.iter().map(outcome).collect())
-            },
-        )
-        .await
+        let send = async |some: &[&(String, Uuid)]| {
+            let ids = Vec::from_iter(some.iter().map(|it| it.1));
+            let outcomes = topics::delete_by_ids(self.session, &ids).await?;
+            // The response to an id that is unknown, or not permitted, has no name.
+            let (unnamed, named): (Vec<_>, _) =
+                outcomes.into_iter().partition(|it| it.0.is_empty());
+            let mut refusals = unnamed.into_iter().filter_map(|it| it.1.err());
+            let refusal = refusals.find(|it| it.code() != Some(ErrorCode::UnknownTopicId));
+            let (refusal, mut by_name) = (refusal.map(Failure::from), BTreeMap::from_iter(named));
+            let outcome = |(name, _): &&(String, _)| match (by_name.remove(name), refusal.clone()) {
+                (Some(outcome), _) => Ok(outcome?),
+                (None, Some(it)) => {
+                    Err(Failure { message: it.message.replace("``", &format!("`{name}`")), ..it })
+                }
+                // Somebody else has deleted it.
+                (None, None) => Ok(()),
+            };
+            Ok(some.iter().map(outcome).collect())
+        };
+        self.each(&self.plan.old_topics, |_| 1, send).await
     }
 
     async fn configs(

@@ -39,9 +39,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
                 Ok(Some(section)) => text += &section,
                 Ok(None) => note(&format!("note: {}, so none are exported", super::lack(kind))),
                 Err(failure) => {
-                    let skip = format!("nothing was exported; `--skip {}` omits them", kind.word());
-                    let message = format!("{}: {}", kind.word(), failure.message);
-                    return Err(Failure { message, ..failure }.detail(skip));
+                    return Err(super::unread(kind, failure).detail("nothing was exported"))
                 }
             }
         }

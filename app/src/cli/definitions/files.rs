@@ -44,6 +44,10 @@ fn collect(
         let is_input = path.as_os_str() == "-";
         let read = if is_input { text::read_from(std::io::stdin()) } else { text::read(path) };
         let text = read.map_err(|error| unreadable(path, error))?;
+        if text.trim().is_empty() {
+            let hint = "a failed export leaves that; if you mean it, write a comment";
+            return Err(unreadable(path, "the file is empty").hint(hint));
+        }
         let line_starts = text.match_indices('\n').map(|(at, _)| at + 1).collect();
         files.push(File {
             path: path.into(),

@@ -82,6 +82,10 @@ fn selected(matches: &ArgMatches) -> Vec<Kind> {
         .collect()
 }
 
+fn unread(kind: Kind, failure: Failure) -> Failure {
+    failure.detail(format!("the {0} were not read; `--skip {0}` omits them", kind.word()))
+}
+
 /// Why a cluster can have none of a kind.
 fn lack(kind: Kind) -> &'static str {
     match kind {
@@ -181,14 +185,17 @@ async fn compared(
 ) -> Result<(Plan, Option<Registrar>), Failure> {
     let (mut plan, mut registrar) = (Plan { prunes, ..Plan::default() }, None);
     for kind in selected(matches).into_iter().filter(|it| definitions.concern(*it)) {
-        match kind {
-            Kind::Topic => compare::topics(session, definitions, &mut plan).await?,
-            Kind::Group => compare::groups(session, definitions, &mut plan).await?,
-            Kind::Acl => compare::acls(session, definitions, &mut plan).await?,
-            Kind::Quota => compare::quotas(session, definitions, &mut plan).await?,
-            Kind::UserGroup => compare::user_groups(session, definitions, &mut plan).await?,
-            Kind::Subject => registrar = Some(Registrar::compare(matches, definitions, &mut plan)?),
-        }
+        let compared = match kind {
+            Kind::Topic => compare::topics(session, definitions, &mut plan).await,
+            Kind::Group => compare::groups(session, definitions, &mut plan).await,
+            Kind::Acl => compare::acls(session, definitions, &mut plan).await,
+            Kind::Quota => compare::quotas(session, definitions, &mut plan).await,
+            Kind::UserGroup => compare::user_groups(session, definitions, &mut plan).await,
+            Kind::Subject => {
+                Registrar::compare(matches, definitions, &mut plan).map(|it| registrar = Some(it))
+            }
+        };
+        compared.map_err(|failure| unread(kind, failure))?;
     }
     Ok((plan, registrar))
 }

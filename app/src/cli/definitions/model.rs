@@ -165,6 +165,10 @@ pub(super) fn is_internal(topic: &str) -> bool {
 
 pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 
+/// Kafka's tools set these configurations for the time of a reassignment.
+pub(super) const THROTTLES: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+
 /// One failure for all problems, which names the first ones.
 pub(super) fn fail_on(problems: Vec<Failure>) -> Result<(), Failure> {
     const SHOWN_MAX: usize = 20;

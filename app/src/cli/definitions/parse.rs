@@ -140,6 +140,9 @@ fn configs(fields: &mut Fields<'_>) -> Result<Configs, Failure> {
         fields.locate(&name, line);
         let mistake = |reason: String| fields.source.mistake(&name, format!("{name}: {reason}"));
         let value = for_broker(&name, text.trim()).map_err(|error| mistake(error.to_string()))?;
+        if THROTTLES.contains(&name.as_str()) {
+            return Err(mistake("it belongs to a reassignment, and cannot be defined".into()));
+        }
         if configs.insert(name.clone(), value).is_some() {
             return Err(mistake(format!("it is also defined at {first}")));
         }

@@ -14,18 +14,15 @@ use net::ErrorCode;
 use shards::http::security::Groups;
 use uuid::Uuid;
 
-use super::model::{is_internal, Configs, Entity, Limits, Topic, SCHEMAS_TOPIC};
+use super::model::{is_internal, Configs, Entity, Limits, Topic, SCHEMAS_TOPIC, THROTTLES};
 use crate::cli::client::connect::{bootstrap, checked, Session};
 use crate::cli::client::http;
 use crate::failure::Failure;
 
 /// The topics, groups, ACLs or quotas in one request.
-pub(super) const AT_ONCE: usize = 1_000;
+pub(super) const AT_ONCE: usize = topics::TOPICS_AT_ONCE;
 /// Kafka's number for groups in ListConfigResources.
 const GROUP_RESOURCE: i8 = 32;
-/// Kafka's tools set these for the time of a reassignment.
-const THROTTLES: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 pub(super) struct Live {
     pub id: Uuid,
@@ -111,15 +108,11 @@ async fn overrides(session: &Session, scopes: &[Scope<'_>]) -> Result<Vec<Overri
     for some in scopes.chunks(AT_ONCE) {
         for own in configs::overrides(session, some).await? {
             let mut own = own?;
-            own.values.retain(|name, _| !is_throttle(name));
+            own.values.retain(|name, _| !THROTTLES.contains(&name.as_str()));
             all.push(own);
         }
     }
     Ok(all)
-}
-
-pub(super) fn is_throttle(config: &str) -> bool {
-    THROTTLES.contains(&config)
 }
 
 pub(super) async fn acls(session: &Session) -> Result<Option<BTreeSet<Acl>>, Failure> {

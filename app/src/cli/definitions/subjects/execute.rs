@@ -216,5 +216,7 @@ fn invalid(reason: impl std::fmt::Display) -> Failure {
 fn incompatible(subject: &str, problems: &[String]) -> Failure {
     let message =
         format!("the schema is incompatible with an earlier version of subject `{subject}`");
-    problems.iter().fold(Failure::new(Exit::Usage, message), Failure::detail)
+    let hint =
+        "correct it; to copy a history as it is, first apply it with compatibility = \"NONE\"";
+    problems.iter().fold(Failure::new(Exit::Usage, message).hint(hint), Failure::detail)
 }
