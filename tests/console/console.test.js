@@ -7,6 +7,7 @@ import { stage } from "./harness/stage.js";
 import { access, restrictedUser } from "./suites/access.js";
 import { claims } from "./suites/claims.js";
 import { firstPage, lostNode, maintenance, startingCluster } from "./suites/cluster.js";
+import { denials, diagnosis } from "./suites/diagnosis.js";
 import { groups, queues, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
 import { behindNginx } from "./suites/proxy.js";
@@ -30,6 +31,7 @@ describe("an open cluster", () => {
   schemas(open);
   queues(open);
   claims(open);
+  diagnosis(open);
   adminToken(open);
   maintenance(open);
   lostNode(open);
@@ -40,6 +42,7 @@ describe("a secured cluster", () => {
   signingIn(secured);
   withoutRegistry(secured);
   access(secured);
+  denials(secured);
   restrictedUser(secured);
 });
 

@@ -17,7 +17,13 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import (
+    AdminClient,
+    NewTopic,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
 
 BROKER, MARKUP, PASSWORD = sys.argv[1:]
 CONNECTION = {"bootstrap.servers": BROKER}
@@ -34,6 +40,7 @@ TOPICS = {"orders": 6, "clickstream": 3, "payments": 3, "invoices": 1, "ledger":
 producer = Producer(CONNECTION | {"enable.idempotence": True})
 transactional_producers = []
 leave = threading.Event()
+recover = threading.Event()
 
 
 def load():
@@ -99,6 +106,36 @@ def reporting_producer():
             time.sleep(0.3)
 
     threading.Thread(target=run, daemon=True).start()
+
+
+def troubled_consumer():
+    client = Producer(CONNECTION | {"transactional.id": "stalled", "transaction.timeout.ms": 600000})
+    transactional_producers.append(client)
+    client.init_transactions()
+    client.list_topics("troubled")
+    client.begin_transaction()
+    client.produce("troubled", "x" * 100000)
+    client.flush()
+    consume("troubled", "slow", "troubled", "classic", recover)
+
+
+def commit_transaction():
+    transactional_producers.pop().commit_transaction()
+
+
+def end_trouble():
+    recover.set()
+
+
+def denied_consumer():
+    admin = AdminClient(CONNECTION)
+    user = UserScramCredentialUpsertion("outsider", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), PASSWORD.encode())
+    admin.alter_user_scram_credentials([user])["outsider"].result()
+    consumer = Consumer(CONNECTION | {"sasl.username": "outsider", "group.id": MARKUP})
+    consumer.subscribe(["orders"])
+    while not ((event := consumer.poll(0.3)) and event.error().code() == KafkaError.GROUP_AUTHORIZATION_FAILED):
+        pass
+    consumer.close()
 
 
 def create_topic(admin, topic):
