@@ -61,7 +61,7 @@ fn quota(it: &Throttle, now_ms: i64) -> String {
     let (last, plural) = (ago(now_ms, it.last_ms), if it.nodes.len() == 1 { "" } else { "s" });
     item(
         &heading,
-        [format!("{}: last {what} {last}, on node{plural} {}", who(&it.who), list(&it.nodes))],
+        [format!("{}: {what}, last {last} on node{plural} {}", who(&it.who), list(&it.nodes))],
     )
 }
 
