@@ -38,6 +38,7 @@ migrate() {
     fetch_kafka
     start_kafka
     fill_kafka
+    copy_definitions
     create_link
     copy_under_faults
     move_readers
@@ -138,6 +139,35 @@ fill_kafka() {
     run "$binary" consume -b "$kafka" jobs --share-group workers --count 1
     run "$binary" produce -b "$kafka" jobs < <(seq 42 100)
     eventually shows '^jobs +0 +40 ' in_kafka group describe workers
+}
+
+# It deletes all that it has created, which the link would copy too.
+copy_definitions() {
+    local flags=(--skip subjects) place
+    check "definitions go from Kafka to the cluster, and changes go back"
+    cat >git.toml <<'END'
+topics = [{ name = "git-a", partitions = 2, replication_factor = 2, config = { "retention.ms" = "36h", "min.cleanable.dirty.ratio" = ".50" } }]
+quotas = [{ user = "git-u", default_client_id = true, producer_byte_rate = "1MB" }, { user = "git-v", request_percentage = 12.5 }]
+acls = [{ principal = "eve", permission = "deny", operations = ["read", "write"], resource = "topic", name = "git-", pattern = "prefixed" }]
+END
+    if $is_kafka_4; then echo 'groups = [{ name = "git-g", config."share.auto.offset.reset" = "earliest" }]' >>git.toml; fi
+    run "$binary" apply git.toml -b "$kafka"
+    eventually in_kafka diff git.toml
+    in_kafka export "${flags[@]}" --prefix git- >kafka.toml 2>"$out" || wrong "the export has failed"
+    run "$binary" apply kafka.toml
+    eventually chronik diff git.toml
+    run "$binary" topic alter git-a --partitions 3 --config segment.bytes=64MiB
+    eventually shows 'partitions = 3' chronik export --only topics
+    chronik export "${flags[@]}" --prefix git- >here.toml
+    run "$binary" apply here.toml -b "$kafka"
+    prints '^2 changes applied'
+    eventually in_kafka diff here.toml
+    { echo '[scope]' && printf '%s = ["git-*"]\n' topics groups acls quotas user_groups; } >scope.toml
+    for place in "$kafka" "$brokers"; do
+        run "$binary" apply scope.toml --prune --yes -b "$place"
+        prints '^- topic git-a'
+        eventually chronik diff scope.toml -b "$place"
+    done
 }
 
 create_link() {
