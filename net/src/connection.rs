@@ -488,18 +488,8 @@ impl Connection {
             Some(response) => State::Done(Box::new(Answer::Message(*response))),
             None => self.begin(request, started).await,
         };
-        let entry = Entry {
-            api,
-            version,
-            correlation_id,
-            size_bytes,
-            started,
-            state,
-            charge,
-            loan: None,
-            summary,
-        };
-        self.pipeline.borrow_mut().started(entry);
+        let entry = Entry::new(api, version, correlation_id, size_bytes, started, state, charge);
+        self.pipeline.borrow_mut().started(Entry { summary, ..entry });
         self.count_commits(api.key);
         Ok(())
     }

@@ -40,6 +40,30 @@ pub(crate) struct Entry {
     pub summary: Option<Box<Summary>>,
 }
 
+impl Entry {
+    pub(crate) fn new(
+        api: &'static Api,
+        version: i16,
+        correlation_id: i32,
+        size_bytes: usize,
+        started: rt::Instant,
+        state: State,
+        charge: Charge,
+    ) -> Entry {
+        Entry {
+            api,
+            version,
+            correlation_id,
+            size_bytes,
+            started,
+            state,
+            charge,
+            loan: None,
+            summary: None,
+        }
+    }
+}
+
 pub(crate) enum State {
     Running(LocalFuture<Answer>),
     /// Boxed, because an entry is moved several times, and an answer is large.

@@ -30,17 +30,7 @@ impl Connection {
         };
         let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
         let started = self.shard.now();
-        let entry = Entry {
-            api,
-            version: 0,
-            correlation_id,
-            size_bytes,
-            started,
-            state,
-            charge,
-            loan: None,
-            summary: None,
-        };
+        let entry = Entry::new(api, 0, correlation_id, size_bytes, started, state, charge);
         self.pipeline.borrow_mut().started(entry);
         Ok(())
     }
