@@ -1,7 +1,7 @@
 //! Why a batch gets NOT_ENOUGH_REPLICAS.
 //!
 //! Every producer retries after that code, so the broker uses it for all refusals that append nothing
-//! and may pass. The message and a metric therefore name the cause, and `docs/clients.md` has the
+//! and may pass. The message and a metric therefore name the cause, and `docs/reference/produce-errors.md` has the
 //! remedy for each. Each shard counts the refusals that it makes.
 
 use std::cell::Cell;
