@@ -280,6 +280,12 @@ fn a_user_has_only_its_rights_and_keeps_them() {
     assert_fails(cluster.feed("apply - --yes", deny), 1, &lost);
     assert_fails(cluster.feed("apply - --prune --yes", &scope), 1, &lost);
     printed(cluster.feed("apply - --prune", scope.clone() + &alter.replace("alter", "all")));
+    let member = "[[user_groups]]\nname = \"ops\"\nmembers = [\"ci\"]\n";
+    let by_group = scope.clone() + member + &alter.replace("\"ci", "\"Group:ops");
+    assert_fails(cluster.feed("apply - --prune", &by_group), 1, &lost);
+    cluster.run("security group-acls on --yes");
+    printed(cluster.feed("apply - --prune", &by_group));
+    assert_fails(cluster.feed("apply - --prune", "[scope]\nuser_groups = [\"*\"]"), 1, &lost);
     printed(cluster.feed("apply - --prune --allow-lockout", &scope));
     assert_fails(cluster.feed("diff -", &scope), 1, &["CLUSTER_AUTHORIZATION_FAILED"]);
 }

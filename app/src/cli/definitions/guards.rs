@@ -1,7 +1,7 @@
 //! What `apply` finds out before it asks: which records a plan deletes, and whether its caller keeps the right to
 //! change ACLs.
 //!
-//! It only reads. Super users and the groups in a token are unknown here, so the lockout check errs towards a refusal.
+//! It only reads. Super users are unknown here, so one that also has ACLs is treated like any user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,15 +79,21 @@ fn is_group_deny(acl: &Acl) -> bool {
 async fn check_lockout(session: &Session, plan: &Plan) -> Result<Option<String>, Failure> {
     let listed = if plan.acls_before.is_empty() { state::acls(session).await? } else { None };
     let before = listed.as_ref().unwrap_or(&plan.acls_before).iter();
-    let before = BTreeSet::from_iter(before.filter(|it| decides_alter(it)));
+    let mut before = BTreeSet::from_iter(before.filter(|it| decides_alter(it)));
     let mut after = before.clone();
     after.extend(plan.new_acls.iter().map(|it| &it.1).filter(|it| decides_alter(it)));
     plan.old_acls.iter().for_each(|(_, acl)| _ = after.remove(acl));
-    let mut groups = BTreeMap::new();
-    if before.union(&after).any(|it| it.principal.starts_with(GROUP_PREFIX)) {
-        // The caller may have only the Kafka port.
-        let stored = state::user_groups(session).await.ok().flatten();
-        groups = stored.filter(|it| it.group_acls).map(|it| it.groups).unwrap_or_default();
+    let names_group = |acl: &&Acl| acl.principal.starts_with(GROUP_PREFIX);
+    let (mut groups, mut knows_groups) = (BTreeMap::new(), true);
+    if before.union(&after).any(names_group) {
+        match state::user_groups(session).await {
+            Ok(Some(stored)) if stored.group_acls => groups = stored.groups,
+            Ok(Some(_)) => [&mut before, &mut after]
+                .into_iter()
+                .for_each(|it| it.retain(|it| !names_group(it))),
+            // The caller may have only the Kafka port.
+            Ok(None) | Err(_) => knows_groups = false,
+        }
     }
     let loses = |principal: &str| {
         let user = principal.strip_prefix(USER_PREFIX).unwrap_or_default();
@@ -102,20 +108,19 @@ async fn check_lockout(session: &Session, plan: &Plan) -> Result<Option<String>,
         let later = &(&names | &of(&plan.new_members)) - &of(&plan.old_members);
         is_locked_out([applying(&before, &names), applying(&after, &later)])
     };
-    let Some(caller) = caller() else {
-        let principals = BTreeSet::from_iter(before.union(&after).map(|it| &it.principal));
-        let losers = Vec::from_iter(principals.into_iter().filter(|it| loses(it)).cloned());
-        let risk = format!("{} can then no longer change ACLs, and that may be you", some(&losers));
-        return Ok((!losers.is_empty()).then_some(risk));
-    };
-    if !loses(&caller) {
-        return Ok(None);
+    let caller = caller();
+    if let Some(caller) = caller.as_ref().filter(|it| loses(it)) {
+        let message =
+            format!("you, {caller}, would lose Alter on the cluster, and could not undo this");
+        let hint = "define that ACL, or add --allow-lockout if you are a super user or mean it";
+        return Err(Failure::new(Exit::Failed, message).hint(hint));
     }
-    Err(Failure::new(
-        Exit::Failed,
-        format!("you, {caller}, would lose Alter on the cluster, and could not undo this"),
-    )
-    .hint("define that ACL, or add --allow-lockout if you are a super user or mean it"))
+    let may_be_caller =
+        before.union(&after).filter(|it| caller.is_none() || (!knows_groups && names_group(it)));
+    let principals = BTreeSet::from_iter(may_be_caller.map(|it| &it.principal));
+    let losers = Vec::from_iter(principals.into_iter().filter(|it| loses(it)).cloned());
+    let risk = format!("{} can then no longer change ACLs, and that may be you", some(&losers));
+    Ok((!losers.is_empty()).then_some(risk))
 }
 
 fn applying<'a>(acls: &BTreeSet<&'a Acl>, principals: &BTreeSet<String>) -> Vec<&'a Acl> {
