@@ -200,12 +200,10 @@ impl Producer {
     }
 
     fn may_retry(&self, error: &Error) -> bool {
-        if let (Error::Refused { message: Some(message), .. }, false) =
-            (error, self.awaits_promotion)
-        {
-            if message.ends_with(MIRROR_CAUSE) {
-                return false;
-            }
+        let is_mirror =
+            matches!(error, Error::Refused { message: Some(it), .. } if it.ends_with(MIRROR_CAUSE));
+        if is_mirror && !self.awaits_promotion {
+            return false;
         }
         let is_in = |codes: &[ErrorCode]| error.code().is_some_and(|it| codes.contains(&it));
         let is_in_doubt = error.is_disconnect() || is_in(&IN_DOUBT);
