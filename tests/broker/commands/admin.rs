@@ -186,7 +186,7 @@ fn a_group_is_reset_to_a_time_and_by_a_shift() {
         assert_eq!(
             group["partitions"][1],
             json!({"topic": "t", "partition": 1, "offset": 0, "end_offset": 1, "lag": 1,
-                   "lag_seconds": lag_seconds,
+                   "lag_seconds": lag_seconds, "uncommitted_records": null,
                    "member_id": null, "member_ids": [], "client_id": null, "host": null})
         );
         assert_eq!(
