@@ -10,7 +10,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, MetadataRequest,
+    AlterUserScramCredentialsRequest, DescribeLogDirsRequest, DescribeUserScramCredentialsRequest,
+    MetadataRequest,
 };
 use net::ErrorCode;
 use security::sasl::{Hash, Mechanism};
@@ -95,6 +96,16 @@ pub async fn are_last_super_users<C: Cluster>(
     let mut exempt =
         all.filter(|it| it.unknown_tagged_fields.contains_key(&net::SUPER_USER_TAG)).peekable();
     Ok(exempt.peek().is_some() && exempt.all(|it| names.contains(&it.user.as_str())))
+}
+
+/// Whether the broker is Chronik, which alone stores groups of users. It needs Describe on the cluster, as they do.
+pub async fn stores_groups<C: Cluster>(cluster: &C) -> Result<bool, C::Error> {
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(client::RESERVE_TAG, Default::default());
+    let response = cluster.request(None, request).await?;
+    checked("the stored groups of users cannot be read", response.error_code, None)?;
+    Ok(response.unknown_tagged_fields.contains_key(&client::RESERVE_TAG))
 }
 
 pub async fn set<C: Cluster>(

@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::acls::{self, Acl};
 use admin::configs::{self, Overrides, Scope};
 use admin::{quotas, topics};
-use client::Cluster;
-use kafka_protocol::messages::DescribeLogDirsRequest;
 use net::ErrorCode;
 use shards::http::security::Groups;
 use uuid::Uuid;
@@ -126,12 +124,7 @@ pub(super) async fn quotas(session: &Session) -> Result<BTreeMap<Entity, Limits>
 
 /// Only Chronik has them, and other brokers must not get an HTTP request.
 pub(super) async fn user_groups(session: &Session) -> Result<Option<Groups>, Failure> {
-    let request = DescribeLogDirsRequest::default()
-        .with_topics(Some(Vec::new()))
-        .with_unknown_tagged_field(client::RESERVE_TAG, Default::default());
-    let response = session.request(None, request).await?;
-    checked("the stored groups of users cannot be read", response.error_code, None)?;
-    if !response.unknown_tagged_fields.contains_key(&client::RESERVE_TAG) {
+    if !admin::users::stores_groups(session).await? {
         return Ok(None);
     }
     let answer = http::of_any(session.shard(), &bootstrap(), "GET", "/security/groups").await?;
