@@ -34,7 +34,8 @@ const ENABLED: [&str; 13] = [
      others pass.",
     "The cluster stores its defaults for retention, so one node's settings delete nothing that the others keep. \
      Topics that are created with too few nodes or racks are completed later. A secured cluster admits no open \
-     node. Restore points record what the scrub has found, and a cursor of the JSON API follows its topic.",
+     node. Restore points record what the scrub has found, and a cursor of the JSON API follows its topic. \
+     Share groups keep all their waits.",
 ];
 
 /// The level from which on the cluster heals.
