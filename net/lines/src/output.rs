@@ -6,8 +6,7 @@ use std::io::{self, BufWriter, Write};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use net::batch::{Batch, BatchError};
-use net::compress::DECOMPRESSED_MAX_BYTES;
+use net::batch::BatchError;
 use net::records::Record;
 
 use crate::json;
@@ -94,7 +93,7 @@ impl Printer {
             }
             write(&shown, Some(&decoded)).map(|()| Ok(true))
         };
-        let printed = Unread::new(fetched, any_size).each(self.period, &mut reached, left, print);
+        let printed = Unread::in_client(fetched).each(self.period, &mut reached, left, print);
         if !matches!(printed, Err(Problem::Output(_))) {
             out.flush()?;
             *place = reached;
@@ -113,7 +112,7 @@ pub fn visit(
     mut decode: Option<Decode<'_>>,
     take: &mut dyn FnMut(&Record<'_>),
 ) -> Result<Result<(), Enough>, Problem> {
-    Unread::new(fetched, any_size).each(Period::default(), place, left, |record| {
+    Unread::in_client(fetched).each(Period::default(), place, left, |record| {
         let is_wanted = has_key(record, key, &mut decode);
         if matches!(is_wanted, Ok(true)) {
             take(record);
@@ -129,10 +128,6 @@ fn has_key(
     decode: &mut Option<Decode<'_>>,
 ) -> Result<bool, Enough> {
     key.map_or(Ok(true), |key| key.matches(record, decode))
-}
-
-fn any_size(_: &Batch) -> usize {
-    DECOMPRESSED_MAX_BYTES
 }
 
 /// The partition that a record comes from.

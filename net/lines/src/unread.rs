@@ -9,6 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use net::batch::{Batch, BatchError};
+use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::decompress::decompressed_max_bytes;
 use net::records::{DecompressedRecords, Record};
 
@@ -32,10 +33,12 @@ impl Unread {
         Unread::new(Fetched { records, ..fetched }, decompressed_max_bytes)
     }
 
-    pub(crate) fn new(
-        Fetched { records, aborted, .. }: Fetched,
-        max_bytes: fn(&Batch) -> usize,
-    ) -> Unread {
+    /// With the limit of decompression that all commands have.
+    pub fn in_client(fetched: Fetched) -> Unread {
+        Unread::new(fetched, |_| DECOMPRESSED_MAX_BYTES)
+    }
+
+    fn new(Fetched { records, aborted, .. }: Fetched, max_bytes: fn(&Batch) -> usize) -> Unread {
         Unread { open: None, rest: records.clone(), all: records, aborted, max_bytes }
     }
 

@@ -239,6 +239,39 @@ fn records_of_aborted_and_open_transactions_stay_out() {
     }
     produce(&subject, "dlq.jobs", [0, 1, 2, 4].map(|offset| letter(offset, Some("v"), &[])));
     assert_eq!(replay(&subject, "--all"), (1, "aborted mismatch source open_transaction".into()));
+    assert_eq!(replay(&subject, "--new"), (1, "aborted mismatch source".into()));
+    assert!(subject.refused(&words(&format!("{REPLAY} --new"))).1.contains("letter 0:3 cannot"));
+    assert_eq!(replay(&subject, "--new --force --dry-run"), (1, "open_transaction".into()));
+    assert_eq!(wire.request(3, &requests::end_transaction(owner, true)).error_code, 0);
+    eventually("the transaction has ended", || {
+        say(&subject, "consume jobs -p 0 --offset 4 -e --read-committed").starts_with('v')
+    });
+    assert_eq!(replay(&subject, "--new"), (0, "source".into()));
+}
+
+#[test]
+fn an_unreadable_batch_holds_up_no_other_and_a_large_one_is_read() {
+    let subject = Subject::open(&["--validate-compressed-batches", "false"]);
+    prepare(&subject, "--partitions 1");
+    let batch = |values: &[&[u8]]| {
+        let builder = BatchBuilder::new().codec(Codec::Zstd);
+        values.iter().fold(builder, |it, value| it.record(1, None, Some(value))).build().unwrap()
+    };
+    let mut corrupt = batch(&[b"b"]).bytes.to_vec();
+    corrupt[net::batch::HEADER_BYTES] ^= 1;
+    let crc = crc32c::crc32c(&corrupt[21..]);
+    corrupt[17..21].copy_from_slice(&crc.to_be_bytes());
+    let mut wire = Wire::connect(subject.broker.port());
+    for bytes in [batch(&[b"a"]).bytes, corrupt.into(), batch(&[b"c", &vec![0; 33 << 20]]).bytes] {
+        let request = requests::produce("jobs", 0, bytes, 5000);
+        assert_eq!(requests::produced(&wire.request(9, &request)).0, 0);
+    }
+    let letters = [letter(0, None, &[]), letter(1, Some("b"), &[]), letter(2, None, &[])];
+    produce(&subject, "dlq.jobs", letters);
+    assert_eq!(replay(&subject, "--new"), (1, "source unreadable source".into()));
+    assert_eq!(replay(&subject, "--new"), (0, "".into()));
+    assert_eq!(replay(&subject, "--letters 0:1 --force"), (0, "copy".into()));
+    assert_eq!(say(&subject, "consume jobs -p 0 --offset 4 -e"), "a\nc\nb\n");
 }
 
 #[test]

@@ -51,8 +51,8 @@ pub(crate) fn command() -> Command {
         .arg(switch("dry-run", "Show what would be replayed, without writing"))
         .arg(switch(
             "force",
-            "Also replay a copy that does not match its offset or may lack headers, and a record \
-             that is newer than its letter",
+            "Also replay a copy that cannot be verified or may lack headers, and a record that is \
+             newer than its letter. With --new, go past letters that cannot be replayed yet",
         ))
         .arg(confirm::flag("Write to a compacted topic without asking"));
     Command::new("dead-letters")

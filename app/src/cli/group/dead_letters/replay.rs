@@ -141,6 +141,9 @@ impl Replay {
         if self.scan.is_handled(letters[0].id) {
             return Ok(1);
         }
+        if let Verdict::Skip(skip) = &verdicts[0] {
+            self.check_passable(&letters[0], skip)?;
+        }
         let records = Vec::from_iter(verdicts.iter().map_while(|it| match it {
             Verdict::Replay(original) => Some(&original.content),
             _ => None,
@@ -157,6 +160,16 @@ impl Replay {
         }
         letters.iter().zip(&verdicts[..count]).for_each(|(it, verdict)| self.report(it, verdict));
         Ok(count)
+    }
+
+    /// `--new` never returns to a letter, so it stops before one that a later command may replay.
+    fn check_passable(&self, letter: &Letter, skip: &Skip) -> Result<(), Failure> {
+        if !self.scan.choice.is_new_only || self.options.is_forced || !skip.may_be_temporary() {
+            return Ok(());
+        }
+        let message = format!("letter {} cannot be replayed now, because {skip}", letter.id);
+        Err(Failure::new(Exit::Failed, message)
+            .hint("try again later; if the cause remains, `--new --force` goes past the letter"))
     }
 
     async fn write(&mut self, partition: i32, records: &[&Content]) -> Result<Written, Failure> {

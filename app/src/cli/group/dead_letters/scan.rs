@@ -91,7 +91,7 @@ impl Scan {
             self.cursor = span.start();
             let unread = match self.unread.take() {
                 Some(unread) => Some(unread),
-                None => self.log.read(span.partition, span.first).await?.map(Unread::in_broker),
+                None => self.log.read(span.partition, span.first).await?.map(Unread::in_client),
             };
             let Some(unread) = unread else {
                 self.cursor.offset = self.log.bounds[&span.partition].readable.start;

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use lines::output::{Enough, Fetched, Place};
+use lines::output::{Enough, Fetched, Place, Problem};
 use lines::unread::Unread;
+use net::ErrorCode;
 
 use super::letter::{Content, Letter};
 use super::log::Log;
@@ -51,6 +52,10 @@ pub(super) enum Skip {
     Newer,
     #[error("the record is gone, and Kafka's copy lacks any headers that it had")]
     NoHeaders,
+    #[error("the record's batch is corrupt or too large: {0}")]
+    Unreadable(Problem),
+    #[error("the broker cannot read the record from its disk or bucket")]
+    StorageError,
     #[error("the record's headers are malformed")]
     Malformed,
     #[error("the broker refused the record: {0}")]
@@ -67,7 +72,16 @@ enum Found {
     Removed,
     /// No record can have been there.
     Nothing,
+    /// A record may be there, but it cannot be read.
+    Hidden(Skip),
     Unusable(Skip),
+}
+
+/// The records at the offsets of letters.
+struct Records {
+    by_offset: BTreeMap<i64, Found>,
+    /// Why the reading has ended early.
+    problem: Option<Problem>,
 }
 
 impl Skip {
@@ -81,9 +95,16 @@ impl Skip {
             Skip::Mismatch => "mismatch",
             Skip::Newer => "newer",
             Skip::NoHeaders => "no_headers",
+            Skip::Unreadable(_) => "unreadable",
+            Skip::StorageError => "storage_error",
             Skip::Malformed => "malformed",
             Skip::Refused(_) => "refused",
         }
+    }
+
+    /// Whether the letter may become replayable without any change to it.
+    pub(super) fn may_be_temporary(&self) -> bool {
+        matches!(self, Skip::OpenTransaction | Skip::StorageError)
     }
 }
 
@@ -112,16 +133,28 @@ impl Source {
             return Ok(outside);
         }
         let (number, first) = (run[0].partition, run[0].offset);
-        let Some(fetched) = self.log.read(number, first).await? else { return Ok(Vec::new()) };
+        let fetched = match self.log.read(number, first).await {
+            Ok(Some(fetched)) => fetched,
+            Ok(None) => return Ok(Vec::new()),
+            Err(failure) if failure.code == Some(ErrorCode::KafkaStorageError) => {
+                return Ok(vec![Found::Hidden(Skip::StorageError)]);
+            }
+            Err(failure) => return Err(failure),
+        };
         let last = run[run.len() - 1].offset.min(self.log.bounds[&number].readable.end - 1);
         let mut place = Place { next: first, end: Some(last + 1) };
         let all = Fetched { partition: number, records: fetched.records.clone(), aborted: vec![] };
         let has_aborted = !fetched.aborted.is_empty();
-        let mut committed = self.records_of(run, fetched, &mut place)?;
+        let Records { by_offset: mut committed, mut problem } =
+            records_of(run, fetched, &mut place);
         let mut written = BTreeMap::new();
-        if has_aborted {
+        if has_aborted && place.next > first {
             place = Place { next: first, end: Some(place.next) };
-            written = self.records_of(run, all, &mut place)?;
+            Records { by_offset: written, problem } = records_of(run, all, &mut place);
+        }
+        // A problem behind the first letter comes up again in a later lookup.
+        if let Some(problem) = problem.filter(|_| place.next == first) {
+            return Ok(vec![Found::Hidden(Skip::Unreadable(problem))]);
         }
         let found = run.iter().take_while(|it| it.offset < place.next).map(|letter| {
             committed.remove(&letter.offset).unwrap_or(match self.may_be_compacted {
@@ -143,30 +176,6 @@ impl Source {
         }
     }
 
-    /// The records at the letters' offsets, up to the new `place`.
-    fn records_of(
-        &self,
-        run: &[Letter],
-        fetched: Fetched,
-        place: &mut Place,
-    ) -> Result<BTreeMap<i64, Found>, Failure> {
-        let (number, mut records, mut bytes) = (fetched.partition, BTreeMap::new(), 0);
-        let visited = Unread::in_broker(fetched).visit(place, &mut |record| {
-            if bytes > LOOKUP_BYTES {
-                return Err(Enough);
-            }
-            if run.binary_search_by_key(&record.offset, |it| it.offset).is_ok() {
-                let found = Content::of(record).map(|content| {
-                    bytes += content.size_bytes();
-                    Found::Record { content, timestamp_ms: record.timestamp }
-                });
-                records.insert(record.offset, found.unwrap_or(Found::Unusable(Skip::Malformed)));
-            }
-            Ok(())
-        });
-        visited.map(|()| records).map_err(|problem| self.log.unreadable(number, &problem))
-    }
-
     fn judge(&self, letter: &Letter, found: Found) -> Result<Original, Skip> {
         let copy = || Original { content: letter.copy.clone(), is_copy: true };
         let has_copy = letter.has_whole_copy();
@@ -180,12 +189,32 @@ impl Source {
                 };
             }
             Found::Record { .. } | Found::Nothing => Skip::Mismatch,
+            Found::Hidden(skip) => skip,
             Found::Removed if !has_copy => Skip::Gone,
             Found::Removed if self.copies_lack_headers => Skip::NoHeaders,
             Found::Removed => return Ok(copy()),
         };
         (self.is_forced && has_copy).then(copy).ok_or(doubt)
     }
+}
+
+/// Reads up to the new `place`.
+fn records_of(run: &[Letter], fetched: Fetched, place: &mut Place) -> Records {
+    let (mut by_offset, mut bytes) = (BTreeMap::new(), 0);
+    let visited = Unread::in_client(fetched).visit(place, &mut |record| {
+        if bytes > LOOKUP_BYTES {
+            return Err(Enough);
+        }
+        if run.binary_search_by_key(&record.offset, |it| it.offset).is_ok() {
+            let found = Content::of(record).map(|content| {
+                bytes += content.size_bytes();
+                Found::Record { content, timestamp_ms: record.timestamp }
+            });
+            by_offset.insert(record.offset, found.unwrap_or(Found::Unusable(Skip::Malformed)));
+        }
+        Ok(())
+    });
+    Records { by_offset, problem: visited.err() }
 }
 
 /// Whether the parts that the letter has are the record's. Older brokers copy no headers.

@@ -32,7 +32,9 @@ pub(super) enum Written {
 
 impl Writer {
     pub(super) async fn open(metadata: Rc<Metadata>) -> Result<Writer, Failure> {
-        Ok(Writer { producer: Producer::open(metadata, ACKS_ALL).await?, batch_bytes: BATCH_BYTES })
+        let mut producer = Producer::open(metadata, ACKS_ALL).await?;
+        producer.awaits_promotion = false;
+        Ok(Writer { producer, batch_bytes: BATCH_BYTES })
     }
 
     /// Writes the first of at least one record, in one batch.
