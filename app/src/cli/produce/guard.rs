@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use client::metadata::Metadata;
 use lines::partitioner::{Partitioner, Sample};
+use net::records::Record;
+use net::ErrorCode;
 
 use super::job::Job;
 use crate::cli::client::connect::{EARLIEST, LATEST};
@@ -28,6 +30,8 @@ pub(super) struct Guard {
     /// None if the user may not read the topic's configuration.
     is_compacted: Option<bool>,
     sample: Option<Sample>,
+    /// An outage or a quota has left the sample without a key.
+    is_sample_missing: bool,
     has_warned: bool,
 }
 
@@ -45,6 +49,7 @@ impl Guard {
             named: job.partitioner,
             is_compacted,
             sample: None,
+            is_sample_missing: false,
             has_warned: false,
         })
     }
@@ -75,11 +80,17 @@ impl Guard {
                     "add `--partitioner {other}`, or `--partitioner java` to write as Java does; `topic erase-key` looks in all partitions"
                 )));
         }
-        if !self.has_warned && !self.sample().await.fitting.contains(&own) {
-            self.has_warned = true;
+        if std::mem::replace(&mut self.has_warned, true) {
+            return Ok(());
+        }
+        if !self.sample().await.fitting.contains(&own) {
             note(&format!(
                 "warning: some keys of topic `{topic}` are not where the partitioner `{}` puts them, so tombstones may miss them; see --partitioner and `topic erase-key`",
                 own.name()
+            ));
+        } else if self.is_sample_missing && self.named.is_none() {
+            note(&format!(
+                "warning: the keys of topic `{topic}` could not be sampled, so tombstones may miss them unless Java's partitioner has placed them; see --partitioner and `topic erase-key`"
             ));
         }
         Ok(())
@@ -92,7 +103,11 @@ impl Guard {
         let mut sample = Sample::new(self.metadata.partitions().len());
         // A producer needs no right to read, so an error only leaves the sample smaller.
         let reading = Box::pin(read(self.metadata.clone(), &mut sample));
-        let _ = self.metadata.shard().timeout(SAMPLE_LIMIT, reading).await;
+        let is_cut_short = match self.metadata.shard().timeout(SAMPLE_LIMIT, reading).await {
+            Ok(read) => read.is_err_and(|it| it.code != Some(ErrorCode::TopicAuthorizationFailed)),
+            Err(_) => true,
+        };
+        self.is_sample_missing = is_cut_short && sample.keys == 0;
         self.sample.insert(sample)
     }
 }
@@ -112,10 +127,10 @@ async fn read(metadata: Rc<Metadata>, sample: &mut Sample) -> Result<(), Failure
         oldest
             .insert(partition, Window { left: SAMPLED_RECORDS_MAX, ..Window::new(first, middle) });
     }
+    // Earlier tombstones may have missed their keys, so only records with a value count.
+    let take = &mut |at, record: &Record<'_>| sample.add(at, record.value.and(record.key));
     for mut windows in [newest, oldest] {
-        let filter = Filter::default();
-        scan(&mut fetcher, &filter, &mut windows, &mut |at, it| sample.add(at, it.key), &drop)
-            .await?;
+        scan(&mut fetcher, &Filter::default(), &mut windows, take, &drop).await?;
     }
     Ok(())
 }

@@ -129,7 +129,8 @@ impl Import {
         let max_bytes = self.block_bytes();
         let Some(mut guard) = self.guard.take() else { return Ok(()) };
         source.wait_for_lines(max_bytes).await;
-        if guard.other_partitioner().await.is_some() {
+        // Input that is complete already needs a sample only if it has a tombstone.
+        if source.has_ended() || guard.other_partitioner().await.is_some() {
             let spread = Spread::ByKey { partitions: self.partitions, keyless: 0 };
             let packer = packer(&self.job, spread, &|_| BatchBuilder::new());
             let mut unpacker = self.unpacker.as_ref().map(|_| Unpacker::default());

@@ -29,7 +29,7 @@ const LINGER: Duration = Duration::from_millis(250);
 const LINE_FEED_WAIT: Duration = Duration::from_secs(1);
 /// A pipe can be read only once and may never end, so a look ahead stops at a pause, a time or a size.
 const AHEAD_PAUSE: Duration = Duration::from_secs(2);
-const AHEAD_LIMIT: Duration = Duration::from_secs(30);
+const AHEAD_LIMIT: Duration = Duration::from_secs(5);
 const AHEAD_MAX_BYTES: u64 = 128 << 20;
 
 /// A buffer, and how much of it is filled.
@@ -117,6 +117,11 @@ impl Source {
             let block = self.read(max_bytes).await;
             self.ahead.push_back(block);
         }
+    }
+
+    /// Whether all input is read, even if [`Source::next`] has not returned all of it.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.splitter.is_finished()
     }
 
     /// Searches the blocks from the first on, before [`Source::next`] has returned any: all of a

@@ -9,6 +9,7 @@ use net::builder::BatchBuilder;
 use serde_json::{json, Value};
 
 use super::{feed, read, run, sorted, words, write, Running};
+use crate::budgets::metric;
 use crate::commands::{printed, refusal, Subject};
 use crate::support::wire::Wire;
 use crate::support::{eventually, output};
@@ -96,6 +97,10 @@ fn tombstones_for_the_keys_of_another_library_stop_before_any_write() {
         let (code, said) = piped.end();
         check(code.unwrap(), said, 1501);
         assert_eq!(read(&subject, library).lines().count(), 30);
+        // Tombstones that have missed their keys do not hide the library.
+        write(&subject, &format!("{library} -k : -Z --partitioner java"), lines(""));
+        let (code, said) = refusal(feed(&subject, &format!("{library} -k : -Z"), lines("")));
+        check(code, said, 1);
         write(&subject, &format!("{library} -k : -Z --partitioner {library}"), lines(""));
         assert_eq!(live_keys(&subject, library), 0);
     }
@@ -152,6 +157,16 @@ fn all_other_input_is_written() {
     compacted(&subject, "two", 6);
     write(&subject, "two -k : --partitioner sarama", "o-42:v");
     write(&subject, "two -k : -Z", "o-42:");
+}
+
+#[test]
+fn short_input_without_tombstones_reads_no_sample() {
+    let subject = Subject::open(&[]);
+    compacted(&subject, "t", 6);
+    fill(&subject, "t", "java");
+    write(&subject, "t -k : -Z", lines("w"));
+    write(&subject, "t --input json", r#"{"key":"k","value":"v"}"#);
+    assert_eq!(metric(&subject.broker, "chronik_bytes_out_total"), 0.0);
 }
 
 #[test]
