@@ -9,10 +9,13 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 
+use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use kafka_protocol::protocol::StrBytes;
 use rustix::process::{kill_process, Pid, Signal};
 use tempfile::TempDir;
 
 use crate::support::http::try_get;
+use crate::support::wire::Wire;
 use crate::support::{chronik, eventually, ports, run, PATIENCE};
 
 struct Unread {
@@ -150,4 +153,21 @@ fn a_full_buffer_drops_and_counts_lines_but_spares_the_audit_log() {
     broker.create_topic("orders");
     assert_eq!(broker.dropped_lines("audit"), 0);
     broker.read_until(&["CreateTopics \"orders\"", "log lines and 0 audit lines"]);
+}
+
+#[test]
+fn the_request_log_displaces_no_other_line() {
+    let broker =
+        Unread::start(Stream::Blocking, &["--log-filter", "info,chronik_net::requests=debug"]);
+    let name = StrBytes::from_string("a".repeat(249));
+    let topics = vec![MetadataRequestTopic::default().with_name(Some(name.into())); 8];
+    let request = MetadataRequest::default().with_topics(Some(topics));
+    let (request, mut wire) =
+        (request.with_allow_auto_topic_creation(false), Wire::connect(broker.port));
+    eventually("lines are dropped", || {
+        (0..500).for_each(|_| drop(wire.request(9, &request)));
+        broker.dropped_lines("main") > 0
+    });
+    broker.signal(Signal::TERM);
+    broker.read_until(&["stopping; a second signal"]);
 }

@@ -29,7 +29,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 static MESSAGES: OnceLock<mpsc::Sender<Message>> = OnceLock::new();
-static BUFFERS: [Buffer; 3] = [const { Buffer::new() }; 3];
+static BUFFERS: [Buffer; 4] = [const { Buffer::new() }; 4];
 
 /// Each kind has its own buffer, so that a flood of one displaces no other.
 #[derive(Clone, Copy)]
@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     Log,
     /// The log's target `audit`.
     Audit,
+    /// The request log.
+    Requests,
     /// What the process says outside the log, above all why it exits.
     Notice,
 }
@@ -101,7 +103,10 @@ pub(crate) fn flush() {
 
 pub(crate) fn dropped() -> DroppedLines {
     let of = |kind: Kind| BUFFERS[kind as usize].dropped_lines.load(Relaxed);
-    DroppedLines { main: of(Kind::Log) + of(Kind::Notice), audit: of(Kind::Audit) }
+    DroppedLines {
+        main: of(Kind::Log) + of(Kind::Requests) + of(Kind::Notice),
+        audit: of(Kind::Audit),
+    }
 }
 
 struct LineWriter {

@@ -21,28 +21,28 @@ impl MakeWriter<'_> for Writers {
     type Writer = Writer;
 
     fn make_writer(&self) -> Writer {
-        Writer { kind: Kind::Log, is_kept: true }
+        Writer(Kind::Log)
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Writer {
-        let kind = if event.target() == "audit" { Kind::Audit } else { Kind::Log };
-        // The request log would displace all other lines within a moment.
-        Writer { kind, is_kept: event.target() != net::request_log::TARGET }
+        Writer(match event.target() {
+            "audit" => Kind::Audit,
+            net::request_log::TARGET => Kind::Requests,
+            _ => Kind::Log,
+        })
     }
 }
 
 /// It gets each line in one call.
-pub(crate) struct Writer {
-    kind: Kind,
-    is_kept: bool,
-}
+pub(crate) struct Writer(Kind);
 
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.is_kept {
+        // The request log would displace all other lines within a moment.
+        if !matches!(self.0, Kind::Requests) {
             keep(line);
         }
-        outlet::write(self.kind, line);
+        outlet::write(self.0, line);
         Ok(line.len())
     }
 
