@@ -12,7 +12,7 @@ use net::text::counted;
 
 use crate::configs::{self, Changes, Settings, Source};
 use crate::offsets::{self, Offsets, Outcomes, EARLIEST, EARLIEST_LOCAL, LATEST};
-use crate::replicas;
+use crate::replicas::{self, Sizes};
 use crate::topics::TOPICS_AT_ONCE;
 
 /// The configurations of a topic that can delete records, each with Kafka's default.
@@ -55,7 +55,8 @@ struct Rules {
 
 /// The rules that a change makes stricter.
 #[derive(Clone, Copy)]
-struct Stricter {
+struct Stricter<'a> {
+    leaders: &'a Leaders,
     rules: Rules,
     /// Many of its offsets may have no record.
     is_compacted: bool,
@@ -76,56 +77,69 @@ pub async fn forecast<C: Cluster>(
     forecast_all(cluster, &[(topic.to_owned(), leaders)], source, changes).await
 }
 
-/// The sum of [`forecast`] over these topics, which share their requests. A topic without partitions counts as unknown.
+/// The sum of [`forecast_each`] over topics that get the same changes.
 pub async fn forecast_all<C: Cluster>(
     cluster: &C,
     topics: &[(String, Leaders)],
     source: Source,
     changes: &Changes,
 ) -> Option<Deletion> {
-    if !may_delete(changes) {
-        return None;
-    }
-    let (unknown, mut all) = (Deletion { records: 0, certainty: Certainty::Unknown }, Vec::new());
+    let all = topics.iter().map(|(name, leaders)| Changed { name, leaders, changes });
+    forecast_each(cluster, all, source).await.into_values().reduce(Deletion::and)
+}
+
+/// A topic, and the changes of its configurations.
+pub struct Changed<'a> {
+    pub name: &'a str,
+    pub leaders: &'a Leaders,
+    pub changes: &'a Changes,
+}
+
+/// The [`forecast`] of each topic that would lose records. The topics share their requests. One without partitions
+/// counts as unknown.
+pub async fn forecast_each<'a, C: Cluster>(
+    cluster: &C,
+    topics: impl Iterator<Item = Changed<'a>>,
+    source: Source,
+) -> BTreeMap<&'a str, Deletion> {
+    let topics = Vec::from_iter(topics.filter(|it| may_delete(it.changes)));
+    let unknown = Deletion { records: 0, certainty: Certainty::Unknown };
+    let mut all = BTreeMap::new();
     for some in topics.chunks(TOPICS_AT_ONCE) {
-        let names = Vec::from_iter(some.iter().map(|(name, _)| name.clone()));
+        let names = Vec::from_iter(some.iter().map(|it| it.name.to_owned()));
         let Ok(described) = configs::describe_topics(cluster, &names, true).await else {
-            all.push(unknown);
+            all.extend(some.iter().map(|it| (it.name, unknown)));
             continue;
         };
-        let (mut stricter, mut leaders) = (Vec::new(), BTreeMap::new());
-        for ((name, own), settings) in some.iter().zip(described) {
+        let mut stricter = BTreeMap::new();
+        for (&Changed { name, leaders, changes }, settings) in some.iter().zip(described) {
             let rules = |it| {
                 let before = Rules::of(&it, source, &[]);
                 let rules = Rules::of(&it, source, changes).beyond(before);
-                Stricter { rules, is_compacted: before.compaction_delays_ms.is_some() }
+                Stricter { leaders, rules, is_compacted: before.compaction_delays_ms.is_some() }
             };
             match settings.map(rules) {
                 Ok(it) if it.rules == Rules::default() => {}
-                Ok(rules) if !own.is_empty() => {
-                    stricter.push((name, rules));
-                    leaders.insert(name.clone(), own.clone());
-                }
-                _ => all.push(unknown),
+                Ok(it) if !leaders.is_empty() => _ = stricter.insert(name, it),
+                _ => _ = all.insert(name, unknown),
             }
         }
-        let now_ms = cluster.shard().wall_ms();
-        let logs = Logs { cluster, leaders, now_ms, found: RefCell::default() };
-        for (name, rules) in stricter {
-            all.push(count(&logs, name, rules).await.unwrap_or(unknown));
+        let (now_ms, (found, sizes)) = (cluster.shard().wall_ms(), Default::default());
+        let logs = Logs { cluster, topics: stricter, now_ms, found, sizes };
+        for name in logs.topics.keys() {
+            all.insert(*name, count(&logs, name).await.unwrap_or(unknown));
         }
     }
-    all.retain(|it| it.records > 0 || it.certainty == Certainty::Unknown);
-    all.into_iter().reduce(Deletion::and)
+    all.retain(|_, it| it.records > 0 || it.certainty == Certainty::Unknown);
+    all
 }
 
 fn may_delete(changes: &Changes) -> bool {
     changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name))
 }
 
-async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, new: Stricter) -> Option<Deletion> {
-    let Stricter { rules, is_compacted } = new;
-    let (cluster, leaders) = (logs.cluster, &logs.leaders[topic]);
+async fn count<C: Cluster>(logs: &Logs<'_, '_, C>, topic: &str) -> Option<Deletion> {
+    let Stricter { leaders, rules, is_compacted } = logs.topics[topic];
     let at = async |timestamp| logs.offsets(topic, timestamp).await;
     let (firsts, ends) = (at(EARLIEST).await?, at(LATEST).await?);
     let mut kept = firsts.clone();
@@ -135,8 +149,7 @@ async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, new: Stricter) -> Op
             (*kept, certainty) = (offset, certainty.max(how));
         }
     };
-    if let Some(age_ms) = rules.age_max_ms {
-        let since_ms = logs.now_ms.saturating_sub_unsigned(age_ms).max(0);
+    if let Some(since_ms) = logs.kept_since_ms(rules) {
         for (partition, offset) in at(since_ms).await? {
             raise(
                 partition,
@@ -155,7 +168,7 @@ async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, new: Stricter) -> Op
         // A broker tells only the size of what its disks have.
         let locals = at(EARLIEST_LOCAL).await.unwrap_or_else(|| firsts.clone());
         for (leader, partitions) in by_leader(leaders) {
-            let sizes = replicas::sizes(cluster, leader, topic, partitions.clone()).await.ok()?;
+            let sizes = logs.sizes(topic, leader).await?;
             for partition in partitions {
                 let (size, end) = (*sizes.get(&partition)?, ends[&partition]);
                 let fitting =
@@ -176,25 +189,47 @@ async fn count<C: Cluster>(logs: &Logs<'_, C>, topic: &str, new: Stricter) -> Op
     Some(Deletion { records: records.fold(0, u64::saturating_add), certainty })
 }
 
-/// The offsets of several topics. The first question about a time asks about all of them.
-struct Logs<'a, C> {
-    cluster: &'a C,
-    leaders: BTreeMap<String, Leaders>,
+/// The offsets and sizes of several topics. The first question asks about all that have the same.
+struct Logs<'c, 'a, C> {
+    cluster: &'c C,
+    topics: BTreeMap<&'a str, Stricter<'a>>,
     now_ms: i64,
     /// By timestamp and topic.
     found: RefCell<BTreeMap<i64, BTreeMap<String, Outcomes>>>,
+    /// By leader.
+    sizes: RefCell<BTreeMap<i32, Sizes>>,
 }
 
-impl<C: Cluster> Logs<'_, C> {
+impl<C: Cluster> Logs<'_, '_, C> {
+    fn kept_since_ms(&self, rules: Rules) -> Option<i64> {
+        Some(self.now_ms.saturating_sub_unsigned(rules.age_max_ms?).max(0))
+    }
+
     /// None unless every partition has one.
     async fn offsets(&self, topic: &str, timestamp: i64) -> Option<Offsets> {
         if !self.found.borrow().contains_key(&timestamp) {
-            let all = offsets::of_topics(self.cluster, &self.leaders, timestamp, false).await;
+            let asks =
+                |it: &Stricter| timestamp < 0 || self.kept_since_ms(it.rules) == Some(timestamp);
+            let asked = self.topics.iter().filter(|(_, it)| asks(it));
+            let asked = asked.map(|(name, it)| (name.to_string(), it.leaders.clone())).collect();
+            let all = offsets::of_topics(self.cluster, &asked, timestamp, false).await;
             self.found.borrow_mut().insert(timestamp, all.unwrap_or_default());
         }
         let found = self.found.borrow();
         let found = found[&timestamp].get(topic)?;
-        self.leaders[topic].keys().map(|it| Some((*it, (*found.get(it)?).ok()?))).collect()
+        self.topics[topic].leaders.keys().map(|it| Some((*it, (*found.get(it)?).ok()?))).collect()
+    }
+
+    /// The bytes of the partitions that a broker leads.
+    async fn sizes(&self, topic: &str, leader: i32) -> Option<BTreeMap<i32, u64>> {
+        if !self.sizes.borrow().contains_key(&leader) {
+            let limited = self.topics.iter().filter(|(_, it)| it.rules.size_max_bytes.is_some());
+            let asked = limited
+                .filter_map(|(name, it)| Some((*name, by_leader(it.leaders).remove(&leader)?)));
+            let all = replicas::sizes_of_topics(self.cluster, leader, asked.collect()).await;
+            self.sizes.borrow_mut().insert(leader, all.unwrap_or_default());
+        }
+        self.sizes.borrow()[&leader].get(topic).cloned()
     }
 }
 
@@ -238,7 +273,7 @@ impl Rules {
 }
 
 impl Deletion {
-    fn and(self, other: Deletion) -> Deletion {
+    pub fn and(self, other: Deletion) -> Deletion {
         Deletion {
             records: self.records.saturating_add(other.records),
             certainty: self.certainty.max(other.certainty),

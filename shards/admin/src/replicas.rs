@@ -40,18 +40,32 @@ pub async fn sizes<C: Cluster>(
     topic: &str,
     partitions: Vec<i32>,
 ) -> Result<BTreeMap<i32, u64>, C::Error> {
-    let asked =
-        DescribableLogDirTopic::default().with_topic(text(topic)).with_partitions(partitions);
-    let request = DescribeLogDirsRequest::default().with_topics(Some(vec![asked]));
+    let mut all = sizes_of_topics(cluster, broker, vec![(topic, partitions)]).await?;
+    Ok(all.remove(topic).unwrap_or_default())
+}
+
+/// By topic and partition.
+pub(crate) type Sizes = BTreeMap<String, BTreeMap<i32, u64>>;
+
+/// The same for several topics, with one request.
+pub(crate) async fn sizes_of_topics<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    topics: Vec<(&str, Vec<i32>)>,
+) -> Result<Sizes, C::Error> {
+    let asked = topics.into_iter().map(|(name, partitions)| {
+        DescribableLogDirTopic::default().with_topic(text(name)).with_partitions(partitions)
+    });
+    let request = DescribeLogDirsRequest::default().with_topics(Some(asked.collect()));
     let directories = cluster.request(Some(broker), request).await?.results;
-    let replicas = directories
-        .iter()
-        .flat_map(|it| &it.topics)
-        .flat_map(|it| &it.partitions)
-        .filter(|it| !it.is_future_key);
-    Ok(replicas
-        .map(|it| (it.partition_index, u64::try_from(it.partition_size).unwrap_or(0)))
-        .collect())
+    let mut sizes = Sizes::new();
+    for topic in directories.iter().flat_map(|it| &it.topics) {
+        let replicas = topic.partitions.iter().filter(|it| !it.is_future_key);
+        sizes.entry(topic.name.to_string()).or_default().extend(
+            replicas.map(|it| (it.partition_index, u64::try_from(it.partition_size).unwrap_or(0))),
+        );
+    }
+    Ok(sizes)
 }
 
 /// The same, and the broker's `disk_reserve_bytes` if it tells that too.
