@@ -4,9 +4,10 @@ use std::process::Output;
 
 use serde_json::json;
 
+use super::reports::terminal::Terminal;
 use super::schema::Registry;
 use super::{printed, refusal, Subject, PASSWORD};
-use crate::support::ports;
+use crate::support::{ports, run, Broker};
 
 /// One definition of each kind, with a reference to a later subject whose versions have a gap.
 const ALL: &str = r#"
@@ -306,4 +307,117 @@ fn a_run_that_fails_has_created_the_denies_and_removed_none() {
     assert!(acls.contains("User:old") && acls.contains("User:new"), "{acls}");
     cluster.act_as("admin");
     assert!(printed(cluster.feed("apply - --prune --yes", &files)).ends_with("2 changes applied\n"));
+}
+
+#[test]
+fn a_run_that_fails_gives_no_member_a_right_of_neither_state() {
+    let mut cluster = secured();
+    printed(cluster.feed("user create ci --password-file password", ""));
+    let on = |name| format!("resource = \"topic\"\nname = \"{name}\"");
+    let rights = acl("ci", "\"alter\"", "resource = \"cluster\"")
+        + &acl("ci", r#"["describe", "describe_configs"]"#, &on("*"));
+    let team = |member, readable| {
+        format!("{rights}[[user_groups]]\nname = \"team\"\nmembers = [\"{member}\"]\n")
+            + &acl("Group:team", "\"read\"", &on(readable))
+    };
+    printed(cluster.feed("apply -", team("leaver", "past") + &topic("doomed", "")));
+    let files = SCOPE.replace("pay-", "") + &team("joiner", "future");
+    cluster.act_as("ci");
+    assert_fails(
+        cluster.feed("apply - --prune --yes --skip groups,quotas", &files),
+        1,
+        &["`doomed`"],
+    );
+    cluster.act_as("admin");
+    let state = cluster.run("export");
+    for pair in [["leaver", "future"], ["joiner", "past"]] {
+        assert!(!pair.iter().all(|it| state.contains(it)), "{pair:?}: {state}");
+    }
+    printed(cluster.feed("apply - --prune --yes", &files));
+    printed(cluster.feed("diff -", &files));
+}
+
+#[test]
+fn a_confirmation_covers_only_what_was_shown() {
+    let cluster = Subject::open(&[]);
+    cluster.run(&["topic", "create", "full", "idle", "doomed"]);
+    printed(cluster.feed(&["produce", "full"], b"a\n"));
+    let shorter = "config.retention.ms = 1";
+    let files = "[scope]\ntopics = [\"*\"]\n".to_owned() + &topic("full", shorter);
+    let file = cluster.file("all.toml", (files + &topic("idle", shorter)).as_bytes());
+    let apply = ["apply", file.to_str().unwrap(), "--prune", "--output", "json"];
+    let confirmed = |losers: &str, meanwhile: &dyn Fn()| {
+        let mut terminal = Terminal::run(&cluster.command(&apply));
+        terminal.wait_for("[y/N]");
+        terminal.wait_for(&format!("configuration of {losers} deletes"));
+        meanwhile();
+        terminal.type_line("y");
+        terminal
+    };
+    let changed = "the cluster has changed";
+    confirmed("full", &|| drop(printed(cluster.feed(&["produce", "idle"], b"a\n"))))
+        .wait_for(changed);
+    for name in ["doomed", "idle"] {
+        let replace = || {
+            cluster.run(&["topic", "delete", name, "--yes"]);
+            cluster.run(&["topic", "create", name]);
+            printed(cluster.feed(&["produce", name], b"a\n"));
+        };
+        confirmed("full, idle", &replace).wait_for(changed);
+    }
+    assert!(!cluster.run(&["topic", "describe"]).contains("retention.ms"));
+    let result =
+        confirmed("full, idle", &|| drop(printed(cluster.feed(&["produce", "full"], b"b\n"))))
+            .result();
+    assert_eq!(result["changes"][2]["applied"], true, "{result}");
+}
+
+#[test]
+fn topics_with_different_limits_share_the_requests_of_a_forecast() {
+    let cluster = Subject::open(&["--log-filter", "info,chronik_net::requests=debug"]);
+    let all = |config: &dyn Fn(u32) -> String| {
+        String::from_iter((0..20).map(|it| topic(&format!("t{it}"), &config(it))))
+    };
+    printed(cluster.feed(&["apply", "-"], all(&|_| String::new()).as_bytes()));
+    printed(cluster.feed(&["produce", "t7"], b"a\n"));
+    let limited = all(&|it| format!("config.retention.bytes = {}", it + 1));
+    assert_fails(cluster.feed(&["diff", "-"], limited.as_bytes()), 6, &["of t7 deletes about 1"]);
+    cluster.broker.wait_for_line("requests: DescribeLogDirs");
+    assert_eq!(cluster.broker.log().matches("requests: DescribeLogDirs").count(), 1);
+}
+
+#[test]
+fn an_older_version_of_a_schema_never_becomes_the_latest() {
+    let cluster = Registry::start(Subject::open, &[]);
+    let subject = |types: &[&str]| {
+        let version = |it| format!("[[subjects.versions]]\ntype = \"avro\"\nschema = '\"{it}\"'\n");
+        "[[subjects]]\nname = \"s\"\ncompatibility = \"NONE\"\n".to_owned()
+            + &String::from_iter(types.iter().map(version))
+    };
+    printed(cluster.feed("apply -", subject(&["long"])));
+    assert_fails(cluster.feed("apply -", subject(&["int", "long"])), 2, &["-:4: ", "its latest"]);
+    printed(cluster.feed("apply -", subject(&["long", "int"])));
+}
+
+#[test]
+fn the_registry_of_another_cluster_on_the_same_host_is_left_alone() {
+    // The default port is fixed, so the test needs an address of its own.
+    let [high, low] = ports::reserve().to_be_bytes();
+    let host = format!("127.81.{high}.{low}");
+    let on_host = ["--bind-addr", &host, "--advertised-addr", &host];
+    let registry = ["--schema-registry-addr", &host, "--schema-registry-port", "8081"];
+    let brokers = [Broker::start_with(&[on_host, registry].concat()), Broker::start_with(&on_host)];
+    let [owner, other] = brokers.each_ref().map(|it| format!("{host}:{}", it.port()));
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("all.toml");
+    let apply = |text: &str, servers: &str| {
+        std::fs::write(&file, SCOPE.to_owned() + text).unwrap();
+        run(&["apply", file.to_str().unwrap(), "--prune", "--yes", "-b", servers])
+    };
+    let subject =
+        "[[subjects]]\nname = \"pay-a\"\nversions = [{ type = \"avro\", schema = '\"int\"' }]";
+    printed(apply(subject, &owner));
+    assert_fails(apply("", &other), 1, &["another cluster", "--schema-registry"]);
+    assert_fails(run(&["export", "-b", &other]), 1, &["another cluster", "--skip subjects"]);
+    assert!(printed(run(&["export", "-b", &owner])).contains("pay-a"));
 }

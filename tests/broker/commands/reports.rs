@@ -3,7 +3,7 @@
 mod backup;
 mod cluster;
 mod folder;
-mod terminal;
+pub(super) mod terminal;
 
 use std::process::{Command, Output};
 

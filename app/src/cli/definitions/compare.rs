@@ -54,11 +54,16 @@ pub(super) async fn topics(
         plan.warnings
             .push(format!("these topics are mirrors, and follow their link: {}", some(&mirrors)));
     }
-    for (name, live) in live.into_iter().filter(|(_, it)| !it.is_mirror) {
+    live.retain(|_, it| !it.is_mirror);
+    if plan.prunes && plan.may_validate {
+        state::drop_unmarked_mirrors(session, &mut live).await?;
+    }
+    for (name, live) in live {
         if plan.may_delete(is_in_scope(&name)) {
             let is_protected = live.topic.configs.get(PROTECTION).is_some_and(|it| it == "true");
             let fields = Vec::from_iter(is_protected.then(|| Field::removed(PROTECTION, true)));
             let index = plan.add(Action::Delete, Kind::Topic, &name, fields, None);
+            plan.topic_ids.insert(live.id);
             plan.old_topics.push((index, (name, live.id)));
         }
     }
@@ -106,6 +111,7 @@ fn known_topic(name: &str, entry: &Entry<Topic>, live: Live, is_in_scope: bool, 
     if !fields.is_empty() {
         let step = reconfiguration(name, &fields, live.leaders);
         let index = plan.add(Action::Update, Kind::Topic, name, fields, Some(source));
+        plan.topic_ids.insert(live.id);
         plan.topic_configs.push((index, step));
     }
     match (present.partitions, wanted.partitions) {
@@ -116,6 +122,7 @@ fn known_topic(name: &str, entry: &Entry<Topic>, live: Live, is_in_scope: bool, 
         (Some(count), Some(more)) if more > count => {
             let fields = vec![Field::new("partitions", Some(count), Some(more))];
             let index = plan.add(Action::Update, Kind::Topic, name, fields, Some(source));
+            plan.topic_ids.insert(live.id);
             plan.partitions.push((index, (name.to_owned(), more)));
         }
         _ => {}

@@ -1,11 +1,11 @@
 //! Sends a plan to the cluster: first as validate-only requests, and then for real.
 //!
-//! Denies are created first and removed last,
-//! and what replaces something exists before that is deleted. The first failure ends the run. Every step
-//! follows from the cluster's state, so the next run continues it.
+//! Denies are created first and removed last, and what replaces something exists before that is deleted. A user
+//! leaves a group before that gains an Allow, and joins one after that has lost one. The first failure ends the
+//! run. Every step follows from the cluster's state, so the next run continues it.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::acls::{self, Acl, DENY};
 use admin::configs::{self, Scope};
@@ -14,6 +14,7 @@ use admin::topics::{self, Outcomes, Shape};
 use client::{with_retries, Error};
 use net::ErrorCode;
 use serde_json::Value;
+use shards::metadata::access::GROUP_PREFIX;
 use uuid::Uuid;
 
 use super::guards::decides_alter;
@@ -56,16 +57,32 @@ impl<'a> Run<'a> {
     pub(super) async fn apply(&self, registrar: &mut Option<Registrar>) -> Result<(), Failure> {
         let plan = self.plan;
         let done = |index| self.done.borrow_mut().push(index);
+        let [late_joins, joins] = self.apart(&plan.new_members, &plan.old_acls);
+        let [early_leaves, leaves] = self.apart(&plan.old_members, &plan.new_acls);
         self.acls(&plan.new_acls, true, true).await?;
         registrar.iter_mut().try_for_each(|it| it.register(&plan.changes, done))?;
         self.configure().await?;
-        self.members(&plan.new_members, "add").await?;
+        self.members(&joins, "add").await?;
+        self.members(&early_leaves, "remove").await?;
         self.acls(&plan.new_acls, false, true).await?;
         self.old_topics().await?;
         registrar.iter_mut().try_for_each(|it| it.delete(&plan.changes, done))?;
         self.acls(&plan.old_acls, false, false).await?;
-        self.members(&plan.old_members, "remove").await?;
+        self.members(&late_joins, "add").await?;
+        self.members(&leaves, "remove").await?;
         self.acls(&plan.old_acls, true, false).await
+    }
+
+    /// The memberships that must not meet these ACLs of their groups, and the others. A group with a Deny, or with the
+    /// right to change ACLs, keeps the usual order: it may restrain its members, and the caller may need it.
+    fn apart(&self, members: &Steps<Membership>, acls: &Steps<Acl>) -> [Steps<Membership>; 2] {
+        let mut principals = BTreeSet::from_iter(acls.iter().map(|it| &it.1.principal));
+        let all = self.plan.acls_before.iter().chain(self.plan.new_acls.iter().map(|it| &it.1));
+        for acl in all.filter(|it| it.permission == DENY || decides_alter(it)) {
+            principals.remove(&acl.principal);
+        }
+        let meets = |it: &Membership| principals.contains(&format!("{GROUP_PREFIX}{}", it.group));
+        members.iter().cloned().partition(|(_, it)| meets(it)).into()
     }
 
     /// The changes that have validate-only requests.

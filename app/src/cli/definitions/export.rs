@@ -104,7 +104,7 @@ async fn section(
             }
         }
         Kind::Subject => {
-            return subjects::export(matches, state::has_schemas_topic(session).await, scope);
+            return subjects::export(matches, state::has_schemas_topic(session).await?, scope);
         }
     }
     Ok(Some(out))

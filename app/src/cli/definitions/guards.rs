@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::acls::{self, Acl, DENY, PREFIXED};
 use admin::configs::Source;
+use admin::deletions::{self, Changed, Deletion};
 use admin::names::USER_PREFIX;
 use client::Login;
 use net::text::counted;
@@ -21,20 +22,26 @@ use crate::cli::client::connect::Session;
 use crate::cli::client::credentials;
 use crate::failure::{Exit, Failure};
 
-/// A sentence for each loss of records or schemas. Topics with the same changes share their requests.
-pub(super) async fn losses(session: &Session, plan: &Plan) -> Vec<String> {
-    let mut alike = BTreeMap::<_, Vec<_>>::new();
-    for (_, step) in &plan.topic_configs {
-        alike.entry(&step.values).or_default().push((step.name.clone(), step.leaders.clone()));
-    }
+/// What needs a confirmation.
+pub(super) struct Stake {
+    pub sentence: String,
+    /// The topics, subjects or principals that it concerns.
+    pub names: Vec<String>,
+}
+
+/// The losses of records and schemas.
+pub(super) async fn losses(session: &Session, plan: &Plan) -> Vec<Stake> {
+    let changed = plan.topic_configs.iter().map(|(_, it)| Changed {
+        name: &it.name,
+        leaders: &it.leaders,
+        changes: &it.values,
+    });
+    let deletions = deletions::forecast_each(session, changed, Source::Topic).await;
     let mut losses = Vec::new();
-    for (values, topics) in alike {
-        if let Some(deletion) =
-            admin::deletions::forecast_all(session, &topics, Source::Topic, values).await
-        {
-            let names = some(&Vec::from_iter(topics.into_iter().map(|it| it.0)));
-            losses.push(format!("the new configuration of {names} deletes {deletion}"));
-        }
+    if let Some(sum) = deletions.values().copied().reduce(Deletion::and) {
+        let names = Vec::from_iter(deletions.into_keys().map(str::to_owned));
+        let sentence = format!("the new configuration of {} deletes {sum}", some(&names));
+        losses.push(Stake { sentence, names });
     }
     for (kind, what) in [(Kind::Topic, "all records"), (Kind::Subject, "schemas")] {
         let deleted =
@@ -42,7 +49,8 @@ pub(super) async fn losses(session: &Session, plan: &Plan) -> Vec<String> {
         let names = Vec::from_iter(deleted.map(|it| it.name.clone()));
         if !names.is_empty() {
             let count = counted(names.len(), kind.singular());
-            losses.push(format!("this deletes {what} of {count}: {}", some(&names)));
+            let sentence = format!("this deletes {what} of {count}: {}", some(&names));
+            losses.push(Stake { sentence, names });
         }
     }
     losses
@@ -53,7 +61,7 @@ pub(super) async fn check_access(
     session: &Session,
     plan: &Plan,
     allows_lockout: bool,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<Stake>, Failure> {
     let changes_acls = !plan.new_acls.is_empty() || !plan.old_acls.is_empty();
     if !changes_acls && plan.new_members.is_empty() && plan.old_members.is_empty() {
         return Ok(None);
@@ -76,7 +84,7 @@ fn is_group_deny(acl: &Acl) -> bool {
     acl.permission == DENY && acl.principal.starts_with(GROUP_PREFIX)
 }
 
-async fn check_lockout(session: &Session, plan: &Plan) -> Result<Option<String>, Failure> {
+async fn check_lockout(session: &Session, plan: &Plan) -> Result<Option<Stake>, Failure> {
     let listed = if plan.acls_before.is_empty() { state::acls(session).await? } else { None };
     let before = listed.as_ref().unwrap_or(&plan.acls_before).iter();
     let mut before = BTreeSet::from_iter(before.filter(|it| decides_alter(it)));
@@ -119,8 +127,8 @@ async fn check_lockout(session: &Session, plan: &Plan) -> Result<Option<String>,
         before.union(&after).filter(|it| caller.is_none() || (!knows_groups && names_group(it)));
     let principals = BTreeSet::from_iter(may_be_caller.map(|it| &it.principal));
     let losers = Vec::from_iter(principals.into_iter().filter(|it| loses(it)).cloned());
-    let risk = format!("{} can then no longer change ACLs, and that may be you", some(&losers));
-    Ok((!losers.is_empty()).then_some(risk))
+    let sentence = format!("{} can then no longer change ACLs, and that may be you", some(&losers));
+    Ok((!losers.is_empty()).then_some(Stake { sentence, names: losers }))
 }
 
 fn applying<'a>(acls: &BTreeSet<&'a Acl>, principals: &BTreeSet<String>) -> Vec<&'a Acl> {

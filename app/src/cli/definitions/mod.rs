@@ -1,7 +1,7 @@
 //! `chronik-server export`, `diff` and `apply`: a cluster's definitions as TOML files.
 //!
 //! `apply` reads all files, compares them with the cluster, has the changes validated and asks, before it makes the
-//! first one. It keeps no state of its own, so each run begins with what the cluster has.
+//! first one. After a question it does that again. It keeps no state of its own, so each run begins with what the cluster has.
 
 mod compare;
 mod execute;
@@ -15,6 +15,7 @@ mod state;
 #[cfg_attr(not(feature = "schema-registry"), path = "subjects/absent.rs")]
 mod subjects;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -101,10 +102,11 @@ fn diff(matches: &ArgMatches) -> Result<(), Failure> {
     let (definitions, matches) =
         (parse::read(&many::<PathBuf>(matches, "files"))?, matches.clone());
     in_session(async move |session| {
-        let (mut plan, _) = compared(&session, &matches, &definitions, true).await?;
+        let empty = Plan { prunes: true, ..Plan::default() };
+        let (mut plan, _) = compared(&session, &matches, &definitions, empty).await?;
         fail_on(std::mem::take(&mut plan.problems))?;
         let losses = guards::losses(&session, &plan).await;
-        plan.warnings.extend(losses);
+        plan.warnings.extend(losses.into_iter().map(|it| it.sentence));
         let format = Format::of(&matches);
         preview(&plan, format);
         if plan.changes.is_empty() {
@@ -121,7 +123,7 @@ fn apply(matches: &ArgMatches) -> Result<(), Failure> {
     let definitions = parse::read(&many::<PathBuf>(matches, "files")).map_err(unchanged)?;
     let (matches, format) = (matches.clone(), Format::of(matches));
     in_session(async move |session| {
-        let (mut plan, mut registrar) =
+        let Checked { mut plan, mut registrar, .. } =
             approved(&session, &matches, &definitions).await.map_err(unchanged)?;
         if plan.changes.is_empty() {
             format.show("nothing to change\n", &plan.json());
@@ -144,12 +146,41 @@ fn apply(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-/// The plan, once it has passed all checks and was confirmed.
+/// A plan that has passed all checks.
+struct Checked {
+    plan: Plan,
+    registrar: Option<Registrar>,
+    /// The names that need a confirmation.
+    at_stake: BTreeSet<String>,
+}
+
+/// The plan, once it was confirmed.
 async fn approved(
     session: &Session,
     matches: &ArgMatches,
     definitions: &Definitions,
-) -> Result<(Plan, Option<Registrar>), Failure> {
+) -> Result<Checked, Failure> {
+    let shown = checked(session, matches, definitions).await?;
+    preview(&shown.plan, Format::of(matches));
+    if shown.at_stake.is_empty() || matches.get_flag("dry-run") || confirm::is_given(matches) {
+        return Ok(shown);
+    }
+    let refusal = Failure::new(Exit::Failed, "the changes were not confirmed");
+    confirm::ask("Apply the changes?", refusal.hint("`--yes` makes them without asking"))?;
+    // The answer may have taken any time.
+    let fresh = checked(session, matches, definitions).await?;
+    if !fresh.plan.has_changes_of(&shown.plan) || !fresh.at_stake.is_subset(&shown.at_stake) {
+        return Err(Failure::new(Exit::Failed, "the cluster has changed since the plan was shown")
+            .hint("run the command again, to see the new plan"));
+    }
+    Ok(fresh)
+}
+
+async fn checked(
+    session: &Session,
+    matches: &ArgMatches,
+    definitions: &Definitions,
+) -> Result<Checked, Failure> {
     let prunes = matches.get_flag("prune");
     if prunes && !Kind::ALL.iter().any(|it| definitions.scope.has(*it)) {
         return Err(Failure::new(Exit::Usage, "--prune needs a scope, and no file declares one")
@@ -157,33 +188,31 @@ async fn approved(
             "add a table [scope] with the names that the files own, such as topics = [\"pay-*\"]",
         ));
     }
-    let (mut plan, mut registrar) = compared(session, matches, definitions, prunes).await?;
+    let empty = Plan { prunes, may_validate: true, ..Plan::default() };
+    let (mut plan, mut registrar) = compared(session, matches, definitions, empty).await?;
     let mut problems = std::mem::take(&mut plan.problems);
     problems.extend(compare::protected_topics(&plan));
     fail_on(problems)?;
     Run::new(session, &plan, true).check().await?;
     registrar.iter_mut().try_for_each(|it| it.check(&plan.changes))?;
     let risk = guards::check_access(session, &plan, matches.get_flag("allow-lockout")).await?;
-    let is_dry = matches.get_flag("dry-run");
-    let asks = !is_dry && !confirm::is_given(matches);
-    let mut stakes = if asks || is_dry { guards::losses(session, &plan).await } else { Vec::new() };
-    stakes.extend(risk);
-    plan.warnings.extend(stakes.iter().cloned());
-    preview(&plan, Format::of(matches));
-    if asks && !stakes.is_empty() {
-        let refusal = Failure::new(Exit::Failed, "the changes were not confirmed");
-        confirm::ask("Apply the changes?", refusal.hint("`--yes` makes them without asking"))?;
+    let shows_losses = matches.get_flag("dry-run") || !confirm::is_given(matches);
+    let losses = if shows_losses { guards::losses(session, &plan).await } else { Vec::new() };
+    let mut at_stake = BTreeSet::new();
+    for stake in losses.into_iter().chain(risk) {
+        plan.warnings.push(stake.sentence);
+        at_stake.extend(stake.names);
     }
-    Ok((plan, registrar))
+    Ok(Checked { plan, registrar, at_stake })
 }
 
 async fn compared(
     session: &Session,
     matches: &ArgMatches,
     definitions: &Definitions,
-    prunes: bool,
+    mut plan: Plan,
 ) -> Result<(Plan, Option<Registrar>), Failure> {
-    let (mut plan, mut registrar) = (Plan { prunes, ..Plan::default() }, None);
+    let mut registrar = None;
     for kind in selected(matches).into_iter().filter(|it| definitions.concern(*it)) {
         let compared = match kind {
             Kind::Topic => compare::topics(session, definitions, &mut plan).await,
@@ -192,7 +221,9 @@ async fn compared(
             Kind::Quota => compare::quotas(session, definitions, &mut plan).await,
             Kind::UserGroup => compare::user_groups(session, definitions, &mut plan).await,
             Kind::Subject => {
-                Registrar::compare(matches, definitions, &mut plan).map(|it| registrar = Some(it))
+                let has_topic = state::has_schemas_topic(session).await?;
+                Registrar::compare(matches, has_topic, definitions, &mut plan)
+                    .map(|it| registrar = Some(it))
             }
         };
         compared.map_err(|failure| unread(kind, failure))?;

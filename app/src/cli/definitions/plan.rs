@@ -50,6 +50,7 @@ pub(super) struct Reconfiguration {
     pub leaders: client::Leaders,
 }
 
+#[derive(Clone)]
 pub(super) struct Membership {
     pub group: String,
     pub user: String,
@@ -63,6 +64,8 @@ pub(super) struct QuotaChange {
 #[derive(Default)]
 pub(super) struct Plan {
     pub prunes: bool,
+    /// The caller has the rights of `apply`, and not only those of `diff`.
+    pub may_validate: bool,
     pub changes: Vec<Change>,
     /// What no change can achieve. With any, nothing is applied.
     pub problems: Vec<Failure>,
@@ -71,6 +74,8 @@ pub(super) struct Plan {
     pub withheld: usize,
     /// What the cluster has in addition for a defined name outside the scope.
     pub unowned: Vec<String>,
+    /// The ids of the existing topics that it changes or deletes.
+    pub topic_ids: BTreeSet<Uuid>,
     pub new_topics: Steps<(String, Shape)>,
     pub topic_configs: Steps<Reconfiguration>,
     pub partitions: Steps<(String, i32)>,
@@ -131,6 +136,11 @@ impl Plan {
 
     pub(super) fn text(&self) -> String {
         self.changes.iter().map(Change::text).collect()
+    }
+
+    pub(super) fn has_changes_of(&self, other: &Plan) -> bool {
+        let all = |plan: &Plan| Vec::from_iter(plan.changes.iter().map(Change::json));
+        self.topic_ids == other.topic_ids && all(self) == all(other)
     }
 
     /// `2 to create, 0 to update, 1 to delete`

@@ -69,6 +69,26 @@ pub(super) async fn anticipate_moves(session: &Session, all: &mut BTreeMap<Strin
     }
 }
 
+/// Nodes before 0.8.0 tell of a mirror only when they refuse to give it partitions. This asks for no further one.
+pub(super) async fn drop_unmarked_mirrors(
+    session: &Session,
+    all: &mut BTreeMap<String, Live>,
+) -> Result<(), Failure> {
+    let counts = all.iter().map(|(name, it)| (name.as_str(), it.topic.partitions.unwrap_or(1)));
+    let mut mirrors = BTreeSet::new();
+    for some in Vec::from_iter(counts).chunks(AT_ONCE) {
+        for (name, outcome) in topics::grow_each(session, some, true).await? {
+            if let Err(client::Error::Refused { message: Some(message), .. }) = outcome
+                && message.contains(" is a mirror of link ")
+            {
+                mirrors.insert(name);
+            }
+        }
+    }
+    all.retain(|name, _| !mirrors.contains(name));
+    Ok(())
+}
+
 /// Those of these topics of which the broker does not say whether they exist.
 pub(super) async fn hidden_topics(
     session: &Session,
@@ -82,8 +102,14 @@ pub(super) async fn hidden_topics(
     Ok(hidden.map(|it| it.name.unwrap_or_default().to_string()).collect())
 }
 
-pub(super) async fn has_schemas_topic(session: &Session) -> bool {
-    session.topic(SCHEMAS_TOPIC).await.is_ok()
+/// None if the broker does not tell.
+pub(super) async fn has_schemas_topic(session: &Session) -> Result<Option<bool>, Failure> {
+    let found = session.metadata(Some(&[SCHEMAS_TOPIC.to_owned()]), false).await?.topics;
+    Ok(match found.first().map(|it| it.error_code) {
+        Some(0) => Some(true),
+        Some(code) if code == ErrorCode::UnknownTopicOrPartition.code() => Some(false),
+        _ => None,
+    })
 }
 
 /// The groups that have configurations.

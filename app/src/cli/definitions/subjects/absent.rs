@@ -25,10 +25,10 @@ pub(super) fn parse(fields: &mut Fields<'_>) -> Result<Subject, Failure> {
 
 pub(super) fn export(
     _: &ArgMatches,
-    is_expected: bool,
+    has_topic: Option<bool>,
     _: &Scope,
 ) -> Result<Option<String>, Failure> {
-    if is_expected {
+    if has_topic == Some(true) {
         Err(Failure::new(Exit::Failed, ABSENT))
     } else {
         Ok(None)
@@ -38,6 +38,7 @@ pub(super) fn export(
 impl Registrar {
     pub(super) fn compare(
         _: &ArgMatches,
+        _: Option<bool>,
         _: &Definitions,
         _: &mut Plan,
     ) -> Result<Registrar, Failure> {

@@ -9,7 +9,7 @@ use serde_json::{json, Value};
 
 use super::super::model::{Configs, Definitions, Entry, Kind, Source};
 use super::super::plan::{Action, Field, Plan, Steps};
-use super::{list, own_level, Content, Live, Subject};
+use super::{check_owner, list, own_level, Content, Live, Subject};
 use crate::cli::access::security::encoded;
 use crate::cli::schema::referenced;
 use crate::cli::schema::registry::{Reference, Registry, Version};
@@ -36,11 +36,13 @@ pub(in super::super) struct Registrar {
 impl Registrar {
     pub(in super::super) fn compare(
         matches: &ArgMatches,
+        has_topic: Option<bool>,
         all: &Definitions,
         plan: &mut Plan,
     ) -> Result<Registrar, Failure> {
         let mut registry = Registry::of(matches)?;
         let (live, (levels, new, old)) = (list(&mut registry)?, Default::default());
+        check_owner(matches, has_topic, &live)?;
         let keys = all.subjects.iter().flat_map(|(name, entry)| {
             entry.value.versions.keys().map(|label| ((name.clone(), *label), None))
         });
@@ -49,6 +51,9 @@ impl Registrar {
             this.compare_level(name, entry, all.scope.contains(Kind::Subject, name), plan)?;
         }
         this.compare_versions(all, plan)?;
+        for (name, entry) in &all.subjects {
+            this.check_order(name, &entry.value, plan);
+        }
         this.find_deletions(all, plan);
         Ok(this)
     }
@@ -135,6 +140,27 @@ impl Registrar {
             self.new.push((index, (key, content.clone())));
         }
         Ok(())
+    }
+
+    /// A registry only appends, so an older version that it lacks would become the one that producers use.
+    fn check_order(&self, name: &str, subject: &Subject, plan: &mut Plan) {
+        let (mut missing, mut seen) = (None, BTreeSet::new());
+        for (label, (_, source)) in &subject.versions {
+            let Some(number) = self.numbers[&(name.to_owned(), *label)] else {
+                missing = Some((label, source));
+                continue;
+            };
+            // An export repeats a content whose metadata has changed.
+            if seen.insert(number)
+                && subject.versions.keys().next_back() == Some(label)
+                && let Some((older, source)) = missing
+            {
+                let message = format!(
+                    "subject `{name}` has version {label} but not {older}, which would become its latest"
+                );
+                plan.problems.push(source.mistake("", message).hint("remove it from the file"));
+            }
+        }
     }
 
     /// The content with the registry's numbers in its references. None if one is not registered yet.

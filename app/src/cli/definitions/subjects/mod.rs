@@ -20,13 +20,13 @@ use serde_json::Value;
 pub(super) use self::compare::Registrar;
 use super::export::{begin, is_plain, quoted};
 use super::files::Fields;
-use super::model::{Kind, Scope, Source};
+use super::model::{Kind, Scope, Source, SCHEMAS_TOPIC};
 use crate::cli::access::security::encoded;
 use crate::cli::output::note;
 use crate::cli::schema::registry::{Reference, Registry};
 use crate::cli::schema::{address, register};
 use crate::cli::topic::flags::within;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::input::text;
 
 const LEVELS: [&str; 7] = [
@@ -127,19 +127,19 @@ fn content(fields: &mut Fields<'_>) -> Result<Content, Failure> {
     Ok(Content { format: format.into(), schema, references })
 }
 
-/// None if nothing suggests that the cluster has a registry. `is_expected` says that it has the registry's topic.
+/// None if nothing suggests that the cluster has a registry.
 pub(super) fn export(
     matches: &ArgMatches,
-    is_expected: bool,
+    has_topic: Option<bool>,
     scope: &Scope,
 ) -> Result<Option<String>, Failure> {
     let mut registry = Registry::of(matches)?;
+    let is_expected = has_topic == Some(true) || address::is_named(matches)?;
     let live = match list(&mut registry) {
-        Err(failure) if failure.is_disconnect && !is_expected && !address::is_named(matches)? => {
-            return Ok(None)
-        }
+        Err(failure) if failure.is_disconnect && !is_expected => return Ok(None),
         listed => listed?,
     };
+    check_owner(matches, has_topic, &live)?;
     let mut out = String::new();
     for (subject, versions) in live.iter().filter(|(name, _)| scope.contains(Kind::Subject, name)) {
         begin(&mut out, Kind::Subject, subject);
@@ -165,6 +165,18 @@ pub(super) fn export(
         }
     }
     Ok(Some(out))
+}
+
+/// The default address may be that of another cluster on the same host. `has_topic` says whether this cluster has
+/// the registry's topic.
+fn check_owner(matches: &ArgMatches, has_topic: Option<bool>, live: &Live) -> Result<(), Failure> {
+    if has_topic != Some(false) || live.is_empty() || address::is_named(matches)? {
+        return Ok(());
+    }
+    let message = "the schema registry at the default address may belong to another cluster";
+    Err(Failure::new(Exit::Failed, message)
+        .detail(format!("it has schemas, but this cluster has no topic {SCHEMAS_TOPIC}"))
+        .hint("name this cluster's registry with --schema-registry"))
 }
 
 /// A string of TOML without escapes, if the text allows that.
