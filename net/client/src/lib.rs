@@ -43,7 +43,7 @@ pub trait Cluster {
     type Error: ClusterError;
     /// The time that a broker gets for a change. The client waits longer, so that it gets the broker's error.
     const TIMEOUT_MS: i32;
-    /// How long [`with_retries`] keeps trying.
+    /// How long [`with_retries`] keeps trying after the first failure, which can itself be a timeout.
     const RETRY_LIMIT: Duration;
 
     fn shard(&self) -> &rt::Shard;
@@ -67,10 +67,14 @@ pub async fn with_retries<C: Cluster, T>(
     cluster: &C,
     attempt: impl AsyncFn() -> Result<T, C::Error>,
 ) -> Result<T, C::Error> {
-    let (shard, deadline) = (cluster.shard(), cluster.shard().now() + C::RETRY_LIMIT);
+    let (shard, mut deadline) = (cluster.shard(), None);
+    let mut has_time = || {
+        let now = shard.now();
+        now < *deadline.get_or_insert(now + C::RETRY_LIMIT)
+    };
     loop {
         match attempt().await {
-            Err(error) if error.is_retriable() && shard.now() < deadline => {}
+            Err(error) if error.is_retriable() && has_time() => {}
             outcome => return outcome,
         }
         shard.sleep(RETRY_PAUSE).await;

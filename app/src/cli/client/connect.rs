@@ -124,8 +124,8 @@ impl From<Error> for Failure {
             }
             Error::Unreachable { attempts, .. } if attempts.iter().any(|it| it.reason.contains(&http)) => BOTH_PORTS,
             Error::Unreachable { broker: Some(_), .. } => {
-                "this command connects to the address that the broker advertises; set a reachable \
-                 one with `standalone --advertised-addr`"
+                "`cluster status` shows whether that broker is up; if it is, make it advertise a \
+                 reachable address with `standalone --advertised-addr`"
             }
             Error::Unreachable { .. } => {
                 "start one with `chronik-server standalone`, or name another with \

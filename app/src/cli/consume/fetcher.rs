@@ -37,11 +37,13 @@ impl Fetcher {
         time: i64,
     ) -> Result<Offsets, Error> {
         let shard = self.metadata.shard();
-        let deadline = shard.now()
-            + if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
+        let limit = if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
+        // The limit counts from the first failure, because a hung leader takes as long to fail.
+        let mut deadline = None;
+        let mut has_time = || shard.now() < *deadline.get_or_insert(shard.now() + limit);
         loop {
             match self.ask_offsets(partitions, time).await {
-                Err(error) if error.is_transient() && shard.now() < deadline => {}
+                Err(error) if error.is_transient() && has_time() => {}
                 result => return result,
             }
             shard.sleep(BACKOFF).await;

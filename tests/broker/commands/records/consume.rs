@@ -4,6 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::ClientConfig;
+use rustix::process::Signal;
 
 use super::{read, run, sorted, words, write, Running};
 use crate::cluster::growing::command;
@@ -95,4 +96,22 @@ fn reading_starts_while_leaders_move() {
         }
         assert!(mover.join().unwrap() > 0);
     });
+}
+
+#[test]
+fn commands_follow_the_successor_of_a_hung_leader() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic("t", 3);
+    cluster.wait_until_in_sync("t");
+    let hung = cluster.busiest(1, "t");
+    let port = cluster.port(hung % 3 + 1);
+    cluster.node(hung).signal(Signal::STOP);
+    let lines = ["consume t --key k -e", "group dead-letters list g --dead-letter-topic t"];
+    let outcomes = std::thread::scope(|scope| {
+        lines.map(|line| scope.spawn(move || command(port, line))).map(|it| it.join().unwrap())
+    });
+    cluster.node(hung).signal(Signal::CONT);
+    for (is_done, said) in outcomes {
+        assert!(is_done, "{said}");
+    }
 }
