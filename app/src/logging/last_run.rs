@@ -2,12 +2,14 @@
 //!
 //! The file is empty while the broker runs, and a clean stop removes it. A process that fails writes
 //! its last lines there. So an empty file at the start means that the previous process was killed.
+//! One that fails before it is ready also keeps the lines that it has found, since they may have the cause.
 //! The broker never depends on the file: an error only costs the lines.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{mpsc, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +19,12 @@ pub(crate) const FILE: &str = "last-run.log";
 /// The disk may be the reason for the failure, and hang.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Between the lines of the first failure and those of the last start.
+const SEPARATOR: &str = "A later start has failed too:";
+const KILLED: &str =
+    "The log from before the crash is missing: the process was killed, or could not save it.";
+
+static WAS_READY: AtomicBool = AtomicBool::new(false);
 static RUN: OnceLock<Run> = OnceLock::new();
 
 struct Run {
@@ -42,9 +50,24 @@ pub(crate) fn previous() -> Option<&'static [String]> {
 
 pub(crate) fn read(path: &Path) -> Option<Vec<String>> {
     let mut bytes = Vec::new();
-    let size_max = LINES_MAX * (LINE_MAX_BYTES + 1);
+    let size_max = 2 * LINES_MAX * (LINE_MAX_BYTES + 1);
     File::open(path).ok()?.take(size_max as u64).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
+}
+
+pub(crate) fn note_ready() {
+    WAS_READY.store(true, Relaxed);
+}
+
+fn text() -> String {
+    let mut lines = Vec::new();
+    if let Some(previous) = previous().filter(|_| !WAS_READY.load(Relaxed)) {
+        lines.extend(previous.iter().take_while(|it| *it != SEPARATOR).cloned());
+        lines.extend(previous.is_empty().then(|| KILLED.to_owned()));
+        lines.push(SEPARATOR.to_owned());
+    }
+    lines.extend(recent::lines());
+    lines.join("\n")
 }
 
 /// For a clean stop.
@@ -60,7 +83,7 @@ pub(crate) fn save() {
     let Some(mut file) = RUN.get().and_then(|run| run.file.as_ref()) else { return };
     let (done, waiting) = mpsc::channel();
     let write = move || {
-        SAVED.get_or_init(|| _ = file.write_all(recent::lines().join("\n").as_bytes()));
+        SAVED.get_or_init(|| _ = file.write_all(text().as_bytes()));
         let _ = done.send(());
     };
     if std::thread::Builder::new().name("last-run".into()).spawn(write).is_ok() {

@@ -71,11 +71,21 @@ fn a_report_has_the_lines_before_a_crash_or_says_that_it_lacks_them() {
     std::fs::rename(&data_dir, &away).unwrap();
     assert!(!broker.wait_for_end().success());
     std::fs::rename(&away, &data_dir).unwrap();
+    // The next start fails too.
+    let (wal, hidden) = (data_dir.join("wal"), data_dir.with_extension("wal"));
+    std::fs::rename(&wal, &hidden).unwrap();
+    std::fs::write(&wal, "").unwrap();
+    let port = ports::reserve().to_string();
+    let flags = ["--kafka-port", &port, "--data-dir", data_dir.to_str().unwrap()];
+    assert!(!output(chronik().arg("standalone").args(flags)).status.success());
+    std::fs::remove_file(&wal).unwrap();
+    std::fs::rename(&hidden, &wal).unwrap();
     let local = report(&["local", "--data-dir", data_dir.to_str().unwrap()]);
     broker.restart();
     for (node, _) in [local, of_cluster(&broker)] {
         let lines = node["last_run"]["log"].to_string();
         assert!(lines.contains("before-the-crash") && lines.contains("stops at once"), "{lines}");
+        assert!(lines.contains("A later start has failed too"), "{lines}");
     }
 
     broker.kill();

@@ -10,7 +10,7 @@ use wal::Flush;
 
 use crate::config::{Config, Sizing};
 use crate::host::backend::Backend;
-use crate::logging::outlet;
+use crate::logging::{last_run, outlet};
 
 const TO_SERVE_OTHERS: &str =
     "only this machine can connect; to serve others, set --advertised-addr \
@@ -53,6 +53,7 @@ impl Screen {
     /// Prints the summary, and logs that the ports are open. Scripts wait for that line before they
     /// restore a backup, so a node that serves no clients logs it too, with the reason.
     pub(crate) fn show(&self, ready: &Ready, why_not_ready: Option<&str>) {
+        last_run::note_ready();
         outlet::write_summary(self.text(ready));
         let advertised = self.advertised.as_deref().unwrap_or(
             "the address to which each client \
