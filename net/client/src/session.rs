@@ -235,20 +235,31 @@ impl<E: ClusterError> Session<E> {
             }
             None => self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect(),
         };
-        let first = self.preferred.get() % addresses.len().max(1);
-        addresses.rotate_left(first);
+        let (first, count) = (self.preferred.get(), addresses.len());
+        addresses.rotate_left(first % count.max(1));
         let mut attempts = Vec::new();
-        for (host, port) in addresses {
-            match self.connect(&host, port).await {
+        for (tried, (host, port)) in addresses.into_iter().enumerate() {
+            let mut connection = match self.connect(&host, port).await {
                 Ok(client) => {
-                    return Ok(Connection {
-                        client,
-                        address: format!("{host}:{port}"),
-                        versions: Vec::new(),
-                    })
+                    Connection { client, address: format!("{host}:{port}"), versions: Vec::new() }
                 }
-                Err(attempt) => attempts.push(attempt),
+                Err(attempt) => {
+                    attempts.push(attempt);
+                    continue;
+                }
+            };
+            // The kernel accepts connections for a broker that hangs. Only the last one gets more time.
+            if tried + 1 < count {
+                match connection.learn_versions(&self.shard, CONNECT_LIMIT).await {
+                    Err(error @ Error::Timeout { .. }) => {
+                        attempts.push(FailedAttempt { reason: error.to_string(), is_login: false });
+                        self.preferred.set(first + tried + 1);
+                        continue;
+                    }
+                    learnt => learnt?,
+                }
             }
+            return Ok(connection);
         }
         Err(Error::Unreachable { broker, attempts })
     }
@@ -316,14 +327,18 @@ impl Connection {
         limit: Duration,
     ) -> Result<Option<RangeInclusive<i16>>, Error> {
         if self.versions.is_empty() {
-            self.versions =
-                self.call(shard, &ApiVersionsRequest::default(), 0, limit).await?.api_keys;
+            self.learn_versions(shard, limit).await?;
         }
         Ok(self
             .versions
             .iter()
             .find(|api| api.api_key == key)
             .map(|api| api.min_version..=api.max_version))
+    }
+
+    async fn learn_versions(&mut self, shard: &Shard, limit: Duration) -> Result<(), Error> {
+        self.versions = self.call(shard, &ApiVersionsRequest::default(), 0, limit).await?.api_keys;
+        Ok(())
     }
 
     async fn call<R: Request>(

@@ -115,3 +115,12 @@ fn commands_follow_the_successor_of_a_hung_leader() {
         assert!(is_done, "{said}");
     }
 }
+
+#[test]
+fn a_command_passes_over_a_bootstrap_broker_that_hangs() {
+    let broker = crate::support::Broker::start();
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let both = format!("{},{}", hung.local_addr().unwrap(), broker.address());
+    let listed = crate::support::run(&["topic", "list", "-b", &both]);
+    assert!(listed.status.success(), "{listed:?}");
+}
