@@ -421,3 +421,12 @@ fn the_registry_of_another_cluster_on_the_same_host_is_left_alone() {
     assert_fails(run(&["export", "-b", &other]), 1, &["another cluster", "--skip subjects"]);
     assert!(printed(run(&["export", "-b", &owner])).contains("pay-a"));
 }
+
+#[test]
+fn many_users_join_one_group_side_by_side() {
+    let cluster = secured();
+    let members = Vec::from_iter((0..40).map(|number| format!("user-{number}")));
+    let file = format!("[[user_groups]]\nname = \"team\"\nmembers = {members:?}\n");
+    printed(cluster.feed("apply -", &file));
+    assert_eq!(printed(cluster.feed("diff -", &file)), "the cluster matches the files\n");
+}

@@ -31,6 +31,8 @@ use crate::failure::{Exit, Failure};
 
 /// Kafka's controller writes at most 10,000 records for a request: one for each topic, partition and configuration.
 const RECORDS_MAX: usize = 9_000;
+/// Each user's groups take an HTTP request of their own.
+const USERS_AT_ONCE: usize = 8;
 
 type Results = Result<Vec<Result<(), Failure>>, Failure>;
 
@@ -192,15 +194,16 @@ impl<'a> Run<'a> {
         let mut by_user = BTreeMap::<&str, Vec<_>>::new();
         steps.iter().for_each(|step| by_user.entry(&step.1.user).or_default().push(step));
         // One request for a user, so that the Denies and the Allows of its groups begin together.
-        for (user, own) in by_user {
+        admin::concurrently(USERS_AT_ONCE, by_user, async |(user, own)| {
             let groups =
                 String::from_iter(own.iter().map(|it| format!("&{verb}={}", encoded(&it.1.group))));
             let path = format!("/security/groups?user={}{groups}", encoded(user));
             let answer = http::of_any(self.session.shard(), &bootstrap(), "POST", &path).await?;
             answer.document::<Value>().map_err(|it| self.plan.changes[own[0].0].locate(it))?;
             self.done.borrow_mut().extend(own.iter().map(|it| it.0));
-        }
-        Ok(())
+            Ok(())
+        })
+        .await
     }
 
     /// Sends the steps in as few requests as their numbers of metadata records allow.
