@@ -64,6 +64,7 @@ impl Api {
             let query = match path.rsplit('/').next() {
                 Some("records") => "?limit=3&max_field_bytes=8",
                 Some("explain") => "?user=alice&operation=Describe&resource_type=Cluster",
+                Some("diagnosis") => "?group=consumer",
                 _ => "",
             };
             let path = format!("/api/v1{}{query}", path.replace("{name}", name));
