@@ -30,7 +30,7 @@ fn check(broker: &Broker, flags: &str) -> (i32, String) {
 fn a_secured_node_starts_without_its_settings_only_on_purpose() {
     for (acls, lack) in [("true", "secured with ACLs"), ("false", "authenticates its clients")] {
         let password = secret_file();
-        let secured = format!("{} --acls-enabled {acls}", sasl(ports::reserve(), password.path()));
+        let secured = format!("{} --acls-enabled {acls}", sasl(reserve_pair(), password.path()));
         let mut broker = Broker::start_with(&words(&secured));
         eventually("the check refuses it", || check(&broker, "").1.contains(lack));
         assert_eq!([check(&broker, "").0, check(&broker, "--lower-security").0], [2, 0]);
