@@ -16,8 +16,8 @@ import production
 from checks import CHECKS
 from harness import equal, ok, show_logs
 
-# From those that only read to those that destroy nodes.
-MODULES = ["monitoring", "records", "dead_letters", "access", "definitions", "settings", "two_clusters", "restarts", "node_tls", "securing", "certificates", "passwords", "replicas", "recovery"]
+# From those that only read to those that destroy nodes. The import in two_clusters needs an empty schema registry.
+MODULES = ["monitoring", "records", "dead_letters", "access", "settings", "two_clusters", "definitions", "restarts", "node_tls", "securing", "certificates", "passwords", "replicas", "recovery"]
 
 
 def main():
