@@ -14,6 +14,8 @@ use crate::failure::{Exit, Failure};
 use crate::input::text;
 
 pub(super) struct File {
+    /// Only schemas name files relative to it.
+    #[cfg_attr(not(feature = "schema-registry"), expect(dead_code))]
     pub path: PathBuf,
     name: Arc<str>,
     text: String,
