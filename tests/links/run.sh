@@ -97,7 +97,8 @@ credentials() {
 fill_kafka() {
     local name
     check "Kafka gets high leader epochs, producers, consumers, ACLs and a quota"
-    for name in orders streams-plaintext-input; do eventually timeout 100 "$franz" elect "$kafka" $name 12; done
+    # The mirrors begin at about epoch 15, because copy_definitions deletes a topic before them.
+    for name in orders streams-plaintext-input; do eventually timeout 100 "$franz" elect "$kafka" $name 24; done
     eventually in_kafka topic create held trimmed jobs streams-wordcount-output _schemas --partitions 1 --if-not-exists
     start load "$franz" load "$kafka" orders
     start_readers "$kafka" before
