@@ -28,7 +28,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("security", &["rt", "gssapi"]),
     ("net", &["rt", "security"]),
     ("net/client", &["rt", "security", "net"]),
-    ("shards/admin", &["rt", "security", "net", "client", "metadata", "coordinators"]),
+    ("net/admin", &["rt", "security", "net", "client", "metadata", "coordinators"]),
     ("shards/replication", &["rt", "security", "wal", "raft"]),
     ("shards/metadata", &["security", "wal", "raft"]),
     ("shards/log", &["rt", "wal", "net"]),
