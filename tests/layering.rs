@@ -81,7 +81,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("rt/cloud", &["rt"]),
     ("net/lines", &["net"]),
-    ("net/schemas", &[]),
+    ("shards/schemas", &[]),
     ("perf", &["net", "rt", "security", "requests"]),
     ("perf/hosts", &["rt", "net", "shards", "bootstrap", "requests"]),
     ("tests/requests", &["client", "net"]),
@@ -179,11 +179,11 @@ const BANNED: &[(&str, &str)] = &[
 /// Where a banned name stands all the same, and why that is no breach.
 const EXCEPTIONS: &[(&str, &str)] = &[
     // A long check yields its CPU, which changes no result and starts no thread.
-    ("net/schemas/src/walk.rs", "std::thread"),
+    ("shards/schemas/src/walk.rs", "std::thread"),
     ("shards/registry/src/validation/mod.rs", "std::thread"),
     // Both are built at their first use, and depend only on a constant or on the schema.
-    ("net/schemas/src/json_schema/mod.rs", "OnceLock"),
-    ("net/schemas/src/json_schema/pattern/search.rs", "LazyLock"),
+    ("shards/schemas/src/json_schema/mod.rs", "OnceLock"),
+    ("shards/schemas/src/json_schema/pattern/search.rs", "LazyLock"),
     // The empty message that a getter of an absent field refers to: a constant in all but type.
     ("raft/proto/src/accessors.rs", "OnceLock"),
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.

@@ -3,7 +3,7 @@
 
 avro_lib=${cache:?}/avro
 fetch_avro() {
-    local pom=net/schemas/oracle/pom.xml
+    local pom=shards/schemas/oracle/pom.xml
     need mvn maven
     # The mark is a copy of pom.xml, so that another version replaces the jars.
     cmp -s "$pom" "$avro_lib/.complete" && return 0

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Compares our verdicts, texts and identities for seeded random Avro schemas with those of Avro's Java library.
 #
-#   net/schemas/oracle/run.sh [PAIRS]      10,000 by default
+#   shards/schemas/oracle/run.sh [PAIRS]      10,000 by default
 #
 # Installs, when missing: Avro (Maven Central, by the pom.xml beside this file).
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 # shellcheck source=tests/clients/install.sh
 . tests/clients/install.sh
-# shellcheck source=net/schemas/oracle/fetch.sh
-. net/schemas/oracle/fetch.sh
+# shellcheck source=shards/schemas/oracle/fetch.sh
+. shards/schemas/oracle/fetch.sh
 need_java
 fetch_avro
 
