@@ -59,7 +59,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
     ("bootstrap/migration", &["rt", "wal", "raft", "shards"]),
-    ("bootstrap/registries", &["rt", "net"]),
+    ("bootstrap/discovery", &["rt", "net"]),
     (
         "bootstrap",
         &[
@@ -75,7 +75,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "console",
             "links",
             "migration",
-            "registries",
+            "discovery",
             "registry",
         ],
     ),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use registries::{Enrolment, Provider, Roll};
+use discovery::{Enrolment, Provider, Roll};
 use rt::Shard;
 use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
