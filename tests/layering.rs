@@ -54,7 +54,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("shards/registry", &["rt", "wal", "net", "schemas", "shards"]),
     (
         "console",
-        &["rt", "security", "net", "replication", "shards", "lines", "client", "admin", "registry"],
+        &["rt", "security", "net", "replication", "shards", "record-text", "client", "admin", "registry"],
     ),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
@@ -80,7 +80,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("rt/cloud", &["rt"]),
-    ("net/lines", &["net"]),
+    ("net/record-text", &["net"]),
     ("shards/schemas", &[]),
     ("perf", &["net", "rt", "security", "requests"]),
     ("perf/hosts", &["rt", "net", "shards", "bootstrap", "requests"]),
@@ -122,7 +122,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "client",
             "admin",
             "cloud",
-            "lines",
+            "record-text",
             "schemas",
         ],
     ),
@@ -147,7 +147,7 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// The folders whose code does not run under the seeded simulator. Tests are exempt as well.
-const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "app/", "src/", "net/lines/"];
+const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "app/", "src/", "net/record-text/"];
 
 /// What the simulated crates must not name, and what they use instead.
 const BANNED: &[(&str, &str)] = &[

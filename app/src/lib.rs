@@ -2,7 +2,7 @@
 //!
 //! Owns everything that belongs to the process and not to a shard: the panic hook, the command
 //! line, the configuration, exit codes. None of it serves a client, so release builds optimise it
-//! for size. Work for each record belongs in another crate, such as `net/lines`.
+//! for size. Work for each record belongs in another crate, such as `net/record-text`.
 
 mod audit_log;
 mod cli;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use admin::untimed::{self, Purpose};
 use client::metadata::grouped;
-use lines::output::Place;
+use record_text::output::Place;
 
 use super::fetcher::Fetcher;
 use super::filter::Filter;

@@ -6,7 +6,7 @@ use client::fetch::{self, Responses};
 use client::metadata::{grouped, Metadata};
 use client::{checked, Cluster, Error, Session, BACKOFF, OUTAGE_LIMIT};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use lines::output::Fetched;
+use record_text::output::Fetched;
 
 use super::{named, Offsets, Partition, Places};
 use crate::failure::Failure;

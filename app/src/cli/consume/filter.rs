@@ -6,10 +6,10 @@ use std::sync::{Mutex, PoisonError};
 
 use clap::{value_parser, Arg, ArgMatches};
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
-use lines::key::Key;
-use lines::output::Enough;
-use lines::schema::Decode;
 use net::records::Record;
+use record_text::key::Key;
+use record_text::output::Enough;
+use record_text::schema::Decode;
 
 use super::Partition;
 use crate::cli::convert::{with_stack, Decoder};

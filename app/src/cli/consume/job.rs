@@ -4,9 +4,9 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
-use lines::key::Key;
-use lines::output::{Format, Period, Style};
-use lines::template::{NoTemplate, Template};
+use record_text::key::Key;
+use record_text::output::{Format, Period, Style};
+use record_text::template::{NoTemplate, Template};
 
 use super::filter::{key_argument, key_encoding_flag, key_of};
 use crate::cli::client::connect::with_bootstrap;

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use clap::ArgMatches;
 use client::metadata::{named, Metadata, Offsets, Partition};
-use lines::output::Place;
+use record_text::output::Place;
 use rt::thread_channel::{channel, ThreadReceiver};
 
 pub(super) use self::fetcher::Fetcher;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use client::fetch::Responses;
 use client::group::Member;
 use client::metadata::Metadata;
-use lines::output::{Enough, Place};
 use net::ErrorCode;
+use record_text::output::{Enough, Place};
 use rt::thread_channel::ThreadReceiver;
 use rt::Either;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use lines::output::{visit, Place};
 use net::records::Record;
+use record_text::output::{visit, Place};
 
 use super::fetcher::{records_of, Fetcher};
 use super::filter::Filter;

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use client::group::{Process, Worker};
 use client::metadata::Metadata;
-use lines::output::{Fetched, Place};
 use net::ErrorCode;
+use record_text::output::{Fetched, Place};
 use rt::thread_channel::ThreadReceiver;
 
 use super::sink::Sink;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 
-use lines::output::{Enough, Fetched, Place, Printer, Problem};
+use record_text::output::{Enough, Fetched, Place, Printer, Problem};
 
 use super::filter::{Decoded, Filter};
 use super::job::Job;

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::metadata::Metadata;
-use lines::partitioner::{Partitioner, Sample};
 use net::records::Record;
 use net::ErrorCode;
+use record_text::partitioner::{Partitioner, Sample};
 
 use super::job::Job;
 use crate::cli::client::connect::{EARLIEST, LATEST};

@@ -8,11 +8,11 @@ use clap::builder::{
     NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser, ValueParser,
 };
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use lines::json::Header;
-use lines::pack::Syntax;
-use lines::partitioner::Partitioner;
-use lines::resume::{NoResume, Resume};
 use net::compress::Codec;
+use record_text::json::Header;
+use record_text::pack::Syntax;
+use record_text::partitioner::Partitioner;
+use record_text::resume::{NoResume, Resume};
 
 use crate::cli::client::connect::with_bootstrap;
 use crate::cli::{output, schema};

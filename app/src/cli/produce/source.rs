@@ -11,8 +11,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use lines::pack::Syntax;
-use lines::splitter::{Block, Kind, Splitter, Unreadable};
+use record_text::pack::Syntax;
+use record_text::splitter::{Block, Kind, Splitter, Unreadable};
 use rt::thread_channel::{channel, ThreadReceiver};
 use rt::{Instant, Shard};
 

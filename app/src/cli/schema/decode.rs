@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches};
-use lines::schema::{fields, Field};
 use net::records::Record;
+use record_text::schema::{fields, Field};
 use schemas::{DataError, Schema, SchemaId};
 use serde::de::IgnoredAny;
 use uuid::Uuid;

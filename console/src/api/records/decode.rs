@@ -52,7 +52,7 @@ impl Decoding {
 
     /// The key and the value.
     pub(crate) fn decode(&mut self, record: &Record<'_>) -> [Option<Decoded>; 2] {
-        let fields = lines::schema::fields(record);
+        let fields = record_text::schema::fields(record);
         [0, 1].map(|at| {
             let (data, header) = fields[at]?;
             let (schema_id, json, is_full) = (self.decoder)(&self.subjects[at], data, header)?;

@@ -3,7 +3,7 @@
 //! Each gets the latest version of its subject, and null stays null. It registers no schema. Parsing and
 //! encoding run on a plain thread.
 
-use lines::json::Described;
+use record_text::json::Described;
 use shards::config::schema_rules::{SchemaRules, SubjectName};
 use shards::metadata::Topic;
 

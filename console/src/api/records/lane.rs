@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use lines::output::Place;
-use lines::unread::Unread;
+use record_text::output::Place;
+use record_text::unread::Unread;
 
 /// Of the records of an answer, unless it has only one. With its other fields, an answer then fits
 /// into the body of a request, so it can be written to a topic as it is.

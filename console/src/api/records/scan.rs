@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use lines::output::{Enough, Problem};
-use lines::unread::Unread;
 use net::batch::Batches;
 use net::compress::CompressError;
 use net::records::{Record, RecordError};
 use net::ErrorCode;
+use record_text::output::{Enough, Problem};
+use record_text::unread::Unread;
 use serde::Serialize;
 
 use super::decode::{Decoded, Decoding};

@@ -1,4 +1,4 @@
-//! Writes records with acks=all. `lines::json` reads them, as it does for `produce`.
+//! Writes records with acks=all. `record_text::json` reads them, as it does for `produce`.
 //!
 //! A plain request has one batch for each partition, which is stored whole or not at all. Printed
 //! records may exceed one batch, so they fill several, and a partition stops at its first failure.
@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use lines::input::{Spread, BATCH_BYTES};
-use lines::json::{Input, Listed, NoRecord};
 use net::builder::BatchBuilder;
 use net::ApiKey;
+use record_text::input::{Spread, BATCH_BYTES};
+use record_text::json::{Input, Listed, NoRecord};
 use serde_json::{json, Value};
 use shards::metadata::{NodeId, Topic};
 

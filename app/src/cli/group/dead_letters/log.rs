@@ -8,8 +8,8 @@ use admin::offsets::{self, EARLIEST, LATEST};
 use client::fetch::Fetcher;
 use client::metadata::{named, Metadata, Offsets};
 use client::{checked, with_retries, Cluster, Error, OUTAGE_LIMIT};
-use lines::output::{Fetched, Problem};
 use net::ErrorCode;
+use record_text::output::{Fetched, Problem};
 
 use crate::cli::client::connect::Session;
 use crate::cli::output::note;

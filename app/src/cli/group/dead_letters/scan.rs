@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use admin::configs::{self, Scope};
-use lines::output::{Enough, Place};
-use lines::unread::Unread;
 use net::text::counted;
+use record_text::output::{Enough, Place};
+use record_text::unread::Unread;
 use serde_json::{json, Value};
 use shards::config::group_settings::DEAD_LETTER_TOPIC;
 

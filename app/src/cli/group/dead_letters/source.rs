@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use lines::output::{Enough, Fetched, Place, Problem};
-use lines::unread::Unread;
 use net::ErrorCode;
+use record_text::output::{Enough, Fetched, Place, Problem};
+use record_text::unread::Unread;
 
 use super::letter::{Content, Letter};
 use super::log::Log;

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use client::metadata::Metadata;
 use client::produce::{Batch, Batches, Producer, ACKS_ALL};
-use lines::input::BATCH_BYTES;
 use net::compress::Codec;
 use net::ErrorCode::{CorruptMessage, InvalidRecord};
+use record_text::input::BATCH_BYTES;
 
 use super::letter::Content;
 use super::source::Skip;

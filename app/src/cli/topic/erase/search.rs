@@ -8,8 +8,8 @@ use std::rc::Rc;
 
 use client::metadata::{Metadata, Offsets};
 use client::produce::{Batch, Batches, Producer, ACKS_ALL};
-use lines::schema::{fields, KEY_HEADER};
 use net::records::Record;
+use record_text::schema::{fields, KEY_HEADER};
 
 use crate::cli::client::connect::{EARLIEST, LATEST};
 use crate::cli::consume::{scan, Fetcher, Filter, Window, Windows};
