@@ -13,9 +13,9 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, TopicName,
 };
-use net::ErrorCode;
+use net::{ErrorCode, StrBytes};
 
 use crate::offsets::Offsets;
 use crate::{only, share_groups, streams_groups};
@@ -48,12 +48,45 @@ pub struct Member {
     pub assignment: Vec<(String, Vec<i32>)>,
 }
 
+impl Member {
+    /// A member without an instance id.
+    pub(crate) fn new(
+        member_id: &str,
+        client_id: &str,
+        host: &str,
+        assignment: impl Iterator<Item = (TopicName, Vec<i32>)>,
+    ) -> Member {
+        Member {
+            member_id: member_id.to_owned(),
+            instance_id: None,
+            client_id: client_id.to_owned(),
+            host: host.to_owned(),
+            assignment: assignment.map(|(topic, numbers)| (topic.to_string(), numbers)).collect(),
+        }
+    }
+}
+
 /// Why a group has no description.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Undescribed {
     Unknown,
     /// A member has a topic that the caller may not see.
     Hidden,
+}
+
+impl Undescribed {
+    /// Reads the error fields of a consumer, share or streams group. None if the group is described.
+    pub(crate) fn of(
+        what: &str,
+        code: i16,
+        message: Option<&StrBytes>,
+    ) -> Result<Option<Undescribed>, Error> {
+        match ErrorCode::from_code(code) {
+            _ if share_groups::is_absent(code) => Ok(Some(Undescribed::Unknown)),
+            Some(ErrorCode::TopicAuthorizationFailed) => Ok(Some(Undescribed::Hidden)),
+            _ => checked(what, code, message).map(|()| None),
+        }
+    }
 }
 
 /// The first call creates the topic of the coordinators.
@@ -103,7 +136,14 @@ pub async fn describe<C: Cluster>(
     if found.error_code == ErrorCode::GroupIdNotFound.code()
         || (found.error_code == 0 && found.group_state.as_str() == "Dead")
     {
-        return describe_consumers(cluster, broker, group).await;
+        let mut found = describe_consumers(cluster, broker, group).await?;
+        if matches!(found, Err(Undescribed::Unknown)) {
+            found = share_groups::describe(cluster, broker, group).await?;
+        }
+        if matches!(found, Err(Undescribed::Unknown)) {
+            found = streams_groups::describe(cluster, broker, group).await?;
+        }
+        return Ok(found);
     }
     checked(&what, found.error_code, found.error_message.as_ref())?;
     let is_readable = found.protocol_type.as_str() == "consumer";
@@ -130,27 +170,21 @@ async fn describe_consumers<C: Cluster>(
     let what = format!("group `{group}`");
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group)]);
     let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
-    match ErrorCode::from_code(found.error_code) {
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => {
-            return match share_groups::describe(cluster, broker, group).await? {
-                Err(Undescribed::Unknown) => streams_groups::describe(cluster, broker, group).await,
-                found => Ok(found),
-            }
-        }
-        Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Undescribed::Hidden)),
-        _ => checked(&what, found.error_code, found.error_message.as_ref())?,
+    // No other type of group accepts an id that is invalid here.
+    if found.error_code == ErrorCode::InvalidGroupId.code() {
+        checked(&what, found.error_code, found.error_message.as_ref())?;
     }
-    let members = found.members.into_iter().map(|it| Member {
-        member_id: it.member_id.to_string(),
-        instance_id: it.instance_id.as_deref().map(str::to_owned),
-        client_id: it.client_id.to_string(),
-        host: it.client_host.to_string(),
-        assignment: Vec::from_iter(
-            it.assignment
-                .topic_partitions
-                .into_iter()
-                .map(|it| (it.topic_name.to_string(), it.partitions)),
-        ),
+    if let Some(why) = Undescribed::of(&what, found.error_code, found.error_message.as_ref())? {
+        return Ok(Err(why));
+    }
+    let members = found.members.into_iter().map(|it| {
+        let topics = it.assignment.topic_partitions.into_iter();
+        let assignment = topics.map(|it| (it.topic_name, it.partitions));
+        let instance_id = it.instance_id.as_deref().map(str::to_owned);
+        Member {
+            instance_id,
+            ..Member::new(&it.member_id, &it.client_id, &it.client_host, assignment)
+        }
     });
     let (state, assignor) = (found.group_state.to_string(), found.assignor_name.to_string());
     Ok(Ok(Group { kind: "consumer", state, assignor, members: members.collect() }))

@@ -56,24 +56,13 @@ pub(crate) async fn describe<C: Cluster>(
     let what = format!("group `{group}`");
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(group)]);
     let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
-    match found.error_code {
-        code if is_absent(code) => return Ok(Err(Undescribed::Unknown)),
-        code if code == ErrorCode::TopicAuthorizationFailed.code() => {
-            return Ok(Err(Undescribed::Hidden))
-        }
-        code => checked(&what, code, found.error_message.as_ref())?,
+    if let Some(why) = Undescribed::of(&what, found.error_code, found.error_message.as_ref())? {
+        return Ok(Err(why));
     }
-    let members = found.members.into_iter().map(|it| Member {
-        member_id: it.member_id.to_string(),
-        instance_id: None,
-        client_id: it.client_id.to_string(),
-        host: it.client_host.to_string(),
-        assignment: Vec::from_iter(
-            it.assignment
-                .topic_partitions
-                .into_iter()
-                .map(|it| (it.topic_name.to_string(), it.partitions)),
-        ),
+    let members = found.members.into_iter().map(|it| {
+        let topics = it.assignment.topic_partitions.into_iter();
+        let assignment = topics.map(|it| (it.topic_name, it.partitions));
+        Member::new(&it.member_id, &it.client_id, &it.client_host, assignment)
     });
     let (state, assignor) = (found.group_state.to_string(), found.assignor_name.to_string());
     Ok(Ok(Group { kind: SHARE, state, assignor, members: members.collect() }))

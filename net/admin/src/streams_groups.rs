@@ -1,14 +1,13 @@
 //! Describes a streams group. [`crate::groups`] falls back to it; its offsets are those of a consumer group.
 
-use client::{checked, text, Cluster};
+use client::{text, Cluster};
 use coordinators::consumer_groups::streams_protocol::{ASSIGNOR, STREAMS};
 use kafka_protocol::messages::streams_group_describe_response::TaskIds;
 use kafka_protocol::messages::StreamsGroupDescribeRequest;
-use net::{ApiKey, ErrorCode};
+use net::ApiKey;
 
 use crate::groups::{Group, Member, Undescribed};
 use crate::only;
-use crate::share_groups::is_absent;
 
 /// A member is shown with the partitions that its active tasks read.
 pub(crate) async fn describe<C: Cluster>(
@@ -23,12 +22,8 @@ pub(crate) async fn describe<C: Cluster>(
     let response = cluster.request(Some(broker), request).await?;
     let what = format!("group `{group}`");
     let found = only(&what, response.groups)?;
-    match found.error_code {
-        code if is_absent(code) => return Ok(Err(Undescribed::Unknown)),
-        code if code == ErrorCode::TopicAuthorizationFailed.code() => {
-            return Ok(Err(Undescribed::Hidden))
-        }
-        code => checked(&what, code, found.error_message.as_ref())?,
+    if let Some(why) = Undescribed::of(&what, found.error_code, found.error_message.as_ref())? {
+        return Ok(Err(why));
     }
     let subtopologies = found.topology.and_then(|it| it.subtopologies).unwrap_or_default();
     let partitions = |tasks: &TaskIds| {
