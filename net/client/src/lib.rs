@@ -63,21 +63,41 @@ pub trait Cluster {
 }
 
 /// Repeats an attempt while its error is retriable. The attempt must be idempotent, and look up its broker each time.
-pub async fn with_retries<C: Cluster, T>(
+pub fn with_retries<C: Cluster, T>(
     cluster: &C,
     attempt: impl AsyncFn() -> Result<T, C::Error>,
-) -> Result<T, C::Error> {
-    let (shard, mut deadline) = (cluster.shard(), None);
-    let mut has_time = || {
-        let now = shard.now();
-        now < *deadline.get_or_insert(now + C::RETRY_LIMIT)
-    };
-    loop {
-        match attempt().await {
-            Err(error) if error.is_retriable() && has_time() => {}
-            outcome => return outcome,
+) -> impl Future<Output = Result<T, C::Error>> {
+    let retries = Retries { limit: C::RETRY_LIMIT, pause: RETRY_PAUSE };
+    retries.run(cluster.shard(), <C::Error as ClusterError>::is_retriable, attempt)
+}
+
+/// The timing of retries, for a caller that needs another one than that of [`with_retries`].
+pub struct Retries {
+    /// It counts from the first failure, which can itself be a timeout.
+    pub limit: Duration,
+    pub pause: Duration,
+}
+
+impl Retries {
+    /// Repeats an idempotent attempt while its error passes the test.
+    pub async fn run<T, E>(
+        self,
+        shard: &rt::Shard,
+        is_retriable: impl Fn(&E) -> bool,
+        attempt: impl AsyncFn() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let mut deadline = None;
+        let mut has_time = || {
+            let now = shard.now();
+            now < *deadline.get_or_insert(now + self.limit)
+        };
+        loop {
+            match attempt().await {
+                Err(error) if is_retriable(&error) && has_time() => {}
+                outcome => return outcome,
+            }
+            shard.sleep(self.pause).await;
         }
-        shard.sleep(RETRY_PAUSE).await;
     }
 }
 

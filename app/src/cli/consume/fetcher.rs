@@ -1,10 +1,11 @@
 //! Gets records and offsets for the places of `consume`.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use client::fetch::{self, Responses};
 use client::metadata::{grouped, Metadata};
-use client::{checked, Cluster, Error, Session, BACKOFF, OUTAGE_LIMIT};
+use client::{checked, Cluster, Error, Retries, Session, BACKOFF, OUTAGE_LIMIT};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use record_text::output::Fetched;
 
@@ -36,21 +37,18 @@ impl Fetcher {
         partitions: &[Partition],
         time: i64,
     ) -> Result<Offsets, Error> {
-        let shard = self.metadata.shard();
         let limit = if self.is_patient { OUTAGE_LIMIT } else { Session::<Error>::RETRY_LIMIT };
-        // The limit counts from the first failure, because a hung leader takes as long to fail.
-        let mut deadline = None;
-        let mut has_time = || shard.now() < *deadline.get_or_insert(shard.now() + limit);
-        loop {
-            match self.ask_offsets(partitions, time).await {
-                Err(error) if error.is_transient() && has_time() => {}
-                result => return result,
+        let is_retry = Cell::new(false);
+        let attempt = async || {
+            if is_retry.replace(true) {
+                self.metadata.expire();
+                // The request for offsets shows any problem.
+                let _ = self.metadata.refresh(false).await;
             }
-            shard.sleep(BACKOFF).await;
-            self.metadata.expire();
-            // The next attempt shows any problem.
-            let _ = self.metadata.refresh(false).await;
-        }
+            self.ask_offsets(partitions, time).await
+        };
+        let retries = Retries { limit, pause: BACKOFF };
+        retries.run(self.metadata.shard(), Error::is_transient, attempt).await
     }
 
     async fn ask_offsets(&self, partitions: &[Partition], time: i64) -> Result<Offsets, Error> {
