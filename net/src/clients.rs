@@ -172,7 +172,7 @@ fn change(cell: &Cell<Usage>, add: impl FnOnce(&mut Usage)) {
 
 /// A name as the table has it.
 pub fn shortened(name: &str) -> &str {
-    (0..=name.len().min(NAME_MAX_BYTES)).rev().find_map(|end| name.get(..end)).unwrap_or_default()
+    crate::text::shortened(name, NAME_MAX_BYTES)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::service::{ConnectionContext, Request};
 pub const TARGET: &str = "chronik_net::requests";
 const TOPICS_MAX: usize = 8;
 /// The longest name of a topic.
-const NAME_MAX_CHARS: usize = 249;
+const NAME_MAX_BYTES: usize = 249;
 
 /// What is kept of a request until its response. Copies, because a slice would keep the frame.
 pub(crate) struct Summary {
@@ -35,9 +35,9 @@ impl Summary {
     #[cold]
     fn new(request: &Request) -> Box<Summary> {
         Box::new(Summary {
-            client_id: request.client_id.as_ref().map(shortened).unwrap_or_default(),
-            group: group(&request.body).map(shortened),
-            transactional_id: transactional_id(&request.body).map(shortened),
+            client_id: request.client_id.as_ref().map(logged_name).unwrap_or_default(),
+            group: group(&request.body).map(logged_name),
+            transactional_id: transactional_id(&request.body).map(logged_name),
             topics: topics(&request.body),
         })
     }
@@ -63,8 +63,8 @@ impl Summary {
     }
 }
 
-fn shortened(name: &StrBytes) -> String {
-    name.chars().take(NAME_MAX_CHARS).collect()
+fn logged_name(name: &StrBytes) -> String {
+    crate::text::shortened(name, NAME_MAX_BYTES).to_owned()
 }
 
 fn group(body: &RequestKind) -> Option<&StrBytes> {
@@ -104,11 +104,11 @@ fn topics(body: &RequestKind) -> Vec<String> {
         RequestKind::Fetch(it) => {
             first(it.topics.iter().map(|it| name_or_id(&it.topic, it.topic_id)))
         }
-        RequestKind::Metadata(it) => {
-            first(it.topics.iter().flatten().filter_map(|it| Some(shortened(&it.name.as_ref()?.0))))
-        }
-        RequestKind::ListOffsets(it) => first(it.topics.iter().map(|it| shortened(&it.name))),
-        RequestKind::CreateTopics(it) => first(it.topics.iter().map(|it| shortened(&it.name))),
+        RequestKind::Metadata(it) => first(
+            it.topics.iter().flatten().filter_map(|it| Some(logged_name(&it.name.as_ref()?.0))),
+        ),
+        RequestKind::ListOffsets(it) => first(it.topics.iter().map(|it| logged_name(&it.name))),
+        RequestKind::CreateTopics(it) => first(it.topics.iter().map(|it| logged_name(&it.name))),
         _ => Vec::new(),
     }
 }
@@ -121,6 +121,6 @@ fn first(names: impl Iterator<Item = String>) -> Vec<String> {
 fn name_or_id(name: &StrBytes, id: uuid::Uuid) -> String {
     match name.is_empty() {
         true => data_encoding::BASE64URL_NOPAD.encode(id.as_bytes()),
-        false => shortened(name),
+        false => logged_name(name),
     }
 }

@@ -1,4 +1,4 @@
-//! Text for people: numbers with their nouns, and escapes. Pure.
+//! Text for people: numbers with their nouns, shortened names, and escapes. Pure.
 //!
 //! The escapes keep the text of clients from controlling a terminal, or from forging a line of a table or a log.
 
@@ -8,6 +8,11 @@ use std::fmt::Display;
 /// A number with its noun: `1 ACL`, `2 ACLs`.
 pub fn counted<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
     format!("{number} {noun}{}", if number == N::from(1) { "" } else { "s" })
+}
+
+/// As many characters of the text as fit into `max_bytes`.
+pub(crate) fn shortened(text: &str, max_bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(max_bytes)]
 }
 
 /// Control characters, other ends of lines, and the marks that change the direction of writing.
@@ -43,6 +48,11 @@ pub fn lines(text: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortening_never_splits_a_character() {
+        assert_eq!([0, 3, 4, 99].map(|max| shortened("größe", max)), ["", "gr", "grö", "größe"]);
+    }
 
     #[test]
     fn only_what_acts_is_escaped() {
