@@ -27,17 +27,8 @@ impl TopicId {
 }
 
 /// Kafka's text form of a UUID: 22 characters of unpadded base64url.
-pub(crate) fn base64url(id: Uuid) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let bits = id.as_u128();
-    (0..22)
-        .map(|i| {
-            // 128 bits in groups of six from the top; the last group has two bits, then zeros.
-            let shift = 122 - 6 * i;
-            let six = if shift >= 0 { bits >> shift } else { bits << -shift };
-            char::from(ALPHABET[(six & 63) as usize])
-        })
-        .collect()
+pub fn base64url(id: Uuid) -> String {
+    data_encoding::BASE64URL_NOPAD.encode(id.as_bytes())
 }
 
 impl fmt::Display for TopicId {

@@ -42,7 +42,7 @@ pub use command::{
 };
 pub use error::{MetaError, SubmitError};
 pub use healing::{Revival, Ruler, StandByStep};
-pub use ids::{GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
+pub use ids::{base64url, GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
 pub use image::{
     is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,

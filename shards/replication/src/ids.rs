@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use data_encoding::BASE64URL_NOPAD;
 use wal::NodeId;
 
 /// The UUID of a node's data folder.
@@ -28,32 +29,17 @@ impl fmt::Display for NodeUuid {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 impl ClusterId {
     /// Reads the form in which a cluster id is displayed.
     pub fn parse(text: &str) -> Option<ClusterId> {
-        let value = |digit: &u8| DIGITS.iter().position(|it| it == digit).map(|it| it as u128);
-        let (last, others) = text.as_bytes().split_last()?;
-        let bits = others.iter().try_fold(0, |bits, digit| Some(bits << 6 | value(digit)?))?;
-        let id = ClusterId((bits << 2 | value(last)? >> 4).to_be_bytes());
-        (id.to_string() == text).then_some(id)
+        BASE64URL_NOPAD.decode(text.as_bytes()).ok()?.try_into().ok().map(ClusterId)
     }
 }
 
 impl fmt::Display for ClusterId {
     /// In the form of Kafka's tools: 22 characters of unpadded base64url.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits are 21 digits of six bits, and one of two bits that four zeros follow.
-        let bits = u128::from_be_bytes(self.0);
-        for digit in 0..22 {
-            let value = match digit {
-                21 => bits << 4,
-                _ => bits >> (122 - 6 * digit),
-            };
-            write!(f, "{}", char::from(DIGITS[(value & 63) as usize]))?;
-        }
-        Ok(())
+        f.write_str(&BASE64URL_NOPAD.encode(&self.0))
     }
 }
 

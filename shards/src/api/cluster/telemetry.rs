@@ -74,7 +74,7 @@ fn client(request: &Request, instance: Uuid) -> Client {
     };
     let fields = [
         client_id.chars().take(CLIENT_ID_MAX_CHARS).collect(),
-        data_encoding::BASE64URL_NOPAD.encode(instance.as_bytes()),
+        metadata::base64url(instance),
         name,
         version,
         context.peer.ip().to_canonical().to_string(),

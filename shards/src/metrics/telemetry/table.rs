@@ -124,7 +124,7 @@ impl Table {
         let is_new = !self.remove(name, id);
         let user = self.users.entry(name.to_owned()).or_default();
         let room = (USER_MAX_BYTES - user.size_bytes).min(NODE_MAX_BYTES - self.size_bytes);
-        let text = data_encoding::BASE64URL_NOPAD.encode(id.as_bytes());
+        let text = metadata::base64url(id);
         let owner =
             Labels::of(&[("user", name), ("client_id", &client_id), ("client_instance_id", &text)]);
         let (mut size_bytes, count) = (INSTANCE_BYTES + owner.as_str().len(), series.len());
