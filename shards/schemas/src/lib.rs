@@ -35,6 +35,17 @@ pub use protobuf::{pin_message_indexes, unpinned};
 pub use walk::Budget;
 pub use wire::{frame, unframe, Framed, SchemaId};
 
+/// The compatibility levels of a subject, as the registry's API names them.
+pub const COMPATIBILITY_LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+];
+
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {

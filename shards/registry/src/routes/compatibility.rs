@@ -7,16 +7,6 @@ use super::{Call, Outcome};
 use crate::error::{Code, Result};
 use crate::records::Version;
 
-pub(super) const LEVELS: [&str; 7] = [
-    "NONE",
-    "BACKWARD",
-    "BACKWARD_TRANSITIVE",
-    "FORWARD",
-    "FORWARD_TRANSITIVE",
-    "FULL",
-    "FULL_TRANSITIVE",
-];
-
 pub(super) fn test(call: &Call) -> Result<Outcome> {
     let problems = match problems(call) {
         Err(error) if error.code == Code::InvalidSchema && call.flag("verbose") => {

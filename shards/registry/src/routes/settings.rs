@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{json, Value};
 
-use super::compatibility::LEVELS;
 use super::{not_permitted, Call, Outcome};
 use crate::error::{Code, Result};
 use crate::names;
@@ -33,7 +32,7 @@ pub(super) fn set_config(call: &Call) -> Result<Outcome> {
         match (name.as_str(), &value) {
             (_, Value::Null) => {}
             ("compatibility" | "compatibilityLevel", _) => {
-                let level = one_of(&value, &LEVELS, Code::InvalidLevel)?;
+                let level = one_of(&value, &schemas::COMPATIBILITY_LEVELS, Code::InvalidLevel)?;
                 (changed["compatibility"], config.level) = (json!(level), Some(level));
             }
             ("normalize", Value::Bool(normalize)) => {

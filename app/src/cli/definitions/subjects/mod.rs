@@ -13,7 +13,7 @@ use std::path::Path;
 
 use admin::names::name;
 use clap::{Arg, ArgMatches};
-use schemas::Format;
+use schemas::{Format, COMPATIBILITY_LEVELS};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -29,15 +29,6 @@ use crate::cli::topic::flags::within;
 use crate::failure::{Exit, Failure};
 use crate::input::text;
 
-const LEVELS: [&str; 7] = [
-    "NONE",
-    "BACKWARD",
-    "BACKWARD_TRANSITIVE",
-    "FORWARD",
-    "FORWARD_TRANSITIVE",
-    "FULL",
-    "FULL_TRANSITIVE",
-];
 const PAGE_SIZE: usize = 1_000;
 
 pub(super) struct Subject {
@@ -80,8 +71,10 @@ pub(super) fn flags() -> [Arg; 1] {
 
 pub(super) fn parse(fields: &mut Fields<'_>) -> Result<Subject, Failure> {
     let level = |text: &str| {
-        let found = LEVELS.iter().find(|it| it.eq_ignore_ascii_case(text));
-        found.map(|it| it.to_string()).ok_or_else(|| format!("choose from {}", LEVELS.join(", ")))
+        let found = COMPATIBILITY_LEVELS.iter().find(|it| it.eq_ignore_ascii_case(text));
+        found
+            .map(|it| it.to_string())
+            .ok_or_else(|| format!("choose from {}", COMPATIBILITY_LEVELS.join(", ")))
     };
     let (compatibility, mut versions) = (fields.optional("compatibility", level)?, BTreeMap::new());
     for mut fields in fields.tables("versions")? {
