@@ -1,7 +1,7 @@
 //! What operators do to a cluster through Kafka's protocol, and the rules for what they type.
 //!
 //! The command line and the console both call it, so they accept the same input and send the same requests. They
-//! only differ in how they ask and what they print. Every operation works on any [`client::Cluster`].
+//! only differ in how they ask and what they print. All but [`versions`] work on any [`client::Cluster`].
 
 pub mod acls;
 pub mod amounts;
@@ -22,6 +22,7 @@ pub mod topics;
 pub mod transactions;
 pub mod untimed;
 pub mod users;
+pub mod versions;
 
 /// The result for the one item of a request.
 fn only<T>(what: &str, results: Vec<T>) -> Result<T, client::Error> {

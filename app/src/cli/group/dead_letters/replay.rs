@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use client::text;
-use kafka_protocol::messages::ApiVersionsRequest;
+use admin::versions::is_chronik;
 use net::text::counted;
 use net::ErrorCode;
 use serde_json::{json, Value};
@@ -76,14 +75,6 @@ async fn open_source(session: Session, options: &Options) -> Result<Source, Fail
     let copies_lack_headers = !is_chronik(&session).await?;
     let log = Log::open(session, &options.topic, true).await?;
     Ok(Source { log, may_be_compacted, copies_lack_headers, is_forced: options.is_forced })
-}
-
-async fn is_chronik(session: &Session) -> Result<bool, Failure> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text("chronik"))
-        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-    let features = session.exchange(None, &request, 4).await?.supported_features;
-    Ok(features.iter().any(|it| it.name.as_str() == "chronik.version"))
 }
 
 impl Replay {
