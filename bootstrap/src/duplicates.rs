@@ -50,12 +50,14 @@ impl Applicants {
         let address = raft_address(&from.address.host, from.address.raft_port);
         let line = format!("{member} {address:?}");
         let is_listed = is_elsewhere
-            && look_up(broker.data(), line, has_overlapped).await.unwrap_or_else(|error| {
-                tracing::warn!(
-                    "cannot use the file `{DUPLICATES_FILE}` of the data directory: {error}"
-                );
-                false
-            });
+            && look_up(broker.directories().first(), line, has_overlapped).await.unwrap_or_else(
+                |error| {
+                    tracing::warn!(
+                        "cannot use the file `{DUPLICATES_FILE}` of the data directory: {error}"
+                    );
+                    false
+                },
+            );
         if has_overlapped || is_listed {
             let address = address.replace(char::is_control, " ");
             let node = from.node;

@@ -52,7 +52,7 @@ fn anonymous_ports(options: &Options) -> Vec<u16> {
 
 /// Writes the file, and keeps it current for as long as the shard runs.
 pub(crate) async fn record(broker: &Broker) {
-    let (broker, mut stored) = (broker.clone(), read(broker.data()).await);
+    let (broker, mut stored) = (broker.clone(), read(broker.directories().first()).await);
     // A full disk must not prevent the start.
     if let Err(error) = update(&broker, &mut stored).await {
         tracing::warn!("cannot record the security settings in the data directory yet: {error}");
@@ -69,14 +69,14 @@ pub(crate) async fn record(broker: &Broker) {
 
 async fn update(broker: &Broker, stored: &mut Option<LastStart>) -> std::io::Result<()> {
     let options = broker.options();
-    let mut demands = broker.with_image(|it| Demand::of_cluster(it.policy()));
+    let mut demands = broker.metadata().with_image(|it| Demand::of_cluster(it.policy()));
     let own = Demand::of_protection(Enforcement::of(&options.security).protection());
     demands.extend(own.filter(|it| options.cluster.is_none() && !demands.contains(it)));
     let anonymous_rights = Rights::of(&options.security);
     let current =
         LastStart { anonymous_ports: anonymous_ports(options), anonymous_rights, demands };
     if stored.as_ref() != Some(&current) {
-        broker.data().replace(FILE, &serde_json::to_vec(&current)?).await?;
+        broker.directories().first().replace(FILE, &serde_json::to_vec(&current)?).await?;
         *stored = Some(current);
     }
     Ok(())

@@ -45,7 +45,7 @@ pub(crate) async fn raise(broker: Broker, level: u16) {
 /// Records each new level in the file `node`, as long as the shard runs. Nobody else writes that file now.
 pub(crate) async fn record(broker: Broker, data: Dir, mut identity: Identity) {
     loop {
-        identity.format_level = broker.format_level_above(identity.format_level).await;
+        identity.format_level = broker.metadata().format_level_above(identity.format_level).await;
         tracing::info!("the cluster is at format level {}", identity.format_level);
         while let Err(error) = identity.store(&data).await {
             tracing::warn!("cannot record the format level in the data directory: {error}");

@@ -455,7 +455,8 @@ async fn enter_cluster(
     reason: &Reason,
 ) -> Result<bool, StartError> {
     let entering = async {
-        let newly_founded = Box::pin(found(broker, broker.data(), prepared, reason)).await?;
+        let newly_founded =
+            Box::pin(found(broker, broker.directories().first(), prepared, reason)).await?;
         demands::check(broker).await?;
         register(broker, &prepared.identity).await?;
         // The metadata is now at least as new as the registration.
@@ -586,7 +587,7 @@ async fn submit(broker: &Broker, command: Command) -> Result<(), StartError> {
 /// ends the start.
 async fn wait_after(broker: &Broker, error: SubmitError) -> Result<(), StartError> {
     let is_passing = matches!(error, SubmitError::TimedOut | SubmitError::Unavailable(_));
-    if !is_passing || broker.nodes().network().is_none() || broker.is_stopping() {
+    if !is_passing || broker.nodes().network().is_none() || broker.shutdown().has_begun() {
         return Err(error.into());
     }
     tracing::warn!("the start waits for the other nodes: {error}");

@@ -45,7 +45,7 @@ pub(crate) async fn watch(broker: Broker, question: Message, identity: Identity)
             let answer = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
             if answer.is_some_and(|answer| answer.body == Body::Removed) {
                 if !lacks_standbys(&broker, &identity) {
-                    prepare_rejoin(shard, broker.data(), broker.options()).await;
+                    prepare_rejoin(shard, broker.directories().first(), broker.options()).await;
                 }
                 return broker.controller().end(End::Removed);
             }

@@ -82,7 +82,7 @@ fn unasked_pause(items: usize) -> Duration {
 fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {
     let broker = console.broker.clone();
     let running = async move {
-        let _ = rt::either(task, broker.stopped()).await;
+        let _ = rt::either(task, broker.shutdown().begun()).await;
     };
     console.shard().spawn(running).detach();
 }

@@ -147,7 +147,7 @@ async fn count_shard(broker: Broker) -> Counted {
     let (table, image, mut pace) =
         (broker.partition_table(), broker.image(), Pace::on(broker.shard()));
     let mut all = Counted {
-        is_disk_full: broker.is_disk_full() || table.storage().context().stats().disk_full,
+        is_disk_full: broker.directories().is_full() || table.storage().context().stats().disk_full,
         ..Counted::default()
     };
     for topic in image.topics() {

@@ -39,7 +39,7 @@ pub(crate) const CALLS: &[Call] = shards::calls! { broker, body;
 /// Replicas are spread over the data directories, so the fullest one sets the limit.
 async fn free_bytes(broker: &Broker, (): ()) -> Option<u64> {
     let options = broker.options();
-    let least = broker.space().await.ok()?.available_bytes;
+    let least = broker.directories().least_space().await.ok()?.available_bytes;
     Some(
         least.saturating_sub(options.disk_reserve_bytes)
             * (1 + options.more_data_dirs.len() as u64),

@@ -87,8 +87,10 @@ impl Feature for Registry {
     fn problems(&self, broker: &Broker) -> Vec<Problem> {
         let text = broker.options().schema_registry.as_ref().and_then(|_| service::trouble(broker));
         let text = text.or_else(|| {
-            let topic =
-                broker.validated_topic().filter(|_| broker.image().topic(TOPIC).is_none())?;
+            let topic = broker
+                .validators()
+                .any_topic()
+                .filter(|_| broker.image().topic(TOPIC).is_none())?;
             Some(format!(
                 "the topic {topic} validates its records, but {TOPIC} does not exist, so none is \
                  valid: register its schemas, or restore {TOPIC}"

@@ -10,7 +10,8 @@ use net::audit::Origin;
 use net::ConnectionContext;
 
 use crate::cluster::healing::replacement::ReplaceError;
-use crate::config::Settings;
+use crate::config::{Options, Settings};
+pub use crate::shard::cluster_view::Leadership;
 pub use crate::shard::controller::quorum::{Quorum, Voter};
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
@@ -170,21 +171,31 @@ pub trait Admin {
     fn quorum(&self) -> impl Future<Output = Quorum>;
 }
 
-/// The leader of a group. For an unknown group: no leader, epoch -1, no in-sync replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Leadership {
-    pub leader: Option<NodeId>,
-    /// The Raft term of the leader, or of the last one that is known. It never decreases.
-    pub epoch: i32,
-    /// Sorted by id.
-    pub in_sync: Vec<NodeId>,
-}
-
 /// The address of a broker for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     pub name: String,
     pub port: u16,
+}
+
+impl Host {
+    /// See [`Admin::host`]. The options are those of this node.
+    pub(crate) fn of(
+        broker: &Broker,
+        context: &ConnectionContext,
+        options: &Options,
+    ) -> Option<Host> {
+        if broker.id != options.settings.node() {
+            let endpoint =
+                broker.endpoint(&context.listener).filter(|endpoint| !endpoint.host.is_empty())?;
+            return Some(Host { name: endpoint.host.clone(), port: endpoint.port });
+        }
+        let own = options.listeners().into_iter().find(|it| *it.name == *context.listener)?;
+        // If advertised_addr is not set, the address to which this client has connected is one that
+        // works for it, also through containers and tunnels.
+        let reached = || context.local.ip().to_canonical().to_string();
+        Some(Host { name: own.advertised_host.unwrap_or_else(reached), port: own.advertised_port })
+    }
 }
 
 /// The timeout of commands whose request has none.

@@ -39,7 +39,7 @@ fn estimate(broker: &Broker, request: &Request) -> usize {
     use RequestKind as Q;
     let kept = broker.allowances();
     let groups = || kept.groups.used() as usize;
-    let metadata = || broker.metadata_sizes().bytes;
+    let metadata = || broker.metadata().sizes().bytes;
     // Without a list, a request asks for all offsets.
     let offsets =
         |count: Option<usize>| count.map_or(groups(), |it| groups().min(it * OFFSET_BYTES));

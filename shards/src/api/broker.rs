@@ -12,12 +12,11 @@ use metadata::balancing::BalanceStep;
 use metadata::sizes::Sizes;
 use metadata::{
     Command, Image, NodeId, Outcome, SubmitError, TopicId, BALANCING_LEVEL, HEALING_LEVEL,
-    META_GROUP,
 };
 use net::allowances::{Allowances, Claimant, Share};
 use net::audit::Origin;
 use net::ConnectionContext;
-use wal::{GroupId, Term};
+use wal::GroupId;
 
 use crate::api::admin::SUBMIT_TIMEOUT;
 use crate::api::groups::find_coordinator::named_leader;
@@ -27,10 +26,9 @@ use crate::api::{Admin, Host, Leadership, Quorum};
 use crate::cluster::healing::replacement::{self, ReplaceError};
 use crate::cluster::healing::revival;
 use crate::config::{LeaderRacks, Settings};
-use crate::partition::epoch_of;
 use crate::shard::controller::quorum;
+use crate::shard::disks::cordons;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
-use crate::shard::nodes::RemoteLeader;
 use crate::shard::{Broker, META_SHARD};
 
 /// How long the creation of partitions, or the lookup of a coordinator, waits for leaders. A creation takes
@@ -102,7 +100,9 @@ impl Admin for Broker {
         let _ = self.shard().timeout(patience, first_leaders(self, &before, &growing)).await;
         // An operator who has cordoned this node expects the next request to avoid it.
         let until = self.shard().now() + patience;
-        while !self.is_cordon_recorded() && self.shard().now() < until {
+        while !cordons::is_recorded(self.node_id(), self.metadata(), self.directories())
+            && self.shard().now() < until
+        {
             self.shard().sleep(ELECTION_CHECK).await;
         }
         Ok(outcome)
@@ -126,12 +126,7 @@ impl Admin for Broker {
     }
 
     fn leadership(&self, group: GroupId) -> Leadership {
-        let has_majority = || self.nodes().unreachable(&self.image()).1;
-        if group == META_GROUP && self.nodes().network().is_some() && !has_majority() {
-            // Whoever led it cannot change anything now, this node included.
-            return Leadership { epoch: -1, ..Leadership::default() };
-        }
-        last_leadership(self, group)
+        self.cluster().leadership(group)
     }
 
     fn probable_leader(&self, group: GroupId) -> Option<NodeId> {
@@ -184,7 +179,7 @@ impl Admin for Broker {
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.nodes().may_serve(&Broker::image(self), node) && !self.is_draining(node)
+        self.cluster().accepts_clients(node)
     }
 
     fn has_room(&self, node: NodeId) -> bool {
@@ -192,7 +187,7 @@ impl Admin for Broker {
     }
 
     fn is_avoided(&self, node: NodeId) -> bool {
-        !self.view_of(node).suits_new_partitions()
+        !self.cluster().view_of(node).suits_new_partitions()
     }
 
     fn is_listed(&self, node: NodeId) -> bool {
@@ -204,17 +199,7 @@ impl Admin for Broker {
     }
 
     fn host(&self, broker: &metadata::Broker, context: &ConnectionContext) -> Option<Host> {
-        if broker.id != self.node_id() {
-            let endpoint =
-                broker.endpoint(&context.listener).filter(|endpoint| !endpoint.host.is_empty())?;
-            return Some(Host { name: endpoint.host.clone(), port: endpoint.port });
-        }
-        let own =
-            self.options().listeners().into_iter().find(|it| *it.name == *context.listener)?;
-        // If advertised_addr is not set, the address to which this client has connected is one that
-        // works for it, also through containers and tunnels.
-        let reached = || context.local.ip().to_canonical().to_string();
-        Some(Host { name: own.advertised_host.unwrap_or_else(reached), port: own.advertised_port })
+        Host::of(broker, context, self.options())
     }
 
     fn batch_max_bytes(&self) -> u64 {
@@ -230,42 +215,13 @@ impl Admin for Broker {
     }
 }
 
-/// The leader of the last term that this shard knows. Without one, the epoch stays: clients discard their own epoch
-/// when they see -1, and librdkafka then drops records that it has fetched.
-fn last_leadership(broker: &Broker, group: GroupId) -> Leadership {
-    let (image, nodes) = (broker.image(), broker.nodes());
-    let last = nodes.last_leaders().term(group);
-    // A node that is cut off hears of no successor.
-    let is_transferring = |_: &Term| {
-        nodes.last_leaders().awaits_successor(group, broker.shard().now())
-            && nodes.unreachable(&image).1
-    };
-    let own = broker.led_in(group).filter(|term| Some(*term) >= last);
-    if let Some(term) = own.or_else(|| last.filter(is_transferring)) {
-        debug_assert!(term <= image.epochs_max(), "epochs are reserved before clients see them");
-        let mut in_sync = nodes.in_sync(&image, group);
-        in_sync.retain(|node| nodes.is_alive(*node));
-        return Leadership { leader: Some(broker.node_id()), epoch: epoch_of(term), in_sync };
-    }
-    // An epoch that is not reserved yet, as far as this node knows, is not shown yet.
-    let shown = last.map(|term| term.min(image.epochs_max()));
-    let is_shown = |it: &RemoteLeader| {
-        group == META_GROUP || (Some(it.term) == last && Some(it.term) == shown)
-    };
-    if let Some(RemoteLeader { node, term, in_sync }) = nodes.leader_of(group).filter(is_shown) {
-        return Leadership { leader: Some(node), epoch: epoch_of(term), in_sync };
-    }
-    let epoch = image.partition_by_group(group).map(|it| shown.unwrap_or(it.partition.first_term));
-    Leadership { leader: None, epoch: epoch.map_or(-1, epoch_of), in_sync: Vec::new() }
-}
-
 /// Counts what a command adds until the image has it. Only these reservations are shares of the two allowances.
 fn reserve(broker: &Broker, added: &Sizes) -> Result<Vec<Share>, SubmitError> {
     if added.bytes == 0 {
         return Ok(Vec::new());
     }
     let (Allowances { metadata, partitions, .. }, sizes) =
-        (broker.allowances(), broker.metadata_sizes());
+        (broker.allowances(), broker.metadata().sizes());
     let after = |(node, more): (&NodeId, &usize)| more + sizes.replicas.get(node).unwrap_or(&0);
     let fullest = added.replicas.iter().map(after).max().unwrap_or(0);
     for (allowance, wanted) in [(partitions, fullest), (metadata, sizes.bytes + added.bytes)] {

@@ -71,7 +71,7 @@ impl Bucket {
 impl Quota {
     /// The most specific quota of the client of a request. The user counts more than the client id.
     pub(crate) fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
-        let image = broker.image_with_quotas()?;
+        let image = broker.metadata().image_with_quotas()?;
         if awaits_login(broker, &request.context) {
             // A stranger may claim any client id, and is not the anonymous user of other listeners.
             return None;
@@ -198,7 +198,7 @@ pub(crate) fn connection_rate(broker: &Broker, address: IpAddr) -> Option<f64> {
 }
 
 fn of_address(broker: &Broker, address: IpAddr) -> Option<Quota> {
-    let image = broker.image_with_quotas()?;
+    let image = broker.metadata().image_with_quotas()?;
     let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
     let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
     let found = quotas.get_key_value(&key).or(quotas.get_key_value(&key_of(QuotaName::Default)));
@@ -297,7 +297,7 @@ fn asked_mutations(broker: &Broker, image: &Image, body: &RequestKind) -> BTreeM
     let size = |name: &str| image.topic(name).map_or(0, |it| it.partitions.len());
     let counts: Vec<(&str, usize)> = match body {
         RequestKind::CreateTopics(q) if q.timeout_ms > 0 && !q.validate_only => {
-            let config = broker.config();
+            let config = broker.metadata().config();
             let count = |topic| create_topics::asked_partitions(slice::from_ref(topic), &config);
             q.topics.iter().map(|it| (it.name.as_str(), count(it))).collect()
         }

@@ -209,7 +209,7 @@ fn topics(subtopology: &Subtopology) -> impl Iterator<Item = &TopicName> {
 
 /// Checks the format level and the permission on the group.
 fn admit(broker: &Broker, request: &Request, group: &str) -> Result<Option<Caller>, Refusal> {
-    broker.with_image(|image| image.require_level(QUEUES_LEVEL, "a streams group"))?;
+    broker.metadata().with_image(|image| image.require_level(QUEUES_LEVEL, "a streams group"))?;
     let caller = Caller::of(broker, request);
     match caller.as_ref().is_none_or(|it| it.may(Group, group)) {
         true => Ok(caller),

@@ -45,7 +45,8 @@ struct Driver<'a> {
 /// Runs for as long as shard 0 lives.
 pub(super) async fn run(broker: Broker) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
-    let collect_at = shard.now() + FIRST_COLLECTION.min(broker.config().backup_history / 6);
+    let collect_at =
+        shard.now() + FIRST_COLLECTION.min(broker.metadata().config().backup_history / 6);
     let (broker, metadata, oldest, collection) = (&broker, None, None, None);
     let mut driver = Driver {
         broker,
@@ -327,8 +328,11 @@ impl Driver<'_> {
 
     /// Begins a collection if `next` names a new oldest point, or else finds one if that is due.
     async fn collect(&mut self, before: &Catalog, next: &Arc<Catalog>) {
-        let (shard, store, history) =
-            (self.broker.shard(), self.bucket.store().clone(), self.broker.config().backup_history);
+        let (shard, store, history) = (
+            self.broker.shard(),
+            self.bucket.store().clone(),
+            self.broker.metadata().config().backup_history,
+        );
         if next.summary.oldest > before.summary.oldest {
             let next = next.clone();
             self.collection = Some(shard.spawn(async move {

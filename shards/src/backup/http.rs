@@ -94,7 +94,7 @@ fn status(broker: &Broker, bucket: &Bucket) -> BackupStatus {
         serves_clients: !bucket.keeps_clients_out(broker),
         now_ms: broker.shard().wall_ms(),
         interval_ms: bucket.options.interval.as_millis() as u64,
-        history_ms: broker.config().backup_history.as_millis() as u64,
+        history_ms: broker.metadata().config().backup_history.as_millis() as u64,
         newest: has_points.then(|| point(summary)),
         consistent: (summary.consistent > 0).then_some(consistent),
         oldest: has_points.then_some(summary.oldest.max(1)),

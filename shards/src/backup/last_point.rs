@@ -131,7 +131,8 @@ async fn obtain(broker: &Broker, bucket: &Bucket) -> Result<(), NoPoint> {
 async fn ask(broker: &Broker, bucket: &Bucket) -> Result<Response, NoPoint> {
     let own = broker.node_id();
     let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
-    let controller = leader.and_then(|id| broker.node_of(META_GROUP, id)).filter(|it| *it != own);
+    let controller =
+        leader.and_then(|id| broker.cluster().node_of(META_GROUP, id)).filter(|it| *it != own);
     let Some((controller, network)) = controller.zip(broker.nodes().network()) else {
         return Ok(request(bucket, own).await);
     };
@@ -213,7 +214,7 @@ impl Served {
         let has_asked = |node| self.requests.iter().any(|it| it.node == node);
         let (stopping, staying): (Vec<NodeId>, Vec<NodeId>) = calls::live_nodes(broker)
             .into_iter()
-            .partition(|node| has_asked(*node) || broker.is_draining(*node));
+            .partition(|node| has_asked(*node) || broker.cluster().is_draining(*node));
         let voters = broker.nodes().voters(&broker.image());
         let keeps_quorum =
             2 * voters.iter().filter(|node| staying.contains(node)).count() > voters.len();

@@ -59,7 +59,8 @@ async fn follow(broker: Broker) {
 }
 
 async fn next_step(broker: &Broker) -> Option<PolicyStep> {
-    let (from, level) = broker.with_image(|it| (it.policy().strictness, it.format_level()));
+    let (from, level) =
+        broker.metadata().with_image(|it| (it.policy().strictness, it.format_level()));
     let to = match (broker.profile().fits_strict_cluster, from) {
         (false, Strictness::Strict | Strictness::Relaxed) => Strictness::Off,
         (true, Strictness::Off) if level >= POLICY_LEVEL && decides(broker) => {

@@ -93,7 +93,8 @@ async fn of_members(broker: &Broker) -> Vec<(NodeId, Option<Enforcement>)> {
 /// The step that this node has to propose, if any.
 pub async fn next_step(broker: &Broker) -> Option<PolicyStep> {
     let own = Enforcement::of(&broker.options().security);
-    let (stored, level) = broker.with_image(|it| (it.policy().protection, it.format_level()));
+    let (stored, level) =
+        broker.metadata().with_image(|it| (it.policy().protection, it.format_level()));
     if !own.meets(stored) {
         return Some(PolicyStep::Protect(own.protection()));
     }

@@ -48,7 +48,7 @@ async fn follow(broker: Broker) {
     let mut declared_for = None;
     let mut reported = Vec::new();
     loop {
-        let version = broker.with_image(Image::version);
+        let version = broker.metadata().with_image(Image::version);
         // The next round repeats it if it fails.
         if declared_for != Some(version) && declare(&broker, Origin::Cluster).await.is_ok() {
             declared_for = Some(version);

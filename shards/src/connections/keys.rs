@@ -27,7 +27,7 @@ pub async fn follow_keys(broker: &Broker) {
     }
     let (mut pause, following) = (fetch_keys(broker).await, broker.clone());
     let follow = async move {
-        while following.shard().timeout(pause, following.stopped()).await.is_err() {
+        while following.shard().timeout(pause, following.shutdown().begun()).await.is_err() {
             pause = fetch_keys(&following).await;
         }
     };

@@ -101,8 +101,8 @@ fn open_http(
 
 /// Waits for the next connection; returns none when the broker stops.
 async fn next_accepted(broker: &Broker, listener: &Listener) -> Option<AcceptedStream> {
-    while !broker.is_stopping() {
-        match rt::either(listener.accept(), broker.stopped()).await {
+    while !broker.shutdown().has_begun() {
+        match rt::either(listener.accept(), broker.shutdown().begun()).await {
             rt::Either::Left(Ok(accepted)) => return Some(accepted),
             rt::Either::Left(Err(error)) => {
                 tracing::warn!("cannot accept a connection: {error}");
@@ -220,7 +220,9 @@ fn serve(
     };
     let here = broker.clone();
     let served = async move {
-        if let rt::Either::Left(Some(moving)) = rt::either(connection, here.stopped()).await {
+        if let rt::Either::Left(Some(moving)) =
+            rt::either(connection, here.shutdown().begun()).await
+        {
             admitted.move_to(moving.destination());
             serve_on_its_shard(&here, listener, Arrival::Moved(moving), admitted);
         }

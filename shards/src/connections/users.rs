@@ -82,7 +82,7 @@ impl Users for Broker {
     }
 
     fn has_ended(&self, stored: &Stored) -> bool {
-        self.with_image(|image| match stored {
+        self.metadata().with_image(|image| match stored {
             Stored::Password { user } => !image.access().users.contains_key(user),
             Stored::Token { id } => !image.access().tokens.contains_key(id),
         })

@@ -112,7 +112,8 @@ pub(crate) async fn status(broker: &Broker, reached: Option<&str>) -> Value {
         let found = broker.leadership(partition.group);
         let leader = found.leader.filter(|node| broker.nodes().is_heard_of(*node));
         count += 1;
-        let in_sync = found.in_sync.iter().filter(|node| !broker.is_draining(**node)).count();
+        let in_sync =
+            found.in_sync.iter().filter(|node| !broker.cluster().is_draining(**node)).count();
         under_replicated += usize::from(in_sync < partition.replicas.len());
         leads.extend(leader);
     }

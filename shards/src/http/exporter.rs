@@ -118,7 +118,7 @@ async fn pause(broker: &Broker, until: Instant) -> bool {
 fn has_majority(broker: &Broker, partition: &Partition) -> bool {
     let alive = partition.replicas.iter().filter(|replica| broker.nodes().is_alive(replica.node));
     2 * alive.count() > partition.replicas.len()
-        && broker.with_image(|image| image.partition_by_group(partition.group).is_some())
+        && broker.metadata().with_image(|image| image.partition_by_group(partition.group).is_some())
 }
 
 impl Cluster {

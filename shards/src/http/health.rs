@@ -126,7 +126,7 @@ pub(super) fn for_stranger(answer: HttpAnswer) -> HttpAnswer {
 }
 
 fn is_stopping(broker: &Broker) -> bool {
-    broker.is_stopping() || broker.is_draining(broker.node_id())
+    broker.shutdown().has_begun() || broker.cluster().is_draining(broker.node_id())
 }
 
 pub(super) fn details(problems: Vec<Problem>) -> Vec<Verbatim<ProblemDetail>> {

@@ -91,8 +91,10 @@ pub(crate) async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnsw
 /// Returns every partition to its preferred replica.
 pub(crate) async fn return_leaders(broker: &Broker) -> Transfers {
     let to_first = |led: Led| {
-        let first =
-            *led.replicas.first().filter(|node| broker.view_of(**node).wants_clients().is_ok())?;
+        let first = *led
+            .replicas
+            .first()
+            .filter(|node| broker.cluster().view_of(**node).wants_clients().is_ok())?;
         let choice = choose(&led, Some(first), |_| ());
         (led.group != META_GROUP && led.leader != Some(first)).then_some((led, choice))
     };
@@ -130,7 +132,7 @@ async fn carry_out(broker: &Broker, moves: Vec<(Led, Choice)>, is_kept: bool) ->
 
 /// All that has a leader, `__meta` first.
 fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
-    let is_able = |node: &NodeId| broker.view_of(*node).may_lead().is_ok();
+    let is_able = |node: &NodeId| broker.cluster().view_of(*node).may_lead().is_ok();
     let leader = |group| broker.leadership(group).leader.filter(|it| broker.nodes().is_alive(*it));
     let members: Vec<NodeId> = image.members().map(|member| member.node).collect();
     let metadata = Led {

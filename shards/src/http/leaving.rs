@@ -14,7 +14,7 @@ const REASONS_MAX: usize = 5;
 impl Leaving {
     pub(super) fn of(broker: &Broker, node: NodeId) -> Leaving {
         let image = broker.image();
-        let able = broker.nodes_that(NodeView::may_receive);
+        let able = broker.cluster().nodes_that(NodeView::may_receive);
         let mut blocked_by = Vec::new();
         for partition in partitions_on(&image, node) {
             let reason = obstacle(broker, &able, partition, node);

@@ -56,12 +56,13 @@ pub(crate) async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAns
 async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError> {
     let image = broker.image();
     // A rebalance is what activates a standby.
-    let able = broker.nodes_that(|view| view.with(Reason::Standby, false).may_receive());
-    let mut full = broker.nodes_that(|view| view.with(Reason::FullDisk, false).may_receive());
+    let able = broker.cluster().nodes_that(|view| view.with(Reason::Standby, false).may_receive());
+    let mut full =
+        broker.cluster().nodes_that(|view| view.with(Reason::FullDisk, false).may_receive());
     full.retain(|node| !able.contains(node));
     let waiting = Vec::from_iter(image.standing_by().filter(|node| able.contains(node)));
     // A cordoned node may have its replicas already.
-    let nodes = broker.nodes_that(NodeView::may_store).len() + waiting.len();
+    let nodes = broker.cluster().nodes_that(NodeView::may_store).len() + waiting.len();
     if let Some(replicas) = asked.replicas.filter(|replicas| *replicas > nodes) {
         let text = format!("{replicas} replicas need as many nodes that run and have space, and there are {nodes}\n");
         return Ok(HttpAnswer::text(409, text));

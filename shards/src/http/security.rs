@@ -113,7 +113,8 @@ pub(super) async fn change_groups(broker: &Broker, request: &HttpRequest) -> Ans
     }
     let (allowance, more) =
         (&broker.allowances().metadata, sizes::of_membership(&user, added.iter()));
-    if !added.is_empty() && !allowance.admits(broker.metadata_sizes().bytes + more, Claimant::New) {
+    if !added.is_empty() && !allowance.admits(broker.metadata().sizes().bytes + more, Claimant::New)
+    {
         return Err(refusal(SubmitError::OverLimit {
             setting: allowance.setting(),
             max: allowance.max(),

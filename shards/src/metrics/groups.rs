@@ -42,7 +42,7 @@ pub(crate) async fn of_partition(
     partition: i32,
     group: GroupId,
 ) -> Option<Vec<Group>> {
-    let node = broker.leader_of(group)?;
+    let node = broker.cluster().leader_of(group)?;
     let mut all = Vec::<Group>::new();
     loop {
         let page =

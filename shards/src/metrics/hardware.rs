@@ -139,7 +139,7 @@ pub(super) async fn run(broker: &Broker, test: Test) -> Hardware {
             return link(broker, NodeId(peer), time).await.map(|link| found.links.push(link));
         }
         let results =
-            rt::join_all(broker.data_folders().map(|data| disk(broker, data, time))).await;
+            rt::join_all(broker.directories().iter().map(|data| disk(broker, data, time))).await;
         found.disks.extend(results.iter().flatten().cloned());
         results.into_iter().try_for_each(|result| result.map(drop))
     };
@@ -155,7 +155,7 @@ pub(super) async fn run(broker: &Broker, test: Test) -> Hardware {
 
 /// A crash can leave the test file behind, if its removal was not durable yet.
 pub(super) async fn remove_leftovers(broker: Broker) {
-    for data in broker.data_folders() {
+    for data in broker.directories().iter() {
         if let Err(error) = remove_file(data).await {
             tracing::warn!("cannot remove the file of a hardware test: {error}");
         }
@@ -176,7 +176,7 @@ async fn disk(broker: &Broker, data: &Dir, time: Duration) -> io::Result<DiskRes
     let spare_bytes =
         data.space().await?.available_bytes.saturating_sub(broker.options().disk_reserve_bytes);
     // All directories may be on one file system.
-    let file_bytes = FILE_MAX_BYTES.min(spare_bytes / 4 / broker.data_folders().count() as u64);
+    let file_bytes = FILE_MAX_BYTES.min(spare_bytes / 4 / broker.directories().count() as u64);
     if file_bytes < (IN_FLIGHT * PIECE_MAX_BYTES) as u64 {
         return Err(io::Error::other(format!("{directory} has too little free space")));
     }

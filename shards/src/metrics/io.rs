@@ -161,7 +161,7 @@ fn disks(broker: &Broker, samples: &mut Samples) {
 
 fn backlogs(broker: &Broker, samples: &mut Samples) {
     let ledgers = broker.partition_table().storage().context().ledgers();
-    for (data, ledger) in broker.data_folders().zip(ledgers) {
+    for (data, ledger) in broker.directories().iter().zip(ledgers) {
         let directory = absolute(data.path());
         for (work, account) in [("compaction", Account::Compaction), ("freeing", Account::Freeing)]
         {

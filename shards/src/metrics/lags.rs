@@ -73,7 +73,7 @@ impl Lags {
 pub(super) async fn follow(broker: Broker) {
     let lags = &Monitoring::of(&broker).lags;
     let max = broker.options().consumer_lag_series_max;
-    while !broker.is_stopping() {
+    while !broker.shutdown().has_begun() {
         lags.wait_for_interest(broker.shard()).await;
         let of_shard = move |it: Broker| async move { it.coordinators().committed(max + 1).0 };
         let mut all = broker.call_all(of_shard).await.into_iter().flatten();

@@ -73,10 +73,10 @@ impl Node {
                 .shard()
                 .io_backend()
                 .map(|it| (it, broker.options().io_backend_reason)),
-            disk_full: broker.is_disk_full(),
+            disk_full: broker.directories().is_full(),
             space: broker
                 .shard()
-                .timeout(SPACE_TIMEOUT, broker.space())
+                .timeout(SPACE_TIMEOUT, broker.directories().least_space())
                 .await
                 .ok()
                 .and_then(Result::ok),
@@ -164,7 +164,7 @@ impl Node {
 }
 
 fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
-    let (all, sizes) = (broker.allowances(), broker.metadata_sizes());
+    let (all, sizes) = (broker.allowances(), broker.metadata().sizes());
     let used = |allowance: &Allowance| match allowance.setting() {
         it if it == all.metadata.setting() => sizes.bytes as u64,
         it if it == all.partitions.setting() => {

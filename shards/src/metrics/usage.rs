@@ -59,7 +59,12 @@ pub(crate) async fn of_cluster(broker: &Broker) -> ClusterUsage {
 }
 
 pub(super) async fn of_node(broker: &Broker) -> NodeUsage {
-    let space = broker.shard().timeout(TIMEOUT / 2, broker.space()).await.ok().and_then(Result::ok);
+    let space = broker
+        .shard()
+        .timeout(TIMEOUT / 2, broker.directories().least_space())
+        .await
+        .ok()
+        .and_then(Result::ok);
     let shards = broker.call_all(async |broker: Broker| of_shard(&broker)).await;
     let disks = Disk::all(broker.shard()).into_iter().map(|disk| {
         let bytes = Class::ALL.map(|class| disk.stats(class).bytes);

@@ -37,6 +37,7 @@ use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{announcements, failover, hearsay, in_sync, leaderships, pulse, reach};
+use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::{addresses, distances, stale_names, Membership, Nodes};
 use crate::shard::pools::Pools;
 use crate::shard::replicas::follower_reads;
@@ -100,10 +101,20 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let storage = Storage::open(&shard, &data, &groups, &wal, &options)
         .await
         .map_err(|error| StartError::Log(error.to_string()))?;
-    let partition_table = PartitionTable::new(&shard, &groups, storage, recovered, lost);
+    let metadata = Rc::new(MetadataCache::new(options.clone()));
+    let partition_table = PartitionTable::new(
+        &shard,
+        nodes.own(),
+        metadata.clone(),
+        &groups,
+        storage,
+        recovered,
+        lost,
+    );
     let parts = Parts {
         shard: shard.clone(),
         options,
+        metadata,
         router: router.clone(),
         groups: groups.clone(),
         partition_table,
@@ -115,7 +126,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     let broker = Broker::new(parts);
     plug_in_own_features(&broker);
     features.into_iter().for_each(|feature| broker.plug_in(feature));
-    broker.limit_caches();
+    limit_caches(&broker);
     connect(&broker);
     groups.start();
     shard.spawn(router.serve(port, broker.clone())).detach();
@@ -131,20 +142,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
         corruption.into_iter().for_each(|corruption| rebuild::begin(&broker, corruption));
         shard.spawn(controller.run(data, install, checkpointed)).detach();
     }
-    let backlog = broker.backlog().clone();
-    shard.spawn(backlog.run(broker.wal().clone(), groups)).detach();
-    shard.spawn(stop_on_failure(broker.clone())).detach();
-    if nodes.network().is_some() {
-        start_shard_tasks(&broker);
-    }
-    if broker.options().healing.scan_bytes_per_second > 0 {
-        shard.spawn(scan::follow(broker.clone())).detach();
-    }
-    if shard.id().0 == 0 {
-        shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();
-        shard.spawn(crate::shard::expiries::follow_links(broker.clone())).detach();
-    }
-    crate::shard::replicas::upkeep::start(&broker);
+    start_tasks(&broker);
     Ok(broker)
 }
 
@@ -158,6 +156,31 @@ fn plug_in_own_features(broker: &Broker) {
     broker.plug_in(Rc::new(crate::cluster::retention::RetentionDefaults));
     broker.plug_in(Rc::new(crate::http::sign_in::SignIns::new(crate::connections::users::sasl)));
     Monitoring::plug_into(broker);
+}
+
+fn limit_caches(broker: &Broker) {
+    let bytes = broker.pools().cache_bytes();
+    broker.wal().limit_read_cache(bytes);
+    broker.sessions().borrow_mut().limit_memory(bytes);
+}
+
+/// What every shard does.
+fn start_tasks(broker: &Broker) {
+    let shard = broker.shard();
+    let backlog = broker.backlog().clone();
+    shard.spawn(backlog.run(broker.wal().clone(), broker.groups().clone())).detach();
+    shard.spawn(stop_on_failure(broker.clone())).detach();
+    if broker.nodes().network().is_some() {
+        start_shard_tasks(broker);
+    }
+    if broker.options().healing.scan_bytes_per_second > 0 {
+        shard.spawn(scan::follow(broker.clone())).detach();
+    }
+    if shard.id().0 == 0 {
+        shard.spawn(crate::shard::replicas::set_aside::follow_kept_files(broker.clone())).detach();
+        shard.spawn(crate::shard::expiries::follow_links(broker.clone())).detach();
+    }
+    crate::shard::replicas::upkeep::start(broker);
 }
 
 /// What every shard does for a member of a cluster.
@@ -229,13 +252,13 @@ fn connect(broker: &Broker) {
     let requests = NodeRequests { broker: broker.clone() };
     network.serve(*cluster, Rc::new(broker.groups().clone()), Rc::new(requests));
     broker.groups().set_outbound(Rc::new(network.clone()));
-    let to_ask = broker.clone();
+    let cluster = broker.cluster().clone();
     broker.groups().note_absences(move |group, replica| {
-        to_ask.node_of(group, replica).is_some_and(|node| !to_ask.nodes().is_alive(node))
+        cluster.node_of(group, replica).is_some_and(|node| !cluster.nodes.is_alive(node))
     });
-    let to_ask = broker.clone();
+    let cluster = broker.cluster().clone();
     broker.groups().note_full_disks(move |group, replica| {
-        to_ask.node_of(group, replica).is_some_and(|node| to_ask.nodes().is_full(node))
+        cluster.node_of(group, replica).is_some_and(|node| cluster.nodes.is_full(node))
     });
     if broker.shard().id() == META_SHARD {
         network.set_peers(broker.nodes().peers(&broker.controller().image()));
@@ -270,7 +293,7 @@ pub fn stop(broker: Broker, limit: Duration) -> LocalFuture<()> {
 async fn stop_parts(broker: Broker, limit: Duration) {
     let started = broker.shard().now();
     drain(&broker).await;
-    broker.set_stopping();
+    broker.shutdown().begin();
     // The flush comes second, because it only saves time at the next start.
     crate::backup::last_point::await_point(&broker, started + limit * 3 / 4).await;
     let limit = limit.saturating_sub(broker.shard().now().saturating_since(started));

@@ -103,7 +103,7 @@ impl NodeRequests {
 
 impl Handlers for NodeRequests {
     fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
-        self.broker.node_of(group, replica)
+        self.broker.cluster().node_of(group, replica)
     }
 
     fn heard_of(&self, node: NodeId, group: GroupId, replica: ReplicaId) {
@@ -189,7 +189,7 @@ pub(super) async fn tell_leaders(broker: Broker) {
         note_metadata_leader(&broker).await;
         let now = broker.shard().now();
         let is_asked = matches!(asked, rt::Either::Right(()));
-        let disks = [broker.is_disk_full(), nodes.slow_disks().includes(nodes.own())];
+        let disks = [broker.directories().is_full(), nodes.slow_disks().includes(nodes.own())];
         let has_news = nodes.take_news();
         if has_news || is_asked || disks != told_disks {
             digest_after = DIGEST_INTERVAL;
@@ -213,7 +213,7 @@ pub(super) async fn tell_leaders(broker: Broker) {
             others().for_each(|node| membership.network.notify(node, OFFLINE, body.clone()));
         }
         if is_asked || due && now >= repeat_at {
-            let led = broker.led();
+            let led = broker.cluster().led();
             // A node that has just come may have missed this, so the next digest repeats it.
             repeat_at = now + REPEAT_PAUSE_PER_GROUP * if is_asked { 0 } else { led.len() as u32 };
             nodes.announcements().add(led.into_keys());
@@ -255,7 +255,7 @@ async fn note_metadata_leader(broker: &Broker) {
     let Some(status) = broker.groups().status(META_GROUP) else { return };
     let (term, own) = (status.term, broker.node_id());
     let leader = status.leader;
-    let leader = leader.and_then(|id| broker.node_of(META_GROUP, id));
+    let leader = leader.and_then(|id| broker.cluster().node_of(META_GROUP, id));
     let Some(node) = leader else { return };
     let leader = RemoteLeader { node, term, in_sync: vec![node] };
     let is_known = broker.nodes().leader_of(META_GROUP).as_ref() == Some(&leader);

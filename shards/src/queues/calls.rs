@@ -89,7 +89,7 @@ pub(super) fn table() -> &'static [Call] {
 
 /// The partition of `__consumer_offsets` that has a group.
 pub(super) fn home(broker: &Broker, group: &str) -> Option<GroupId> {
-    broker.with_image(|image| home_of(image, OFFSETS_TOPIC, group)).map(|(home, _)| home)
+    broker.metadata().with_image(|image| home_of(image, OFFSETS_TOPIC, group)).map(|(home, _)| home)
 }
 
 /// Asks until the coordinator responds.
@@ -126,7 +126,7 @@ pub(super) async fn load(
 }
 
 pub(super) fn has_changes(broker: &Broker) -> bool {
-    broker.with_image(|image| image.format_level() >= WINDOW_CHANGES_LEVEL)
+    broker.metadata().with_image(|image| image.format_level() >= WINDOW_CHANGES_LEVEL)
 }
 
 async fn respond_to_load(broker: &Broker, question: &[u8], kind: u16) -> Option<Bytes> {

@@ -150,7 +150,7 @@ async fn read_copies(queue: &Queue, letters: &[Letter]) -> Result<(Copies, i64),
     }
     let found = reads::read(queue, item, ROUND_BYTES).await;
     if found.is_loading {
-        fetch::wait(&|group| queue.broker.find_partition(group), vec![item]).await;
+        fetch::wait(&|group| queue.broker.partition_table().find(group), vec![item]).await;
     }
     if found.error != ErrorCode::None || found.records.is_empty() {
         return Err(Obstacle::Temporary);

@@ -62,7 +62,7 @@ async fn follow_arrivals(queue: &Rc<Queue>, mut arrivals: VecDeque<Arrival>) {
         }
         let due = sleep(arrivals.front().map_or(delay_ms.max(60_000), |it| it.0 + delay_ms - now));
         let arrival = async {
-            let find = |group| queue.broker.find_partition(group);
+            let find = |group| queue.broker.partition_table().find(group);
             fetch::wait(&find, vec![reads::item(queue, seen, false)]).await;
             sleep(step).await;
         };
@@ -108,7 +108,7 @@ async fn stamped_arrivals(queue: &Queue, delay_ms: i64) -> Vec<Arrival> {
 /// The batch at this offset, if a broker has stamped it. The topic may have had its producers' timestamps before.
 async fn stamped_batch(queue: &Queue, offset: i64) -> Option<BatchHeader> {
     let (find, item) =
-        (|group| queue.broker.find_partition(group), || reads::item(queue, offset, false));
+        (|group| queue.broker.partition_table().find(group), || reads::item(queue, offset, false));
     // It may be only in the bucket.
     fetch::wait(&find, vec![item()]).await;
     let header = BatchHeader::parse(reads::read(queue, item(), 1).await.records.first()?).ok()?;

@@ -224,7 +224,7 @@ pub(crate) async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize,
         }
         changes.push(queue.changed.notified());
     }
-    let find = |group| broker.find_partition(group);
+    let find = |group| broker.partition_table().find(group);
     match changes.is_empty() {
         true => std::future::pending().await,
         false => drop(rt::either(rt::first(changes), fetch::wait(&find, items)).await),

@@ -176,7 +176,10 @@ async fn remind_leaders(broker: Broker) {
         let has_delay = |group: &str| GroupSettings::of(settings, &image, group).number(DELAY) > 0;
         let term_of = |partition| {
             let group = calls::raft_group(&image, partition)?;
-            let term = broker.led_in(group).or_else(|| Some(broker.nodes().leader_of(group)?.term));
+            let term = broker
+                .cluster()
+                .led_in(group)
+                .or_else(|| Some(broker.nodes().leader_of(group)?.term));
             term.map(|it| it.0).filter(|_| round < FOLLOWED_ROUNDS)
         };
         calls::open(&broker, &broker.coordinators().windows_with_work(&has_delay, &term_of)).await;

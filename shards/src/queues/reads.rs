@@ -72,7 +72,7 @@ pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> Fetched
         true => None,
         false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
     };
-    let find = |group| queue.broker.find_partition(group);
+    let find = |group| queue.broker.partition_table().find(group);
     let reading = fetch::read_uncounted(&find, &item, max_bytes);
     network.hold_briefly(queue.broker.shard(), max_bytes, || drop(reserved), reading).await
 }

@@ -91,7 +91,8 @@ impl Stores {
 
 async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
     loop {
-        let (level, began) = (broker.with_image(|it| it.format_level()), broker.shard().now());
+        let (level, began) =
+            (broker.metadata().with_image(|it| it.format_level()), broker.shard().now());
         let Some((queues, windows)) = all.stores.take(home, level) else { return };
         let Some(outcomes) = calls::store(&broker, home, &windows, level).await else {
             queues.iter().for_each(|(queue, ..)| all.stores.add(queue));

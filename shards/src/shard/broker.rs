@@ -1,14 +1,13 @@
 //! [`Broker`]: the handle to one shard of the broker.
 //!
-//! Handlers, connections and background tasks of the shard share it. It owns the shard's
-//! partitions, Raft groups and logs, and the connection to the other shards. Shard 0 also runs the
-//! controller of `__meta`.
+//! It holds the parts of the shard, and calls the other shards. Shard 0 also runs the controller of
+//! `__meta`. Code takes the whole handle only to call other shards, `__meta` or features, or to hand
+//! out parts. A method that needs one part belongs to that part (ARCHITECTURE.md lists them).
 //!
 //! The group of a partition determines its shard ([`wal::shard_of`]). `__meta` is group 0, so it
 //! belongs to shard 0.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,36 +15,37 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::transactions::runtime::Transactions;
-use metadata::sizes::Sizes;
-use metadata::{
-    Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
-};
+use metadata::{Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError};
 use net::allowances::Allowances;
 use net::audit::Origin;
-use net::ErrorCode;
 use raft::Groups;
-use rt::{Dir, Notify, Shard, ShardId};
-use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
+use rt::{Dir, Shard, ShardId};
+use wal::{shard_of, GroupId, Term, Wal};
 
 use crate::config::Profile;
-use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
+use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options};
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::validation::Workers;
 use crate::partition::PartitionRef;
 use crate::shard::budgets::Budgets;
+use crate::shard::cluster_view::ClusterView;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
 use crate::shard::coordination::coordinator_log::ImageCatalog;
 use crate::shard::coordination::elections::AwaitedElections;
+use crate::shard::disks::directories::DataDirectories;
 use crate::shard::feature::Features;
 use crate::shard::key_refreshes::Refreshes;
+use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::Nodes;
+use crate::shard::pools::Pools;
 use crate::shard::replicas::follower_reads::FollowerReads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};
+use crate::shard::shutdown::Shutdown;
 use crate::shard::stats::Stats;
 use crate::shard::validators::Validators;
 
@@ -61,6 +61,7 @@ pub struct Broker {
 pub(crate) struct Parts {
     pub shard: Shard,
     pub options: Arc<Options>,
+    pub metadata: Rc<MetadataCache>,
     pub router: Router<Broker>,
     pub groups: Groups,
     pub partition_table: PartitionTable,
@@ -71,20 +72,11 @@ pub(crate) struct Parts {
     pub nodes: Nodes,
 }
 
-/// This limit keeps the route cache at 16,384 buckets, or 400 KiB. A full cache is cleared, so a shard
-/// with more busy replicas looks them up in the image again.
-const ROUTES_MAX: usize = 14_000;
-
 pub(super) struct Inner {
     parts: Parts,
-    pub(super) image: Rc<RefCell<Arc<Image>>>,
-    /// What [`Broker::node_of`] has found in that image. Each Raft message needs it.
-    pub(super) routes: RefCell<rt::IdMap<(GroupId, ReplicaId), NodeId>>,
-    /// Groups that this node leads, on all shards, with their terms.
-    pub(super) led: RefCell<BTreeMap<GroupId, Term>>,
-    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
-    /// The broker's configuration according to that image.
-    pub(super) config: Rc<RefCell<Rc<BrokerConfig>>>,
+    cluster: Rc<ClusterView>,
+    directories: DataDirectories,
+    shutdown: Rc<Shutdown>,
     pub(super) budgets: Budgets,
     sessions: RefCell<Sessions>,
     producer_ids: RefCell<ProducerIdBlock>,
@@ -103,45 +95,39 @@ pub(super) struct Inner {
     validators: Validators,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
-    /// Set while the disk has too little space left for more records.
     allowances: Allowances,
-    /// The sizes of the last image that was measured.
-    measured: RefCell<Option<Rc<Sizes>>>,
-    disk_full: Cell<bool>,
-    stopping: Cell<bool>,
-    stopped: Notify,
-    pub(super) level_raised: Notify,
-    /// Notified once for each new image, for the one task that waits.
-    pub(super) installed: Notify,
     pub(super) searches: super::lag::reader::Searches,
     pub(super) validation: Rc<std::cell::Cell<crate::partition::validated::Validation>>,
 }
 
 impl Broker {
     pub(crate) fn new(parts: Parts) -> Broker {
-        let image = Arc::new(Image::empty());
-        let config = BrokerConfig::resolve(&parts.options.settings, &image);
+        let config = parts.metadata.config();
         let request_bytes = parts.options.request_memory_bytes as usize;
         let budgets = Budgets::of(&parts.shard, request_bytes, config.fetch_sessions_max as usize);
         let Budgets { requests, lingering, fetch_sessions, .. } = budgets.clone();
         let network = net::Network::new(limits(&config, &parts.options), requests.own)
             .with_lingering(lingering);
         network.memory.borrow_from(requests.pool);
-        let image = Rc::new(RefCell::new(image));
-        let served = image.clone();
+        let served = parts.metadata.clone();
         let topics = ImageCatalog {
-            image: Box::new(move || served.borrow().clone()),
+            image: Box::new(move || served.image()),
             settings: parts.options.settings.clone(),
         };
         let allowances = Allowances::of(&parts.shard);
         parts.options.kept.apply_to(&allowances);
+        let cluster = ClusterView::new(
+            parts.shard.clone(),
+            parts.nodes.clone(),
+            parts.metadata.clone(),
+            parts.controller.clone(),
+        );
+        let more_directories = parts.partition_table.storage().more_folders();
         let inner = Inner {
+            cluster: Rc::new(cluster),
+            directories: DataDirectories::new(parts.options.clone(), &parts.data, more_directories),
+            shutdown: Rc::new(Shutdown::new()),
             allowances,
-            measured: RefCell::default(),
-            routes: RefCell::default(),
-            image,
-            led: RefCell::new(BTreeMap::new()),
-            topic_configs: RefCell::new(BTreeMap::new()),
             sessions: RefCell::new(Sessions::with_pool(fetch_sessions.own, fetch_sessions.pool)),
             budgets,
             producer_ids: RefCell::new(0..0),
@@ -162,13 +148,7 @@ impl Broker {
             validators: Validators::default(),
             key_refreshes: Refreshes::default(),
             awaited_elections: AwaitedElections::default(),
-            config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
-            disk_full: Cell::new(false),
-            stopping: Cell::new(false),
-            stopped: Notify::new(),
-            level_raised: Notify::new(),
-            installed: Notify::new(),
             searches: Default::default(),
             validation: Rc::default(),
             parts,
@@ -178,14 +158,6 @@ impl Broker {
 
     pub(crate) fn features(&self) -> &Features {
         &self.inner.features
-    }
-
-    /// Waits until the format level of the cluster is above this one, and returns it.
-    pub async fn format_level_above(&self, level: u16) -> u16 {
-        while self.image().format_level() <= level {
-            self.inner.level_raised.notified().await;
-        }
-        self.image().format_level()
     }
 
     pub fn shard(&self) -> &Shard {
@@ -220,30 +192,34 @@ impl Broker {
         &self.inner.stats
     }
 
+    pub fn metadata(&self) -> &Rc<MetadataCache> {
+        &self.inner.parts.metadata
+    }
+
+    pub(crate) fn cluster(&self) -> &Rc<ClusterView> {
+        &self.inner.cluster
+    }
+
+    pub fn directories(&self) -> &DataDirectories {
+        &self.inner.directories
+    }
+
+    pub fn shutdown(&self) -> &Rc<Shutdown> {
+        &self.inner.shutdown
+    }
+
+    pub fn pools(&self) -> Pools {
+        Pools::of(self.options(), self.shard().count())
+    }
+
     /// The current metadata of this shard.
     pub fn image(&self) -> Arc<Image> {
-        self.inner.image.borrow().clone()
-    }
-
-    /// Looks at it without touching the reference count, which all shards share.
-    pub fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
-        look(&self.inner.image.borrow())
-    }
-
-    /// The current metadata if they have any quota. Otherwise the reference count, which all shards share, is not touched.
-    pub(crate) fn image_with_quotas(&self) -> Option<Arc<Image>> {
-        let image = self.inner.image.borrow();
-        (!image.access().quotas.is_empty()).then(|| image.clone())
-    }
-
-    /// The broker's current configuration.
-    pub fn config(&self) -> Rc<BrokerConfig> {
-        self.inner.config.borrow().clone()
+        self.metadata().image()
     }
 
     /// The limits of client connections, from the configuration and the limit of open files.
     pub(crate) fn connection_limits(&self) -> ConnectionLimits {
-        let (config, ceiling) = (self.config(), self.options().connections_ceiling);
+        let (config, ceiling) = (self.metadata().config(), self.options().connections_ceiling);
         let unlimited = i32::MAX as u32;
         ConnectionLimits {
             total_max: config.connections_max.min(ceiling),
@@ -286,23 +262,6 @@ impl Broker {
     /// A partition that this shard owns.
     pub fn partition(&self, group: GroupId) -> Option<PartitionRef> {
         self.partition_table().partition(group)
-    }
-
-    /// The same, or the error code if this shard cannot serve the group.
-    pub(crate) fn find_partition(&self, group: GroupId) -> Result<PartitionRef, ErrorCode> {
-        self.partition(group).ok_or_else(|| self.absent(group))
-    }
-
-    /// What to answer for a group that is not among the partitions of this shard.
-    pub(crate) fn absent(&self, group: GroupId) -> ErrorCode {
-        let placed = self
-            .image()
-            .partition_by_group(group)
-            .is_some_and(|placed| !placed.partition.is_on(self.node_id()));
-        match placed {
-            true => ErrorCode::NotLeaderOrFollower,
-            false => self.partition_table().absent(group),
-        }
     }
 
     /// See [`Router::messages_sent`].
@@ -366,7 +325,7 @@ impl Broker {
     /// leaders here, and their terms are reserved when their topics are created.
     pub async fn reserve_epochs(&self) -> Result<(), SubmitError> {
         self.recall_epochs().await;
-        let newest = self.inner.led.borrow().values().max().copied();
+        let newest = self.cluster().newest_led_term();
         self.reserve_epochs_up_to(newest).await
     }
 
@@ -403,39 +362,9 @@ impl Broker {
         Ok(())
     }
 
-    /// The term in which this node leads a group, on any shard; none if it does not.
-    pub(crate) fn led_in(&self, group: GroupId) -> Option<Term> {
-        self.inner.led.borrow().get(&group).copied()
-    }
-
-    /// All groups that this node leads, on all of its shards, with their terms.
-    pub(crate) fn led(&self) -> BTreeMap<GroupId, Term> {
-        self.inner.led.borrow().clone()
-    }
-
     /// The nodes of the cluster, this one included.
     pub fn nodes(&self) -> &Nodes {
         &self.inner.parts.nodes
-    }
-
-    /// The node that has a replica, as far as this shard knows.
-    pub(crate) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
-        // While this node starts, it has applied metadata that no shard serves yet.
-        if group == META_GROUP {
-            let controller = self.inner.parts.controller.as_ref();
-            let image = controller.map_or_else(|| self.image(), Controller::image);
-            return self.nodes().node_of(&image, group, replica);
-        }
-        let mut routes = self.inner.routes.borrow_mut();
-        if let Some(node) = routes.get(&(group, replica)) {
-            return Some(*node);
-        }
-        let node = self.with_image(|image| self.nodes().node_of(image, group, replica))?;
-        if routes.len() == ROUTES_MAX {
-            routes.clear();
-        }
-        routes.insert((group, replica), node);
-        Some(node)
     }
 
     pub fn port(&self) -> u16 {
@@ -444,36 +373,6 @@ impl Broker {
 
     pub(crate) fn set_port(&self, port: u16) {
         self.inner.port.set(port);
-    }
-
-    pub fn is_disk_full(&self) -> bool {
-        self.inner.disk_full.get()
-    }
-
-    pub(crate) fn set_disk_full(&self, full: bool) {
-        self.inner.disk_full.set(full);
-    }
-
-    pub fn is_stopping(&self) -> bool {
-        self.inner.stopping.get()
-    }
-
-    /// Whether a node, which may be this one, has transferred its leaderships and is about to stop.
-    pub(crate) fn is_draining(&self, node: NodeId) -> bool {
-        self.nodes().departures().is_draining(node, self.shard().now())
-    }
-
-    pub(crate) fn set_stopping(&self) {
-        self.inner.stopping.set(true);
-        self.inner.stopped.notify_all();
-    }
-
-    /// Resolves when the broker begins to stop.
-    pub async fn stopped(&self) {
-        let stopped = self.inner.stopped.notified();
-        if !self.is_stopping() {
-            stopped.await;
-        }
     }
 
     pub fn wal(&self) -> &Wal {
@@ -492,13 +391,6 @@ impl Broker {
 
     pub fn allowances(&self) -> &Allowances {
         &self.inner.allowances
-    }
-
-    /// The sizes of the present image.
-    pub(crate) fn metadata_sizes(&self) -> Rc<Sizes> {
-        let (image, mut measured) = (self.image(), self.inner.measured.borrow_mut());
-        measured.take_if(|sizes| sizes.version != image.version());
-        measured.get_or_insert_with(|| Rc::new(Sizes::of(&image))).clone()
     }
 
     pub(crate) fn follower_reads(&self) -> &FollowerReads {
@@ -528,7 +420,7 @@ impl Broker {
         &self.inner.validation_workers
     }
 
-    pub(crate) fn validators(&self) -> &Validators {
+    pub fn validators(&self) -> &Validators {
         &self.inner.validators
     }
 
@@ -537,32 +429,9 @@ impl Broker {
         &self.inner.network
     }
 
-    /// The effective configuration of a topic in the current metadata.
-    pub fn topic_config(&self, topic: TopicId) -> Option<Arc<TopicConfig>> {
-        self.inner.topic_configs.borrow().get(&topic).cloned()
-    }
-
     /// The producer ids that this shard assigns next.
     pub fn reserved_producer_ids(&self) -> &RefCell<ProducerIdBlock> {
         &self.inner.producer_ids
-    }
-
-    /// All data folders: the first one, then the further ones as the options list them.
-    pub(crate) fn data_folders(&self) -> impl Iterator<Item = &Dir> {
-        [self.data()].into_iter().chain(self.partition_table().storage().more_folders())
-    }
-
-    pub fn data(&self) -> &Dir {
-        &self.inner.parts.data
-    }
-
-    /// The space of the data folder that has the least of it free.
-    pub async fn space(&self) -> std::io::Result<rt::Space> {
-        let mut least = self.data().space().await?;
-        for data in self.data_folders().skip(1) {
-            least = std::cmp::min_by_key(least, data.space().await?, |it| it.available_bytes);
-        }
-        Ok(least)
     }
 }
 

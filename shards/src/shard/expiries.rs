@@ -38,7 +38,8 @@ pub(crate) async fn follow_links(broker: Broker) {
     let Some(sources) = broker.options().link_sources.clone() else { return };
     let (shard, mut known, mut due) = (broker.shard(), Vec::new(), rt::Instant::ZERO);
     loop {
-        let names = broker.with_image(|it| Vec::from_iter(it.links().by_name.keys().cloned()));
+        let names =
+            broker.metadata().with_image(|it| Vec::from_iter(it.links().by_name.keys().cloned()));
         if names != known || !names.is_empty() && due <= shard.now() {
             (known, due) = (names.clone(), shard.now() + READ_EVERY);
             let sources = sources.clone();

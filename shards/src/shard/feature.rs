@@ -1,7 +1,7 @@
 //! The interface through which a feature plugs into the broker, so that the broker need not know it.
 //!
 //! Each shard has its own instance of a [`Feature`], which holds the feature's state there. A feature's tasks end with the
-//! shard, and [`Broker::stopped`] tells them earlier. Produce and Fetch call no feature; they ask only the [`Archive`], and the
+//! shard, and [`Broker::shutdown`] tells them earlier. Produce and Fetch call no feature; they ask only the [`Archive`], and the
 //! validator of a topic that checks schemas.
 
 use std::any::Any;

@@ -7,7 +7,6 @@
 use raft::driver::DriverOptions;
 
 use crate::config::Options;
-use crate::shard::Broker;
 
 /// With less, a partition could not keep a disk or a follower busy with batches of the usual 1 MB.
 const POOL_MIN_BYTES: u64 = 4 << 20;
@@ -50,17 +49,5 @@ impl Pools {
 
     fn part(self, divisor: u64) -> u64 {
         (self.memory_bytes / divisor).max(POOL_MIN_BYTES)
-    }
-}
-
-impl Broker {
-    pub fn pools(&self) -> Pools {
-        Pools::of(self.options(), self.shard().count())
-    }
-
-    pub(crate) fn limit_caches(&self) {
-        let bytes = self.pools().cache_bytes();
-        self.wal().limit_read_cache(bytes);
-        self.sessions().borrow_mut().limit_memory(bytes);
     }
 }

@@ -93,7 +93,8 @@ pub(crate) async fn at_leaders(broker: &Broker, asked: &[Asked]) -> Vec<Option<P
         let response = network.call(node, Place::Shard(META_SHARD), POSITIONS, body, TIMEOUT).await;
         Positions::decode(response.map_err(drop)?).map_err(drop)
     };
-    let leader = |group| broker.leader_of(group).filter(|node| broker.nodes().is_alive(*node));
+    let leader =
+        |group| broker.cluster().leader_of(group).filter(|node| broker.nodes().is_alive(*node));
     gather(broker.shard(), asked, leader, ask).await.0
 }
 

@@ -16,6 +16,7 @@ use net::batch::Batch;
 use rt::Semaphore;
 use serde::{Deserialize, Serialize};
 
+use super::feature::Features;
 use super::Broker;
 use crate::config::schema_rules::SchemaRules;
 
@@ -79,18 +80,15 @@ pub(crate) struct ValidatedTopic {
 
 impl ValidatedTopic {
     /// None in a build without the registry.
-    pub(crate) fn validator(&self, broker: &Broker) -> Option<&dyn Validator> {
-        let new = || {
-            let features = broker.features().all();
-            features.iter().find_map(|it| it.validator(&self.name, self.rules))
-        };
+    pub(crate) fn validator(&self, features: &Features) -> Option<&dyn Validator> {
+        let new = || features.all().iter().find_map(|it| it.validator(&self.name, self.rules));
         self.validator.get_or_init(new).as_deref()
     }
 }
 
-pub(crate) struct Validators {
+pub struct Validators {
     topics: RefCell<BTreeMap<TopicId, Rc<ValidatedTopic>>>,
-    pub detached_bytes: Semaphore,
+    pub(crate) detached_bytes: Semaphore,
 }
 
 impl Default for Validators {
@@ -100,14 +98,12 @@ impl Default for Validators {
     }
 }
 
-impl Broker {
-    /// The name of any topic that validates its records.
-    pub fn validated_topic(&self) -> Option<Arc<str>> {
-        self.validators().topics.borrow().values().next().map(|it| it.name.clone())
-    }
-}
-
 impl Validators {
+    /// The name of any topic that validates its records.
+    pub fn any_topic(&self) -> Option<Arc<str>> {
+        self.topics.borrow().values().next().map(|it| it.name.clone())
+    }
+
     pub(crate) fn of(&self, topic: TopicId) -> Option<Rc<ValidatedTopic>> {
         self.topics.borrow().get(&topic).cloned()
     }

@@ -134,7 +134,8 @@ fn tombstones_go_with_the_metadata_that_needed_them() {
             broker.shard().sleep(Duration::from_secs(1)).await;
             if snapshot {
                 let forget = async |version| broker.forget_buried_everywhere(version).await;
-                let written = broker.controller().snapshot(broker.data(), &forget).await;
+                let written =
+                    broker.controller().snapshot(broker.directories().first(), &forget).await;
                 written.expect("it is written");
             }
             for owner in owners {

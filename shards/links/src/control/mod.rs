@@ -107,7 +107,7 @@ pub(crate) async fn run(broker: Broker) {
     let (links, shard, mut tasks) = (Links::of(&broker), broker.shard(), BTreeMap::new());
     let mut problems_at = shard.now();
     loop {
-        let is_idle = broker.with_image(|image| image.links().by_name.is_empty());
+        let is_idle = broker.metadata().with_image(|image| image.links().by_name.is_empty());
         shard.sleep(if is_idle { crate::copy::IDLE_PAUSE } else { PAUSE }).await;
         let (image, decides) = (broker.image(), shards::decides(&broker));
         links
@@ -183,7 +183,8 @@ fn done(image: &Image, mirror: &Mirror, reports: &Reports) -> Option<Vec<i64>> {
 
 /// For how long a mirror may be behind before its source may remove tombstones and markers that it lacks.
 fn tombstones_kept_ms(broker: &Broker, mirror: &Mirror) -> Option<i64> {
-    let config = broker.topic_config(mirror.topic).filter(|config| config.cleanup.compact)?;
+    let config =
+        broker.metadata().topic_config(mirror.topic).filter(|config| config.cleanup.compact)?;
     Some(config.compaction.delete_retention_ms.max(TOMBSTONES_MIN_MS))
 }
 

@@ -194,7 +194,7 @@ pub(super) async fn create(
 
 /// Those of the source or the default, whichever is more, as far as there are nodes.
 pub(super) fn replicas(broker: &Broker, source: &SourceTopic) -> usize {
-    let default = broker.config().default_replication_factor;
+    let default = broker.metadata().config().default_replication_factor;
     source.replicas.max(default as usize).min(broker.image().staying().count())
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn run(broker: Broker, source: Rc<Source>, link: Arc<str>, id: 
             shard.sleep(super::PAUSE).await;
             continue;
         }
-        let rate = broker.with_image(|image| {
+        let rate = broker.metadata().with_image(|image| {
             image.links().by_name.get(&link).map_or(0, |it| it.bytes_per_second)
         });
         let of_rate = if rate == 0 { usize::MAX } else { (rate / 4) as usize };

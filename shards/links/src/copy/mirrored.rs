@@ -142,7 +142,7 @@ impl Mirrored {
     }
 
     fn is_paused(&self, broker: &Broker) -> bool {
-        broker.with_image(|image| {
+        broker.metadata().with_image(|image| {
             image.links().by_name.get(&self.mirror.link).is_none_or(|it| it.is_paused)
         })
     }
@@ -601,7 +601,7 @@ impl Mirrored {
         let is_short =
             config.cleanup.compact && config.compaction.delete_retention_ms < TOMBSTONES_MIN_MS;
         let is_known = || {
-            broker.with_image(|image| {
+            broker.metadata().with_image(|image| {
                 image.mirror(self.mirror.topic).is_none_or(|it| it.may_lack_tombstones)
             })
         };
@@ -626,7 +626,8 @@ impl Mirrored {
 
 /// Whether the mirror is still as it was. The partition learns of a promotion a moment before the shard's image does.
 pub(super) fn is_at_attempt(broker: &Broker, partition: &Partition, mirror: &Mirror) -> bool {
-    let attempt = broker.with_image(|image| image.mirror(mirror.topic).map(|it| it.attempt));
+    let attempt =
+        broker.metadata().with_image(|image| image.mirror(mirror.topic).map(|it| it.attempt));
     partition.config().link.is_some() && attempt == Some(mirror.attempt)
 }
 

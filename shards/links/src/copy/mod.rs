@@ -36,14 +36,14 @@ const METADATA_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub(crate) async fn run(broker: Broker) {
     let (links, mut tasks) = (Links::of(&broker), BTreeMap::new());
     loop {
-        let has_links = broker.with_image(|image| !image.links().by_name.is_empty());
+        let has_links = broker.metadata().with_image(|image| !image.links().by_name.is_empty());
         broker.shard().sleep(if has_links { PAUSE } else { IDLE_PAUSE }).await;
         // A producer that was left running with an id of the source must not meet one of ours.
         if has_links && broker.reserved_producer_ids().borrow().start < LINKED_PRODUCER_IDS {
             broker.reserved_producer_ids().replace(0..0);
         }
         links.partitions.borrow_mut().retain(|_, it| it.is_current(&broker));
-        let new = broker.with_image(|image| new_partitions(&broker, &links, image));
+        let new = broker.metadata().with_image(|image| new_partitions(&broker, &links, image));
         if !new.is_empty() {
             // An earlier leader may have finished a promotion, and clients may have written since.
             broker.serve_decided().await;

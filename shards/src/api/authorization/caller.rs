@@ -247,7 +247,8 @@ pub fn visible_topics(broker: &Broker, context: &ConnectionContext) -> Option<To
     if !security.has_acls || security.super_users.contains(&principal) {
         return None;
     }
-    let (access, policy) = broker.with_image(|it| (it.shared_access(), it.policy().clone()));
+    let (access, policy) =
+        broker.metadata().with_image(|it| (it.shared_access(), it.policy().clone()));
     let (address, claimed) = (context.peer.ip(), context.groups().clone());
     let is_open = security.allows_without_acl;
     Some(Arc::new(move |name| {

@@ -18,7 +18,7 @@ pub(super) fn metadata(caller: Caller, request: &mut MetadataRequest) -> Verdict
     use metadata_response::MetadataResponseTopic as Shown;
     let wants_all = request.topics.as_ref().is_none_or(|it| caller.version == 0 && it.is_empty());
     let wants_creation = caller.version < 4 || request.allow_auto_topic_creation;
-    let creates = wants_creation && caller.broker.config().auto_create_topics;
+    let creates = wants_creation && caller.broker.metadata().config().auto_create_topics;
     let creator = caller.asking(ApiKey::CreateTopics);
     let is_allowed = |asked: &metadata_request::MetadataRequestTopic| match &asked.name {
         Some(name) if asked.topic_id.is_nil() => {

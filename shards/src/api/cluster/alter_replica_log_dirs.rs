@@ -27,7 +27,8 @@ pub(crate) async fn handle(
         return answer(request, |_, _, _| ErrorCode::KafkaStorageError);
     }
     let (image, mut scatter) = (broker.image(), Scatter::default());
-    let paths: Vec<String> = broker.data_folders().map(|data| absolute(data.path())).collect();
+    let paths: Vec<String> =
+        broker.directories().iter().map(|data| absolute(data.path())).collect();
     let disk_of = |path: &str| paths.iter().position(|it| Path::new(it) == Path::new(path));
     let mut targets = BTreeMap::new();
     for folder in &request.dirs {
@@ -59,30 +60,31 @@ pub(crate) async fn handle(
 
 /// Runs on the shard that owns the partitions. Each request has the place of the target directory.
 async fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Vec<(usize, ErrorCode)> {
-    let cordoned = broker.cordoned_directories(&broker.image());
+    let cordoned = broker.directories().cordoned(&broker.image());
     let context = broker.partition_table().storage().context();
     let mut codes = Vec::new();
     for ask in asks {
-        let code =
-            match broker.partition(ask.group).map(|partition| partition.borrow().log().clone()) {
-                Some(_) if broker.data_folders().nth(1).is_none() => ErrorCode::None,
-                // A move out of a cordoned directory can still be cancelled.
-                Some(log)
-                    if cordoned.contains(&ask.what)
-                        && context.disk_of(log.identity()).await.ok().flatten()
-                            != Some(ask.what) =>
-                {
-                    ErrorCode::InvalidReplicaAssignment
-                }
-                Some(log) => {
-                    log.request_move(ask.what);
-                    ErrorCode::None
-                }
-                None if broker.absent(ask.group) == ErrorCode::KafkaStorageError => {
-                    ErrorCode::KafkaStorageError
-                }
-                None => ErrorCode::ReplicaNotAvailable,
-            };
+        let code = match broker
+            .partition(ask.group)
+            .map(|partition| partition.borrow().log().clone())
+        {
+            Some(_) if broker.directories().count() == 1 => ErrorCode::None,
+            // A move out of a cordoned directory can still be cancelled.
+            Some(log)
+                if cordoned.contains(&ask.what)
+                    && context.disk_of(log.identity()).await.ok().flatten() != Some(ask.what) =>
+            {
+                ErrorCode::InvalidReplicaAssignment
+            }
+            Some(log) => {
+                log.request_move(ask.what);
+                ErrorCode::None
+            }
+            None if broker.partition_table().absent(ask.group) == ErrorCode::KafkaStorageError => {
+                ErrorCode::KafkaStorageError
+            }
+            None => ErrorCode::ReplicaNotAvailable,
+        };
         codes.push((ask.slot, code));
     }
     codes

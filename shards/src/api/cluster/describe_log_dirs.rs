@@ -55,7 +55,7 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
             }
         }
     }
-    let mut folders: Vec<Topics> = broker.data_folders().map(|_| Topics::new()).collect();
+    let mut folders: Vec<Topics> = broker.directories().iter().map(|_| Topics::new()).collect();
     for ((name, number), found) in names.into_iter().zip(scatter.send(&broker, measure).await) {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(number)
@@ -69,10 +69,10 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
         steps.take(&broker, 1).await;
     }
     let mut results = Vec::new();
-    for (data, topics) in broker.data_folders().zip(folders) {
+    for (data, topics) in broker.directories().iter().zip(folders) {
         results.push(describe(data, topics).await);
     }
-    for place in broker.cordoned_directories(&image) {
+    for place in broker.directories().cordoned(&image) {
         results[place].is_cordoned = true;
     }
     results.extend(broker.options().offline_data_dirs.iter().map(|path| {
@@ -123,14 +123,14 @@ struct Found {
 async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
     let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
     let mut steps = Steps::default();
-    let cordoned = broker.cordoned_directories(&broker.image());
-    let first = (0..broker.data_folders().count()).find(|place| !cordoned.contains(place));
+    let cordoned = broker.directories().cordoned(&broker.image());
+    let first = (0..broker.directories().count()).find(|place| !cordoned.contains(place));
     for ask in asks {
         steps.take(&broker, 1).await;
         let mut found = Found::default();
         if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);
-            if broker.data_folders().nth(1).is_some() {
+            if broker.directories().count() > 1 {
                 found.folder =
                     context.disk_of(log.identity()).await.ok().flatten().or(first).unwrap_or(0);
                 let moving = log.pending_move().filter(|it| it.disk != found.folder);

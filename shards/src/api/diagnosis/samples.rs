@@ -30,7 +30,7 @@ pub(in crate::api) fn note_fetch(
         .chain(plan.incremental.then(|| sessions.offsets(plan.session_id)).into_iter().flatten());
     // One more than fit, so that the row knows that it lacks some.
     let all = all.take(if read_committed { READS_MAX + 1 } else { 0 });
-    let offsets = broker.with_image(|image| {
+    let offsets = broker.metadata().with_image(|image| {
         let located = |(topic, number, offset)| Some((locate(image, topic, number).ok()?, offset));
         Vec::from_iter(all.filter_map(located))
     });

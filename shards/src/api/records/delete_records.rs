@@ -80,7 +80,7 @@ async fn delete_one(
     timeout_ms: u64,
 ) -> DeletionAnswer {
     let Some(partition) = broker.partition(group) else {
-        return (broker.absent(group), -1);
+        return (broker.partition_table().absent(group), -1);
     };
     if !commit_cached_writes(broker.shard(), &partition).await {
         return (ErrorCode::RequestTimedOut, -1);

@@ -81,7 +81,7 @@ fn shown(producer: &ActiveProducer) -> ProducerState {
 async fn look_up(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, ProducersAnswer)> {
     let look = |ask: Ask<()>| match broker.partition(ask.group) {
         Some(partition) => (ask.slot, Ok(partition.borrow().producers().active().collect())),
-        None => (ask.slot, Err(Refusal::bare(broker.absent(ask.group)))),
+        None => (ask.slot, Err(Refusal::bare(broker.partition_table().absent(ask.group)))),
     };
     asks.into_iter().map(look).collect()
 }

@@ -75,7 +75,7 @@ pub(crate) async fn handle(broker: Broker, request: Request, body: FetchRequest)
     let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
     let mut limits = Limits::of(
         &body,
-        broker.config().fetch_max_bytes.min(burst_bytes),
+        broker.metadata().config().fetch_max_bytes.min(burst_bytes),
         request.context.request_bytes.get(),
     );
     let session_end = request.context.session_end.get();

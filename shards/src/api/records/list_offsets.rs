@@ -183,7 +183,7 @@ async fn doubtful(broker: &Broker, asks: &[Ask<OffsetQuery>]) -> BTreeSet<GroupI
 
 async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> OffsetAnswer {
     let Some(partition) = broker.partition(group) else {
-        return OffsetAnswer::failed(broker.absent(group));
+        return OffsetAnswer::failed(broker.partition_table().absent(group));
     };
     let (log, end, epoch) = {
         let partition = partition.borrow();

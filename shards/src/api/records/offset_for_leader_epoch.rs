@@ -92,7 +92,7 @@ fn look_up_one(
     confirmed: &BTreeSet<GroupId>,
 ) -> EpochAnswer {
     let Some(partition) = broker.partition(ask.group) else {
-        return (broker.absent(ask.group), -1, -1);
+        return (broker.partition_table().absent(ask.group), -1, -1);
     };
     let error = epoch_error(&partition.borrow(), ask.what.current_leader_epoch);
     if let Some(error) = error {

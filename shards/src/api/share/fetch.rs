@@ -229,7 +229,7 @@ impl Handler<'_> {
         if self.caller.as_ref().is_some_and(|it| !it.may_fetch(&TopicKey::Id(topic), false)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
-        self.broker.with_image(|image| {
+        self.broker.metadata().with_image(|image| {
             let topic = image.topic_by_id(TopicId(topic)).ok_or(ErrorCode::UnknownTopicId)?;
             topic.partition(number).map(|it| it.group).ok_or(ErrorCode::UnknownTopicOrPartition)
         })
@@ -246,7 +246,8 @@ impl Handler<'_> {
         let (broker, shard, mut room) = (self.broker, self.broker.shard(), fetch.room);
         let burst = quotas::Quota::of(broker, self.request, Rate::Fetch)
             .map_or(u32::MAX, |it| it.burst() as u32);
-        room.bytes = room.bytes.min(broker.config().fetch_max_bytes.min(burst.max(1)) as usize);
+        room.bytes =
+            room.bytes.min(broker.metadata().config().fetch_max_bytes.min(burst.max(1)) as usize);
         let session_end = self.request.context.session_end.get();
         let is_busy = self.fetches_in_turn && busy_members::is_busy_elsewhere(broker, holder);
         let max_wait =

@@ -43,7 +43,7 @@ pub(super) async fn answer(
 }
 
 fn check_level(broker: &Broker) -> Result<(), Refusal> {
-    Ok(broker.with_image(|image| image.require_level(QUEUES_LEVEL, "a share group"))?)
+    Ok(broker.metadata().with_image(|image| image.require_level(QUEUES_LEVEL, "a share group"))?)
 }
 
 fn refusal(group: &str, error: GroupError) -> Refusal {

@@ -65,7 +65,8 @@ struct Form {
 
 pub(crate) fn serves(broker: &Broker, request: &Request) -> bool {
     matches!(&request.body, RequestKind::Metadata(body) if wants_all(request.version, body))
-        && broker.with_image(|image| image.tally().replicas.values().sum::<usize>()) >= REPLICAS_MIN
+        && broker.metadata().with_image(|image| image.tally().replicas.values().sum::<usize>())
+            >= REPLICAS_MIN
 }
 
 /// As [`crate::api::answer`], for a request that this module [`serves`].

@@ -30,7 +30,7 @@ pub async fn create(
         let creation = Box::new(Command::CreateTopics { topics });
         let step = LinkStep::Create { link: link.to_owned(), sources, creation };
         // The link has asked for no more replicas than there are nodes.
-        let default = broker.config().default_replication_factor;
+        let default = broker.metadata().config().default_replication_factor;
         provisional::marked(&broker.image(), Command::Link { step }, |_| Some(default))
     };
     if !only_checks {

@@ -42,7 +42,9 @@ async fn init(
         return Ok(Producer { id, epoch: 0 });
     };
     let timeout_ms = request.transaction_timeout_ms;
-    if !id.is_empty() && !(1..=broker.config().transaction_max_timeout_ms).contains(&timeout_ms) {
+    if !id.is_empty()
+        && !(1..=broker.metadata().config().transaction_max_timeout_ms).contains(&timeout_ms)
+    {
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
     let principal = principal.to_owned();

@@ -88,7 +88,7 @@ async fn write(
     decision: Decision,
     must_bump: bool,
 ) -> Result<(), ErrorCode> {
-    let partition = broker.find_partition(group)?;
+    let partition = broker.partition_table().find(group)?;
     let status = partition.borrow().producers().status(decision.producer.id);
     let lacks_room = status.is_none() && !broker.allowances().producers.admits(1, Claimant::New);
     if lacks_room || partition.borrow().config().link.is_some() {

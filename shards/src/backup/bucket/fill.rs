@@ -76,8 +76,9 @@ pub(crate) async fn follow(broker: Broker) {
     let (Some(bucket), mut source) = (broker.bucket(), None) else { return };
     loop {
         broker.shard().sleep(PAUSE).await;
-        let Some(restore) =
-            broker.with_image(|image| image.restore().filter(|it| it.is_prepared).cloned())
+        let Some(restore) = broker
+            .metadata()
+            .with_image(|image| image.restore().filter(|it| it.is_prepared).cloned())
         else {
             source = None;
             continue;
@@ -176,7 +177,9 @@ impl Target {
 
 impl Fill<'_> {
     fn goes_on(&self) -> bool {
-        self.broker.with_image(|image| image.restore().is_some_and(|it| it.id == self.restore.id))
+        self.broker
+            .metadata()
+            .with_image(|image| image.restore().is_some_and(|it| it.id == self.restore.id))
     }
 
     fn source_of(&self, topic: TopicId) -> TopicId {
@@ -186,7 +189,7 @@ impl Fill<'_> {
     fn all_bytes(&self) -> u64 {
         let image = self.broker.image();
         let of_topic = |id: TopicId| {
-            let downloads = downloads(self.restore, &*self.broker.topic_config(id)?);
+            let downloads = downloads(self.restore, &*self.broker.metadata().topic_config(id)?);
             let states = self.source.topics.get(&self.source_of(id))?.partitions.iter();
             Some(
                 states

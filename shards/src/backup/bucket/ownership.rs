@@ -113,7 +113,7 @@ async fn catch_up(broker: &Broker) -> Result<(), Error> {
 /// Whether a partition on any node may have records that only the bucket has.
 pub(crate) async fn may_need_old_objects(broker: &Broker) -> bool {
     let image = broker.image();
-    let is_tiered = |id| broker.topic_config(id).is_some_and(|it| it.tiering.is_enabled);
+    let is_tiered = |id| broker.metadata().topic_config(id).is_some_and(|it| it.tiering.is_enabled);
     mark(broker).is_some_and(|it| it.is_restored)
         || image.topics().any(|topic| is_tiered(topic.id))
         || has_remote_records(broker).await

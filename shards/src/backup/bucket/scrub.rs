@@ -64,7 +64,7 @@ pub(crate) fn start(broker: &Broker, bucket: &Bucket) {
             .spawn(follow(
                 broker.clone(),
                 Depth::Batches,
-                pause.max(broker.config().backup_history),
+                pause.max(broker.metadata().config().backup_history),
             ))
             .detach();
     }

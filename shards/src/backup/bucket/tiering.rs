@@ -26,7 +26,8 @@ const VERIFIED_AT_ONCE: usize = 4;
 pub(crate) async fn follow(broker: Broker) {
     let (Some(bucket), mut has_more) = (broker.bucket(), false) else { return };
     loop {
-        let check_ms = u64::try_from(broker.config().log_retention_check_interval_ms).unwrap_or(1);
+        let check_ms =
+            u64::try_from(broker.metadata().config().log_retention_check_interval_ms).unwrap_or(1);
         if !std::mem::take(&mut has_more) {
             broker.shard().sleep(Duration::from_millis(check_ms.max(1))).await;
         }

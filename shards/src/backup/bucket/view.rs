@@ -71,7 +71,7 @@ impl Bucket {
     /// Whether the node serves no Kafka clients. An empty cluster may be about to be restored, and records that clients
     /// wrote now would stand in the way.
     pub(crate) fn keeps_clients_out(&self, broker: &Broker) -> bool {
-        let (is_empty, is_restored) = broker.with_image(|image| {
+        let (is_empty, is_restored) = broker.metadata().with_image(|image| {
             (
                 image.topics().len() == 0,
                 image.restore().is_some_and(|restore| restore.topic.is_none()),

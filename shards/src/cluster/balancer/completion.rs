@@ -40,7 +40,7 @@ pub(super) async fn plan(
     }
     let groups = provisional::incomplete_groups(&broker.image());
     let budget = Budget::measure(broker, groups).await;
-    let able = broker.nodes_that(NodeView::may_receive);
+    let able = broker.cluster().nodes_that(NodeView::may_receive);
     let moves = provisional::plan(&broker.image(), &able, budget, limits);
     Some((BalancerStatus::new(BalancerState::Moving, &moves.first()?.reason), moves))
 }

@@ -56,7 +56,7 @@ impl Meter {
         let mut pace = Pace::on(broker.shard());
         let mut leaders = Vec::new();
         for group in &groups {
-            leaders.push(broker.leader_of(*group));
+            leaders.push(broker.cluster().leader_of(*group));
             pace.step().await;
         }
         let found =
@@ -67,7 +67,7 @@ impl Meter {
         let mut loads = BTreeMap::new();
         for ((group, leader), position) in groups.into_iter().zip(leaders).zip(found) {
             // If the leader has changed meanwhile, it is unknown whose counters these are.
-            let leader = leader.filter(|node| broker.leader_of(group) == Some(*node));
+            let leader = leader.filter(|node| broker.cluster().leader_of(group) == Some(*node));
             let mut reading = Reading {
                 at,
                 leader,

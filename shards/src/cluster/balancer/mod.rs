@@ -91,7 +91,7 @@ impl Feature for Balancer {
 pub async fn status(broker: Broker) -> BalancerStatus {
     let broker = &broker;
     let mut status = None;
-    if let Some(controller) = broker.leader_of(META_GROUP) {
+    if let Some(controller) = broker.cluster().leader_of(META_GROUP) {
         status = json_calls::ask(broker, controller, STATUS, &(), STATUS_TIMEOUT).await;
     }
     let status =
@@ -252,7 +252,7 @@ async fn plan(
         return (BalancerStatus::waiting("a leader has not reported its partitions"), Vec::new());
     };
     let (image, settings) = (broker.image(), broker.options().settings.clone());
-    let able = broker.nodes_that(NodeView::may_receive);
+    let able = broker.cluster().nodes_that(NodeView::may_receive);
     let room = |node| Some((node, broker.nodes().room_of(node)?));
     let budget = Budget {
         rooms: image.brokers().filter_map(|node| room(node.id)).collect(),

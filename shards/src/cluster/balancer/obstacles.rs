@@ -23,7 +23,7 @@ pub(super) fn quick(broker: &Broker) -> Option<String> {
         return Some(format!("it needs format level {BALANCING_LEVEL}: upgrade all nodes, and run `chronik-server cluster upgrade`"));
     }
     for node in image.brokers().map(|node| node.id).filter(|node| !image.stands_by(*node)) {
-        if let Err(reason) = broker.view_of(node).is_settled() {
+        if let Err(reason) = broker.cluster().view_of(node).is_settled() {
             return Some(format!("node {node} {reason}"));
         }
     }
@@ -61,7 +61,7 @@ pub(super) async fn thorough(broker: &Broker) -> Option<String> {
     for topic in image.topics() {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let mut replicas = partition.replicas.iter();
-            let in_sync = broker.in_sync(&image, partition.group);
+            let in_sync = broker.cluster().in_sync(&image, partition.group);
             if partition.moving.is_none()
                 && replicas.any(|replica| !in_sync.contains(&replica.node))
             {

@@ -40,7 +40,7 @@ pub(crate) async fn follow(broker: Broker) {
                 && !broker.partition_table().is_denied(group)
         };
         // A corrupt leader gives way to an intact replica in any case.
-        damaged.retain(|group| may_replace(*group) || broker.led_in(*group).is_some());
+        damaged.retain(|group| may_replace(*group) || broker.cluster().led_in(*group).is_some());
         let image = broker.image();
         if damaged.is_empty() {
             continue;
@@ -143,6 +143,6 @@ fn has_copies(broker: &Broker, copies: &Copies, group: GroupId, report: &Report)
     let others = copies.holders(group).filter(|(node, _)| *node != own);
     let stays =
         |view: NodeView| view.counts_for(Service::Writes).is_ok() && !view.has(Reason::Grant);
-    let others = others.filter(|(node, _)| is_offline || stays(broker.view_of(*node)));
+    let others = others.filter(|(node, _)| is_offline || stays(broker.cluster().view_of(*node)));
     copies.is_majority(group, others.count())
 }

@@ -140,9 +140,9 @@ pub(crate) async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), S
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
         rt::join_all(Vec::from_iter(some.iter().map(|it| outcomes::pass_on(broker, it)))).await;
-        let able = broker.nodes_that(NodeView::may_store);
+        let able = broker.cluster().nodes_that(NodeView::may_store);
         let tight = able.iter().filter(|node| {
-            let view = broker.view_of(**node);
+            let view = broker.cluster().view_of(**node);
             !view.suits_new_partitions() || view.may_receive().is_err()
         });
         let mut spread = Spread::of(&image, Budget::avoiding(tight.copied()));

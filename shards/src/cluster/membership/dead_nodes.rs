@@ -168,7 +168,7 @@ impl<'a> View<'a> {
     /// None if no node with replicas is down.
     fn of(broker: &Broker, image: &'a Image, down: Vec<NodeId>) -> Option<View<'a>> {
         down.iter().find(|node| has_replicas(image, **node))?;
-        let able = broker.nodes_that(|view| view.may_receive().and(view.can_lead()));
+        let able = broker.cluster().nodes_that(|view| view.may_receive().and(view.can_lead()));
         Some(View { image, racks: Racks::of(image), down, able })
     }
 

@@ -118,7 +118,7 @@ fn replacements(
 /// The nodes that can take replicas now.
 fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
     let staying = image.staying().map(|node| node.id);
-    staying.filter(|node| broker.view_of(*node).may_receive().is_ok()).collect()
+    staying.filter(|node| broker.cluster().view_of(*node).may_receive().is_ok()).collect()
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
     );
     let replicas = |name: &str| {
         let name = if used.contains(&name) { OFFSETS_TOPIC } else { name };
-        broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
+        broker.metadata().config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
     };
     let image = broker.image();
     let view = BrokerView::new(&broker.options().settings, &image);
@@ -115,7 +115,7 @@ async fn grow(broker: &Broker, candidates: &Candidates) {
     };
     let plan = |budget| {
         let [working, able] =
-            [NodeView::may_store, NodeView::may_receive].map(|it| broker.nodes_that(it));
+            [NodeView::may_store, NodeView::may_receive].map(|it| broker.cluster().nodes_that(it));
         due(&broker.image(), &names, &wanted, (&working, &able), budget)
     };
     let groups: Vec<GroupId> = plan(Budget::default()).into_iter().map(|it| it.0).collect();

@@ -49,7 +49,7 @@ pub(crate) async fn follow(broker: Broker) {
         }
         let now = broker.groups().membership(META_GROUP).unwrap_or_default();
         let has_only_vote = now.voters == [cluster.replica.0] && now.voters_outgoing.is_empty();
-        let node_of = |voter: &u64| broker.node_of(META_GROUP, ReplicaId(*voter));
+        let node_of = |voter: &u64| broker.cluster().node_of(META_GROUP, ReplicaId(*voter));
         let mut voters: Vec<NodeId> = now.voters.iter().filter_map(node_of).collect();
         voters.sort_unstable();
         if (noted.0, &noted.1) != (has_only_vote, &voters) {
@@ -86,7 +86,7 @@ fn take_step(broker: &Broker, reservation: &mut Reservation) {
     };
     let followers = groups.followers(META_GROUP);
     let is_alive = |replica| {
-        let node = broker.node_of(META_GROUP, replica);
+        let node = broker.cluster().node_of(META_GROUP, replica);
         node.is_some_and(|node| broker.nodes().is_alive(node))
     };
     let candidates = candidates(broker, &image, &membership, &followers);
@@ -113,7 +113,7 @@ fn take_step(broker: &Broker, reservation: &mut Reservation) {
 }
 
 fn tell(broker: &Broker, step: &MembershipStep, before: &ConfState) {
-    let node = |replica| broker.node_of(META_GROUP, replica).unwrap_or(broker.node_id());
+    let node = |replica| broker.cluster().node_of(META_GROUP, replica).unwrap_or(broker.node_id());
     match *step {
         MembershipStep::Learner(replica) if before.voters.contains(&replica.0) => {
             tracing::info!(

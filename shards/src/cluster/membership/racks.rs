@@ -36,7 +36,8 @@ pub(crate) async fn follow(broker: Broker) {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
         let since = |node| (node, up_since.get(&node).copied().unwrap_or(now));
-        up_since = broker.nodes_that(NodeView::may_receive).into_iter().map(since).collect();
+        up_since =
+            broker.cluster().nodes_that(NodeView::may_receive).into_iter().map(since).collect();
         if !super::decides(&broker) {
             continue;
         }

@@ -67,8 +67,8 @@ pub(crate) fn losses<'a>(
         }
     }
     let voters = broker.nodes().voters(image);
-    let controller = broker.leader_of(META_GROUP);
-    let writing = broker.nodes_that(|view| view.counts_for(Service::Writes));
+    let controller = broker.cluster().leader_of(META_GROUP);
+    let writing = broker.cluster().nodes_that(|view| view.counts_for(Service::Writes));
     let loss = |(rack, nodes): (_, BTreeSet<NodeId>)| {
         let left = Vec::from_iter(voters.iter().copied().filter(|node| !nodes.contains(node)));
         let metadata_survives = links.join(&left, controller, voters.len() / 2 + 1).is_ok();

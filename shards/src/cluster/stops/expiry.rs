@@ -38,7 +38,7 @@ pub(crate) async fn follow(broker: Broker) {
                 && version <= version_at_start
                 && now + INTERVAL >= since + BACK_AFTER
                 && broker.nodes().has_synced()
-                && !broker.view_of(node).has(Reason::NewAddress);
+                && !broker.cluster().view_of(node).has(Reason::NewAddress);
             if is_back || now >= since + GRANTED_FOR && decides(&broker) {
                 // The next round repeats it if it fails.
                 let _ = broker.submit(Command::Stop(StopStep::Expire { node, version })).await;

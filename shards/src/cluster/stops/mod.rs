@@ -122,7 +122,7 @@ async fn route(broker: &Broker, request: &StopRequest) -> StopDecision {
     }
     let image = broker.image();
     let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
-    let leader = leader.and_then(|replica| broker.node_of(META_GROUP, replica));
+    let leader = leader.and_then(|replica| broker.cluster().node_of(META_GROUP, replica));
     if let Some(leader) = leader.filter(|leader| *leader != broker.node_id()) {
         let body = json!(request).to_string().into();
         let response = network.call(leader, Place::Shard(META_SHARD), STOP, body, TIMEOUT).await;

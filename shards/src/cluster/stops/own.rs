@@ -72,8 +72,10 @@ pub(crate) fn reasons_to_wait(broker: &Broker) -> Vec<String> {
 pub(super) fn completes_shutdown(broker: &Broker, nodes: &[NodeId]) -> bool {
     let now = broker.shard().now();
     let image = broker.image();
-    let mut running =
-        image.brokers().map(|node| node.id).filter(|node| !broker.view_of(*node).is_down());
+    let mut running = image
+        .brokers()
+        .map(|node| node.id)
+        .filter(|node| !broker.cluster().view_of(*node).is_down());
     with_requests(broker, |Requests { asked_at, .. }| {
         let departures = broker.nodes().departures();
         asked_at

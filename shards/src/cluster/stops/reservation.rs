@@ -45,7 +45,8 @@ impl Reservation {
         if self.asked_at.is_none_or(|at| broker.shard().now() >= at + LINKS_VALID_FOR) {
             (self.links, self.asked_at) = (Links::default(), None);
             if std::mem::take(&mut self.needs_links) {
-                self.links = links_of(broker, broker.nodes_that(NodeView::responds)).await;
+                self.links =
+                    links_of(broker, broker.cluster().nodes_that(NodeView::responds)).await;
                 self.asked_at = Some(broker.shard().now());
             }
         }
@@ -66,11 +67,11 @@ impl Reservation {
         let followers = groups.followers(group);
         let voter = |replica: ReplicaId| {
             let is_usable = |node: &NodeId| !broker.nodes().is_offline(*node, group);
-            let node = broker.node_of(group, replica).filter(is_usable);
+            let node = broker.cluster().node_of(group, replica).filter(is_usable);
             let leads = node == Some(broker.node_id());
             let is_active = followers.iter().any(|it| it.replica == replica && it.is_active);
             let keeps_up = leads || is_active && groups.is_current(group, replica);
-            let view = node.map_or(NodeView::GONE, |node| broker.view_of(node));
+            let view = node.map_or(NodeView::GONE, |node| broker.cluster().view_of(node));
             Voter { replica, view, leads, keeps_up_on: node.filter(|_| keeps_up) }
         };
         let voters = groups.membership(group).unwrap_or_default().voters;

@@ -43,7 +43,7 @@ impl Risks {
         let nodes = &request.nodes();
         // Many nodes may wait for their turn, and each would have all links tested every second.
         if !request.force
-            && nodes.iter().any(|node| !broker.view_of(*node).is_down())
+            && nodes.iter().any(|node| !broker.cluster().view_of(*node).is_down())
             && let Some(risks) = Risks::of_rival(broker, nodes)
         {
             return risks;
@@ -61,10 +61,12 @@ impl Risks {
 
     /// On any node. None if any of the nodes may be running, as it sees them or another node does.
     pub(crate) async fn if_down_for_all(broker: &Broker, nodes: &[NodeId]) -> Option<Risks> {
-        Risks::if_down(nodes, |node| broker.view_of(node).is_down())?;
-        let links = links_of(broker, broker.nodes_that(NodeView::responds)).await;
+        Risks::if_down(nodes, |node| broker.cluster().view_of(node).is_down())?;
+        let links = links_of(broker, broker.cluster().nodes_that(NodeView::responds)).await;
         let voters = broker.nodes().voters(&broker.image());
-        Risks::if_down(nodes, |node| links.refine(node, broker.view_of(node), &voters).is_down())
+        Risks::if_down(nodes, |node| {
+            links.refine(node, broker.cluster().view_of(node), &voters).is_down()
+        })
     }
 
     fn if_down(nodes: &[NodeId], is_down: impl Fn(NodeId) -> bool) -> Option<Risks> {
@@ -79,7 +81,7 @@ impl Risks {
     pub(crate) fn without_controller(broker: &Broker, nodes: &[NodeId]) -> Risks {
         let image = broker.image();
         let fault = image.brokers().find_map(|node| {
-            let reason = broker.view_of(node.id).counts_for(Service::Reads).err()?;
+            let reason = broker.cluster().view_of(node.id).counts_for(Service::Reads).err()?;
             Some(format!("node {} {reason}", node.id))
         });
         let is_short = |partition: &&Partition| {
@@ -102,7 +104,7 @@ impl Risks {
 
     fn of_rival(broker: &Broker, nodes: &[NodeId]) -> Option<Risks> {
         let rival = broker.image().stops().rival(nodes)?;
-        Some(Risks::because(match broker.view_of(rival).has(Reason::NewAddress) {
+        Some(Risks::because(match broker.cluster().view_of(rival).has(Reason::NewAddress) {
             true => format!("node {rival} {}", Reason::NewAddress),
             false => {
                 format!("node {rival} {}, and has not restarted and caught up yet", Reason::Grant)
@@ -190,7 +192,8 @@ async fn observe(broker: &Broker, nodes: &[NodeId], stored: Index) -> Cluster {
         }
         None => false,
     };
-    let view = |node: &NodeId| (*node, links.refine(*node, broker.view_of(*node), &voters));
+    let view =
+        |node: &NodeId| (*node, links.refine(*node, broker.cluster().view_of(*node), &voters));
     Cluster {
         views: all.iter().map(view).collect(),
         outdated: all.iter().copied().filter(|node| !is_current(node)).collect(),
@@ -221,7 +224,8 @@ fn group_of(broker: &Broker, image: &Image, partition: &Partition, survey: &Surv
 
 /// The `min.insync.replicas` that a group has to meet.
 pub(super) fn minimum_of(broker: &Broker, image: &Image, group: GroupId) -> usize {
-    let config = image.partition_by_group(group).and_then(|it| broker.topic_config(it.topic.id));
+    let config =
+        image.partition_by_group(group).and_then(|it| broker.metadata().topic_config(it.topic.id));
     demandable(image, group, config.map_or(1, |it| it.min_insync_replicas as usize))
 }
 

@@ -59,7 +59,7 @@ impl Setting {
         let (mut groups, mut copying) = (Vec::new(), Vec::new());
         for found in self.groups.iter().filter_map(|group| image.partition_by_group(*group)) {
             let (partition, group) = (found.partition, found.partition.group);
-            let in_sync = broker.in_sync(image, group);
+            let in_sync = broker.cluster().in_sync(image, group);
             let lags = match self.follower {
                 Some(node) if in_sync.contains(&node) => continue,
                 Some(node) => partition.is_on(node),

@@ -117,6 +117,6 @@ impl Throttle {
 /// the replica that has offered it, even if that no longer leads.
 fn sends(broker: &Broker, group: GroupId) -> bool {
     let asked_at = || broker.partition(group)?.borrow().snapshot_asked_at;
-    broker.led_in(group).is_some()
+    broker.cluster().led_in(group).is_some()
         || asked_at().is_some_and(|at| broker.shard().now() < at + SNAPSHOT_PAUSE_MAX)
 }

@@ -22,7 +22,7 @@ pub(super) fn of_rebalance(image: &Image) -> Option<Limit> {
 /// A partition that has lost an in-sync replica needs its copies, and a decommission must not wait.
 pub(super) fn of_balancer(broker: &Broker, image: &Image) -> Option<Limit> {
     let can_wait = |planned: &&PlannedMove| {
-        let in_sync = broker.in_sync(image, planned.group);
+        let in_sync = broker.cluster().in_sync(image, planned.group);
         // Nothing is known to be lost while the leader changes.
         let is_whole = |node| in_sync.is_empty() || in_sync.contains(node);
         planned.from.iter().all(|node| is_whole(node) && !image.is_leaving(*node))

@@ -104,7 +104,7 @@ pub(super) fn kept_bytes(group: &str) -> usize {
 
 /// The partition if it can have a queue here, or else the error for the client.
 pub(super) fn led_partition(broker: &Broker, group: GroupId) -> Result<PartitionRef, ErrorCode> {
-    let partition = broker.find_partition(group)?;
+    let partition = broker.partition_table().find(group)?;
     let error = match partition.borrow() {
         it if it.is_deleted() => Some(ErrorCode::UnknownTopicOrPartition),
         it if !it.is_leader() => Some(ErrorCode::NotLeaderOrFollower),
@@ -121,7 +121,7 @@ impl Queue {
         partition: PartitionRef,
     ) -> Rc<Queue> {
         let (term, now) = (partition.borrow().term(), broker.shard().now());
-        let is_ordered = broker.with_image(|image| {
+        let is_ordered = broker.metadata().with_image(|image| {
             GroupSettings::of(&broker.options().settings, image, group).orders_keys()
         });
         let queue = Rc::new(Queue {
@@ -186,11 +186,14 @@ impl Queue {
 
     pub(crate) fn with_config<T>(&self, look: impl FnOnce(GroupSettings<'_>) -> T) -> T {
         let settings = &self.broker.options().settings;
-        self.broker.with_image(|image| look(GroupSettings::of(settings, image, &self.group)))
+        self.broker
+            .metadata()
+            .with_image(|image| look(GroupSettings::of(settings, image, &self.group)))
     }
 
     pub(crate) fn settings(&self) -> Settings {
-        let (version, level) = self.broker.with_image(|it| (it.version(), it.format_level()));
+        let (version, level) =
+            self.broker.metadata().with_image(|it| (it.version(), it.format_level()));
         let mut settings = match self.settings.get() {
             Some((known, settings)) if known == version => settings,
             before => {

@@ -76,7 +76,7 @@ async fn ask_decided(broker: &Broker) -> Option<Index> {
         Err(ReadError::NotLeader { leader }) => leader?,
         Err(_) => return None,
     };
-    let node = broker.node_of(META_GROUP, leader)?;
+    let node = broker.cluster().node_of(META_GROUP, leader)?;
     let place = Place::Shard(META_SHARD);
     let network = broker.nodes().network()?;
     let answer = network.call(node, place, DECIDED, Bytes::new(), CATCH_UP_PATIENCE).await.ok()?;

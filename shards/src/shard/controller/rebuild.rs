@@ -114,7 +114,7 @@ async fn rebuild(broker: Broker, corruption: Corruption) {
                 Ok(()) => {
                     tracing::warn!("the corrupt metadata was replaced with that of node {node}")
                 }
-                Err(_) if broker.is_stopping() => {}
+                Err(_) if broker.shutdown().has_begun() => {}
                 Err(error) => {
                     give_up(&format!("{}, and cannot be replaced: {error}", corruption.reason))
                 }
@@ -149,7 +149,10 @@ async fn fetch(broker: &Broker, node: NodeId) -> Option<(Index, RaftHead, Bytes)
     let (index, mut arrived) = (head.hard_state.commit, Arrived::default());
     let stored = async {
         fetch_from(broker, node, (index, length), &mut arrived).await?;
-        let kept = broker.controller().keep(broker.data(), index, arrived.into_bytes()).await;
+        let kept = broker
+            .controller()
+            .keep(broker.directories().first(), index, arrived.into_bytes())
+            .await;
         kept.map_err(|error| error.to_string())
     };
     let stored = stored.await.map_err(|error| tracing::warn!("cannot fetch the metadata: {error}"));

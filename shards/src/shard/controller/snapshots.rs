@@ -329,7 +329,8 @@ impl Archive for MetaArchive {
                 return Err(error);
             }
             let bytes = arrived.into_bytes();
-            let kept = broker.controller().keep(broker.data(), offer.index, bytes).await;
+            let kept =
+                broker.controller().keep(broker.directories().first(), offer.index, bytes).await;
             kept.map_err(|error| error.to_string())
         })
     }
@@ -337,7 +338,7 @@ impl Archive for MetaArchive {
 
 /// Fetches a snapshot from the node that offers it.
 async fn fetch(broker: &Broker, offer: &Offer, arrived: &mut Arrived) -> Result<(), String> {
-    let node = broker.node_of(META_GROUP, offer.from);
+    let node = broker.cluster().node_of(META_GROUP, offer.from);
     let node = node.ok_or_else(|| format!("no node has replica {}", offer.from))?;
     let length = Fields::new(&offer.manifest).u64().map_err(|error| error.to_string())?;
     fetch_from(broker, node, (offer.index, length), arrived).await

@@ -70,7 +70,7 @@ pub(crate) async fn submit(
             Err(ProposeError::NotLeader { leader }) if nodes.network().is_some() => leader,
             Err(error) => break SubmitError::Unavailable(error.to_string()),
         };
-        let node = leader.and_then(|id| broker.node_of(META_GROUP, id));
+        let node = leader.and_then(|id| broker.cluster().node_of(META_GROUP, id));
         if let Some(node) = node.filter(|node| *node != broker.node_id()) {
             match propose_at(broker, node, command.clone(), LEADER_PATIENCE).await {
                 Ok(placed) => return controller.audited_outcome(placed, entries).await,

@@ -40,7 +40,7 @@ pub fn ask(
         Bytes::from([&group.0.to_le_bytes()[..], &term.0.to_le_bytes(), &fields.concat()].concat())
     };
     let broker = broker.clone();
-    if let Some(question) = broker.led_in(group).map(question) {
+    if let Some(question) = broker.cluster().led_in(group).map(question) {
         return Box::pin(async move {
             let call = broker.call(broker.shard_of(group), async move |broker| {
                 (broker.features().call(kind)?.respond)(broker.clone(), question).await

@@ -57,7 +57,8 @@ fn has_recovered_coordinator(broker: &Broker, epochs: &mut BTreeMap<GroupId, i32
     epochs.retain(|home, _| homes.contains(home));
     let mut has_recovered = false;
     for home in homes {
-        let term = broker.led_in(home).or_else(|| Some(broker.nodes().leader_of(home)?.term));
+        let term =
+            broker.cluster().led_in(home).or_else(|| Some(broker.nodes().leader_of(home)?.term));
         let Some(epoch) = term.map(epoch_of) else { continue };
         // A partition that has begun empty is a new group.
         has_recovered |=

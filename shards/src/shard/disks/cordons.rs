@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metadata::balancing::BalanceStep;
-use metadata::{Command, Image, BALANCING_LEVEL};
+use metadata::{Command, NodeId, BALANCING_LEVEL};
 
-use crate::config::balancing::{includes, CORDONED};
-use crate::config::broker::parsed;
+use super::directories::DataDirectories;
 use crate::partition::PartitionRef;
-use crate::shard::broker::absolute;
+use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::partition_table::SLOW_WALK;
 use crate::shard::Broker;
 
@@ -21,32 +20,25 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A disk that hangs is declared slow after 2.5 seconds, so a new cordon is usually known before that.
 const VACANCY_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Broker {
-    /// Their places among the data directories.
-    pub(crate) fn cordoned_directories(&self, image: &Image) -> BTreeSet<usize> {
-        let list: String = parsed(&self.options().settings, image, CORDONED).unwrap_or_default();
-        let all = self.data_folders().enumerate().filter(|_| !list.is_empty());
-        all.filter(|(_, data)| includes(&list, &absolute(data.path())))
-            .map(|(place, _)| place)
-            .collect()
-    }
-
-    /// Whether the metadata says correctly whether this node is cordoned, or cannot say it yet.
-    pub(crate) fn is_cordon_recorded(&self) -> bool {
-        let image = self.image();
-        let is_cordoned = self.cordoned_directories(&image).len() == self.data_folders().count();
-        image.balancing().cordoned.contains(&self.node_id()) == is_cordoned
-            || image.format_level() < BALANCING_LEVEL
-            || image.broker(self.node_id()).is_none()
-    }
+/// Whether the metadata says correctly whether this node is cordoned, or cannot say it yet.
+pub(crate) fn is_recorded(
+    node: NodeId,
+    metadata: &MetadataCache,
+    directories: &DataDirectories,
+) -> bool {
+    let image = metadata.image();
+    let is_cordoned = directories.cordoned(&image).len() == directories.count();
+    image.balancing().cordoned.contains(&node) == is_cordoned
+        || image.format_level() < BALANCING_LEVEL
+        || image.broker(node).is_none()
 }
 
 /// Runs on shard 0 for as long as it lives.
 pub(crate) async fn follow(broker: Broker) {
     let node = broker.node_id();
     loop {
-        while broker.is_cordon_recorded() {
-            broker.inner.installed.notified().await;
+        while is_recorded(node, broker.metadata(), broker.directories()) {
+            broker.metadata().installed.notified().await;
         }
         let is_cordoned = !broker.image().balancing().cordoned.contains(&node);
         if let Err(error) =
@@ -63,7 +55,7 @@ pub(crate) async fn find_vacant(broker: Broker) {
     let mut known = BTreeSet::new();
     loop {
         broker.shard().sleep(VACANCY_INTERVAL).await;
-        let mut vacant = broker.cordoned_directories(&broker.image());
+        let mut vacant = broker.directories().cordoned(&broker.image());
         // The first directory has the node's own files.
         vacant.remove(&0);
         if !vacant.is_empty() {
@@ -74,7 +66,8 @@ pub(crate) async fn find_vacant(broker: Broker) {
         if vacant != known {
             known.clone_from(&vacant);
             let note = move |broker: Broker| {
-                let own = (0..).zip(broker.data_folders()).filter(|(at, _)| vacant.contains(at));
+                let own =
+                    (0..).zip(broker.directories().iter()).filter(|(at, _)| vacant.contains(at));
                 let paths = own.map(|(_, data)| data.path().to_owned()).collect();
                 broker.nodes().slow_disks().note_vacant(paths);
                 std::future::ready(())
@@ -87,7 +80,8 @@ pub(crate) async fn find_vacant(broker: Broker) {
 /// The places of the directories with this shard's write-ahead log and replicas.
 async fn used_directories(broker: Broker) -> BTreeSet<usize> {
     let (table, wal) = (broker.partition_table(), broker.wal().dir().path());
-    let with_wal = (0..).zip(broker.data_folders()).filter(|(_, it)| wal.starts_with(it.path()));
+    let with_wal =
+        (0..).zip(broker.directories().iter()).filter(|(_, it)| wal.starts_with(it.path()));
     let mut used = BTreeSet::from_iter(with_wal.map(|(place, _)| place));
     let note = |partition: PartitionRef| {
         used.insert(table.storage().context().known_disk(partition.borrow().log().identity()));

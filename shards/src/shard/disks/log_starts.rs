@@ -27,7 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn follow(broker: Broker) {
     loop {
         broker.shard().sleep(INTERVAL).await;
-        if broker.is_disk_full() && !broker.shard().is_mutated(Mutation::LogStartBehindRecords) {
+        if broker.directories().is_full()
+            && !broker.shard().is_mutated(Mutation::LogStartBehindRecords)
+        {
             for partition in broker.partition_table().partitions() {
                 advance(&broker, &partition).await;
             }

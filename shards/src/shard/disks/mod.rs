@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod cordons;
+pub(crate) mod directories;
 pub(crate) mod log_starts;
 pub(crate) mod moves;
 pub(crate) mod probe;

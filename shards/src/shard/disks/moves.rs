@@ -18,14 +18,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn follow(broker: Broker) {
     let (options, known) = (broker.options(), Cell::new((u64::MAX, 0)));
     let limits = || {
-        broker.with_image(|image| {
+        broker.metadata().with_image(|image| {
             if known.get().0 != image.version() {
                 known.set((image.version(), directory_move_bytes_per_s(&options.settings, image)));
             }
         });
         CopyLimits { bytes_per_s: known.get().1, free_bytes_min: options.disk_reserve_bytes }
     };
-    while !broker.is_stopping() {
+    while !broker.shutdown().has_begun() {
         broker.shard().sleep(INTERVAL).await;
         for partition in broker.partition_table().walk(SLOW_WALK, Some).await {
             broker.shard().yield_now().await;

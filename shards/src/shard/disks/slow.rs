@@ -237,7 +237,8 @@ pub(crate) async fn unless_hanging<T: 'static>(
 }
 
 pub(crate) fn directory_of(broker: &Broker, file: &Path) -> String {
-    let directories = broker.data_folders().map(|it| it.path()).filter(|it| file.starts_with(it));
+    let directories =
+        broker.directories().iter().map(|it| it.path()).filter(|it| file.starts_with(it));
     absolute(directories.max_by_key(|it| it.as_os_str().len()).unwrap_or(file))
 }
 

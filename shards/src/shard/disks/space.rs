@@ -37,7 +37,7 @@ enum Space {
 pub(crate) async fn watch(broker: Broker) {
     let (reserve, mut known) = (broker.options().disk_reserve_bytes, Space::Enough);
     let mut sum_at = broker.shard().now();
-    let mut gauges = Vec::from_iter(broker.data_folders().map(|_| Gauge::default()));
+    let mut gauges = Vec::from_iter(broker.directories().iter().map(|_| Gauge::default()));
     loop {
         let by_directory = match spaces(&broker, &mut gauges).await {
             Ok(all) => all,
@@ -66,7 +66,7 @@ pub(crate) async fn watch(broker: Broker) {
             broker.call_all(move |broker| async move { apply(&broker, space) }).await;
         }
         if broker.nodes().network().is_some() {
-            let cordoned = broker.cordoned_directories(&broker.image());
+            let cordoned = broker.directories().cordoned(&broker.image());
             let is_open =
                 |place: &usize| !cordoned.contains(place) || cordoned.len() == by_directory.len();
             let open = (0..by_directory.len()).filter(is_open).map(|place| by_directory[place]);
@@ -90,7 +90,7 @@ struct Gauge {
 /// A disk that does not respond keeps its last result, so that the others are still watched.
 async fn spaces(broker: &Broker, gauges: &mut [Gauge]) -> io::Result<Vec<rt::Space>> {
     let (shard, mut all) = (broker.shard(), Vec::new());
-    for (data, Gauge { known, pending }) in broker.data_folders().cloned().zip(gauges) {
+    for (data, Gauge { known, pending }) in broker.directories().iter().cloned().zip(gauges) {
         let patience = if pending.is_some() { CHECK_MIN } else { CHECK_MAX };
         let measure = || shard.spawn(async move { data.space().await });
         let mut task = pending.take().unwrap_or_else(measure);
@@ -167,7 +167,7 @@ fn log_change(broker: &Broker, space: Space, available: u64) {
         Space::Enough => {
             tracing::info!("the disk has space again ({available} bytes); records are accepted")
         }
-        _ if broker.is_disk_full() => {}
+        _ if broker.directories().is_full() => {}
         _ if available < reserve => tracing::error!(
             "the disk has {available} bytes left, less than disk_reserve_bytes = {reserve}; \
              records are refused until there is space: enlarge the disk, move replicas to other nodes, or \
@@ -179,7 +179,7 @@ fn log_change(broker: &Broker, space: Space, available: u64) {
 
 fn apply(broker: &Broker, space: Space) {
     let is_full = space != Space::Enough;
-    broker.set_disk_full(is_full);
+    broker.directories().set_full(is_full);
     broker.nodes().note_full(broker.node_id(), is_full);
     let of = broker.clone();
     let accepts: AcceptsRecords = Box::new(move |group, is_committed| {
@@ -202,7 +202,8 @@ fn is_needed(broker: &Broker, group: GroupId) -> bool {
         return is_voter(&members.voters) || is_voter(&members.voters_outgoing);
     };
     let lacks_space = |voters: &[u64]| {
-        let nodes = voters.iter().filter_map(|voter| broker.node_of(group, ReplicaId(*voter)));
+        let nodes =
+            voters.iter().filter_map(|voter| broker.cluster().node_of(group, ReplicaId(*voter)));
         broker.nodes().lack_space_among(&nodes.collect::<Vec<_>>(), Some(&leader.in_sync))
     };
     [&members.voters, &members.voters_outgoing].iter().any(|it| is_voter(it) && lacks_space(it))

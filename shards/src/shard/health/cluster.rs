@@ -46,7 +46,10 @@ pub(super) async fn check(
         [Kind::NoLeader, Kind::TooFewInSync, Kind::ReplicaDisksFull, Kind::TopicRestoring]
             .map(|kind| (kind, Affected::default()));
     for topic in image.topics() {
-        let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas as usize);
+        let minimum = broker
+            .metadata()
+            .topic_config(topic.id)
+            .map_or(1, |it| it.min_insync_replicas as usize);
         for (number, partition) in topic.partitions.iter().enumerate() {
             let found = obstacle(broker, &image, partition, minimum);
             let is_leaderless = matches!(found, Some((Kind::NoLeader, _)));
@@ -54,7 +57,7 @@ pub(super) async fn check(
             counts.all += 1;
             counts.without_leader += usize::from(is_leaderless);
             counts.rejecting += usize::from(rejects);
-            let is_own = rejects && broker.led_in(partition.group).is_some();
+            let is_own = rejects && broker.cluster().led_in(partition.group).is_some();
             counts.rejecting_here += usize::from(is_own || failing.contains_key(&partition.group));
             let restoring = || image.is_restoring(topic).then_some((Kind::TopicRestoring, vec![]));
             if let Some((kind, causes)) = found.or_else(restoring) {
@@ -108,15 +111,16 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         problems.push(Problem::new(Kind::ReplicasWithoutNode, Some(*node), text));
     }
     // The notices tell this even if that node does not respond to the call.
-    let is_full =
-        |node: &NodeId| *node != own && broker.view_of(*node).may_store() == Err(Reason::FullDisk);
+    let is_full = |node: &NodeId| {
+        *node != own && broker.cluster().view_of(*node).may_store() == Err(Reason::FullDisk)
+    };
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
     problems
 }
 
 /// Only running nodes count, because a replacement may have the address of a dead one.
 fn shared_address(broker: &Broker, image: &Image) -> Option<Problem> {
-    let runs = |node| broker.view_of(node).responds().is_ok();
+    let runs = |node| broker.cluster().view_of(node).responds().is_ok();
     let mut owners = BTreeMap::<_, BTreeSet<NodeId>>::new();
     for node in image.brokers().filter(|it| runs(it.id)) {
         for it in node.endpoints.iter().filter(|it| !it.host.is_empty()) {
@@ -215,7 +219,7 @@ pub(crate) fn leader_of(
     group: GroupId,
 ) -> Option<(NodeId, Vec<NodeId>)> {
     let nodes = broker.nodes();
-    if broker.led_in(group).is_some() {
+    if broker.cluster().led_in(group).is_some() {
         return Some((broker.node_id(), nodes.in_sync(image, group)));
     }
     let leader = nodes.leader_of(group)?;

@@ -84,7 +84,7 @@ pub(super) async fn check(broker: &Broker) -> Findings {
 
 async fn check_shard(broker: Broker) -> Findings {
     let (own, table, mut found) = (broker.node_id(), broker.partition_table(), Findings::default());
-    if broker.is_disk_full() || table.storage().context().stats().disk_full {
+    if broker.directories().is_full() || table.storage().context().stats().disk_full {
         found.problems.push(disk_full(own));
     }
     if table.storage().context().corrupt_in_memory() > 0 {
@@ -95,7 +95,7 @@ async fn check_shard(broker: Broker) -> Findings {
     let of_node = Failures::of_node(shard, |all| all.lasting(now));
     for (operation, reason) in broker.stats().failures.lasting(now).into_iter().chain(of_node) {
         match operation {
-            Operation::Produce(group) if broker.led_in(group).is_some() => {
+            Operation::Produce(group) if broker.cluster().led_in(group).is_some() => {
                 found.failing.insert(group, reason);
             }
             Operation::Produce(_) => {}

@@ -10,7 +10,7 @@ use rt::Notify;
 use wal::GroupId;
 
 use super::hearsay::encode_leaders;
-use crate::shard::{Broker, META_SHARD};
+use crate::shard::Broker;
 
 /// The kind of the notice. `node_requests.rs` lists all of them.
 pub(crate) const LEADERS: u16 = 1;
@@ -26,16 +26,6 @@ pub(crate) struct Announcements {
     added: Notify,
 }
 
-impl Broker {
-    /// Announces those of the groups that this node leads. It has an effect only on shard 0.
-    pub(crate) fn announce(&self, groups: impl Iterator<Item = GroupId>) {
-        if self.shard().id() == META_SHARD && self.nodes().network().is_some() {
-            self.nodes().announcements().add(groups);
-            self.nodes().tell_news();
-        }
-    }
-}
-
 impl Announcements {
     pub(crate) fn add(&self, groups: impl Iterator<Item = GroupId>) {
         self.due.borrow_mut().extend(groups);
@@ -49,10 +39,12 @@ pub(crate) async fn follow(broker: Broker) {
     let Announcements { due, added } = broker.nodes().announcements();
     loop {
         let groups = std::iter::from_fn(|| due.borrow_mut().pop_first()).take(LEADERS_MAX);
-        let in_sync = |group| broker.with_image(|image| broker.nodes().in_sync(image, group));
-        let led = Vec::from_iter(
-            groups.filter_map(|group| Some((group, broker.led_in(group)?, in_sync(group)))),
-        );
+        let in_sync =
+            |group| broker.metadata().with_image(|image| broker.nodes().in_sync(image, group));
+        let led =
+            Vec::from_iter(groups.filter_map(|group| {
+                Some((group, broker.cluster().led_in(group)?, in_sync(group)))
+            }));
         if !led.is_empty() {
             let body = encode_leaders(&led);
             network

@@ -35,7 +35,7 @@ pub(crate) async fn drain(broker: &Broker) {
     };
     let _ = shard.timeout(STOPPED_LISTED_FOR, successors).await;
     shard.spawn(announce(broker.clone(), network.clone())).detach();
-    let stays = |node| network.is_up(node) && !broker.is_draining(node);
+    let stays = |node| network.is_up(node) && !broker.cluster().is_draining(node);
     let end = shard.now() + DRAIN_TIME;
     while shard.now() < end && network.peers().into_iter().any(stays) {
         // This node may have won an election since.

@@ -113,7 +113,7 @@ fn may_be_on(image: &Image, group: GroupId, node: NodeId) -> bool {
 }
 
 fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
-    broker.node_of(group, broker.groups().status(group)?.leader?)
+    broker.cluster().node_of(group, broker.groups().status(group)?.leader?)
 }
 
 /// Elects another leader without waiting for the election timeout. The live replicas campaign one
@@ -124,7 +124,9 @@ fn replace_leader(broker: &Broker, image: &Image, group: GroupId) -> bool {
         None => broker.nodes().voters(image),
     };
     let racks = LeaderRacks::of(image, group);
-    nodes.sort_by_key(|node| (broker.view_of(*node).wants_clients().is_err(), racks.rank(*node)));
+    nodes.sort_by_key(|node| {
+        (broker.cluster().view_of(*node).wants_clients().is_err(), racks.rank(*node))
+    });
     let before = nodes.into_iter().take_while(|node| *node != broker.node_id());
     let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
     broker.groups().campaign_after(group, campaign_ticks(before));
@@ -136,8 +138,10 @@ fn replace_leader(broker: &Broker, image: &Image, group: GroupId) -> bool {
 fn leave_minority(broker: &Broker, group: GroupId) {
     let leads = broker.groups().status(group).is_some_and(|status| status.is_leader);
     let Some(membership) = broker.groups().membership(group).filter(|_| leads) else { return };
-    let nodes =
-        membership.voters.iter().filter_map(|voter| broker.node_of(group, ReplicaId(*voter)));
+    let nodes = membership
+        .voters
+        .iter()
+        .filter_map(|voter| broker.cluster().node_of(group, ReplicaId(*voter)));
     if nodes.filter(|node| broker.nodes().is_alive(*node)).count() <= membership.voters.len() / 2 {
         broker.groups().give_way(group);
     }

@@ -86,7 +86,7 @@ fn heirs(broker: &Broker, candidates: &[GroupId]) -> Vec<(GroupId, ReplicaId)> {
         let racks = LeaderRacks::of(&image, group);
         let order = |follower: &Follower| {
             let node = broker.nodes().node_of(&image, group, follower.replica)?;
-            let view = broker.view_of(node);
+            let view = broker.cluster().view_of(node);
             view.stays().ok().filter(|()| follower.is_voter && follower.is_active)?;
             let is_current = groups.is_current(group, follower.replica);
             // One that lags has the last rank, wherever it is: nobody could write while it catches up.

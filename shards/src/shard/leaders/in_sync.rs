@@ -51,7 +51,7 @@ pub(crate) async fn follow(broker: Broker) {
         let alive =
             image.brokers().map(|node| node.id).filter(|node| broker.nodes().is_alive(*node));
         let (old, were_alive) = std::mem::replace(&mut seen, (image.clone(), alive.collect()));
-        let own = broker.view_of(broker.node_id());
+        let own = broker.cluster().view_of(broker.node_id());
         let is_urgent = !own.has_sound_disks() || own.wants_clients().is_err();
         watch = Watch { known: watch.known, is_urgent, ..Watch::default() };
         let mut groups = [broker.groups().awake(), broker.groups().take_rested()].concat();
@@ -79,16 +79,6 @@ pub(crate) async fn follow(broker: Broker) {
             let before = watch.idle_moves;
             publish(&broker, watch.look(&broker, some)).await;
             pause = Some(MOVE_PAUSE * (watch.idle_moves - before) as u32);
-        }
-    }
-}
-
-impl Broker {
-    /// The nodes with in-sync replicas, as the group's leader has last reported them. Any shard.
-    pub(crate) fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
-        match self.led_in(group) {
-            Some(_) => self.nodes().in_sync(image, group),
-            None => self.nodes().leader_of(group).map_or(Vec::new(), |leader| leader.in_sync),
         }
     }
 }
@@ -141,7 +131,7 @@ async fn publish(broker: &Broker, changed: Vec<(GroupId, Vec<NodeId>)>) {
         for (group, nodes) in &changed {
             broker.nodes().note_in_sync(*group, nodes.clone());
         }
-        broker.announce(changed.iter().map(|(group, _)| *group));
+        broker.cluster().announce(changed.iter().map(|(group, _)| *group));
         std::future::ready(())
     };
     broker.call_all(note).await;
@@ -160,9 +150,11 @@ fn successor(
     let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
     let (nodes, slow) = (broker.nodes(), broker.nodes().slow_disks());
     let mut replicas = Vec::from_iter(
-        preferred(image, group).into_iter().map(|replica| (replica, broker.view_of(replica.node))),
+        preferred(image, group)
+            .into_iter()
+            .map(|replica| (replica, broker.cluster().view_of(replica.node))),
     );
-    let (first, here) = (replicas.first()?.0, broker.view_of(own));
+    let (first, here) = (replicas.first()?.0, broker.cluster().view_of(own));
     replicas.sort_by_key(|(_, view)| view.wants_clients().is_err());
     let has_space = |(it, view): &Heir| {
         it.node != own && in_sync.contains(&it.node) && !view.has(Reason::FullDisk)
@@ -234,8 +226,10 @@ fn look_at(
     let node_of = |id| broker.nodes().node_of(image, group, id);
     let new = || {
         // The progress of a resting group is not kept. A replica that was missing then must catch up first.
-        let before =
-            broker.nodes().known_in_sync(group).filter(|_| broker.led_in(group) == Some(term));
+        let before = broker
+            .nodes()
+            .known_in_sync(group)
+            .filter(|_| broker.cluster().led_in(group) == Some(term));
         let was_in_sync =
             |id| before.as_ref().is_none_or(|all| node_of(id).is_some_and(|it| all.contains(&it)));
         let trusted: Vec<Follower> =
@@ -260,10 +254,11 @@ fn look_at(
     // A replica that is being added has no vote yet, and cannot be in sync.
     let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
     partition.borrow_mut().note_in_sync(nodes.len(), demandable(image, group, voters));
-    let sound = nodes.iter().filter(|node| broker.view_of(**node).has_sound_disks()).count();
+    let sound =
+        nodes.iter().filter(|node| broker.cluster().view_of(**node).has_sound_disks()).count();
     let can_help = |it: &Follower| {
         let node = node_of(it.replica).filter(|node| it.is_voter && !nodes.contains(node));
-        node.is_some_and(|node| broker.view_of(node).has_sound_disks())
+        node.is_some_and(|node| broker.cluster().view_of(node).has_sound_disks())
     };
     let clients_wait = 2 * nodes.len() <= voters
         || !partition.borrow().has_min_in_sync()

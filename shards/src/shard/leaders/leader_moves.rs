@@ -73,16 +73,11 @@ impl Broker {
         }
         results
     }
-
-    pub(crate) fn leader_of(&self, group: GroupId) -> Option<NodeId> {
-        let own = self.led_in(group).map(|_| self.node_id());
-        own.or_else(|| self.nodes().leader_of(group).map(|leader| leader.node))
-    }
 }
 
 async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveError> {
     let LeaderMove { group, to, .. } = wanted;
-    let leader = broker.leader_of(group).ok_or(MoveError::NoLeader)?;
+    let leader = broker.cluster().leader_of(group).ok_or(MoveError::NoLeader)?;
     let refused = |reason| MoveError::Refused { leader, reason };
     if leader == broker.node_id() {
         let owner = broker.shard_of(group);
@@ -98,7 +93,7 @@ async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveErro
             return Err(refused(String::from_utf8_lossy(&reason).into_owned()));
         }
     }
-    while broker.leader_of(group) != Some(to) {
+    while broker.cluster().leader_of(group) != Some(to) {
         broker.shard().sleep(PAUSE).await;
     }
     Ok(())
@@ -110,7 +105,11 @@ async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
     let replica = replica_on(&broker.image(), group, to);
     let replica = replica.ok_or_else(|| format!("node {to} has no replica of it"))?;
     if group != META_GROUP {
-        broker.view_of(to).wants_clients().map_err(|reason| format!("node {to} {reason}"))?;
+        broker
+            .cluster()
+            .view_of(to)
+            .wants_clients()
+            .map_err(|reason| format!("node {to} {reason}"))?;
     }
     broker.nodes().keep(group, None);
     if is_kept {

@@ -143,8 +143,9 @@ pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), 
         (LeaderRacks::of_topic(&image, Some(topic)), partition.first_voters.clone());
     let replica = |voter: &ReplicaId| partition.replicas.iter().find(|it| it.id == *voter);
     voters.sort_by_key(|voter| {
-        replica(voter)
-            .map(|it| (broker.view_of(it.node).wants_clients().is_err(), racks.rank(it.node)))
+        replica(voter).map(|it| {
+            (broker.cluster().view_of(it.node).wants_clients().is_err(), racks.rank(it.node))
+        })
     });
     if let Some(before) = voters.iter().position(|voter| *voter == owner.replica) {
         let gaps = if broker.groups().idle_awake_count() > MANY_NEW { 2 * before } else { before };
@@ -154,7 +155,7 @@ pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), 
 
 /// Has another replica lead a group, if it is able to.
 pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
-    if broker.node_of(group, to).is_some_and(|node| broker.is_draining(node)) {
+    if broker.cluster().node_of(group, to).is_some_and(|node| broker.cluster().is_draining(node)) {
         return;
     }
     let groups = broker.groups().clone();

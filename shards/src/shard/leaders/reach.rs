@@ -46,7 +46,7 @@ pub(crate) async fn follow(broker: Broker) {
             give_way(&broker).await;
         }
         prefer_rack(&broker, &mut settling).await;
-        if broker.view_of(broker.node_id()).has(Reason::SlowDisk) {
+        if broker.cluster().view_of(broker.node_id()).has(Reason::SlowDisk) {
             leave_slow_disk(&broker);
         }
     }
@@ -55,8 +55,8 @@ pub(crate) async fn follow(broker: Broker) {
 /// Every change of the metadata waits for the controller's disk, so a voter with sound disks takes over.
 fn leave_slow_disk(broker: &Broker) {
     let is_sound = |replica| {
-        let node = broker.node_of(META_GROUP, replica);
-        node.is_some_and(|node| broker.view_of(node).can_lead().is_ok())
+        let node = broker.cluster().node_of(META_GROUP, replica);
+        node.is_some_and(|node| broker.cluster().view_of(node).can_lead().is_ok())
     };
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let able = followers.filter(|it| it.is_voter && it.is_active && is_sound(it.replica));
@@ -73,12 +73,12 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let voters =
         followers.filter(|it| it.is_voter && broker.groups().is_current(META_GROUP, it.replica));
-    let voters =
-        voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
-    let unwanted = broker.view_of(broker.node_id()).wants_clients().err();
+    let voters = voters
+        .filter_map(|it| Some((broker.cluster().node_of(META_GROUP, it.replica)?, it.replica)));
+    let unwanted = broker.cluster().view_of(broker.node_id()).wants_clients().err();
     let leads_last = unwanted.is_some();
     let is_better = |(node, _): &(NodeId, _)| {
-        let view = broker.view_of(*node);
+        let view = broker.cluster().view_of(*node);
         can_control(view)
             && view.wants_clients().is_ok()
             && (leads_last || racks.rank(*node) < racks.rank(broker.node_id()))
@@ -132,7 +132,8 @@ pub(crate) async fn reached_by(broker: &Broker, node: NodeId) -> Option<BTreeSet
 fn unheard(broker: &Broker) -> BTreeSet<NodeId> {
     let followers = broker.groups().followers(META_GROUP).into_iter();
     let silent = followers.filter(|follower| !follower.is_active);
-    let nodes = silent.filter_map(|follower| broker.node_of(META_GROUP, follower.replica));
+    let nodes =
+        silent.filter_map(|follower| broker.cluster().node_of(META_GROUP, follower.replica));
     let is_stopped = |node| broker.nodes().network().is_some_and(|net| net.is_stopped(node));
     nodes.filter(|node| !is_stopped(*node)).collect()
 }
@@ -147,7 +148,7 @@ async fn give_way(broker: &Broker) {
     let voters = broker.nodes().voters(&image);
     let able =
         own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
-    let able = able.filter(|node| can_control(broker.view_of(*node)));
+    let able = able.filter(|node| can_control(broker.cluster().view_of(*node)));
     let asked = able.map(|node| async move { Some((reached_by(broker, node).await?.len(), node)) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };

@@ -9,8 +9,8 @@ use std::time::Duration;
 use metadata::NodeId;
 use rt::Mutation;
 
+use crate::shard::cluster_view::ClusterView;
 use crate::shard::disks::room::Margin;
-use crate::shard::Broker;
 use Reason::*;
 
 /// A node that is silent for this long counts as down. Stalls of a virtual machine or a disk last
@@ -164,10 +164,10 @@ impl NodeView {
     }
 }
 
-impl Broker {
+impl ClusterView {
     /// From memory alone. A node that is silent here may respond to others: see `links.rs`.
     pub(crate) fn view_of(&self, node: NodeId) -> NodeView {
-        let (nodes, image, now) = (self.nodes(), self.image(), self.shard().now());
+        let (nodes, image, now) = (&self.nodes, self.metadata.image(), self.shard.now());
         let is_silent = !nodes.is_alive(node);
         let has_stopped = || {
             nodes.network().is_some_and(|network| network.is_stopped(node))
@@ -175,7 +175,7 @@ impl Broker {
         };
         // Without a majority, it may be this node that is cut off.
         let is_long_silent = || {
-            let is_hasty = self.shard().is_mutated(Mutation::BriefSilenceCountsAsDown);
+            let is_hasty = self.shard.is_mutated(Mutation::BriefSilenceCountsAsDown);
             !nodes.is_heard_of(node)
                 && (nodes.silent_for(node, now) >= DOWN_AFTER || is_hasty)
                 && nodes.unreachable(&image).1
@@ -200,7 +200,7 @@ impl Broker {
 
     /// The registered nodes that pass a test, by id.
     pub(crate) fn nodes_that(&self, test: impl Fn(NodeView) -> Result<(), Reason>) -> Vec<NodeId> {
-        let image = self.image();
+        let image = self.metadata.image();
         image.brokers().map(|it| it.id).filter(|node| test(self.view_of(*node)).is_ok()).collect()
     }
 }

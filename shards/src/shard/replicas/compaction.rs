@@ -41,7 +41,7 @@ pub(crate) async fn follow(broker: Broker) {
     shard.spawn(backlog::survey(broker.clone())).detach();
     loop {
         let since = shard.now();
-        let due = || since + broker.config().cleaner_backoff.max(PAUSE_MIN);
+        let due = || since + broker.metadata().config().cleaner_backoff.max(PAUSE_MIN);
         while shard.now() < due() {
             shard.sleep_until(due().min(shard.now() + PAUSE_STEP)).await;
             if backlog.is_pressing.get() {
@@ -135,7 +135,10 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
     // This holds until the pass begins, which is when it asks for the transactions.
     refused.borrow_mut().insert(group);
-    let of_node = [broker.config().cleaner_key_map_bytes, broker.config().cleaner_bytes_per_s];
+    let of_node = [
+        broker.metadata().config().cleaner_key_map_bytes,
+        broker.metadata().config().cleaner_bytes_per_s,
+    ];
     let ([key_map_bytes, bytes_per_s], _loan) = broker.inner.budgets.of_compaction(of_node);
     let Some(pass) = Pass::begin(broker, &partition.borrow()) else {
         return Ok(Outcome::default());

@@ -42,7 +42,9 @@ impl Import<'_> {
     /// Appends a verified batch that begins at the end of the log, without the checks of its producer.
     pub async fn append(&self, batch: &Batch) -> Result<(), AppendError> {
         let append = |partition: &mut Partition| match partition.log_end() {
-            _ if self.broker.is_disk_full() || partition.lacks_space() => Err(AppendError::NoSpace),
+            _ if self.broker.directories().is_full() || partition.lacks_space() => {
+                Err(AppendError::NoSpace)
+            }
             end if end == batch.header.base_offset => {
                 partition.verify_waited(batch)?;
                 partition.append_restored(batch, self.validated_from).map(drop)

@@ -38,13 +38,13 @@ pub(crate) async fn follow(broker: Broker) {
         return;
     }
     let mut leftovers = Vec::new();
-    for data in broker.data_folders() {
+    for data in broker.directories().iter() {
         if let Err(error) = search(&broker, data, &mut leftovers).await {
             tracing::warn!("cannot search for the files of former replicas: {error}");
         }
     }
     let mut attempts = 0;
-    while !leftovers.is_empty() && !broker.is_stopping() {
+    while !leftovers.is_empty() && !broker.shutdown().has_begun() {
         broker.shard().sleep(INTERVAL).await;
         let reports = delete_needless(&broker, &mut leftovers).await;
         attempts += 1;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::Image;
+use metadata::{Image, NodeId};
 use net::ErrorCode;
 use raft::Groups;
 use rt::{Notify, Shard};
@@ -17,6 +17,7 @@ use wal::{Damage, GroupId, Owner, RecoveredReplica};
 use super::storage::Storage;
 use crate::partition::elections::Elections;
 use crate::partition::PartitionRef;
+use crate::shard::metadata_cache::MetadataCache;
 
 /// A walk lets other tasks run after this many partitions.
 const WALK_STEP: usize = 512;
@@ -41,6 +42,8 @@ pub struct PartitionTable {
 
 pub(crate) struct Inner {
     pub(crate) shard: Shard,
+    node: NodeId,
+    metadata: Rc<MetadataCache>,
     pub(crate) groups: Groups,
     pub(crate) storage: Storage,
     /// Replicas that were recovered from the log. The first image takes them.
@@ -67,6 +70,8 @@ pub(crate) struct Inner {
 impl PartitionTable {
     pub(crate) fn new(
         shard: &Shard,
+        node: NodeId,
+        metadata: Rc<MetadataCache>,
         groups: &Groups,
         storage: Storage,
         recovered: BTreeMap<Owner, RecoveredReplica>,
@@ -74,6 +79,8 @@ impl PartitionTable {
     ) -> PartitionTable {
         let inner = Inner {
             shard: shard.clone(),
+            node,
+            metadata,
             groups: groups.clone(),
             storage,
             recovered: RefCell::new(recovered),
@@ -92,6 +99,11 @@ impl PartitionTable {
 
     pub fn partition(&self, group: GroupId) -> Option<PartitionRef> {
         self.inner.storage.partitions().borrow().get(&group).cloned()
+    }
+
+    /// The same, or the error code if this shard cannot serve the group.
+    pub(crate) fn find(&self, group: GroupId) -> Result<PartitionRef, ErrorCode> {
+        self.partition(group).ok_or_else(|| self.absent(group))
     }
 
     /// All partitions of this shard, in order of their groups.
@@ -147,6 +159,12 @@ impl PartitionTable {
 
     /// The error code for a group that is not available on this shard.
     pub(crate) fn absent(&self, group: GroupId) -> ErrorCode {
+        let is_elsewhere = |image: &Image| {
+            image.partition_by_group(group).is_some_and(|it| !it.partition.is_on(self.inner.node))
+        };
+        if self.inner.metadata.with_image(is_elsewhere) {
+            return ErrorCode::NotLeaderOrFollower;
+        }
         match self.inner.offline.borrow().contains_key(&group) {
             true => ErrorCode::KafkaStorageError,
             false => ErrorCode::UnknownTopicOrPartition,

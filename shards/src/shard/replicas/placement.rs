@@ -12,7 +12,7 @@
 //! deletion of the topic changes them.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use wal::{
 use super::leftovers;
 use super::partition_table::PartitionTable;
 use super::set_aside::{self, Reason};
-use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
+use crate::config::{groups_config, segment_config, BrokerConfig, TopicConfig};
 use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
 use crate::partition::validated::Validation;
@@ -93,18 +93,7 @@ impl Broker {
     /// Has every shard know that this node leads these groups.
     pub(crate) async fn note_led(&self, led: Vec<(GroupId, Term)>) {
         let note = move |broker: Broker| {
-            let image = broker.image();
-            let exists = |(group, _): &(GroupId, Term)| {
-                let is_known = *group != META_GROUP && image.has_given(*group);
-                !is_known || image.partition_by_group(*group).is_some()
-            };
-            broker.inner.led.borrow_mut().extend(led.iter().copied().filter(exists));
-            led.iter().for_each(|(group, term)| {
-                broker.nodes().forget_leader(*group, *term);
-                broker.nodes().forget_in_sync(*group);
-            });
-            broker.nodes().count_leader_change();
-            broker.announce(led.iter().map(|(group, _)| *group));
+            broker.cluster().note_led(&led);
             std::future::ready(())
         };
         self.call_all(note).await;
@@ -113,11 +102,7 @@ impl Broker {
     /// Has every shard know that this node does not lead these groups any more.
     pub(crate) async fn note_lost(&self, lost: Vec<GroupId>) {
         let note = move |broker: Broker| {
-            broker.nodes().count_leader_change();
-            let mut led = broker.inner.led.borrow_mut();
-            for (group, term) in lost.iter().filter_map(|group| led.remove_entry(group)) {
-                broker.nodes().last_leaders().note_resigned(group, term, broker.shard().now());
-            }
+            broker.cluster().note_lost(&lost);
             std::future::ready(())
         };
         self.call_all(note).await;
@@ -150,7 +135,7 @@ impl Broker {
         if !image.is_founded() {
             return;
         }
-        for data in self.data_folders() {
+        for data in self.directories().iter() {
             if let Err(error) = storage.sweep(data, &image).await {
                 tracing::warn!("cannot remove files of deleted topics: {error}");
             }
@@ -171,26 +156,25 @@ impl Broker {
         known: &Image,
     ) -> Vec<(GroupId, Term)> {
         let old = self.image();
-        self.resolve_topics(&old, &image, changes).await;
+        self.metadata().resolve_topics(self.shard(), &image, changes, self.validators()).await;
         let mut change = self.partition_table().follow(self, changes, &image, known).await;
         if old.broker_configs_version() != image.broker_configs_version() {
             let config = BrokerConfig::resolve(&self.options().settings, &image);
             self.coordinators().set_config(groups_config(&config));
             self.transactions().set_config(config.transactions);
-            self.inner.config.replace(Rc::new(config));
+            self.metadata().set_config(config);
         }
         self.partition_table().storage().keeper.configure(&self.options().settings, &image);
-        self.partition_table().storage().context().cordon(self.cordoned_directories(&image));
+        self.partition_table().storage().context().cordon(self.directories().cordoned(&image));
         self.inner.validation.set(Validation::of(self.options(), &image));
-        self.inner.image.replace(image.clone());
-        self.inner.routes.borrow_mut().clear();
-        self.inner.installed.notify_one();
+        self.cluster().note_new_image();
+        self.metadata().set_image(image.clone());
         if !std::ptr::eq(old.access(), image.access()) {
             self.network().logins.close_ended(self, self.shard().now());
         }
         if old.format_level() != image.format_level() {
             self.use_format_level(image.format_level());
-            self.inner.level_raised.notify_all();
+            self.metadata().level_raised.notify_all();
         }
         for new in image.members().filter(|new| old.member(new.node) != Some(new)) {
             self.nodes().departures().note_new(new.node, self.shard().now());
@@ -200,11 +184,11 @@ impl Broker {
             new.as_ref().filter(|new| old.as_ref().is_none_or(|old| !Arc::ptr_eq(old, new)))
         });
         let groups = moved.flat_map(|topic| &topic.partitions).map(|partition| partition.group);
-        self.announce(groups.filter(|group| self.led_in(*group).is_some()));
+        self.cluster().announce(groups.filter(|group| self.cluster().led_in(*group).is_some()));
         self.limit_batches();
         let deleted = || changes.iter().filter_map(TopicChange::deleted);
         for partition in deleted().flat_map(|topic| &topic.partitions) {
-            self.inner.led.borrow_mut().remove(&partition.group);
+            self.cluster().note_deleted(partition.group);
         }
         if deleted().next().is_some() {
             self.coordinators()
@@ -217,43 +201,6 @@ impl Broker {
             self.shard().yield_now().await;
         }
         self.partition_table().finish(self, change)
-    }
-
-    /// Resolves the configurations that `new` has changed since `old`, of all topics: each shard
-    /// checks the batches that its own connections receive.
-    async fn resolve_topics(&self, old: &Image, new: &Image, changes: &[TopicChange]) {
-        let view = BrokerView::new(&self.options().settings, new);
-        let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
-        let configs = &self.inner.topic_configs;
-        // Most topics have the same configurations, and share the result.
-        let mut resolved = BTreeMap::new();
-        for (count, TopicChange { old: before, new: topic }) in (1..).zip(changes) {
-            if count % AT_ONCE == 0 {
-                self.shard().yield_now().await;
-            }
-            let Some(topic) = topic else { continue };
-            let same =
-                before.as_ref().is_some_and(|it| it.configs_version == topic.configs_version);
-            if !same || defaults_changed {
-                let is_restoring = new.is_restoring(topic);
-                let link = new.mirror(topic.id).map(|mirror| mirror.link.clone());
-                let config = resolved
-                    .entry((&topic.configs, is_restoring, link.clone()))
-                    .or_insert_with(|| {
-                        Arc::new(TopicConfig {
-                            is_restoring,
-                            link,
-                            ..TopicConfig::resolve(&topic.configs, &view)
-                        })
-                    });
-                configs.borrow_mut().insert(topic.id, config.clone());
-                self.validators().configure(topic);
-            }
-        }
-        for topic in changes.iter().filter_map(TopicChange::deleted) {
-            configs.borrow_mut().remove(&topic.id);
-            self.validators().remove(topic.id);
-        }
     }
 }
 
@@ -288,7 +235,7 @@ impl PartitionTable {
             if count % AT_ONCE == 0 {
                 broker.shard().yield_now().await;
             }
-            let Some(config) = broker.topic_config(topic.id) else { continue };
+            let Some(config) = broker.metadata().topic_config(topic.id) else { continue };
             for placed in self.placed_here(topic, node) {
                 let group = placed.owner.group;
                 match self.partition(group) {
@@ -486,7 +433,7 @@ impl PartitionTable {
                  broker and run `chronik-server repair`",
                 nodes::replacement(broker.node_id()),
             ),
-            None if broker.data_folders().nth(1).is_some() => {
+            None if broker.directories().count() > 1 => {
                 "stop the broker and run `chronik-server repair` with its --data-dir and --more-data-dirs, or restore \
                  all data directories from one backup"
                     .to_owned()
@@ -494,7 +441,7 @@ impl PartitionTable {
             None => format!(
                 "stop the broker and run `chronik-server repair --data-dir {}`, or restore the data \
                  directory from a backup",
-                broker.data().path().display()
+                broker.directories().first().path().display()
             ),
         };
         tracing::error!(topic, partition, "partition is offline: {reason}; {remedy}");

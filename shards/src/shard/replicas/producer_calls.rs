@@ -11,22 +11,19 @@
 //! ```
 //! Numbers are little-endian.
 
-use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use log::{CopyLimits, Local, Offset};
-use metadata::Image;
 use replication::{Place, BULK_KINDS};
 use wal::{FieldError, Fields, GroupId, Index, Owner, ReplicaId};
 
-use crate::config::BrokerConfig;
 use crate::partition::log_archive::{ChangesRead, Replicas};
 use crate::partition::producers::Changes;
 use crate::partition::PartitionRef;
 use crate::shard::leaders::leaderships;
+use crate::shard::metadata_cache::MetadataCache;
 use crate::shard::nodes::Nodes;
 use crate::shard::Broker;
 
@@ -46,8 +43,7 @@ const THROTTLED_PIECE_MIN_BYTES: u64 = 32 << 10;
 /// broker, which keeps the partitions.
 pub(super) struct OtherReplicas {
     nodes: Nodes,
-    image: Rc<RefCell<Arc<Image>>>,
-    config: Rc<RefCell<Rc<BrokerConfig>>>,
+    metadata: Rc<MetadataCache>,
     shards: u64,
     disk_reserve_bytes: u64,
     /// Longer pieces get more time, so that a slow link is enough for them too.
@@ -58,8 +54,7 @@ impl OtherReplicas {
     pub(crate) fn new(broker: &Broker) -> OtherReplicas {
         OtherReplicas {
             nodes: broker.nodes().clone(),
-            image: broker.inner.image.clone(),
-            config: broker.inner.config.clone(),
+            metadata: broker.metadata().clone(),
             shards: broker.shard().count().into(),
             disk_reserve_bytes: broker.options().disk_reserve_bytes,
             patience: PATIENCE * broker.timings().piece_bytes.div_ceil(log::PIECE_BYTES) as u32,
@@ -67,7 +62,8 @@ impl OtherReplicas {
     }
 
     fn ask(&self, of: Owner, kind: u16, numbers: &[u64]) -> Local<'static, Result<Bytes, String>> {
-        let node = self.nodes.node_of(&self.image.borrow(), of.group, of.replica);
+        let node =
+            self.metadata.with_image(|image| self.nodes.node_of(image, of.group, of.replica));
         let question = [of.group.0, of.replica.0]
             .iter()
             .chain(numbers)
@@ -87,14 +83,15 @@ impl OtherReplicas {
 
 impl Replicas for OtherReplicas {
     fn copy_limits(&self) -> CopyLimits {
-        let bytes_per_s = self.config.borrow().cleaner_bytes_per_s / self.shards;
+        let bytes_per_s = self.metadata.config().cleaner_bytes_per_s / self.shards;
         // With less than the reserve, the node would refuse the records of all partitions.
         CopyLimits { bytes_per_s, free_bytes_min: self.disk_reserve_bytes }
     }
 
     fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
-        let image = self.image.borrow();
-        let node = |voter| self.nodes.node_of(&image, group, ReplicaId(voter));
+        let node = |voter| {
+            self.metadata.with_image(|image| self.nodes.node_of(image, group, ReplicaId(voter)))
+        };
         self.nodes.is_any_full() && {
             let nodes: Vec<_> = voters().into_iter().filter_map(node).collect();
             self.nodes.lack_space_among(&nodes, self.nodes.known_in_sync(group).as_deref())
@@ -168,7 +165,7 @@ fn let_another_send(broker: &Broker, partition: &PartitionRef) {
     let group = partition.borrow().identity().owner.group;
     let in_sync = broker.nodes().in_sync(&broker.image(), group);
     let is_in_sync =
-        |replica| broker.node_of(group, replica).is_some_and(|it| in_sync.contains(&it));
+        |replica| broker.cluster().node_of(group, replica).is_some_and(|it| in_sync.contains(&it));
     let followers = broker.groups().followers(group).into_iter();
     let able = followers.filter(|it| it.is_voter && !it.needs_snapshot && is_in_sync(it.replica));
     let Some(heir) = able.max_by_key(|follower| follower.matched) else { return };

@@ -24,7 +24,7 @@ pub(crate) async fn follow(broker: Broker) {
     let shard = broker.shard();
     let rate = broker.options().healing.scan_bytes_per_second.div_ceil(shard.count().into());
     shard.sleep(FIRST_PAUSE).await;
-    while !broker.is_stopping() {
+    while !broker.shutdown().has_begun() {
         let began = shard.now();
         let mut groups: Vec<_> = broker
             .partition_table()
@@ -55,7 +55,7 @@ pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, bytes_per_se
     };
     // Producers may be faster than the scan.
     while from < end {
-        if broker.is_stopping() || !is_current() {
+        if broker.shutdown().has_begun() || !is_current() {
             return false;
         }
         let began = shard.now();

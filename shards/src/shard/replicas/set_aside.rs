@@ -111,7 +111,7 @@ pub(crate) async fn keep(
     reason: Reason,
 ) -> io::Result<()> {
     let (topic, partition) = (identity.topic_folder(), identity.partition_folder());
-    for data in broker.data_folders() {
+    for data in broker.directories().iter() {
         let Some(home) = open(data, &[TOPICS_FOLDER, &topic, &partition]).await? else { continue };
         for folder in home.list().await? {
             let found = PartitionIdentity::of_folders(&topic, &partition, &folder.name);
@@ -176,7 +176,7 @@ pub(crate) async fn follow(broker: Broker) {
         if !has_set_aside.replace(false) {
             continue;
         }
-        for data in broker.data_folders() {
+        for data in broker.directories().iter() {
             for reason in [Reason::Replaced, Reason::Recovered] {
                 let found = release(&broker, data, reason).await.unwrap_or_else(|error| {
                     tracing::debug!("segments that were set aside are not deleted yet: {error}");
@@ -200,7 +200,7 @@ pub(crate) async fn follow_kept_files(broker: Broker) {
 
 async fn count_kept_files(broker: &Broker) -> io::Result<()> {
     let mut survey = KeptSurvey::default();
-    for data in broker.data_folders() {
+    for data in broker.directories().iter() {
         if let Some(damaged) = open(data, &[FOLDER]).await? {
             survey.add_all(&damaged).await?;
         }
@@ -260,7 +260,7 @@ fn is_due(broker: &Broker, partition: &Partition) -> bool {
     let lacks_room =
         || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_room());
     let is_filling_up = !broker.nodes().has_room(broker.node_id(), Margin::Least);
-    partition.moving.is_none() || broker.is_disk_full() || is_filling_up || lacks_room()
+    partition.moving.is_none() || broker.directories().is_full() || is_filling_up || lacks_room()
 }
 
 /// Whether a majority of the voters has all entries, and has just read its segments without an error.

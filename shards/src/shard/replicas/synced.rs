@@ -48,7 +48,7 @@ fn lagging_in<'a>(
                     && (moving.from.contains(&own) || counts_added(it.partition.group))
             });
         let group = it.partition.group;
-        is_wanted && broker.led_in(group).is_none() && broker.nodes().lags_behind(group)
+        is_wanted && broker.cluster().led_in(group).is_none() && broker.nodes().lags_behind(group)
     };
     all.filter(lags).map(|it| (it.topic.name.to_string(), it.number)).collect()
 }

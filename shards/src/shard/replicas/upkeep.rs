@@ -30,7 +30,7 @@ pub(crate) fn start(broker: &Broker) {
     broker.shard().spawn(producers(broker.clone())).detach();
     broker.shard().spawn(lost_markers::follow(broker.clone())).detach();
     // An offline directory may have a part of an earlier move.
-    if broker.data_folders().nth(1).is_some() && broker.options().offline_data_dirs.is_empty() {
+    if broker.directories().count() > 1 && broker.options().offline_data_dirs.is_empty() {
         broker.shard().spawn(moves::follow(broker.clone())).detach();
     }
     let of = broker.clone();
@@ -42,10 +42,11 @@ pub(crate) fn start(broker: &Broker) {
     broker.shard().spawn(slow::watch(broker.clone())).detach();
     if broker.shard().id() == META_SHARD {
         broker.shard().spawn(space::watch(broker.clone())).detach();
-        for directory in broker.data_folders().filter(|_| broker.nodes().network().is_some()) {
+        for directory in broker.directories().iter().filter(|_| broker.nodes().network().is_some())
+        {
             broker.shard().spawn(probe::follow(broker.clone(), directory.clone())).detach();
         }
-        if broker.data_folders().nth(1).is_some() {
+        if broker.directories().count() > 1 {
             broker.shard().spawn(cordons::find_vacant(broker.clone())).detach();
         }
     }
@@ -54,7 +55,7 @@ pub(crate) fn start(broker: &Broker) {
 async fn retention(broker: Broker) {
     let mut trusted = true;
     loop {
-        let check_ms = broker.config().log_retention_check_interval_ms;
+        let check_ms = broker.metadata().config().log_retention_check_interval_ms;
         let check = Duration::from_millis(u64::try_from(check_ms).unwrap_or(1).max(1));
         broker.shard().sleep(check).await;
         let ahead_ms = broker.nodes().clock_ahead_ms(broker.shard());
@@ -177,7 +178,7 @@ pub(crate) fn move_start(
 async fn producers(broker: Broker) {
     let shard = broker.shard();
     loop {
-        let check_ms = broker.config().producer_id_expiration_ms / PRODUCERS_CHECKS;
+        let check_ms = broker.metadata().config().producer_id_expiration_ms / PRODUCERS_CHECKS;
         let check_ms = check_ms.clamp(PRODUCERS_CHECK_MIN_MS, PRODUCERS_CHECK_MAX_MS);
         let allowance = &broker.allowances().producers;
         for _ in 0..check_ms / PRODUCERS_CHECK_MIN_MS {
@@ -187,7 +188,7 @@ async fn producers(broker: Broker) {
             }
         }
         let (is_crowded, usual_ms) =
-            (allowance.is_crowded(), broker.config().producer_id_expiration_ms);
+            (allowance.is_crowded(), broker.metadata().config().producer_id_expiration_ms);
         let expiration_ms = if is_crowded { usual_ms.min(CROWDED_EXPIRATION_MS) } else { usual_ms };
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             let (now, wall_ms) = (shard.now(), shard.wall_ms());

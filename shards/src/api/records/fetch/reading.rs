@@ -154,8 +154,13 @@ impl Reading<'_> {
                     partition.borrow_mut().subscribe(&watch, index);
                     follower_reads::note(&broker, &partition.borrow());
                 }
-                fetch::read_in_turn(&|group| broker.find_partition(group), &items, room, &reach)
-                    .await
+                fetch::read_in_turn(
+                    &|group| broker.partition_table().find(group),
+                    &items,
+                    room,
+                    &reach,
+                )
+                .await
             })
         });
         for call in Vec::from_iter(calls) {
@@ -195,8 +200,12 @@ impl Reading<'_> {
             while let Some((items, left)) = waves.next(found) {
                 let calls = by_shard(self.broker, &items).map(|(shard, items)| {
                     self.broker.call(shard, move |broker| async move {
-                        fetch::read_together(&|group| broker.find_partition(group), &items, left)
-                            .await
+                        fetch::read_together(
+                            &|group| broker.partition_table().find(group),
+                            &items,
+                            left,
+                        )
+                        .await
                     })
                 });
                 rt::join_all(calls).await.into_iter().for_each(|read| store(found, read));
@@ -255,7 +264,7 @@ async fn loaded(broker: &Broker, slots: &[&Slot]) {
     let items = Vec::from_iter(loading.filter_map(|slot| rest_of(slot)));
     let calls = Vec::from_iter(by_shard(broker, &items).map(|(shard, items)| {
         broker.call(shard, move |broker| async move {
-            fetch::wait(&|group| broker.find_partition(group), items).await
+            fetch::wait(&|group| broker.partition_table().find(group), items).await
         })
     }));
     match calls.is_empty() {

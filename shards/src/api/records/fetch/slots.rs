@@ -65,7 +65,7 @@ impl<'a> Slots<'a> {
         plan: &mut Plan,
         at: Instant,
     ) -> Self {
-        let image_version = broker.with_image(Image::version);
+        let image_version = broker.metadata().with_image(Image::version);
         let now = FullRead { at, image_version, read_committed: consumer.read_committed };
         let watch = || broker.sessions().borrow_mut().watch(plan.session_id, now);
         let (watch, session) = match plan.incremental.then(watch).flatten() {
@@ -125,7 +125,7 @@ impl<'a> Slots<'a> {
 
     fn resolve(&self, index: usize, (topic, partition, ask): Asked) -> Slot {
         let Slots { broker, consumer, .. } = self;
-        let located = broker.with_image(|image| locate(image, &topic, partition));
+        let located = broker.metadata().with_image(|image| locate(image, &topic, partition));
         let found = FetchedPartition::failed(index, ErrorCode::None);
         let group = located.ok();
         let mut slot =
@@ -136,7 +136,7 @@ impl<'a> Slots<'a> {
             }
             Err(error) => slot.refuse(error),
             Ok(_) if consumer.is_replica => slot.refuse(ErrorCode::NotLeaderOrFollower),
-            Ok(group) => broker.with_image(|image| {
+            Ok(group) => broker.metadata().with_image(|image| {
                 slot.found.nearer = follower_in(consumer.rack, broker, image, group);
                 slot.item = slot.found.nearer.is_none().then(|| Item {
                     slot: index,
@@ -192,14 +192,14 @@ fn follower_in(rack: &str, broker: &Broker, image: &Image, group: GroupId) -> Op
     if rack.is_empty() || broker.options().settings.rack() == Some(rack) {
         return None;
     }
-    broker.led_in(group)?;
+    broker.cluster().led_in(group)?;
     let found = image.partition_by_group(group)?;
     // The Java consumer retries indefinitely if Metadata does not list its preferred replica.
     let shown = shown(found.topic, found.partition, Some(broker.node_id()));
     broker.nodes().in_sync(image, group).into_iter().find(|node| {
         let serves = |view: NodeView| view.stays().and(view.wants_clients()).is_ok();
         image.broker(*node).is_some_and(|it| it.rack.as_deref() == Some(rack))
-            && serves(broker.view_of(*node))
+            && serves(broker.cluster().view_of(*node))
             && shown.contains(node)
     })
 }

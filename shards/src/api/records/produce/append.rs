@@ -191,7 +191,9 @@ pub(super) fn start(
         must_yield: append.must_yield.clone(),
         log_append_time_ms: *log_append_time_ms,
         is_transactional: claim.is_some(),
-        is_cached: broker.with_image(|image| partition.borrow_mut().caches_writes(image, default)),
+        is_cached: broker
+            .metadata()
+            .with_image(|image| partition.borrow_mut().caches_writes(image, default)),
         bytes: batch.bytes.len() as u32,
         records: batch.header.record_count as u32,
         end,
@@ -230,7 +232,9 @@ fn repeated(
 }
 
 fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
-    broker.partition(group).ok_or_else(|| PartitionAnswer::failed(broker.absent(group), None))
+    broker
+        .partition(group)
+        .ok_or_else(|| PartitionAnswer::failed(broker.partition_table().absent(group), None))
 }
 
 /// The partition, if it is here, has enough replicas, and may be waited for. All errors are retriable.

@@ -88,7 +88,7 @@ impl Checks {
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
             let known = allowed.and(topic_of(image, topic, version));
             let demands = known.and_then(|topic| {
-                let config = broker.topic_config(topic.id);
+                let config = broker.metadata().topic_config(topic.id);
                 let config = config.ok_or(ErrorCode::UnknownTopicOrPartition)?;
                 Ok(Demands { topic, config, schemas: broker.validators().of(topic.id) })
             });
@@ -109,7 +109,7 @@ impl Checks {
         let Some(located) = topic.partition(data.index) else {
             return Checked::Refused(Refused::code(ErrorCode::UnknownTopicOrPartition));
         };
-        if broker.is_disk_full() {
+        if broker.directories().is_full() {
             let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
             self.sent(located.group, terms, data).iter().for_each(Sent::refused);
             return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));

@@ -132,7 +132,9 @@ impl Queue {
         let checks = Checks::new(broker, request, body, all.clock.1);
         let mut checked = std::mem::take(&mut all.checked);
         checked.reserve(pending.batches);
-        broker.with_image(|image| checks.run((broker, image), request, body, &mut checked));
+        broker
+            .metadata()
+            .with_image(|image| checks.run((broker, image), request, body, &mut checked));
         if !checked.iter().any(|it| matches!(it, Checked::Deferred(..))) {
             all.send(pending, body, checked, now);
             return None;
@@ -292,7 +294,7 @@ impl InFlight {
             // their way. So a refusal that spares the node's other partitions must not close.
             let closes = |error| match error {
                 ErrorCode::None | ErrorCode::NotEnoughReplicas => false,
-                ErrorCode::KafkaStorageError => self.broker.is_disk_full(),
+                ErrorCode::KafkaStorageError => self.broker.directories().is_full(),
                 _ => true,
             };
             return match answers.filter(|(.., answer)| closes(answer.error)).count() {

@@ -52,7 +52,7 @@ impl SchemaCheck<'_> {
     /// None if the batch needs [`SchemaCheck::run`].
     pub(crate) fn at_once(&self, batch: &Batch) -> Option<Result<(), Refused>> {
         let SchemaCheck { broker, topic, .. } = *self;
-        let judged = topic.validator(broker).map(|it| it.judge_at_once(batch));
+        let judged = topic.validator(broker.features()).map(|it| it.judge_at_once(batch));
         let (findings, cost_bytes) = judged.unwrap_or_default();
         broker.validation_workers().count(cost_bytes);
         match findings {
@@ -133,7 +133,8 @@ async fn judge(
     confirmation: &mut Confirmation,
     patience: Patience<'_>,
 ) -> Result<Findings, String> {
-    let validator = topic.validator(broker).ok_or("this build has no schema registry")?;
+    let validator =
+        topic.validator(broker.features()).ok_or("this build has no schema registry")?;
     let ended = async {
         while !patience.has_ended(broker) {
             broker
