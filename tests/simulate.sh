@@ -26,9 +26,8 @@ table() {
     cat <<END
 broker     chronik-simulated  --test simulated  -- ^simulation::acknowledged
 cluster    chronik-simulated  --test simulated  -- ^cluster::.*${cluster_test#cluster::}
-parts      chronik-wal        --test power_cut  -- .
-parts      chronik-wal        --test room       -- .
-parts      chronik-shards     --test replicas   -- .
+parts      chronik-wal        --test wal        -- ^power_cut:: ^room::
+parts      chronik-shards     --test shards     -- ^replicas::
 parts      chronik-log        --lib             -- ^tests::power:: ^tests::cache_model::the_cache
 parts      chronik-simulated  --test simulated  -- ^disk:: --include-ignored
 long       chronik-simulated  --test simulated  -- . --include-ignored --skip=mutation_ --skip=a_day_ --skip=cluster::large::

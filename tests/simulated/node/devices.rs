@@ -1,6 +1,6 @@
 //! A whole node on the models of devices: the latency beside housekeeping, and that nothing starves.
 //!
-//! The simulator moves real bytes, so `rt/tests/scheduler.rs` covers the fast models and many shards.
+//! The simulator moves real bytes, so `rt/tests/rt/scheduler.rs` covers the fast models and many shards.
 //! Only virtual time is judged.
 
 use std::cell::{Cell, RefCell};

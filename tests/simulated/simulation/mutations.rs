@@ -1,6 +1,6 @@
 //! Deliberate faults of the broker are revealed, each by several seeds and by the rule that it breaks.
 //!
-//! One node with one voter cannot show every fault: votes need three (`raft/tests/cluster.rs`).
+//! One node with one voter cannot show every fault: votes need three (`raft/tests/raft/cluster.rs`).
 
 use rt::sim::assert_revealed;
 use rt::Mutation;
