@@ -249,7 +249,7 @@ impl Connection {
 
     fn refuse_tls(&self) -> Ended {
         add(&self.network.stats.tls_hellos, 1);
-        if self.network.should_warn_of_tls(self.shard.wall_ms()) {
+        if self.network.should_warn_of_tls(self.shard.now()) {
             tracing::warn!(peer = %self.context.peer, "TLS client on a plaintext port");
         }
         Ended::BadLength(0)

@@ -12,6 +12,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::{Rate, RateLimiter};
+
 use crate::clients::Clients;
 use crate::frames::LARGE_FRAME_BYTES;
 use crate::phases::Phases;
@@ -104,7 +106,7 @@ pub struct Network {
     pub(crate) commits: MemoryBudget,
     slow_logins: Rc<SlowLogins>,
     next_connection: Rc<Cell<u64>>,
-    tls_warned_at_ms: Rc<Cell<Option<i64>>>,
+    tls_warnings: Rc<RateLimiter>,
 }
 
 /// After this time, a request counts as lingering. With less, more of those that only compute or read
@@ -143,7 +145,7 @@ impl Network {
             commits: MemoryBudget::new(usize::MAX),
             slow_logins: Rc::default(),
             next_connection: Rc::default(),
-            tls_warned_at_ms: Rc::default(),
+            tls_warnings: Rc::default(),
         }
     }
 
@@ -215,30 +217,18 @@ impl Network {
 
     /// Whether to log a TLS hello now. At most one line is logged in ten seconds, because a
     /// misconfigured client repeats its attempts.
-    pub(crate) fn should_warn_of_tls(&self, now_ms: i64) -> bool {
-        let due = self.tls_warned_at_ms.get().is_none_or(|last| now_ms - last >= 10_000);
-        if due {
-            self.tls_warned_at_ms.set(Some(now_ms));
-        }
-        due
+    pub(crate) fn should_warn_of_tls(&self, now: rt::Instant) -> bool {
+        self.tls_warnings.admits(now, Rate::once_in(Duration::from_secs(10)))
     }
 }
 
 /// Limits the log lines of one kind, so that clients cannot flood the log. Metrics count all events.
 #[derive(Default)]
-pub struct LineBudget {
-    second: Cell<u64>,
-    lines: Cell<u32>,
-}
+pub struct LineBudget(RateLimiter);
 
 impl LineBudget {
-    const PER_SECOND: u32 = 20;
-
     pub fn allows(&self, now: rt::Instant) -> bool {
-        let second = now.saturating_since(rt::Instant::ZERO).as_secs();
-        let before = if self.second.replace(second) == second { self.lines.get() } else { 0 };
-        self.lines.set(before.saturating_add(1));
-        before < LineBudget::PER_SECOND
+        self.0.admits(now, Rate::per_second(20))
     }
 }
 
@@ -593,8 +583,9 @@ mod tests {
     #[test]
     fn tls_warnings_are_rare() {
         let network = Network::new(Limits::default(), 1);
-        assert!(network.should_warn_of_tls(0));
-        assert!(!network.should_warn_of_tls(9_999));
-        assert!(network.should_warn_of_tls(10_000));
+        let at = |ms| rt::Instant::ZERO + Duration::from_millis(ms);
+        assert!(network.should_warn_of_tls(at(0)));
+        assert!(!network.should_warn_of_tls(at(9_999)));
+        assert!(network.should_warn_of_tls(at(10_000)));
     }
 }

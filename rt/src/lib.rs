@@ -8,7 +8,7 @@
 //! same code in both.
 //!
 //! Futures and handles are `!Send`: they stay on one shard. The types that may cross shards are
-//! [`Mesh`], [`thread_channel`], [`AcceptedStream`] and `bytes::Bytes`.
+//! [`Mesh`], [`thread_channel`], [`RateLimiter`], [`AcceptedStream`] and `bytes::Bytes`.
 
 mod access;
 mod allocator;
@@ -34,6 +34,7 @@ mod pool;
 mod prefetch;
 pub mod preflight;
 mod process;
+mod rate_limit;
 mod ring;
 mod select;
 mod services;
@@ -66,6 +67,7 @@ pub use pending_io::PendingIo;
 pub use prefetch::prefetch;
 pub use preflight::{keep_freed_memory, raise_open_files};
 pub use process::ProcessUsage;
+pub use rate_limit::{throttle, Rate, RateLimiter};
 pub use select::{either, first, join_all, Either};
 pub use services::{Service, Services};
 pub use shard::{Shard, ShardId, ShardStats};

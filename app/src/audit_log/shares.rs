@@ -3,6 +3,7 @@
 //!
 //! A source may hold as much of a pool as is still free. So one source gets half of the pool, `n`
 //! busy ones approach one part in `n + 1` each, and the last part stays free for the next source.
+//! An [`rt::RateLimiter`] for each source cannot do that, because its burst and rate depend on all others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};

@@ -3,11 +3,10 @@
 //! What clients write to the same groups meanwhile is free: it would cross the link anyway, and so a follower gains
 //! on its leader at the whole rate, however low that is. All shards of the node pay from one account.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::{Instant, Shard};
+use rt::{Instant, RateLimiter, Shard};
 
 use super::Backlog;
 
@@ -18,13 +17,13 @@ const OWED_MAX_BYTES: i64 = 128 << 20;
 /// Older debts are forgiven. Groups whose clients wait are not limited, and may run up any amount.
 const DEBT_MAX: Duration = Duration::from_secs(10);
 
-/// The time until which the node has used its rate up, in nanoseconds.
-#[derive(Clone)]
-struct UsedUntil(Arc<AtomicU64>);
+/// What all shards of the node pay from.
+#[derive(Clone, Default)]
+struct NodeLimiter(Arc<RateLimiter>);
 
 pub(super) struct Limit {
     bytes_per_second: u64,
-    used_until: UsedUntil,
+    limiter: Arc<RateLimiter>,
     /// What clients have written, less what was read for it.
     free_bytes: i64,
     /// The last read was allowed for its free bytes, while the rate was used up.
@@ -39,7 +38,7 @@ impl Limit {
     pub(crate) fn new(shard: &Shard, bytes_per_second: u64) -> Option<Limit> {
         (bytes_per_second > 0).then(|| Limit {
             bytes_per_second,
-            used_until: shard.common(|| UsedUntil(Arc::default())),
+            limiter: shard.common(NodeLimiter::default).0,
             free_bytes: 0,
             is_read_free: false,
             seen: Backlog::default(),
@@ -59,7 +58,7 @@ impl Limit {
         if paid_bytes > 0 {
             self.pay(now, paid_bytes.unsigned_abs());
         }
-        let used_until = Instant::from_nanos(self.used_until.0.load(Ordering::Relaxed));
+        let used_until = self.limiter.used_until();
         let is_used_up = now < used_until && self.free_bytes < super::LIMITED_READ_BYTES as i64;
         self.waits_until = is_used_up.then_some(used_until);
         // The size of a read is known only when it returns.
@@ -77,10 +76,8 @@ impl Limit {
 
     fn pay(&self, now: Instant, bytes: u64) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        let later =
-            |until| Some((Instant::from_nanos(until).clamp(now, now + DEBT_MAX) + time).as_nanos());
-        // The update never declines.
-        let _ = self.used_until.0.try_update(Ordering::Relaxed, Ordering::Relaxed, later);
+        self.limiter.forgive_after(now + DEBT_MAX);
+        self.limiter.charge(now, time);
     }
 }
 

@@ -258,13 +258,6 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Keeps a limit that an operator has set: waits until `bytes`, counted from `since`, are within it.
-pub async fn throttle(shard: &Shard, since: Instant, bytes: u64, bytes_per_second: u64) {
-    shard
-        .sleep_until(since + Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64))
-        .await;
-}
-
 /// To be called between the steps of housekeeping that needs the CPU, so that requests go first.
 /// After a mere yield, each step of a request would wait for another step of the caller.
 pub async fn give_way(shard: &Shard) {

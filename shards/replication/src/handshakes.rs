@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rt::{AcceptedStream, Instant, Listener, ShardId, Task};
+use rt::{AcceptedStream, Listener, Rate, RateLimiter, ShardId, Task};
 
 use crate::hello::{Answer, Hello, Message, Purpose, VERSION_MIN};
 use crate::network::Inner;
@@ -41,8 +41,9 @@ pub(crate) struct Handshakes {
 }
 
 /// When a reason was last logged, and how often it was suppressed since then.
+#[derive(Default)]
 struct LastLine {
-    at: Instant,
+    limiter: RateLimiter,
     suppressed: u64,
 }
 
@@ -245,15 +246,12 @@ impl Inner {
     pub(crate) fn warn_rarely(&self, kind: &'static str, line: impl FnOnce() -> String) {
         let now = self.shard.now();
         let mut last_lines = self.handshakes.last_lines.borrow_mut();
-        let suppressed = match last_lines.get_mut(kind) {
-            Some(last) if now.saturating_since(last.at) < WARN_EVERY => {
-                last.suppressed += 1;
-                return;
-            }
-            Some(last) => last.suppressed,
-            None => 0,
-        };
-        last_lines.insert(kind, LastLine { at: now, suppressed: 0 });
+        let last = last_lines.entry(kind).or_default();
+        if !last.limiter.admits(now, Rate::once_in(WARN_EVERY)) {
+            last.suppressed += 1;
+            return;
+        }
+        let suppressed = std::mem::take(&mut last.suppressed);
         match suppressed {
             0 => tracing::warn!("{}", line()),
             _ => tracing::warn!(

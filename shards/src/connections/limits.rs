@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use rt::{Instant, ShardId};
+use rt::{Instant, Rate, RateLimiter, ShardId};
 
 use crate::config::{ConnectionLimits, ConnectionRefusal};
 use crate::shard::Broker;
@@ -24,7 +24,7 @@ pub(crate) struct Counts {
     pub(crate) shards: Vec<u32>,
     /// Only addresses with a connection.
     addresses: BTreeMap<IpAddr, u32>,
-    creation: Bucket,
+    creation: RateLimiter,
 }
 
 impl ConnectionCounts {
@@ -39,7 +39,7 @@ impl ConnectionCounts {
         ConnectionCounts(Arc::new(Mutex::new(Counts {
             shards,
             addresses,
-            creation: Bucket::default(),
+            creation: RateLimiter::default(),
         })))
     }
 
@@ -82,7 +82,16 @@ impl ConnectionCounts {
     /// How long the next connection has to wait for `max.connection.creation.rate`; if zero, the
     /// connection is counted.
     pub(crate) fn creation_delay(&self, now: Instant, rate_max: u32) -> Duration {
-        self.counts().creation.take(now, rate_max)
+        if rate_max == i32::MAX as u32 {
+            return Duration::ZERO;
+        }
+        // A rate of 0 would refuse every connection forever, also those of the operator's tools.
+        let rate = Rate::per_second(rate_max.max(1));
+        let creation = &self.counts().creation;
+        match creation.admits(now, rate) {
+            true => Duration::ZERO,
+            false => creation.delay(now, rate),
+        }
     }
 }
 
@@ -122,31 +131,6 @@ impl Drop for Admitted {
                 counts.addresses.remove(&self.address);
             }
         }
-    }
-}
-
-/// How many new connections are allowed now: a token bucket with the capacity of one second.
-#[derive(Default)]
-struct Bucket {
-    left: f64,
-    filled: Option<Instant>,
-}
-
-impl Bucket {
-    fn take(&mut self, now: Instant, rate_max: u32) -> Duration {
-        if rate_max == i32::MAX as u32 {
-            return Duration::ZERO;
-        }
-        // A rate of 0 would refuse every connection forever, also those of the operator's tools.
-        let rate = f64::from(rate_max.max(1));
-        let passed = self.filled.map_or(1.0, |filled| now.saturating_since(filled).as_secs_f64());
-        self.left = (self.left + passed * rate).min(rate);
-        self.filled = Some(now);
-        if self.left >= 1.0 {
-            self.left -= 1.0;
-            return Duration::ZERO;
-        }
-        Duration::from_secs_f64((1.0 - self.left) / rate)
     }
 }
 
@@ -226,13 +210,16 @@ mod tests {
 
     #[test]
     fn a_rate_lets_a_second_of_them_through_and_then_one_at_a_time() {
-        let mut bucket = Bucket::default();
+        let connections = ConnectionCounts::new(1);
         let start = Instant::ZERO;
-        assert!((0..10).all(|_| bucket.take(start, 10).is_zero()));
-        let wait = bucket.take(start, 10);
+        assert!((0..10).all(|_| connections.creation_delay(start, 10).is_zero()));
+        let wait = connections.creation_delay(start, 10);
         assert_eq!(wait, Duration::from_millis(100));
-        assert!(bucket.take(start + wait, 10).is_zero());
-        assert!(!bucket.take(start + wait, 10).is_zero());
-        assert!((0..1000).all(|_| bucket.take(start, i32::MAX as u32).is_zero()), "no limit");
+        assert!(connections.creation_delay(start + wait, 10).is_zero());
+        assert!(!connections.creation_delay(start + wait, 10).is_zero());
+        assert!(
+            (0..1000).all(|_| connections.creation_delay(start, i32::MAX as u32).is_zero()),
+            "no limit"
+        );
     }
 }

@@ -6,26 +6,24 @@ use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use rt::Instant;
+use rt::{Instant, Rate, RateLimiter};
 
 /// Refused connections are logged at most once in this time, because refused clients try again.
 const REFUSAL_LINE_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct RefusalLog {
-    at: Option<Instant>,
+    limiter: RateLimiter,
     unsaid: u64,
 }
 
 impl RefusalLog {
     pub(super) fn refused(&mut self, peer: IpAddr, refusal: impl Display, now: Instant) {
-        let since = self.at.map(|at| now.saturating_since(at));
-        if since.is_some_and(|since| since < REFUSAL_LINE_EVERY) {
+        if !self.limiter.admits(now, Rate::once_in(REFUSAL_LINE_EVERY)) {
             self.unsaid += 1;
             return;
         }
         let unsaid = std::mem::take(&mut self.unsaid);
-        self.at = Some(now);
         match unsaid {
             0 => tracing::warn!(%peer, "connection refused: {refusal}"),
             _ => tracing::warn!(%peer, "connection refused: {refusal}; {unsaid} earlier ones were \

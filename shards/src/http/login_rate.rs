@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use rt::{Instant, Shard};
+use rt::{Instant, Rate, RateLimiter, Shard};
 
 use crate::api::quotas;
 use crate::shard::Broker;
@@ -51,7 +51,7 @@ pub(crate) struct Delays {
 impl LoginRate {
     /// The address's `connection_creation_rate` can lower the rate and the burst, but not raise them.
     pub(crate) fn of(broker: &Broker, address: IpAddr) -> LoginRate {
-        let rate = Rate::within(quotas::connection_rate(broker, address));
+        let rate = rate_within(quotas::connection_rate(broker, address));
         LoginRate { rate, ..LoginRate::without_quota(broker.shard(), address) }
     }
 
@@ -59,7 +59,7 @@ impl LoginRate {
         LoginRate {
             shard: shard.clone(),
             address: address.to_canonical(),
-            rate: Rate::within(None),
+            rate: rate_within(None),
             credential: None,
             is_sasl: false,
         }
@@ -81,8 +81,8 @@ impl LoginRate {
     /// Whether this credential has recently failed from this address.
     pub(crate) fn is_repetition(&self) -> bool {
         self.with(|failures, now| {
-            let full_at = self.credential.and_then(|it| failures.credentials.0.get(&it));
-            full_at.is_some_and(|it| now < *it + REMEMBERED)
+            let bucket = self.credential.and_then(|it| failures.credentials.0.get(&it));
+            bucket.is_some_and(|it| now < it.used_until() + REMEMBERED)
         })
     }
 
@@ -142,24 +142,14 @@ struct Failures {
     salt: Option<[u8; 16]>,
 }
 
-#[derive(Clone, Copy)]
-struct Rate {
-    /// The time in which a bucket regains one failure.
-    interval: Duration,
-    burst: u32,
+fn rate_within(quota: Option<f64>) -> Rate {
+    let quota = quota.unwrap_or(f64::INFINITY);
+    let per_second = quota.clamp(FAILURES_PER_SECOND_MIN, FAILURES_PER_SECOND);
+    let burst = quota.clamp(1.0, FAILURES_BURST) as u32;
+    Rate { interval: Duration::from_secs_f64(1.0 / per_second), burst }
 }
 
-impl Rate {
-    fn within(quota: Option<f64>) -> Rate {
-        let quota = quota.unwrap_or(f64::INFINITY);
-        let per_second = quota.clamp(FAILURES_PER_SECOND_MIN, FAILURES_PER_SECOND);
-        let burst = quota.clamp(1.0, FAILURES_BURST) as u32;
-        Rate { interval: Duration::from_secs_f64(1.0 / per_second), burst }
-    }
-}
-
-/// When each bucket is full again.
-struct Buckets<K>(BTreeMap<K, Instant>);
+struct Buckets<K>(BTreeMap<K, RateLimiter>);
 
 impl<K> Default for Buckets<K> {
     fn default() -> Self {
@@ -169,17 +159,18 @@ impl<K> Default for Buckets<K> {
 
 impl<K: Ord> Buckets<K> {
     fn delay(&self, key: K, rate: Rate, now: Instant) -> Duration {
-        let debt = self.0.get(&key).map(|full_at| full_at.saturating_since(now));
-        debt.unwrap_or_default().saturating_sub(rate.interval * (rate.burst - 1))
+        self.0.get(&key).map_or(Duration::ZERO, |bucket| bucket.delay(now, rate))
     }
 
     fn draw(&mut self, key: K, rate: Rate, now: Instant) {
-        let full_at = self.0.remove(&key).unwrap_or(now).max(now) + rate.interval;
+        let bucket = self.0.remove(&key).unwrap_or_default();
+        bucket.charge(now, rate.interval);
         if self.0.len() >= BUCKETS_MAX {
-            let soonest = self.0.values().min().map_or(now, |soonest| now.max(*soonest));
-            self.0.retain(|_, full_at| *full_at > soonest);
+            let soonest =
+                self.0.values().map(RateLimiter::used_until).min().unwrap_or(now).max(now);
+            self.0.retain(|_, other| other.used_until() > soonest);
         }
-        self.0.insert(key, full_at);
+        self.0.insert(key, bucket);
     }
 }
 
@@ -194,7 +185,7 @@ mod tests {
     #[test]
     fn a_quota_only_lowers_the_rate() {
         for (quota, expected) in [(None, 40), (Some(1e3), 40), (Some(1.0), 11), (Some(1e-300), 1)] {
-            let (mut buckets, rate, mut failures) = (Buckets::default(), Rate::within(quota), 0);
+            let (mut buckets, rate, mut failures) = (Buckets::default(), rate_within(quota), 0);
             for now in (0..=1000).map(|step| Instant::ZERO + step * Duration::from_millis(10)) {
                 if buckets.delay(address(1), rate, now).is_zero() {
                     buckets.draw(address(1), rate, now);
@@ -207,7 +198,7 @@ mod tests {
 
     #[test]
     fn many_addresses_neither_exceed_the_limit_nor_free_a_blocked_one() {
-        let (mut buckets, rate, now) = (Buckets::default(), Rate::within(None), Instant::ZERO);
+        let (mut buckets, rate, now) = (Buckets::default(), rate_within(None), Instant::ZERO);
         (0..20).for_each(|_| buckets.draw(address(0), rate, now));
         for number in 1..3 * BUCKETS_MAX as u32 {
             buckets.draw(address(number), rate, now);

@@ -1,4 +1,4 @@
-//! The counters of one shard. Plain cells: one writer, no locks, no atomics.
+//! The counters of one shard. Plain cells: one writer, no locks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use net::{ApiKey, ConnectionContext, ErrorCode};
-use rt::Instant;
+use rt::{Instant, Rate, RateLimiter};
 
 /// Larger batches are counted with this size; frames are smaller.
 const BATCH_MAX_BYTES: u64 = 1 << 31;
@@ -43,7 +43,7 @@ pub struct Stats {
     batch_bytes: RefCell<Histogram<u64>>,
     /// Errors returned to clients, by API key and code.
     errors: RefCell<BTreeMap<(i16, i16), u64>>,
-    empty_produce_logged_at: Cell<Option<Instant>>,
+    empty_produce_warnings: RateLimiter,
     pub(crate) refusals: Refusals,
     pub(crate) failures: Failures,
     pub(super) health: Cache,
@@ -65,7 +65,7 @@ impl Default for Stats {
             blocked_compactions: Cell::default(),
             batch_bytes: RefCell::new(batch_bytes.expect("constant, legal bounds")),
             errors: RefCell::default(),
-            empty_produce_logged_at: Cell::default(),
+            empty_produce_warnings: RateLimiter::default(),
             refusals: Refusals::default(),
             failures: Failures::default(),
             health: Cache::default(),
@@ -76,10 +76,7 @@ impl Default for Stats {
 
 impl Stats {
     pub(crate) fn should_warn_of_empty_produce(&self, now: Instant) -> bool {
-        let last = &self.empty_produce_logged_at;
-        let is_due = last.get().is_none_or(|at| now >= at + EMPTY_PRODUCE_LOGGED_EVERY);
-        last.update(|at| if is_due { Some(now) } else { at });
-        is_due
+        self.empty_produce_warnings.admits(now, Rate::once_in(EMPTY_PRODUCE_LOGGED_EVERY))
     }
 
     /// A batch was appended; bytes with its header.

@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use rt::disk::throttle;
-use rt::Instant;
+use rt::{throttle, Instant};
 
 use super::steps::Steps;
 use crate::context::LogContext;

@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 
-use rt::disk::{throttle, Disk, Work};
-use rt::{Dir, DirEntry, File, FileOptions};
+use rt::disk::{Disk, Work};
+use rt::{throttle, Dir, DirEntry, File, FileOptions};
 
 use crate::checkpoint::BLOCK;
 use crate::partition::PartitionLog;

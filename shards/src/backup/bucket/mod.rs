@@ -99,6 +99,7 @@ impl Bucket {
             hold: RefCell::default(),
             stopped: RefCell::default(),
             last_point: Default::default(),
+            upload_at: upload_rate::UploadAt::of(shard, options.interval),
             options,
             is_started: Cell::new(false),
             paused: Cell::default(),
@@ -110,7 +111,6 @@ impl Bucket {
             sweeps: RefCell::default(),
             swept: RefCell::default(),
             compacting: RefCell::default(),
-            upload_at: upload_rate::UploadAt::of(shard),
             progress: RefCell::default(),
             setback: RefCell::default(),
         }

@@ -292,7 +292,7 @@ impl Upload<'_> {
         let (shard, options) = (self.broker.shard(), &self.bucket.options);
         let Some(rate) = options.upload_bytes_per_s else { return };
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        self.bucket.upload_at.pay(shard.now(), cost, options.interval);
+        self.bucket.upload_at.pay(shard.now(), cost);
     }
 
     /// About the time since a point.

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rt::{Instant, Shard};
+use rt::{Instant, RateLimiter, Shard};
 use wal::GroupId;
 
 /// A producer may be ahead of its rate by this much, so that one within it is never muted.
@@ -47,8 +47,7 @@ struct Rates {
 #[derive(Debug)]
 struct Rate {
     bytes_per_s: f64,
-    /// Until when the bytes so far use it up.
-    used_until: Instant,
+    limiter: RateLimiter,
     /// The ends of the waits that it has caused.
     waits: BinaryHeap<Reverse<Instant>>,
 }
@@ -57,8 +56,9 @@ impl Rate {
     /// Returns for how long the connection must wait.
     fn charge(&mut self, bytes: usize, now: Instant) -> Duration {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s.max(1.0));
-        let ahead = (self.used_until.saturating_since(now) + cost).min(BURST + MUTED_MAX);
-        self.used_until = now + ahead;
+        self.limiter.charge(now, cost);
+        self.limiter.forgive_after(now + BURST + MUTED_MAX);
+        let ahead = self.limiter.used_until().saturating_since(now);
         while self.waits.peek().is_some_and(|Reverse(end)| *end <= now) {
             self.waits.pop();
         }
@@ -83,7 +83,8 @@ impl Slowing {
             rates.by_group.remove(group).expect("only this shard removes its rates");
         }
         for (group, bytes_per_s) in own {
-            let new = Rate { bytes_per_s, used_until: shard.now(), waits: BinaryHeap::new() };
+            let new =
+                Rate { bytes_per_s, limiter: RateLimiter::default(), waits: BinaryHeap::new() };
             rates.by_group.entry(group).or_insert(new).bytes_per_s = bytes_per_s;
         }
         rates.muted_at.retain(|_, at| shard.now() < *at + REPORTED_FOR);

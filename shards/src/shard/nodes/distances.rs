@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use metadata::NodeId;
 use replication::RoundTrip;
-use rt::Instant;
+use rt::{Rate, RateLimiter};
 
 use crate::config::timings::{NEAR, ROUND_TRIP_MAX};
 use crate::shard::Broker;
 
 /// Between two looks. The log names what two of them in a row have found.
 const INTERVAL: Duration = Duration::from_secs(5);
-const REMIND_EVERY: Duration = Duration::from_secs(3600);
+const REMINDERS: Rate = Rate::once_in(Duration::from_secs(3600));
 /// A busy node answers late, but not every time. A peer that has once answered within this time is near.
 const NEAR_MAX: Duration = Duration::from_millis(2);
 
@@ -30,14 +30,14 @@ pub(crate) fn advice(broker: &Broker) -> Option<String> {
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn watch(broker: Broker) {
-    let (mut was_unfit, mut next_line) = (false, Instant::ZERO);
+    let mut was_unfit = false;
+    let reminders = RateLimiter::default();
     loop {
         broker.shard().sleep(INTERVAL).await;
         let (advice, now) = (advice(&broker), broker.shard().now());
         let lasts = std::mem::replace(&mut was_unfit, advice.is_some());
-        if let Some(advice) = advice.filter(|_| lasts && now >= next_line) {
+        if let Some(advice) = advice.filter(|_| lasts && reminders.admits(now, REMINDERS)) {
             tracing::warn!("{advice}");
-            next_line = now + REMIND_EVERY;
         }
     }
 }

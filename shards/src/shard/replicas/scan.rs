@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use log::{Offset, ReadError};
-use rt::disk::throttle;
+use rt::throttle;
 
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
