@@ -8,12 +8,12 @@
 
 mod access;
 mod api;
+mod cached;
 mod error;
 mod http;
 mod kafka;
 mod nodes;
 mod observe;
-mod pace;
 #[cfg(feature = "schema-registry")]
 mod registry_port;
 

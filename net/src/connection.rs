@@ -350,12 +350,10 @@ impl Connection {
     // ---- Reading ----
 
     async fn read_requests(&self, mut frames: FrameReader, mut login: Option<Box<Login>>) -> Ended {
-        let mut bytes_in_turn = 0;
+        let mut yielder = rt::Yielder::new(&self.shard, TURN_MAX_BYTES);
+        let mut last_frame_bytes = 0;
         loop {
-            if bytes_in_turn >= TURN_MAX_BYTES {
-                bytes_in_turn = 0;
-                self.shard.yield_now().await;
-            }
+            yielder.steps(last_frame_bytes).await;
             let (frame, charge) = match self.next_frame(&mut frames, login.as_deref()).await {
                 Ok(next) => next,
                 Err(ended) => {
@@ -366,7 +364,7 @@ impl Connection {
                     return ended;
                 }
             };
-            bytes_in_turn += frame.len();
+            last_frame_bytes = frame.len();
             self.receive_time.set(frames.receive_time);
             let started = match login.as_deref_mut() {
                 Some(login) if login.expects_bare_token() => {

@@ -46,6 +46,7 @@ mod task;
 pub mod thread_channel;
 mod time;
 pub mod uring;
+mod yielding;
 
 pub use access::{explain_denial, is_writable};
 pub use allocator::Allocator;
@@ -75,3 +76,4 @@ pub use short_bytes::short_lived_copy;
 pub use task::Task;
 pub use time::{Instant, Sleep};
 pub use uring::IoBackend;
+pub use yielding::Yielder;

@@ -197,19 +197,6 @@ impl Shard {
         })
     }
 
-    /// Lets all other runnable tasks of the shard run first. Call it in long loops.
-    pub async fn yield_now(&self) {
-        let mut yielded = false;
-        std::future::poll_fn(|context| {
-            if std::mem::replace(&mut yielded, true) {
-                return Poll::Ready(());
-            }
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await;
-    }
-
     /// Runs a closure that may block, on a plain thread. The simulator runs it inline.
     ///
     /// The closure starts at once, and runs to its end even if the future is dropped.

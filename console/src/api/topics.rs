@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use admin::configs::{self, Scope, Source};
 use net::{ApiKey, ErrorCode};
+use rt::Yielder;
 use serde_json::{json, Value};
 use shards::config::schema_rules::{SchemaRules, SubjectName};
 use shards::config::Definition;
@@ -19,7 +20,6 @@ use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::survey::{missing, standing, Survey, TopicRow};
 use crate::observe::{positions, rounded};
-use crate::pace::Pace;
 
 pub(crate) async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
@@ -35,7 +35,8 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         _ => |_| 0,
     };
     let with_internal = call.query.choice("internal", &["false", "true"])? == "true";
-    let (survey, mut pace) = (Survey::of(&call.console).await, Pace::on(call.console.shard()));
+    let survey = Survey::of(&call.console).await;
+    let mut yielder = Yielder::in_background(call.console.shard());
     let mut rows = Vec::new();
     for row in &survey.topics {
         let is_wanted =
@@ -43,7 +44,7 @@ pub(crate) async fn list(call: Call) -> Result<Reply> {
         if is_wanted && call.sees_topic(&row.topic.name) {
             rows.push(((Reverse(weight(row)), rows.len()), row));
         }
-        pace.step().await;
+        yielder.step().await;
     }
     Ok(page(rows.len(), paging.sorted(rows).map(summary), survey.reports.notes()))
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use net::ErrorCode;
-use rt::{Notify, Shard};
+use rt::{Notify, Shard, Yielder};
 use shards::coordinators::consumer_groups::overview::Overview;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::Image;
@@ -19,7 +19,6 @@ use super::positions::{self, Asked, PAGE_PATIENCE};
 use super::uncommitted::{unread, Uncommitted};
 use crate::error::Result;
 use crate::nodes::{Kind, Question};
-use crate::pace::Pace;
 use crate::Console;
 
 /// A round takes processor time from clients, so the pause after it grows with the offsets.
@@ -180,11 +179,12 @@ pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) 
     let lags = &console.observed.lags;
     lags.ask(console.shard()).await;
     let (groups, is_whole) = list(&console.broker, false).await;
-    let (mut all, mut pace) = (Vec::new(), Pace::on(console.shard()));
+    let mut all = Vec::new();
+    let mut yielder = Yielder::in_background(console.shard());
     for group in groups {
         let topics = lags.groups.borrow().get(&group.listing.group).map(|it| it.topics.clone());
         all.push(Summary::of(group, topics.unwrap_or_default()));
-        pace.steps(2).await;
+        yielder.steps(2).await;
     }
     let node = console.broker.node_id();
     let notes = [
@@ -205,7 +205,7 @@ async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
     let (mut all, mut is_whole) = (Vec::new(), true);
     let (mut bytes, mut offsets) = (0, 0);
     let led = broker.call_all(async |it: Broker| (it.shard().id(), it.coordinators().partitions()));
-    let mut pace = Pace::on(broker.shard());
+    let mut yielder = Yielder::in_background(broker.shard());
     for (shard, partitions) in led.await {
         for partition in partitions {
             let mut after: Option<String> = None;
@@ -223,7 +223,7 @@ async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
                     bytes += size_of::<Summary>() + group.listing.group.len();
                     offsets += group.offsets.iter().map(|(_, it)| it.len()).sum::<usize>();
                     all.push(group);
-                    pace.steps(4).await;
+                    yielder.steps(4).await;
                 }
                 if after.is_none() {
                     break;
@@ -246,9 +246,10 @@ pub(super) async fn record(console: Console) {
         lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
         groups.truncate(WATCHED_GROUPS_MAX);
         let measured = measure(&console, &groups, ROUND_PATIENCE).await;
-        let (time_ms, mut pace) = (console.shard().wall_ms(), Pace::on(console.shard()));
+        let time_ms = console.shard().wall_ms();
+        let mut yielder = Yielder::in_background(console.shard());
         for (group, topics) in groups.into_iter().zip(measured) {
-            pace.steps(2).await;
+            yielder.steps(2).await;
             let mut all = lags.groups.borrow_mut();
             let watched = all.entry(group.listing.group).or_default();
             if let Some(point) = LagPoint::of(time_ms, &topics) {
@@ -267,13 +268,14 @@ pub(super) async fn record(console: Console) {
 
 /// The lag of each group, by topic.
 async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> Vec<Vec<TopicLag>> {
-    let (image, mut pace) = (console.broker.image(), Pace::on(console.shard()));
+    let image = console.broker.image();
+    let mut yielder = Yielder::in_background(console.shard());
     let (mut asked, mut spans) = (Vec::new(), Vec::<Range<usize>>::new());
     for (topic, offsets) in groups.iter().flat_map(|group| &group.offsets) {
         let first = asked.len();
         asked.extend(offsets.iter().filter_map(|(number, it)| about(&image, topic, *number, *it)));
         spans.push(first..asked.len());
-        pace.steps(offsets.len()).await;
+        yielder.steps(offsets.len()).await;
     }
     let found = positions::with_ages(console, &asked, patience).await;
     let lag = |slot: usize| -> Lag {
@@ -301,7 +303,7 @@ async fn measure(console: &Console, groups: &[Overview], patience: Duration) -> 
             TopicLag { topic: topic.clone(), records, age_ms, is_partial: false, uncommitted }
         });
         all.push(topics.chain(others.filter(|it| it.uncommitted > 0)).collect());
-        pace.steps(2).await;
+        yielder.steps(2).await;
     }
     all
 }

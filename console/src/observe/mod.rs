@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use shards::metadata::Image;
 
+use crate::cached::Cached;
 use crate::http::reply::Reply;
-use crate::pace::Cached;
 use crate::Console;
 
 /// How often replicas are counted while nobody asks, so that a first answer has rates.

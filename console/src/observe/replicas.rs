@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::Instant;
+use rt::{Instant, Yielder};
 use shards::metadata::Topic;
 use shards::partition::Partition;
 use shards::Broker;
 
 use super::{rate, reuse};
-use crate::pace::Pace;
 use crate::Console;
 
 /// A transaction is reported when it has held a partition back for this long.
@@ -121,14 +120,15 @@ pub(crate) async fn counted(console: &Console) -> Rc<Counted> {
 }
 
 async fn count(console: &Console) -> Counted {
-    let (now, mut pace) = (console.shard().now(), Pace::on(console.shard()));
+    let now = console.shard().now();
+    let mut yielder = Yielder::in_background(console.shard());
     let mut all = Counted { at: Some(now), ..Counted::default() };
     for shard in console.broker.call_all(count_shard).await {
         all.held.extend(shard.held);
         all.is_disk_full |= shard.is_disk_full;
         for (key, count) in shard.topics {
             all.topics.entry(key).or_default().add(&count);
-            pace.step().await;
+            yielder.step().await;
         }
     }
     let Some(earlier) = console.observed.replicas.last() else { return all };
@@ -138,14 +138,15 @@ async fn count(console: &Console) -> Counted {
         count.figures.bytes_in_per_second = rate(count.bytes_in, before.bytes_in, elapsed);
         count.figures.bytes_out_per_second = rate(count.bytes_out, before.bytes_out, elapsed);
         count.figures.records_in_per_second = rate(count.records_in, before.records_in, elapsed);
-        pace.step().await;
+        yielder.step().await;
     }
     all
 }
 
 async fn count_shard(broker: Broker) -> Counted {
-    let (table, image, mut pace) =
-        (broker.partition_table(), broker.image(), Pace::on(broker.shard()));
+    let table = broker.partition_table();
+    let image = broker.image();
+    let mut yielder = Yielder::in_background(broker.shard());
     let mut all = Counted {
         is_disk_full: broker.directories().is_full() || table.storage().context().stats().disk_full,
         ..Counted::default()
@@ -153,7 +154,7 @@ async fn count_shard(broker: Broker) -> Counted {
     for topic in image.topics() {
         for placed in &topic.partitions {
             let group = placed.group;
-            pace.step().await;
+            yielder.step().await;
             let is_own = broker.shard_of(group) == broker.shard().id();
             let Some(partition) = is_own.then(|| table.partition(group)).flatten() else {
                 continue;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rt::Yielder;
 use shards::api::Admin;
 use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
 use shards::metadata::{Image, NodeId, Partition, Topic};
@@ -16,8 +17,8 @@ use super::positions::{self, Asked};
 use super::replicas::{key_of, Held, TopicFigures, HELD_MIN};
 use super::report::{AboutNode, Open, Report};
 use super::{reuse, REUSE_MIN};
+use crate::cached::Cached;
 use crate::error::Error;
-use crate::pace::{Cached, Pace};
 use crate::{nodes, Console};
 
 /// The maximum number of a node's lagging replicas that are compared with their leaders.
@@ -147,7 +148,8 @@ impl Survey {
         let (broker, shard) = (&console.broker, console.shard());
         let reports =
             console.observed.reports.or_else(shard, REUSE_MIN, Reports::collect(console)).await;
-        let (image, mut pace) = (broker.image(), Pace::on(shard));
+        let image = broker.image();
+        let mut yielder = Yielder::in_background(shard);
         let row = |node| NodeRow { is_alive: broker.nodes().is_alive(node), ..NodeRow::default() };
         let mut survey = Survey {
             nodes: image.brokers().map(|it| (it.id, row(it.id))).collect(),
@@ -166,7 +168,7 @@ impl Survey {
             }
             for partition in &topic.partitions {
                 partitions.add(survey.count(broker, partition));
-                pace.step().await;
+                yielder.step().await;
             }
             survey.partitions.add(partitions);
             let link = image.mirror(topic.id).map(|mirror| mirror.link.clone());

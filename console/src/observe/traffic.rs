@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use net::ApiKey;
-use rt::Instant;
+use rt::{Instant, Yielder};
 use shards::metadata::NodeId;
 use shards::Broker;
 
 use super::{rate, rounded};
 use crate::error::Result;
 use crate::nodes::{self, Kind, Question};
-use crate::pace::Pace;
 use crate::Console;
 
 pub(crate) const INTERVAL_MS: i64 = 3000;
@@ -81,10 +80,11 @@ pub(crate) async fn of_cluster(console: &Console) -> (Vec<Point>, Vec<String>) {
     let shown = now_ms - HISTORY_MS..=complete_ms.max(now_ms - 3 * INTERVAL_MS);
     recorded.points.borrow_mut().retain(|node, _| image.broker(*node).is_some());
     let all = Vec::from_iter(recorded.points.borrow().values().flatten().copied());
-    let (mut sums, mut pace) = (BTreeMap::<i64, Point>::new(), Pace::on(console.shard()));
+    let mut sums = BTreeMap::<i64, Point>::new();
+    let mut yielder = Yielder::in_background(console.shard());
     for point in all.into_iter().filter(|it| shown.contains(&it.time_ms)) {
         sums.entry(point.time_ms).and_modify(|sum| sum.add(&point)).or_insert(point);
-        pace.step().await;
+        yielder.step().await;
     }
     (sums.into_values().collect(), notes)
 }

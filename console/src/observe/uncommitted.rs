@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rt::Yielder;
 use shards::coordinators::consumer_groups::overview::Overview;
 use shards::metadata::Image;
 
 use super::positions::{self, Asked};
-use crate::pace::Pace;
 use crate::Console;
 
 /// By topic.
@@ -31,11 +31,12 @@ pub(super) struct Held {
 
 impl Uncommitted {
     pub(super) async fn measure(console: &Console, image: &Image, groups: &[Overview]) -> Self {
-        let (mut names, mut pace) = (BTreeSet::new(), Pace::on(console.shard()));
+        let mut names = BTreeSet::new();
+        let mut yielder = Yielder::in_background(console.shard());
         for (name, offsets) in groups.iter().flat_map(topics_of) {
             let count = image.topic(name).map_or(0, |it| it.partitions.len());
             names.extend((committed(offsets).count() < count).then_some(name));
-            pace.step().await;
+            yielder.step().await;
         }
         let topics = Vec::from_iter(names.into_iter().filter_map(|name| image.topic(name)));
         let partitions = topics.iter().flat_map(|topic| topic.partitions.iter());

@@ -195,13 +195,9 @@ enum Stall<'a> {
 /// Replaces short parts by copies. A batch from the cache is a slice of a far larger buffer, which
 /// a client that does not read would keep in memory, beyond every budget.
 async fn unshare(shard: &rt::Shard, parts: &mut [Bytes]) {
-    let mut bytes_in_turn = 0;
+    let mut yielder = rt::Yielder::new(shard, TURN_MAX_BYTES);
     for part in parts.iter_mut().filter(|part| part.len() <= UNSHARE_MAX_BYTES) {
         *part = Bytes::copy_from_slice(part);
-        bytes_in_turn += part.len();
-        if bytes_in_turn >= TURN_MAX_BYTES {
-            bytes_in_turn = 0;
-            shard.yield_now().await;
-        }
+        yielder.steps(part.len()).await;
     }
 }

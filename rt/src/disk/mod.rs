@@ -258,13 +258,6 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// To be called between the steps of housekeeping that needs the CPU, so that requests go first.
-/// After a mere yield, each step of a request would wait for another step of the caller.
-pub async fn give_way(shard: &Shard) {
-    shard.yield_now().await;
-    shard.in_background(|| true, std::pin::pin!(async {})).await;
-}
-
 fn devices(shard: &Shard) -> Arc<Mutex<Devices>> {
     shard.common(Arc::default)
 }

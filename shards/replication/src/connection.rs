@@ -73,7 +73,7 @@ impl Connection<'_> {
     async fn read(&self, sink: &impl Sink) -> Ended {
         let (_, silence) = self.pace();
         let mut reader = Reader::new();
-        let mut turn_bytes = 0;
+        let mut yielder = rt::Yielder::new(self.shard, TURN_MAX_BYTES);
         loop {
             let limit = |kind| max_bytes(self.limits, self.purpose, kind);
             let next = reader.next(self.shard, self.wire, silence, limit);
@@ -84,7 +84,7 @@ impl Connection<'_> {
             let body = frame.body();
             self.stats.received(self.purpose, HEADER_BYTES + body.len());
             let messages = if kind == Kind::Raft { count_raft(&body) } else { 1 };
-            turn_bytes += body.len().max((1 + messages) * MESSAGE_MIN_BYTES);
+            let cost_bytes = body.len().max((1 + messages) * MESSAGE_MIN_BYTES);
             sink.heard();
             let taken = match (kind, <[u8; 8]>::try_from(&body[..])) {
                 (Kind::Ping, Ok(ping)) => {
@@ -102,10 +102,7 @@ impl Connection<'_> {
             if let Err(error) = taken {
                 return error.into();
             }
-            if turn_bytes >= TURN_MAX_BYTES {
-                turn_bytes = 0;
-                self.shard.yield_now().await;
-            }
+            yielder.steps(cost_bytes).await;
         }
     }
 

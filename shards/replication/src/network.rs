@@ -309,15 +309,12 @@ impl Inner {
 
 async fn receive(ending: Ending, port: Port<ShardMessage>) {
     let Ending(inner) = &ending;
-    let mut cost = 0;
+    let mut yielder = rt::Yielder::new(&inner.shard, COST_PER_TURN);
     loop {
         let (_, message) = port.recv().await;
-        cost += message.cost();
+        let cost = message.cost();
         inner.take_shard_message(message);
-        if cost >= COST_PER_TURN {
-            cost = 0;
-            inner.shard.yield_now().await;
-        }
+        yielder.steps(cost).await;
     }
 }
 

@@ -19,9 +19,9 @@ pub use metadata::SubmitError;
 
 /// The broker, as these handlers use it.
 pub trait Admin {
-    /// Lets the other tasks of the shard run.
-    fn yield_now(&self) -> impl Future<Output = ()> {
-        std::future::ready(())
+    /// Lets the other tasks of the shard run during a long loop. None without a shard.
+    fn yielder(&self) -> Option<rt::Yielder<'_>> {
+        None
     }
 
     /// The operator's settings of this node.

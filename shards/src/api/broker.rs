@@ -40,8 +40,8 @@ const ELECTION_CHECK: Duration = Duration::from_millis(2);
 const COORDINATOR_CHECK: Duration = Duration::from_millis(50);
 
 impl Admin for Broker {
-    fn yield_now(&self) -> impl Future<Output = ()> {
-        self.shard().yield_now()
+    fn yielder(&self) -> Option<rt::Yielder<'_>> {
+        Some(super::steps::yielder(self.shard()))
     }
 
     fn setting_that_uses(&self, topic: &str) -> Option<&'static str> {

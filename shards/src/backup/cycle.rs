@@ -129,7 +129,8 @@ async fn confirm(
     let topics = image.topics().filter(|topic| !image.is_restoring(topic));
     let partitions =
         topics.flat_map(|topic| (0..).zip(&topic.partitions).map(move |it| (topic, it)));
-    for (place, (topic, (number, partition))) in partitions.enumerate() {
+    let mut yielder = rt::Yielder::new(broker.shard(), PARTITIONS_AT_ONCE);
+    for (topic, (number, partition)) in partitions {
         let key = is_copied(topic).then_some((topic.id, number));
         let is_frozen =
             |bucket: &Bucket| bucket.has_frozen(broker, (image, catalog), key, partition);
@@ -150,9 +151,7 @@ async fn confirm(
                 behind.push(Behind { group: partition.group, bytes: 0, reason });
             }
         }
-        if place % PARTITIONS_AT_ONCE == PARTITIONS_AT_ONCE - 1 {
-            broker.shard().yield_now().await;
-        }
+        yielder.step().await;
     }
     (led, behind)
 }

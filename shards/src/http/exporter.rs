@@ -12,7 +12,7 @@ use coordinators::consumer_groups::share_protocol::SHARE;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{GroupId, Image, Partition, Topic, META_GROUP};
 use net::{HttpAnswer, HttpRequest};
-use rt::Instant;
+use rt::{Instant, Yielder};
 
 use super::{address, controller, metrics_text, parameters};
 use crate::api::topics::metadata::PartitionStatus;
@@ -20,7 +20,6 @@ use crate::api::Admin;
 use crate::metrics::groups::{self, Group};
 use crate::metrics::monitoring::Monitoring;
 use crate::metrics::{Labels, Samples};
-use crate::shard::pace::Pace;
 use crate::shard::positions::{self, Position};
 use crate::shard::{Broker, META_SHARD};
 
@@ -124,7 +123,7 @@ fn has_majority(broker: &Broker, partition: &Partition) -> bool {
 impl Cluster {
     async fn gather(broker: &Broker, host: Option<&str>, until: Instant) -> Cluster {
         let image = broker.image();
-        let mut pace = Pace::on(broker.shard());
+        let mut yielder = Yielder::in_background(broker.shard());
         let coordinated = async |(number, partition): (i32, &Partition)| loop {
             let found = groups::of_partition(broker, number, partition.group).await;
             if found.is_some() || !has_majority(broker, partition) || !pause(broker, until).await {
@@ -144,7 +143,7 @@ impl Cluster {
                     Some(position) => _ = positions.insert(partition.group, position),
                     None => missing.extend(has_majority(broker, partition).then_some(partition)),
                 }
-                pace.step().await;
+                yielder.step().await;
             }
             if missing.is_empty() || !pause(broker, until).await {
                 break;
@@ -153,7 +152,7 @@ impl Cluster {
         let mut statuses = Vec::new();
         for (topic, _, partition) in partitions(&image) {
             statuses.push(PartitionStatus::of(broker, topic, partition));
-            pace.step().await;
+            yielder.step().await;
         }
         let alive = image.brokers().filter(|node| broker.is_alive(node.id));
         Cluster {

@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::types::Committed;
-use rt::{Instant, Notify, Shard};
+use rt::{Instant, Notify, Shard, Yielder};
 
 use super::monitoring::Monitoring;
 use super::{Labels, Samples};
-use crate::shard::pace::Pace;
 use crate::shard::positions::{self, Asked};
 use crate::shard::Broker;
 
@@ -94,7 +93,7 @@ pub(super) async fn follow(broker: Broker) {
 
 async fn measure(broker: &Broker, offsets: Vec<Committed>, patience: Duration) -> Measured {
     let image = broker.image();
-    let mut pace = Pace::on(broker.shard());
+    let mut yielder = Yielder::in_background(broker.shard());
     let (mut asked, mut known) = (Vec::new(), Vec::new());
     for committed in offsets.into_iter().filter(|committed| committed.offset >= 0) {
         let topic = image.topic(&committed.topic);
@@ -102,7 +101,7 @@ async fn measure(broker: &Broker, offsets: Vec<Committed>, patience: Duration) -
             asked.push(Asked::at(partition.group, committed.offset));
             known.push(committed);
         }
-        pace.step().await;
+        yielder.step().await;
     }
     let ask = async |asked: Vec<Asked>| positions::at_leaders(broker, &asked).await;
     let found = positions::with_ages(broker.shard(), &asked, patience, ask).await;
@@ -115,7 +114,7 @@ async fn measure(broker: &Broker, offsets: Vec<Committed>, patience: Duration) -
             Some(age_ms) => lag.age_ms = lag.age_ms.max(age_ms),
             None => lag.partitions_without_age += 1,
         }
-        pace.step().await;
+        yielder.step().await;
     }
     measured
 }

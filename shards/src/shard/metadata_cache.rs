@@ -103,10 +103,9 @@ impl MetadataCache {
         let configs = &self.topic_configs;
         // Most topics have the same configurations, and share the result.
         let mut resolved = BTreeMap::new();
-        for (count, TopicChange { old: before, new: topic }) in (1..).zip(changes) {
-            if count % TOPICS_AT_ONCE == 0 {
-                shard.yield_now().await;
-            }
+        let mut yielder = rt::Yielder::new(shard, TOPICS_AT_ONCE);
+        for TopicChange { old: before, new: topic } in changes {
+            yielder.step().await;
             let Some(topic) = topic else { continue };
             let same =
                 before.as_ref().is_some_and(|it| it.configs_version == topic.configs_version);

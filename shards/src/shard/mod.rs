@@ -20,7 +20,6 @@ pub mod lag;
 pub(crate) mod leaders;
 pub mod metadata_cache;
 pub mod nodes;
-pub mod pace;
 pub mod pools;
 pub mod positions;
 pub mod process;

@@ -17,10 +17,9 @@ use bytes::Bytes;
 use metadata::{GroupId, NodeId};
 use prost::Message;
 use replication::Place;
-use rt::Shard;
+use rt::{Shard, Yielder};
 
 use super::lag::reader::{NoAge, Reader};
-use super::pace::Pace;
 use super::{Broker, META_SHARD};
 
 pub(crate) const POSITIONS: u16 = 61;
@@ -132,12 +131,13 @@ pub async fn gather<E>(
     node_of: impl Fn(GroupId) -> Option<NodeId>,
     ask_node: impl AsyncFn(NodeId, AboutOffsets) -> Result<Positions, E>,
 ) -> (Vec<Option<Position>>, Vec<E>) {
-    let (mut slots, mut pace) = (BTreeMap::<NodeId, Vec<usize>>::new(), Pace::on(shard));
+    let mut slots = BTreeMap::<NodeId, Vec<usize>>::new();
+    let mut yielder = Yielder::in_background(shard);
     for (slot, one) in asked.iter().enumerate() {
         node_of(GroupId(one.group))
             .into_iter()
             .for_each(|it| slots.entry(it).or_default().push(slot));
-        pace.step().await;
+        yielder.step().await;
     }
     let found = RefCell::new(vec![None; asked.len()]);
     let ask = async |(node, slots): (NodeId, Vec<usize>)| {
@@ -184,10 +184,11 @@ impl AboutOffsets {
 }
 
 async fn look_up(broker: Broker, asked: Vec<(usize, Asked)>) -> Vec<(usize, Position)> {
-    let (mut found, mut pace) = (Vec::new(), Pace::on(broker.shard()));
+    let mut found = Vec::new();
+    let mut yielder = Yielder::in_background(broker.shard());
     let mut reader = Reader::new(&broker);
     for (slot, asked) in asked {
-        pace.steps(2).await;
+        yielder.steps(2).await;
         let Some(partition) = broker.partition(GroupId(asked.group)) else { continue };
         let age = match asked.offset {
             Some(offset) => reader.age_ms(&partition, offset).await,

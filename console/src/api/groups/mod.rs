@@ -9,6 +9,7 @@ pub(super) mod reset;
 use std::cmp::Reverse;
 
 use net::{ApiKey, ErrorCode};
+use rt::Yielder;
 use serde_json::{json, Value};
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::access::{Operation, Resource};
@@ -21,19 +22,19 @@ use crate::http::reply::Reply;
 use crate::nodes;
 use crate::observe::groups::{total, AboutGroup, Summary, TopicLag};
 use crate::observe::survey::Survey;
-use crate::pace::Pace;
 
 const TOPICS_SHOWN_MAX: usize = 10;
 
 pub(crate) async fn list(call: Call) -> Result<Reply> {
     let (paging, topic) = (Paging::of(&call.query)?, call.query.text("topic"));
     let order = call.query.choice("sort", &["name", "lag_records", "lag_seconds", "members"])?;
-    let (survey, mut pace) = (Survey::of(&call.console).await, Pace::on(call.console.shard()));
+    let survey = Survey::of(&call.console).await;
+    let mut yielder = Yielder::in_background(call.console.shard());
     let (mut rows, mut notes) = (Vec::new(), survey.reports.notes());
     for (node, report) in &survey.reports.by_node {
         notes.extend_from_slice(&report.group_notes);
         for group in &report.groups {
-            pace.step().await;
+            yielder.step().await;
             let is_wanted = (paging.matches(&group.id)
                 || visible(&call, group).any(|it| paging.also_matches(&it.topic)))
                 && call.has(Operation::Describe, Resource::Group, &group.id)

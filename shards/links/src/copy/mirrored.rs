@@ -449,7 +449,8 @@ impl Mirrored {
         asked: Asked,
         mut records: Bytes,
     ) -> Result<(), Trouble> {
-        let (broker, mut turn_bytes) = (import.broker, 0);
+        let broker = import.broker;
+        let mut yielder = rt::Yielder::new(broker.shard(), TURN_BYTES);
         let from = asked.offset;
         while let Some(batch) = batches::next(&mut records) {
             let batch = batch.map_err(|why| unusable(import.log_end().max(from), &why))?;
@@ -484,11 +485,7 @@ impl Mirrored {
                 passing => passing,
             })?;
             self.count(broker, |counts| counts.copied_bytes += batch.bytes.len() as u64);
-            turn_bytes += batch.bytes.len() + 1024;
-            if turn_bytes >= TURN_BYTES {
-                turn_bytes = 0;
-                broker.shard().yield_now().await;
-            }
+            yielder.steps(batch.bytes.len() + 1024).await;
         }
         Ok(())
     }

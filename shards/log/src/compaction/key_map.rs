@@ -3,7 +3,6 @@
 //! Like Kafka, it keeps a hash of 128 bits instead of the key. The hash has a secret of its own in
 //! each pass, so a client cannot construct a key that replaces another one. It does no I/O.
 
-use rt::disk::give_way;
 use rt::Shard;
 use siphasher::sip128::SipHasher13;
 
@@ -29,7 +28,7 @@ impl KeyMap {
         let mut slots = Vec::with_capacity(count);
         while slots.len() < count {
             slots.resize(count.min(slots.len() + CLEARED_AT_ONCE), [0; 3]);
-            give_way(shard).await;
+            shard.yield_until_idle().await;
         }
         KeyMap { hasher, slots, room: count * 9 / 10 }
     }

@@ -1,13 +1,12 @@
 //! Cuts the CPU work of compaction into short steps, between which requests run.
 //!
-//! The clock ends a step, because cache misses and page faults decide what a record costs. Work is
-//! counted in bytes of copying, only to read the clock rarely and to end steps in the simulator too.
+//! Unlike in an [`rt::Yielder`], the clock ends a step, because cache misses and page faults decide what a record
+//! costs. Work is counted in bytes of copying, only to read the clock rarely and to end steps in the simulator too.
 //! Work that cannot be cut goes to a thread. Belongs to one shard.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::disk::give_way;
 use rt::{Instant, Shard};
 
 const STEP: Duration = Duration::from_micros(100);
@@ -45,7 +44,7 @@ impl Steps<'_> {
     }
 
     pub(crate) async fn end(&mut self) {
-        give_way(self.shard).await;
+        self.shard.yield_until_idle().await;
         (self.began, self.bytes, self.checked_bytes) = (self.shard.now(), 0, 0);
     }
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use net::batch::{Batch, BatchHeader};
 use net::rewrite::filler;
-use rt::disk::{give_way, Disk, Work};
+use rt::disk::{Disk, Work};
 use rt::{Buf, File, FileOptions, Mutation};
 use wal::{Index, Term};
 
@@ -179,7 +179,7 @@ impl SegmentWriter<'_> {
             if fitting.len() == room {
                 self.write().await?;
             } else {
-                give_way(&self.log.context.shard).await;
+                self.log.context.shard.yield_until_idle().await;
             }
         }
     }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rt::disk::{give_way, Disk};
+use rt::disk::Disk;
 use rt::{Buf, File, Mutation};
 use wal::Location;
 
@@ -267,7 +267,7 @@ async fn write_run(
                 Target::Disk(_) => {
                     buf = disk.write(partition.round_work(), file, buf, position).await?
                 }
-                Target::Cache(_) => give_way(&context.shard).await,
+                Target::Cache(_) => context.shard.yield_until_idle().await,
             }
             context.round_debt.written(length as u64);
             context.note_progress(&partition.identity, length as u64);

@@ -11,7 +11,6 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use rt::disk::give_way;
 use rt::{Buf, Notify, Shard, BLOCK_BYTES};
 
 use super::files::{FileKey, Files};
@@ -224,7 +223,7 @@ impl Cache {
             if !self.slabs.borrow_mut().free_unused() {
                 break;
             }
-            give_way(&self.shard).await;
+            self.shard.yield_until_idle().await;
         }
         while self.slabs.borrow_mut().free_excess(|slab| self.evict(slab)) {
             self.shard.yield_now().await;
@@ -246,9 +245,9 @@ impl Cache {
         if drop_some() {
             let shard = self.shard.clone();
             let drop_rest = async move {
-                give_way(&shard).await;
+                shard.yield_until_idle().await;
                 while drop_some() {
-                    give_way(&shard).await;
+                    shard.yield_until_idle().await;
                 }
             };
             self.shard.spawn(drop_rest).detach();

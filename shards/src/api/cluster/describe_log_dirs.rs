@@ -16,7 +16,7 @@ use log::DirectoryMove;
 use net::{Answer, ErrorCode};
 
 use crate::api::scatter::{Ask, Scatter};
-use crate::api::steps::Steps;
+use crate::api::steps;
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
@@ -35,14 +35,14 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
         names.push((name, number));
         scatter.ask(&broker, located.group, ());
     };
-    let mut steps = Steps::default();
+    let mut yielder = steps::yielder(broker.shard());
     match &body.topics {
         None => {
             for topic in image.topics() {
                 let name = StrBytes::from_string(topic.name.to_string());
                 for number in 0..topic.partitions.len() {
                     ask(name.clone(), number as i32);
-                    steps.take(&broker, 1).await;
+                    yielder.step().await;
                 }
             }
         }
@@ -50,7 +50,7 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
             for topic in topics {
                 for number in &topic.partitions {
                     ask(topic.topic.0.clone(), *number);
-                    steps.take(&broker, 1).await;
+                    yielder.step().await;
                 }
             }
         }
@@ -66,7 +66,7 @@ pub(crate) async fn handle(broker: Broker, body: DescribeLogDirsRequest) -> Answ
             folders[moving.disk].entry(name.clone()).or_default().push(future);
         }
         folders[found.folder].entry(name).or_default().push(partition);
-        steps.take(&broker, 1).await;
+        yielder.step().await;
     }
     let mut results = Vec::new();
     for (data, topics) in broker.directories().iter().zip(folders) {
@@ -122,11 +122,11 @@ struct Found {
 
 async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
     let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
-    let mut steps = Steps::default();
+    let mut yielder = steps::yielder(broker.shard());
     let cordoned = broker.directories().cordoned(&broker.image());
     let first = (0..broker.directories().count()).find(|place| !cordoned.contains(place));
     for ask in asks {
-        steps.take(&broker, 1).await;
+        yielder.step().await;
         let mut found = Found::default();
         if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);

@@ -19,8 +19,7 @@ use net::{Answer, ApiKey, ErrorCode, LocalFuture, Request, RequestKind};
 use rt::{Instant, Semaphore};
 
 use super::metadata::{wants_all, without_topics, Builder};
-use crate::api::steps::Steps;
-use crate::api::{answer_memory, quotas, Admin, Caller};
+use crate::api::{answer_memory, quotas, steps, Admin, Caller};
 use crate::shard::feature::Feature;
 use crate::shard::Broker;
 
@@ -196,13 +195,13 @@ impl Listing {
         let mut bytes = BytesMut::new();
         let mut ends = Vec::new();
         let mut errors = Vec::new();
-        let mut steps = Steps::default();
+        let mut yielder = steps::yielder(broker.shard());
         for topic in image.topics().map(|topic| builder.topic(topic)) {
             topic.encode(&mut bytes, form.version).ok()?;
             ends.push(bytes.len());
             let codes = topic.partitions.iter().map(|partition| partition.error_code);
             errors.extend(codes.filter(|code| *code != ErrorCode::None.code()));
-            steps.take(broker, 1 + topic.partitions.len()).await;
+            yielder.steps(1 + topic.partitions.len()).await;
         }
         Some(Listing { form, began, image, leader_changes, bytes: bytes.freeze(), ends, errors })
     }
@@ -212,10 +211,10 @@ impl Listing {
         let mut out = BytesMut::new();
         let mut count = 0;
         let mut start = 0;
-        let mut steps = Steps::default();
+        let mut yielder = steps::yielder(broker.shard());
         for (topic, &end) in self.image.topics().zip(&self.ends) {
             let encoded = &self.bytes[std::mem::replace(&mut start, end)..end];
-            steps.take(broker, 1).await;
+            yielder.step().await;
             if !caller.sees(Resource::Topic, &topic.name) {
                 continue;
             }

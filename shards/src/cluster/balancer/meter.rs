@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use metadata::{GroupId, NodeId};
-use rt::Instant;
+use rt::{Instant, Yielder};
 
 use crate::cluster::placement::planner::Load;
-use crate::shard::pace::Pace;
 use crate::shard::{positions, Broker};
 
 /// With less, producers that send a batch every few seconds would seem idle in most periods.
@@ -53,11 +52,11 @@ impl Meter {
         let groups = Vec::from_iter(
             image.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.group),
         );
-        let mut pace = Pace::on(broker.shard());
+        let mut yielder = Yielder::in_background(broker.shard());
         let mut leaders = Vec::new();
         for group in &groups {
             leaders.push(broker.cluster().leader_of(*group));
-            pace.step().await;
+            yielder.step().await;
         }
         let found =
             positions::at_leaders(broker, &Vec::from_iter(groups.iter().copied().map(Into::into)))
@@ -80,7 +79,7 @@ impl Meter {
             let bytes_per_second = reading.sustained(self.periods_min);
             loads.insert(group, Load { bytes: position.size_bytes, bytes_per_second });
             self.readings.insert(group, reading);
-            pace.step().await;
+            yielder.step().await;
         }
         Some(loads)
     }

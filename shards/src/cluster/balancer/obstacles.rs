@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use metadata::BALANCING_LEVEL;
+use rt::Yielder;
 
 use crate::shard::controller::levels::Release;
 use crate::shard::health::{Health, Kind, Severity};
-use crate::shard::pace::Pace;
 use crate::shard::Broker;
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ pub(super) async fn thorough(broker: &Broker) -> Option<String> {
     if let Some(fault) = fault {
         return Some(fault.text);
     }
-    let mut pace = Pace::on(broker.shard());
+    let mut yielder = Yielder::in_background(broker.shard());
     for topic in image.topics() {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let mut replicas = partition.replicas.iter();
@@ -70,7 +70,7 @@ pub(super) async fn thorough(broker: &Broker) -> Option<String> {
                     topic.name
                 ));
             }
-            pace.step().await;
+            yielder.step().await;
         }
     }
     quick(broker)

@@ -151,10 +151,9 @@ impl Risks {
         let all = image.topics().flat_map(|topic| {
             topic.partitions.iter().enumerate().map(move |numbered| (topic, numbered))
         });
-        for (visited, (topic, (number, partition))) in (1..).zip(all) {
-            if visited % PARTITIONS_AT_ONCE == 0 {
-                broker.shard().yield_now().await;
-            }
+        let mut yielder = rt::Yielder::new(broker.shard(), PARTITIONS_AT_ONCE);
+        for (topic, (number, partition)) in all {
+            yielder.step().await;
             if !is_concerned(partition) {
                 continue;
             }

@@ -11,7 +11,7 @@ use rt::{Semaphore, Shard};
 const TURN_BYTES: u64 = 512 << 10;
 
 pub(crate) struct Workers {
-    /// Decompressed on the shard since it last yielded.
+    /// Decompressed on the shard since it last yielded. All tasks share it, unlike an [`rt::Yielder`].
     turn_bytes: Cell<u64>,
     /// The queue for batches that decompress to a usual size.
     pub usual: Semaphore,

@@ -45,6 +45,7 @@ pub(super) async fn check(
     let mut affected =
         [Kind::NoLeader, Kind::TooFewInSync, Kind::ReplicaDisksFull, Kind::TopicRestoring]
             .map(|kind| (kind, Affected::default()));
+    let mut yielder = rt::Yielder::new(broker.shard(), PARTITIONS_AT_ONCE);
     for topic in image.topics() {
         let minimum = broker
             .metadata()
@@ -64,9 +65,7 @@ pub(super) async fn check(
                 let same = affected.iter_mut().filter(|(known, _)| *known == kind);
                 same.for_each(|(_, all)| all.add(topic, number, &causes));
             }
-            if counts.all % PARTITIONS_AT_ONCE == 0 {
-                broker.shard().yield_now().await;
-            }
+            yielder.step().await;
         }
     }
     let mut problems = of_nodes(broker, &image);

@@ -13,11 +13,10 @@ use futures_util::FutureExt;
 use log::{AbortedTransaction, Offset, ReadRequest};
 use metadata::GroupId;
 use net::batch::Batches;
-use rt::Instant;
+use rt::{Instant, Yielder};
 
 use super::Search;
 use crate::partition::{PartitionRef, Remote};
-use crate::shard::pace::Pace;
 use crate::shard::Broker;
 
 /// No read begins after the first time, and none takes more than the second. Their sum must stay
@@ -73,7 +72,7 @@ type Read = Result<(Vec<Bytes>, Vec<AbortedTransaction>), NoAge>;
 
 pub(crate) struct Reader<'a> {
     broker: &'a Broker,
-    pace: Pace<'a>,
+    yielder: Yielder<'a>,
     until: Instant,
     loads: usize,
 }
@@ -81,7 +80,12 @@ pub(crate) struct Reader<'a> {
 impl Reader<'_> {
     pub(crate) fn new(broker: &Broker) -> Reader<'_> {
         let shard = broker.shard();
-        Reader { broker, pace: Pace::on(shard), until: shard.now() + READING_TIME, loads: 0 }
+        Reader {
+            broker,
+            yielder: Yielder::in_background(shard),
+            until: shard.now() + READING_TIME,
+            loads: 0,
+        }
     }
 
     pub(crate) async fn age_ms(
@@ -134,7 +138,7 @@ impl Reader<'_> {
         let batches =
             Vec::from_iter(slices.into_iter().flat_map(Batches::new).map_while(Result::ok));
         // Scanning a batch of the usual size takes about as long as this many steps of other loops.
-        self.pace.steps(8 + batches.len()).await;
+        self.yielder.steps(8 + batches.len()).await;
         search.pass(self.broker.shard(), batches, aborted).await;
         search.is_over(request.from.0 + 1).then_some(()).ok_or(NoAge::Unknown)
     }

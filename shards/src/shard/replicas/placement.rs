@@ -231,10 +231,9 @@ impl PartitionTable {
         let node = broker.node_id();
         let removed = self.take_removed(broker, changes, new);
         let mut added = Vec::new();
-        for (count, topic) in (1..).zip(changes.iter().filter_map(|change| change.new.as_ref())) {
-            if count % AT_ONCE == 0 {
-                broker.shard().yield_now().await;
-            }
+        let mut yielder = rt::Yielder::new(broker.shard(), AT_ONCE);
+        for topic in changes.iter().filter_map(|change| change.new.as_ref()) {
+            yielder.step().await;
             let Some(config) = broker.metadata().topic_config(topic.id) else { continue };
             for placed in self.placed_here(topic, node) {
                 let group = placed.owner.group;
@@ -356,11 +355,10 @@ impl PartitionTable {
             self.inner.shard.spawn(open)
         };
         let mut opening = VecDeque::new();
-        for (count, one) in (1..).zip(added) {
+        let mut yielder = rt::Yielder::new(broker.shard(), AT_ONCE);
+        for one in added {
             opening.push_back(open(one));
-            if count % AT_ONCE == 0 {
-                broker.shard().yield_now().await;
-            }
+            yielder.step().await;
             if opening.len() > OPENING_MAX {
                 opening.pop_front().expect("it is not empty").await;
             }

@@ -1,6 +1,6 @@
-//! Keeps long loops from delaying the clients of their shard, and shares their results.
+//! Shares the result of a long computation among those who ask for it.
 //!
-//! Both types stay on one shard.
+//! It stays on one shard.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -8,7 +8,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rt::{Instant, Semaphore, Shard};
-pub(crate) use shards::shard::pace::Pace;
 
 /// A value that one caller computes for all, so that ten consoles cost no more than one.
 pub(crate) struct Cached<T> {
