@@ -31,7 +31,7 @@ logs() { await_log node "$1" || wrong "expected a log line like: $1"; }
 restart() {
     stop TERM
     start_broker node "${broker[@]}" "$@"
-    logs 'server ready'
+    await_ready node || wrong "the broker is not ready"
 }
 
 # signed NAME SUBJECT [OPTION…]: without options, openssl makes a certificate of version 1.
