@@ -16,10 +16,10 @@ import time
 import urllib.request
 from typing import Any
 
-from queues import PORT, Lab
+from launcher import PORT, Lab, port_of
 from wire import Connection, batch
 
-PORTS = {node: PORT + 2 * (node - 1) for node in (1, 2, 3, 4)}
+PORTS = {node: port_of(node) for node in (1, 2, 3, 4)}
 TOPIC = "load"
 BATCH_RECORDS = 16
 SETTLE_SECONDS = 600
@@ -100,9 +100,7 @@ def deviation(amounts: list[float]) -> str:
 
 def main(lab: Lab, options: argparse.Namespace) -> None:
     def start(node: int) -> None:
-        way = "--bootstrap" if node == 1 else f"--join 127.0.0.1:{PORT + 1}"
-        lab.node(node, f"--node-id {node} --kafka-port {PORTS[node]} --advertised-addr 127.0.0.1 --shards 1 --wal-budget-bytes 128MiB --auto-balance-enable true {way}")
-        lab.command(PORTS[node], "topic list")
+        lab.join(node, "--shards 1 --wal-budget-bytes 128MiB --auto-balance-enable true")
 
     for node in 1, 2, 3:
         start(node)

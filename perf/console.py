@@ -17,7 +17,6 @@ import os
 import random
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -26,10 +25,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from launcher import broker, peers
 from queues import SCALE
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
-from launcher import broker  # type: ignore[import-not-found]
 
 # PAGES needs topic-7 and group-7.
 TOPICS = GROUPS = max(8, int(1000 * SCALE))
@@ -137,11 +134,10 @@ def compare(what: str, rounds: int, turn: Callable[[bool], Turn]) -> None:
 @contextlib.contextmanager
 def cluster(server: str, ports: list[int], folder: str, has_console: bool = True) -> Iterator[list[int]]:
     """Yields the process ids."""
-    peers = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(ports, 1))
     with contextlib.ExitStack() as stack:
         processes = []
         for node in range(1, len(ports) + 1):
-            flags = ["--peers", peers, "--node-id", str(node), "--bind-addr", "127.0.0.1"]
+            flags = ["--peers", peers(ports), "--node-id", str(node), "--bind-addr", "127.0.0.1"]
             flags += ["--data-dir", f"{folder}/{node}", "--log-filter", "error", "--console", str(has_console).lower()]
             processes.append(stack.enter_context(broker(server, *flags, stdout=subprocess.DEVNULL)).pid)
         for port in ports:

@@ -19,7 +19,8 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from queues import PORT, SCALE, Lab, text, varint
+from launcher import PORT, Lab
+from queues import SCALE, SHARE_FLAGS, text, varint
 from wire import Connection
 
 SECOND_PORT = PORT + 2
@@ -197,11 +198,10 @@ def measure(binary: str, count: int) -> dict[str, tuple[float, float, int]]:
     with contextlib.ExitStack() as stack:
         lab, results = Lab(binary, stack), {}
         flags = "--wal-budget-bytes 128MiB --acls-enabled=true --super-users User:ANONYMOUS --group-share-max-size 1000"
-        node = lab.node(0, f"--kafka-port {PORT} --advertised-addr 127.0.0.1 --schema-registry-port {REGISTRY_PORT} {flags}")
+        node = lab.single(0, PORT, f"--schema-registry-port {REGISTRY_PORT} {flags} {SHARE_FLAGS}")
         flags = f"--wal-budget-bytes 128MiB --link-sources-dir {lab.directory} --object-store-path {lab.directory}/bucket"
-        pids = [node.pid, lab.node(1, f"--kafka-port {SECOND_PORT} --advertised-addr 127.0.0.1 {flags}").pid]
-        for port in (PORT, SECOND_PORT):
-            lab.command(port, "topic list")
+        pids = [node.pid, lab.single(1, SECOND_PORT, flags).pid]
+        lab.await_serving(PORT, SECOND_PORT)
         for name, job in jobs(lab, count):
             asked, cpu, began = requests(), cpu_ms(pids), time.monotonic()
             job()

@@ -25,7 +25,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from queues import KAFKA_PROPERTIES, PORT, SCALE, Lab, cpu_seconds, summary
+from launcher import PORT, Lab, Process
+from queues import KAFKA_PROPERTIES, SCALE, cpu_seconds, summary
 
 RECORD = b"x" * 1024 + b"\n"
 RECORDS_PER_MB = 1024
@@ -66,7 +67,7 @@ def wait_until(condition: Callable[[], object]) -> None:
 class Broker:
     """Offsets are polled on one connection, because a process for each poll would disturb the measurement."""
 
-    def __init__(self, lab: Lab, process: subprocess.Popen[bytes], port: int, host: str = "127.0.0.1") -> None:
+    def __init__(self, lab: Lab, process: Process, port: int, host: str = "127.0.0.1") -> None:
         self.lab, self.process, self.address = lab, process, f"{host}:{port}"
         wait_until(lambda: subprocess.run(self.command("topic list"), capture_output=True, check=False).returncode == 0)
         self.file = socket.create_connection((host, port), timeout=60).makefile("rwb")
@@ -107,7 +108,7 @@ class Broker:
 
 def single(lab: Lab, number: int) -> Broker:
     port = PORT + 2 * number
-    return Broker(lab, lab.node(number, f"--kafka-port {port} --advertised-addr 127.0.0.1 --link-sources-dir {lab.directory}"), port)
+    return Broker(lab, lab.single(number, port, f"--link-sources-dir {lab.directory}"), port)
 
 
 def copy(target: Broker, topic: str, partitions: int, end: int, pids: list[int]) -> tuple[float, float]:
@@ -159,9 +160,9 @@ def catch_up(lab: Lab, kafka_lib: str) -> None:
 
 def promotion(lab: Lab) -> None:
     source, partitions = single(lab, 0), int(1000 * SCALE)
-    flags = f"--shards 1 --link-sources-dir {lab.directory} --peers " + ",".join(f"{number}@127.0.0.1:{PORT + 2 * number}" for number in (1, 2, 3))
-    nodes = [lab.node(number, f"{flags} --node-id {number}") for number in (1, 2, 3)]
-    target = Broker(lab, nodes[0], PORT + 2)
+    ports = [PORT + 2 * number for number in (1, 2, 3)]
+    nodes = [lab.peer(number, ports, f"--shards 1 --link-sources-dir {lab.directory}") for number in (1, 2, 3)]
+    target = Broker(lab, nodes[0], ports[0])
 
     def write(broker: Broker, topic: str) -> None:
         broker.run(f"produce {topic} --input json", 10, b"".join(b'{"partition":%d,"value":"%d"}\n' % (it, it) for it in range(partitions)))
@@ -176,7 +177,7 @@ def promotion(lab: Lab) -> None:
         wait_until(lambda: {it["lag"] for it in mirrors(target) if it["state"] != "promoted"} == {0})
         if flag:
             expected = records(source, topic)
-            source.process.kill()
+            source.process.stop()
         else:
             write(source, topic)
         started = time.monotonic()

@@ -18,7 +18,8 @@ import urllib.request
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from queues import PORT, SCALE, TURNS, Lab, Worker, summary, text, varint
+from launcher import PORT, Lab
+from queues import SCALE, SHARE_FLAGS, TURNS, Worker, summary, text, varint
 
 RECORDS = max(200, int(20_000 * SCALE))
 # Records in a batch of the default size: 1 MB in librdkafka, and 16 KB in Java.
@@ -61,7 +62,7 @@ def batch(keys: list[int], value_bytes: int, codec: str) -> bytes:
 class Node:
     def __init__(self, lab: Lab) -> None:
         self.lab, self.groups = lab, itertools.count()
-        self.pid = lab.node(0, f"--kafka-port {PORT} --admin-port {PORT + 1} --advertised-addr 127.0.0.1 --shards 1").pid
+        self.pid = lab.single(0, PORT, f"--admin-port {PORT + 1} --shards 1 {SHARE_FLAGS}").pid
         lab.command(PORT, "topic create jobs --partitions 1")
 
     def produce(self, keys: Iterable[int], each: int, value_bytes: int, codec: str = "none") -> None:

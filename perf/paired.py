@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from queues import PORT, Lab
+from launcher import PORT, Lab
 
 LOADS = {
     "small": "--producers 64 --partitions 1 --record-size 100 --batch-size 200",
@@ -32,7 +32,7 @@ def cpu_per_request(options: argparse.Namespace, binaries: list[str]) -> list[fl
             lab = Lab(binary, stack)
             flags = f"--data-dir {lab.directory} --bind-addr 127.0.0.1 --advertised-addr 127.0.0.1 --kafka-port {port} --wal-budget-bytes 128MiB"
             broker = lab.broker(f"{flags} --cache-memory-bytes 64MiB", ["taskset", "-c", str(cpus[0])])
-            lab.command(port, "topic list")
+            lab.await_serving(port)
             load = f"--broker 127.0.0.1:{port} --broker-pid {broker.pid} --duration {options.seconds} --json {LOADS[options.load]}"
             commands.append(["taskset", "-c", str(cpus[-1]), options.loadgen, *load.split()])
         with ThreadPoolExecutor() as pool:

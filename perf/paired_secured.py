@@ -11,8 +11,8 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from launcher import PORT, Lab
 from paired import compare
-from queues import PORT, Lab
 
 PASSWORD = "the-password-of-a-benchmark"
 

@@ -21,23 +21,22 @@ import statistics
 import struct
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
-from launcher import Process, broker  # type: ignore[import-not-found]
+from launcher import PORT, Lab, Process
 
 SCALE = float(os.environ.get("SCALE", "1"))
-PORT = 19300
 RECORDS = 500_000
 ACKNOWLEDGEMENTS = max(1, int(1000 * SCALE)) * 10_000
 TURNS = 3
 KAFKA_WARM_UP_SECONDS = 60
 # A member of Kafka gets its partitions with its second heartbeat, and the tool counts that wait.
 SETTINGS = {"group.share.heartbeat.interval.ms": 100, "group.share.min.heartbeat.interval.ms": 100, "group.share.assignment.interval.ms": 0}
+SHARE_FLAGS = " ".join(f"--{name.replace('.', '-')} {value}" for name, value in SETTINGS.items())
+PORTS = {node: PORT + 2 * node for node in (1, 2, 3)}
 KAFKA_PROPERTIES = f"""process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:{PORT + 9}
@@ -47,36 +46,6 @@ offsets.topic.replication.factor=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 """
-
-
-class Lab:
-    def __init__(self, binary: str, stack: contextlib.ExitStack) -> None:
-        self.binary, self.stack = binary, stack
-        self.directory = stack.enter_context(tempfile.TemporaryDirectory())
-
-    def start(self, command: list[str]) -> subprocess.Popen[bytes]:
-        process: subprocess.Popen[bytes] = self.stack.enter_context(Process(command, os.devnull))
-        return process
-
-    def broker(self, flags: str, prefix: Iterable[str] = ()) -> subprocess.Popen[bytes]:
-        process: subprocess.Popen[bytes] = broker(self.binary, *flags.split(), prefix=prefix, log=os.devnull)
-        return self.stack.enter_context(process)
-
-    def node(self, number: int, flags: str) -> subprocess.Popen[bytes]:
-        flags += "".join(f" --{name.replace('.', '-')} {value}" for name, value in SETTINGS.items())
-        return self.broker(f"--data-dir {self.directory}/{number} --bind-addr 127.0.0.1 {flags}")
-
-    def single(self) -> subprocess.Popen[bytes]:
-        return self.node(0, f"--kafka-port {PORT} --advertised-addr 127.0.0.1")
-
-    def command(self, port: int, line: str, records: bytes = b"") -> str:
-        """Repeats a command until the broker takes it."""
-        for _ in range(600):
-            ended = subprocess.run([self.binary, *line.split(), "-b", f"127.0.0.1:{port}"], input=records, capture_output=True, check=False)
-            if ended.returncode == 0:
-                return ended.stdout.decode()
-            time.sleep(0.1)
-        sys.exit(f"error: {line}: {ended.stderr.decode()}")
 
 
 def cpu_seconds(pid: int) -> float:
@@ -93,7 +62,7 @@ def rate(lab: Lab, kafka_lib: str) -> None:
     settings = {**SETTINGS, "log.dirs": f"{lab.directory}/kafka"}
     Path(properties).write_text(KAFKA_PROPERTIES + "".join(f"{name}={value}\n" for name, value in settings.items()))
     subprocess.run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties], check=True, capture_output=True)
-    brokers = {"Chronik": (lab.single().pid, PORT), "Kafka": (lab.start([*java, "kafka.Kafka", properties]).pid, PORT + 8)}
+    brokers = {"Chronik": (lab.single(0, PORT, SHARE_FLAGS).pid, PORT), "Kafka": (lab.start([*java, "kafka.Kafka", properties]).pid, PORT + 8)}
 
     def tool(name: str, port: int, flags: str) -> str:
         command = [*java, f"org.apache.kafka.tools.{name}", "--bootstrap-server", f"127.0.0.1:{port}", *flags.split()]
@@ -206,14 +175,15 @@ def fill(lab: Lab, port: int, flags: str, records: int) -> None:
         lab.command(port, "produce jobs", b"job\n" * 10_000)
 
 
-def three_nodes(lab: Lab) -> tuple[dict[int, int], str, dict[int, subprocess.Popen[bytes]]]:
-    """Their ports, their flags and their processes."""
-    ports = {number: PORT + 2 * number for number in (1, 2, 3)}
-    flags = "--shards 1 --peers " + ",".join(f"{number}@127.0.0.1:{port}" for number, port in ports.items())
-    nodes = {number: lab.node(number, f"{flags} --node-id {number}") for number in ports}
-    for port in ports.values():
+def three_nodes(lab: Lab) -> dict[int, Process]:
+    nodes = {node: start_peer(lab, node) for node in PORTS}
+    for port in PORTS.values():
         lab.command(port, "cluster status")
-    return ports, flags, nodes
+    return nodes
+
+
+def start_peer(lab: Lab, node: int) -> Process:
+    return lab.peer(node, PORTS.values(), f"--shards 1 {SHARE_FLAGS}")
 
 
 def work(worker: Worker, end: float) -> int:
@@ -231,16 +201,17 @@ def work(worker: Worker, end: float) -> int:
 
 
 def order(lab: Lab) -> None:
-    ports, seconds = three_nodes(lab)[0], max(1.0, 20 * SCALE)
-    lab.command(ports[1], "topic create jobs --partitions 1 --replication-factor 3")
+    three_nodes(lab)
+    seconds = max(1.0, 20 * SCALE)
+    lab.command(PORTS[1], "topic create jobs --partitions 1 --replication-factor 3")
     for _ in range(int(seconds * 3300) // 60):
-        lab.command(ports[1], "produce jobs -k :", b"".join(b"%d:%s\n" % (random.randrange(1000), b"x" * 256) for _ in range(60)))
+        lab.command(PORTS[1], "produce jobs -k :", b"".join(b"%d:%s\n" % (random.randrange(1000), b"x" * 256) for _ in range(60)))
 
     def rate_of(group: str, flags: str) -> float:
-        lab.command(ports[1], f"group reset-offsets {group} --share-group --topic jobs --to-earliest")
-        lab.command(ports[1], f"group config {group} {flags}")
-        leader = json.loads(lab.command(ports[1], "topic describe jobs --output json"))["topics"][0]["partitions"][0]["leader"]
-        workers = [Worker(ports[leader], group, str(number)) for number in range(16)]
+        lab.command(PORTS[1], f"group reset-offsets {group} --share-group --topic jobs --to-earliest")
+        lab.command(PORTS[1], f"group config {group} {flags}")
+        leader = json.loads(lab.command(PORTS[1], "topic describe jobs --output json"))["topics"][0]["partitions"][0]["leader"]
+        workers = [Worker(PORTS[leader], group, str(number)) for number in range(16)]
         with ThreadPoolExecutor(len(workers)) as threads:
             return sum(threads.map(work, workers, itertools.repeat(time.monotonic() + seconds))) / seconds
 
@@ -253,30 +224,29 @@ def order(lab: Lab) -> None:
 
 
 def failover(lab: Lab) -> None:
-    ports, flags, nodes = three_nodes(lab)
-    fill(lab, ports[1], "--replication-factor 3", 100_000)
-    confirmed, seconds = confirmations(list(ports.values())), dict[str, list[float]]()
+    nodes = three_nodes(lab)
+    fill(lab, PORTS[1], "--replication-factor 3", 100_000)
+    confirmed, seconds = confirmations(list(PORTS.values())), dict[str, list[float]]()
     for role in ["leader", "coordinator", "both"] * max(1, int(4 * SCALE)):
-        coordinator = json.loads(lab.command(ports[1], "group describe workers --output json"))["coordinator"]
+        coordinator = json.loads(lab.command(PORTS[1], "group describe workers --output json"))["coordinator"]
         leader = coordinator if role == "both" else coordinator % 3 + 1
-        for replicas in ([leader], [leader, *(ports.keys() - {leader})]):
-            lab.command(ports[1], f"partition move jobs 0 --yes --to {','.join(map(str, replicas))}")
+        for replicas in ([leader], [leader, *(PORTS.keys() - {leader})]):
+            lab.command(PORTS[1], f"partition move jobs 0 --yes --to {','.join(map(str, replicas))}")
         victim = leader if role == "leader" else coordinator
         next(confirmed)
-        nodes[victim].kill()
         killed_at = time.monotonic()
-        nodes[victim].wait()
+        nodes[victim].stop()
         next(confirmed)
         seconds.setdefault(role, []).append(time.monotonic() - killed_at)
-        nodes[victim] = lab.node(victim, f"{flags} --node-id {victim}")
-        lab.command(ports[victim], "cluster status")
+        nodes[victim] = start_peer(lab, victim)
+        lab.command(PORTS[victim], "cluster status")
         time.sleep(2)
     for role, values in seconds.items():
         print(f"{role}, {len(values)} kills: {summary(values, 2)} s")
 
 
 def memory(lab: Lab) -> None:
-    pid, total, shown = lab.single().pid, 0, 0
+    pid, total, shown = lab.single(0, PORT, SHARE_FLAGS).pid, 0, 0
     fill(lab, PORT, "", ACKNOWLEDGEMENTS)
     for count in confirmations([PORT]):
         total += count

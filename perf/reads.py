@@ -37,15 +37,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from queues import (
-    KAFKA_PROPERTIES,
-    KAFKA_WARM_UP_SECONDS,
-    PORT,
-    SCALE,
-    Lab,
-    cpu_seconds,
-    summary,
-)
+from launcher import PORT, Lab, port_of
+from queues import KAFKA_PROPERTIES, KAFKA_WARM_UP_SECONDS, SCALE, cpu_seconds, summary
 from wire import MIB, Connection, batch
 
 TURNS = int(os.environ.get("TURNS", "3"))
@@ -80,7 +73,7 @@ class Turn:
             self.process = self.lab.broker(f"--data-dir {self.lab.directory}/0 {listeners} {security} {self.flags}", prefix)
             self.pid = self.process.pid
         os.sched_setaffinity(0, CPUS[:cores])
-        self.lab.command(self.port, "topic list")
+        self.lab.await_serving(self.port)
 
     def topic(self, partitions: int, flags: str = "") -> str:
         name = f"t{time.time_ns()}"
@@ -114,8 +107,7 @@ class Turn:
                 with contextlib.suppress(FileNotFoundError), path.open() as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         else:
-            self.process.terminate()
-            self.process.wait()
+            self.process.stop(signal.SIGTERM)
             self.start(1)
         time.sleep(2)
 
@@ -261,10 +253,9 @@ def wide(turn: Turn) -> Results:
 
 
 def follower(turn: Turn) -> Results:
-    ports = {number: PORT + 2 * number - 2 for number in (1, 2, 3)}
-    peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in ports.items())
+    ports = {number: port_of(number) for number in (1, 2, 3)}
     for number in ports:
-        turn.lab.node(number, f"--shards 1 --peers {peers} --node-id {number} --wal-budget-bytes 64MiB")
+        turn.lab.peer(number, ports.values(), "--shards 1 --wal-budget-bytes 64MiB")
     results = {}
     for role, port in ("leader", ports[1]), ("follower", ports[2]):
         topic = turn.topic(1, "--replication-factor 3")

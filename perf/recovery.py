@@ -12,12 +12,12 @@ import argparse
 import contextlib
 import json
 import select
-import subprocess
 import sys
 import time
 from pathlib import Path
 
-from queues import PORT, SCALE, Lab
+from launcher import PORT, Lab, Process, port_of
+from queues import SCALE
 from reads import BATCH_RECORDS, Results
 from volume import Volume
 from wire import MIB, Connection, batch
@@ -36,13 +36,13 @@ class Cluster:
         self.options = options
         self.flags = f"--shards {options.shards} {flags}"
         self.lab = Lab(binary, stack)
-        self.ports = [PORT + 2 * it for it in range(nodes)]
+        self.ports = [port_of(node) for node in range(1, nodes + 1)]
         self.volume = Volume(Path(self.lab.directory, str(nodes)), options.file_system, stack, 2 * options.gibibytes + 6)
         *_, self.last = (self.start(node) for node in range(1, nodes + 1))
         self.lab.command(PORT, f"topic create load --partitions {options.partitions} --replication-factor {nodes}")
         self.await_replicas()
 
-    def start(self, node: int) -> subprocess.Popen[bytes]:
+    def start(self, node: int) -> Process:
         return start_chronik(self.lab, self.flags, node, self.ports)
 
     def await_replicas(self) -> None:
@@ -65,10 +65,6 @@ class Cluster:
                 sys.exit(f"error: only {stored} bytes were acknowledged in {LIMIT_SECONDS} s")
             stored += len(load.run(0.1)) * BATCH_BYTES
         return stored
-
-    def kill(self) -> None:
-        self.last.kill()
-        self.last.wait()
 
     def restart(self) -> float:
         """Returns the time at which it began."""
@@ -103,7 +99,7 @@ def restart(options: argparse.Namespace, subjects: dict[str, str], name: str) ->
     with contextlib.ExitStack() as stack:
         cluster = Cluster(options, subjects[name], 1, stack)
         stored = cluster.fill(cluster.ports, options.gibibytes)
-        cluster.kill()
+        cluster.last.stop()
         kept = {it.st_ino: it.st_size for it in map(Path.stat, Path(cluster.lab.directory).rglob("*.kept"))}
         _, read_bytes = cluster.volume.read()
         began = cluster.restart()
@@ -133,7 +129,7 @@ def catch_up(options: argparse.Namespace, subjects: dict[str, str], name: str) -
         while (now := cluster.volume.written()[1]) > written + MIB:
             written = now
             time.sleep(2)
-        cluster.kill()
+        cluster.last.stop()
         missed = cluster.fill(cluster.ports[:-1], options.gibibytes)
         _, written = cluster.volume.written()
         began = cluster.restart()

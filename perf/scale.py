@@ -12,7 +12,6 @@ import multiprocessing
 import selectors
 import statistics
 import struct
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -20,10 +19,10 @@ from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 from typing import NamedTuple
 
-from queues import PORT, Lab
+from launcher import PORT, Lab, Process, port_of
 from wire import Connection
 
-PORTS = {node: PORT + 2 * (node - 1) for node in (1, 2, 3)}
+PORTS = {node: port_of(node) for node in (1, 2, 3)}
 PARTITIONS = 2
 PER_REQUEST = 500
 BURST_CLIENTS = 600
@@ -144,7 +143,7 @@ class Cluster:
     def __init__(self, options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
         self.options = options
         self.lab = Lab(options.binary, stack)
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.nodes: dict[int, Process] = {}
         self.ended_cpu = 0.0
         for node in PORTS:
             self.start(node)
@@ -153,16 +152,14 @@ class Cluster:
         self.shown = self.wait_until_whole()
 
     def start(self, node: int) -> None:
-        peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in PORTS.items())
-        flags = f"--data-dir {self.lab.directory}/{node} --node-id {node} --peers {peers} --shards {self.options.shards}"
-        self.nodes[node] = self.lab.broker(f"{flags} --acls-enabled true --super-users User:ANONYMOUS")
+        flags = f"--shards {self.options.shards} --acls-enabled true --super-users User:ANONYMOUS"
+        self.nodes[node] = self.lab.peer(node, PORTS.values(), flags)
 
     def kill(self, node: int) -> None:
         before = self.cpu()
         process = self.nodes.pop(node)
         self.ended_cpu += before - self.cpu()
-        process.kill()
-        process.wait()
+        process.stop()
 
     def cpu(self) -> float:
         # This is the id of a process's CPU clock, which is finer than /proc.

@@ -14,6 +14,7 @@ import json
 import os
 import random
 import re
+import signal
 import socket
 import statistics
 import struct
@@ -22,8 +23,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from launcher import PORT, Lab
 from links import string, wait_until
-from queues import PORT, SCALE, Lab, summary
+from queues import SCALE, summary
 
 FEW, MANY = 100, int(100_000 * SCALE)
 # The numbers of versions, and of fields in each schema.
@@ -43,13 +45,12 @@ class Node:
         lab.command(self.port, "topic create load --partitions 1")
 
     def start(self, has_registry: bool) -> None:
-        flags = f"--kafka-port {self.port} --advertised-addr 127.0.0.1 --shards 1 --cache-memory-bytes 16MiB --wal-budget-bytes 256MiB"
+        flags = "--shards 1 --cache-memory-bytes 16MiB --wal-budget-bytes 256MiB"
         registry = f" --schema-registry-port {self.port + 2} --schemas-max-bytes 1GiB"
-        self.process = self.lab.node(self.port, flags + registry * has_registry)
+        self.process = self.lab.single(self.port, self.port, flags + registry * has_registry)
 
     def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait()
+        self.process.stop(signal.SIGTERM)
 
     def cpu_seconds(self) -> float:
         """From the clock that clock_getcpuclockid names, because the ticks in /proc are too coarse."""

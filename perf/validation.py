@@ -22,9 +22,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
+from launcher import Lab
 from links import string
 from paired import compare
-from queues import SCALE, Lab, summary
+from queues import SCALE, summary
 from schemas import Connection, Node, produce_request
 
 ROUNDS, ROUND_SECONDS = max(2, int(10 * SCALE)), 3 * SCALE

@@ -25,7 +25,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from queues import KAFKA_WARM_UP_SECONDS, PORT, Lab, cpu_seconds, summary
+from launcher import PORT, Lab, Process, peers, port_of
+from queues import KAFKA_WARM_UP_SECONDS, cpu_seconds, summary
 from reads import Results, isolate, p99
 from volume import FORMAT, THROTTLE, Volume
 from wire import MIB, Connection
@@ -95,7 +96,7 @@ class Load:
         return delays
 
 
-def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> subprocess.Popen[bytes]:
+def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> Process:
     voters = ",".join(f"{number}@127.0.0.1:{port + 1}" for number, port in enumerate(ports, 1))
     settings = f"""process.roles=broker,controller node.id={node} controller.quorum.voters={voters} controller.listener.names=CONTROLLER
         listeners=PLAINTEXT://127.0.0.1:{ports[node - 1]},CONTROLLER://127.0.0.1:{ports[node - 1] + 1} log.dirs={lab.directory}/{node}/data
@@ -107,9 +108,8 @@ def start_kafka(lab: Lab, lib: str, node: int, ports: list[int]) -> subprocess.P
     return lab.start([*java, "kafka.Kafka", str(properties)])
 
 
-def start_chronik(lab: Lab, flags: str, node: int, ports: list[int]) -> subprocess.Popen[bytes]:
-    peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(ports, 1))
-    flags += f" --peers {peers}" if len(ports) > 1 else f" --kafka-port {PORT} --advertised-addr 127.0.0.1"
+def start_chronik(lab: Lab, flags: str, node: int, ports: list[int]) -> Process:
+    flags += f" --peers {peers(ports)}" if len(ports) > 1 else f" --kafka-port {PORT} --advertised-addr 127.0.0.1"
     return lab.broker(f"--data-dir {lab.directory}/{node}/data --node-id {node} --log-retention-check-interval-ms 1000 {flags}")
 
 
@@ -118,14 +118,13 @@ def turn(row: Row, options: argparse.Namespace, subjects: dict[str, str], name: 
     # The first binary also creates Kafka's topic.
     binary, _, flags = (next(iter(subjects.values())) if is_kafka else subjects[name]).partition(" ")
     nodes = range(1, options.nodes + 1)
-    ports = [PORT + 2 * node - 2 for node in nodes]
+    ports = [port_of(node) for node in nodes]
     with contextlib.ExitStack() as stack:
         lab = Lab(binary, stack)
         volumes = [Volume(Path(lab.directory, str(node)), options.file_system, stack) for node in nodes]
         start, settings = (start_kafka, subjects[name]) if is_kafka else (start_chronik, f"--shards {options.shards} {flags}")
         pids = [start(lab, settings, node, ports).pid for node in nodes]
-        for port in ports:
-            lab.command(port, "topic list")
+        lab.await_serving(*ports)
         sizes = " ".join(f"--config {it}.bytes={RETAINED_BYTES // row.partitions * 2 // 3}" for it in ("retention", "segment"))
         lab.command(PORT, f"topic create load --partitions {row.partitions} --replication-factor {options.nodes} {sizes}")
         described = json.loads(lab.command(PORT, "topic describe load --output json"))

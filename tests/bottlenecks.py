@@ -14,10 +14,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from launcher import Process, wait_until
+from launcher import PORT, Lab, wait_until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "perf"))
-from queues import PORT, Lab
 from volume import THROTTLE, Volume
 
 CPU_GROUPS = Path("/sys/fs/cgroup/cpu")
@@ -25,13 +24,7 @@ SKIPPED = 77
 
 
 def start(lab, count, shards=1):
-    nodes = []
-    for node in range(1, count + 1):
-        port = PORT + 2 * (node - 1)
-        way = "--bootstrap" if node == 1 else f"--join 127.0.0.1:{PORT + 1}"
-        nodes.append(lab.node(node, f"--node-id {node} --kafka-port {port} --advertised-addr 127.0.0.1 --shards {shards} --wal-budget-bytes 64MiB {way}"))
-        lab.command(port, "topic list")
-    return nodes
+    return [lab.join(node, f"--shards {shards} --wal-budget-bytes 64MiB") for node in range(1, count + 1)]
 
 
 def in_memory(lab):
@@ -109,7 +102,7 @@ def starved_client(lab):
 def killed_node(lab):
     in_memory(lab)
     (node,) = start(lab, 1)
-    lab.stack.enter_context(Process([lab.binary, "bench", "report", "-b", f"127.0.0.1:{PORT}"], os.devnull))
+    lab.start([lab.binary, "bench", "report", "-b", f"127.0.0.1:{PORT}"])
     files = Path(f"/proc/{node.pid}/fd")
     size = wait_until("the test writes", lambda: sum(file.stat().st_size for file in files.iterdir() if "hardware-test" in os.readlink(file)), OSError)
     used = shutil.disk_usage(lab.directory).used

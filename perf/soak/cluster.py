@@ -2,13 +2,14 @@
 
 import contextlib
 import json
+import signal
 import subprocess
 import threading
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-from queues import Lab, broker  # type: ignore[attr-defined]
+from launcher import Lab, Process, broker, peers
 from scale import PORTS
 from volume import Volume
 
@@ -53,32 +54,26 @@ class Cluster:
         self.paths = {node: Path(self.lab.directory, str(node)) for node in NODES}
         self.volumes = {node: Volume(path, "ext4", stack, gibibytes=1) for node, path in self.paths.items()}
         # Only the nodes that should be running.
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.processes: dict[int, Process] = {}
         self.lifetimes = stack.enter_context(contextlib.ExitStack())
         self.is_hanging = threading.Event()
         for node in NODES:
             self.start(node)
         for node in NODES:
-            self.lab.command(PORTS[node], "topic list")
+            self.lab.await_serving(PORTS[node])
             self.volumes[node].cap(*CAPS)
 
     def command(self, line: str) -> str:
         return self.lab.command(PORTS[WITNESS], line)
 
     def start(self, node: int) -> None:
-        peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in PORTS.items())
-        own = [f"--data-dir={self.paths[node]}/data", f"--node-id={node}", f"--peers={peers}", "--bind-addr=127.0.0.1"]
+        own = [f"--data-dir={self.paths[node]}/data", f"--node-id={node}", f"--peers={peers(PORTS.values())}", "--bind-addr=127.0.0.1"]
         process = broker(self.lab.binary, *own, *self.flags, log=self.out / f"node-{node}.log")
         self.processes[node] = self.lifetimes.enter_context(process)
 
     def stop(self, node: int, is_killed: bool) -> None:
-        process = self.processes.pop(node)
-        if is_killed:
-            process.kill()
-        else:
-            process.terminate()
         try:
-            code = process.wait(60)
+            code = self.processes.pop(node).stop(signal.SIGKILL if is_killed else signal.SIGTERM, timeout_seconds=60)
         except subprocess.TimeoutExpired:
             raise Failure(f"node {node} has not stopped within a minute") from None
         if code and not is_killed:

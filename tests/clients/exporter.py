@@ -13,11 +13,10 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
-sys.path += [str(Path(__file__).resolve().parents[2] / folder) for folder in ("perf", "tests")]
-from launcher import wait_until
-from queues import PORT, Lab
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import PORT, Lab, port_of, wait_until
 
-PORTS = {node: PORT + 2 * (node - 1) for node in (1, 2, 3)}
+PORTS = {node: port_of(node) for node in (1, 2, 3)}
 EXPORTER = PORT + 8
 SERVERS = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 
@@ -70,11 +69,7 @@ def check(ports, has_exporter):
 
 
 def main(lab, exporter):
-    nodes = {}
-    for node, port in PORTS.items():
-        way = "--bootstrap" if node == 1 else f"--join 127.0.0.1:{PORT + 1}"
-        nodes[node] = lab.node(node, f"--node-id {node} --kafka-port {port} --advertised-addr 127.0.0.1 --shards 2 --wal-budget-bytes 64MiB {way}")
-        lab.command(port, "topic list")
+    nodes = {node: lab.join(node, "--shards 2 --wal-budget-bytes 64MiB") for node in PORTS}
     for topic, replicas in ("orders", 3), ("pair", 2), ("single", 1):
         lab.command(PORT, f"topic create {topic} --partitions 3 --replication-factor {replicas}")
         for partition in range(3):

@@ -1,5 +1,6 @@
 """Nodes on the loopback interface, for scripts that run in a network of their own."""
 
+import signal
 import subprocess
 from pathlib import Path
 from typing import Self
@@ -47,8 +48,7 @@ class Cluster:
             self.nodes[node].await_ready()
 
     def terminate(self, node: int = 1) -> None:
-        self.nodes[node].terminate()
-        assert self.nodes[node].wait(LIMIT_SECONDS) == 0
+        assert self.nodes[node].stop(signal.SIGTERM) == 0
 
     def is_in_sync(self) -> bool:
         return "are in sync" in self.run("cluster status", check=False)

@@ -81,8 +81,7 @@ class Nodes:
 
     def stop(self, node, how):
         self.processes[node].must_run()
-        self.processes[node].send_signal(how)
-        self.processes[node].wait(LIMIT_SECONDS)
+        self.processes[node].stop(how)
 
     def start_chronik(self, node, prefix, data, log):
         host, port = self.advertised(node)

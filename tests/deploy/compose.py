@@ -7,6 +7,7 @@ It must run as root, in namespaces of its own for network, mounts and process id
 
 import ctypes
 import json
+import signal
 import subprocess
 import sys
 import tempfile
@@ -16,7 +17,7 @@ from typing import Any
 import seccomp  # type: ignore[import-not-found]
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from launcher import LIMIT_SECONDS, broker, wait_until
+from launcher import broker, wait_until
 
 BINARY, PROFILE, NAMES = sys.argv[1], Path(sys.argv[2]), sys.argv[3].split()
 SERVICES = json.load(sys.stdin)["services"]
@@ -86,7 +87,8 @@ def main(folder: Path) -> None:
     nodes = [broker(BINARY, **inside(folder, name)) for name in NAMES]
 
     def is_ready(name: str) -> bool:
-        assert [node.poll() for node in nodes] == [None] * len(nodes), "a broker has exited"
+        for node in nodes:
+            node.must_run()
         return not subprocess.run([BINARY, "doctor", "--ready"], capture_output=True, check=False, **inside(folder, name)).returncode
 
     wait_until("all services are healthy", lambda: all(map(is_ready, NAMES)))
@@ -100,8 +102,7 @@ def main(folder: Path) -> None:
     for read in [client(f"{consume} {published}"), client(f"{consume} -b {NAMES[0]}:9094", **inside(folder, NAMES[-1]))]:
         assert sorted(read.split()) == [str(number) for number in range(len(NAMES))], read
     for node in nodes:
-        node.terminate()
-        assert node.wait(LIMIT_SECONDS) == 0
+        assert node.stop(signal.SIGTERM) == 0
     print("every client has read the records")
 
 

@@ -9,6 +9,7 @@ import base64
 import errno
 import json
 import os
+import signal
 import socket
 import ssl
 import subprocess
@@ -315,8 +316,7 @@ def adoption(folder: str, dns: discovery.Dns) -> None:
         Path(discovery.MANIFESTS).write_text(yaml.safe_dump_all(parts.values()))
         mount_volumes(parts, secrets)
         for number, pod in reversed([*enumerate(pods)]):
-            pod.process.terminate()
-            pod.process.wait(60)
+            pod.process.stop(signal.SIGTERM, timeout_seconds=60)
             pod.environment |= discovery.Kubernetes().environment(number)
             pod.start()
             await_probes(container, pod)

@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from pathlib import Path
 import dashboards
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from launcher import Process, broker, show_logs, wait_until
+from launcher import Process, broker, peers, show_logs, wait_until
 
 BINARY, FOLDER = sys.argv[1:]
 RULES = (dashboards.ROOT / "deploy/prometheus/chronik.rules.yml").read_text()
@@ -63,7 +64,7 @@ class Cluster:
         flags = f"--node-id {node} --data-dir {name} --admin-port {port + 2} --shards 1 --wal-budget-bytes 64MiB"
         flags += f" --disk-reserve-bytes 16MiB --offsets-topic-num-partitions 1 {self.flags.format(port=port)}"
         if len(self.ports) > 1:
-            flags += " --peers " + ",".join(f"{peer}@127.0.0.1:{at}" for peer, at in enumerate(self.ports, 1))
+            flags += f" --peers {peers(self.ports)}"
         elif "--listeners" not in flags:
             flags += f" --kafka-port {port}"
         return broker(BINARY, *flags.split(), log=f"{self.name}-{node}.log", env={})
@@ -185,8 +186,7 @@ def inject_faults(clusters):
     producer.stop()
 
     corrupt = clusters["corrupt"]
-    corrupt.nodes[0].terminate()
-    corrupt.nodes[0].wait(60)
+    corrupt.nodes[0].stop(signal.SIGTERM, timeout_seconds=60)
     [segment] = Path("corrupt").glob("1/topics/**/*.log")
     segment.write_bytes(segment.read_bytes().replace(b"record", b"broken", 1))
     Path("corrupt-1.log").unlink()

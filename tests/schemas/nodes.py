@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, Message, Producer, TopicPartition
-from launcher import broker, wait_until
+from launcher import broker, peers, wait_until
 
 Json = dict[str, Any]
 CA = str(Path("certs/ca.pem").resolve())
@@ -138,8 +138,7 @@ class Node:
 def cluster() -> list[Node]:
     """Three nodes that are not started yet."""
     ports = [free_ports() for _ in range(3)]
-    peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(ports, 1))
-    flags = f"--peers {peers} --shards 1 --offsets-topic-num-partitions 3".split()
+    flags = f"--peers {peers(ports)} --shards 1 --offsets-topic-num-partitions 3".split()
     return [Node(*flags, "--node-id", str(number), port=port) for number, port in enumerate(ports, 1)]
 
 
